@@ -109,7 +109,7 @@ async function runSuite(size: number): Promise<Count> {
 
 /**
  * Most tests wait most of the time, so some run at once: not more, since streams expire after a second or two in some.
- * A long poll without data takes 20 seconds.
+ * A long poll without data takes 4 seconds.
  */
 async function runTests(servers: string): Promise<string> {
   const args = ["--concurrent", "--max-concurrency=12", "--timeout=30000"];

@@ -309,6 +309,10 @@ class Http1Stream implements HttpStream {
   }
 
   /** The runtime keeps each name and value twice: as they were sent, and in {@link headers}. */
+  get rawHeaders(): readonly string[] {
+    return this.#request.rawHeaders;
+  }
+
   get headerBytes(): number {
     let bytes = REQUEST_OBJECT_BYTES + this.target.length;
     for (const text of this.#request.rawHeaders) bytes += FIELD_BYTES + text.length;

@@ -63,6 +63,8 @@ export interface HttpStream {
   /** The request target as it was sent: a path, maybe with a query. */
   readonly target: string;
   readonly headers: HttpHeaders;
+  /** The names and values of the header in turn, as they were spelled. Only on HTTP/1.1. */
+  readonly rawHeaders?: readonly string[];
   /** The memory of the target and the headers. Absent in simulations. */
   readonly headerBytes?: number;
   readonly connection: HttpConnection;

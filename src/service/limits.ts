@@ -157,7 +157,8 @@ export const STREAM_RESERVE_BYTES = MIB;
 /** A waiting stream may keep a message of this size that it has sent. The memory of its call covers that. */
 export const KEPT_BYTES_MAX = 8 * KIB;
 
-export const HEARTBEAT_MS_DEFAULT = 10_000;
+/** Below the default read timeouts of common HTTP clients: 5 s in HTTPX, and 10 s in OkHttp. */
+export const HEARTBEAT_MS_DEFAULT = 4_000;
 export const HEARTBEAT_MS_MIN = 1_000;
 export const HEARTBEAT_MS_MAX = 60_000;
 

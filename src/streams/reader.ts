@@ -3,6 +3,7 @@ import { concat, EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import type { RequestContext } from "../service/context.ts";
+import { HEARTBEAT_MS_DEFAULT } from "../service/limits.ts";
 import type { HttpCall } from "./http-call.ts";
 import { isJson } from "./json-syntax.ts";
 import { isJsonType, mediaTypeOf, printOffset, type ReadRequest } from "./requests.ts";
@@ -11,7 +12,8 @@ import { isClosed, notFound, standingOf, tailOf } from "./state.ts";
 import type { PageOptions, StreamLog, StreamPage, StreamRecord } from "./stream-log.ts";
 import { EventText, endsWhole, INCOMPLETE_BYTES_MAX, mayContinue } from "./text.ts";
 
-const POLL_MS = 20_000;
+/** A long poll is silent while it waits, so it must end within the read timeouts for which heartbeats are sent. */
+const POLL_MS = HEARTBEAT_MS_DEFAULT;
 
 /** Connections end after so long, so that proxies can join readers at the same place. Clients reconnect. */
 const CONNECTION_MS = 60_000;

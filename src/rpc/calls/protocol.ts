@@ -130,6 +130,19 @@ export function framingOf(
   return framing;
 }
 
+/**
+ * True if connect-go itself has sent the request over HTTP/1.1. It sends the messages of a bidirectional stream, and then
+ * reports `unimplemented` because of the version of the response.
+ *
+ * Such a stream works if connect-go has reached a proxy over HTTP/2. The proxy then either adds a header about its
+ * client, or keeps the lowercase names of HTTP/2, whereas Go capitalizes them.
+ */
+export function isConnectGoOverHttp1({ headers, rawHeaders }: HttpStream): boolean {
+  if (rawHeaders?.includes("User-Agent") !== true) return false;
+  if (headers["user-agent"]?.startsWith("connect-go/") !== true) return false;
+  return ["via", "forwarded", "x-forwarded-for"].every((name) => headers[name] === undefined);
+}
+
 const MESSAGE = "grpc-message";
 const SPACE = 0x20;
 const TILDE = 0x7e;

@@ -1,4 +1,4 @@
-import type { ProglogError } from "../../base/errors.ts";
+import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { BodyReader } from "../../http/stream.ts";
 import { MESSAGE_COST_BYTES, withSlack } from "../../service/limits.ts";
@@ -8,6 +8,7 @@ import type { DuplexMethod, DuplexReceiver, Messages, ServedBidiStreaming } from
 import type { ClaimedMessage } from "./call.ts";
 import { DirectCall, StreamOutput, sendAll } from "./direct-call.ts";
 import { LargeMessage } from "./large-message.ts";
+import { isConnectGoOverHttp1 } from "./protocol.ts";
 
 /** Messages that may wait for the handler, by their cost; then the connection waits. */
 const WAITING_BYTES_MAX = 256 * 1024;
@@ -37,6 +38,11 @@ export class BidiCall
   #wake: (() => void) | undefined;
 
   protected start(): void {
+    if (this.route.desc.methodKind === "bidi_streaming" && isConnectGoOverHttp1(this.stream)) {
+      const message = `Cannot call ${this.method}: connect-go requires HTTP/2 for bidirectional streams`;
+      this.fail(new ProglogError("UNIMPLEMENTED", message));
+      return;
+    }
     this.output = new StreamOutput(this);
     this.stream.read(this);
     this.whenAborted(() => {

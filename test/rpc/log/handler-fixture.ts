@@ -46,7 +46,7 @@ import { FakeTopics } from "../../support/fake-topics.ts";
 
 export const TOPIC = { topic: "default" };
 
-export const HEARTBEAT_MS = 10_000;
+export const HEARTBEAT_MS = 4_000;
 
 /** What a client gets, and does not take before the test says so when it is slow. */
 export class FakeOutput implements ResponseOutput {

@@ -84,7 +84,7 @@ for (const way of WAYS) {
     topics.topic("default").append(record("a"), record("b"));
     const stream = new Followed(port, { subscriptions: [of(1, "default")] }, { way });
     const first = await stream.next();
-    assert.equal(first.heartbeatInterval?.seconds, 10n);
+    assert.equal(first.heartbeatInterval?.seconds, 4n);
     const { subscriptionId, read } = await stream.next();
     assert.deepEqual([subscriptionId, read?.records.length, read?.topicId], [1n, 2, 1n]);
     assert.deepEqual([read?.resumeOffset, read?.highWatermark], [2n, 2n]);

@@ -30,7 +30,7 @@ export type FollowRequest = Message<"proglog.v1.FollowRequest"> & {
   subscriptions: Subscription[];
 
   /**
-   * Maximum time between messages. An idle stream receives heartbeats. The default is 10 s,
+   * Maximum time between messages. An idle stream receives heartbeats. The default is 4 s,
    * and values are clamped to the range 1 s to 60 s.
    *
    * @generated from field: google.protobuf.Duration heartbeat_interval = 2;

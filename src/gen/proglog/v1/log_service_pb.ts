@@ -697,7 +697,7 @@ export type ConsumeStreamRequest = Message<"proglog.v1.ConsumeStreamRequest"> & 
   endOffset?: bigint | undefined;
 
   /**
-   * Maximum time between messages. An idle stream receives heartbeats. The default is 10 s,
+   * Maximum time between messages. An idle stream receives heartbeats. The default is 4 s,
    * and values are clamped to the range 1 s to 60 s.
    *
    * @generated from field: google.protobuf.Duration heartbeat_interval = 8;
@@ -1001,6 +1001,10 @@ export const LogService: GenService<{
    *
    * The stream closes with OK once the client has closed its side and every batch is
    * acknowledged.
+   *
+   * Use HTTP/2. Over HTTP/1.1, some clients report UNIMPLEMENTED after they have sent their
+   * batches. The server recognizes connect-go and then appends nothing, unless a proxy or a
+   * custom User-Agent hides it.
    *
    * @generated from rpc proglog.v1.LogService.ProduceStream
    */
