@@ -1,5 +1,13 @@
 import { promisify } from "node:util";
-import { brotliCompress, brotliDecompressSync, constants, gunzipSync, gzip } from "node:zlib";
+import {
+  brotliCompress,
+  brotliDecompressSync,
+  constants,
+  gunzipSync,
+  gzip,
+  gzipSync,
+} from "node:zlib";
+import { KIB } from "../base/units.ts";
 import { QUOTAS } from "./thread-pool.ts";
 
 const DECOMPRESSORS = { gzip: gunzipSync, br: brotliDecompressSync };
@@ -8,15 +16,31 @@ export type CompressionName = keyof typeof DECOMPRESSORS;
 
 export const COMPRESSION_NAMES = Object.keys(DECOMPRESSORS) as readonly CompressionName[];
 
-/** Brotli's default quality, 11, takes seconds of CPU time for a megabyte. This one costs about as much as gzip. */
+/** Brotli's default quality, 11, takes seconds of CPU time for a megabyte. This one costs about as much as gzip's default. */
 const BROTLI_OPTIONS = { params: { [constants.BROTLI_PARAM_QUALITY]: 4 } };
+
+/** Twice as fast as the default level, for a result that is about a tenth larger. */
+const GZIP_OPTIONS = { level: 2 };
+
+const SAMPLE_BYTES = 4 * KIB;
+/** Random bytes in base64 shrink to three quarters, at a fifth of the usual speed. */
+const SAMPLE_RATIO_MAX = 0.7;
+
+/** Whether a sample from the middle of `bytes` compresses well. It takes about 0.1 ms. */
+export function isCompressible(bytes: Uint8Array): boolean {
+  const start = Math.max(0, (bytes.length - SAMPLE_BYTES) >> 1);
+  const sample = bytes.subarray(start, start + SAMPLE_BYTES);
+  return gzipSync(sample, GZIP_OPTIONS).length <= SAMPLE_RATIO_MAX * sample.length;
+}
 
 export function compress(
   name: CompressionName,
   bytes: Uint8Array,
 ): Promise<Uint8Array<ArrayBuffer>> {
   return QUOTAS.computation.run("compression", () =>
-    name === "gzip" ? promisify(gzip)(bytes) : promisify(brotliCompress)(bytes, BROTLI_OPTIONS),
+    name === "gzip"
+      ? promisify(gzip)(bytes, GZIP_OPTIONS)
+      : promisify(brotliCompress)(bytes, BROTLI_OPTIONS),
   );
 }
 

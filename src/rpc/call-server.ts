@@ -8,6 +8,7 @@ import { CallStats } from "../service/stats.ts";
 import { Call, type CallContext } from "./calls/call.ts";
 import type { DirectCall } from "./calls/direct-call.ts";
 import { type Framing, framingOf, protocolOf } from "./calls/protocol.ts";
+import { ResponseCompression } from "./calls/response-compression.ts";
 import { SingleRequestCall } from "./calls/single-request-call.ts";
 import { BidiCall, DuplexCall } from "./calls/stream-calls.ts";
 import { ConnectHandlers } from "./connect/connect-handlers.ts";
@@ -15,7 +16,8 @@ import { libraryCallBytes, serveWithLibrary } from "./connect/connect-server.ts"
 import { pathAdvice } from "./connect/request-mistakes.ts";
 import { type Route, routesOf, type ServedService } from "./method.ts";
 
-export interface CallServerOptions extends Omit<CallContext, "buffers" | "deadlines" | "draining"> {
+export interface CallServerOptions
+  extends Omit<CallContext, "buffers" | "compression" | "deadlines" | "draining"> {
   /** The pool for large request messages. Default: a poisoning pool. */
   readonly buffers?: BufferPool | undefined;
   readonly state: ServingState;
@@ -64,6 +66,7 @@ export class CallServer {
     this.context = {
       buffers,
       clock,
+      compression: new ResponseCompression(clock),
       deadlines,
       draining,
       errors,

@@ -15,6 +15,7 @@ import type { RequestSize } from "../request-size.ts";
 import { decodeDetail, type ErrorMap } from "./error-map.ts";
 import { ForwardedError } from "./forwarded-error.ts";
 import { PROTOCOL_FIELDS, toHeaders } from "./protocol.ts";
+import type { ResponseCompression } from "./response-compression.ts";
 
 /** An RPC method as an entrance. */
 export interface CallRoute extends Entrance {
@@ -26,6 +27,7 @@ export interface CallRoute extends Entrance {
 export interface CallContext extends HttpServerContext {
   readonly errors: ErrorMap;
   readonly buffers: BufferPool;
+  readonly compression: ResponseCompression;
 }
 
 /** A request message, which is valid until its buffer is released. */

@@ -159,9 +159,20 @@ export abstract class DirectCall<M extends Route["method"] = Route["method"]> ex
       const fields = this.#headerFields();
       putFields(fields, this.trailerOfMethod, "trailer-");
       fields["content-length"] = bytes.length;
-      stream.respond(new FieldSection(200, fields));
-      stream.end(bytes);
+      const compressing = this.server.compression.compress(this, fields, bytes);
+      if (compressing === undefined) this.#sendBare(fields, bytes);
+      else
+        compressing
+          .then((body) => this.#sendBare(fields, body))
+          .catch((thrown) => this.giveUp(thrown));
     }
+  }
+
+  /** Sends a successful response whose body is the message. May throw. */
+  #sendBare(fields: SentFields, body: Uint8Array): void {
+    if (!this.stream.isOpen) return;
+    this.stream.respond(new FieldSection(200, fields));
+    this.stream.end(body);
   }
 
   /** Sends the header of the response, if that was not sent yet. */

@@ -170,14 +170,20 @@ async function respond(call: Call, response: UniversalServerResponse): Promise<v
   try {
     let bytes = await next();
     // The header is sent with the first piece: until then a handler may set fields.
-    if (!call.isOver) {
-      stream.respond(sectionOf(response.status, response.header, call.addedFields));
+    const fields = fieldsOf(response.header, call.addedFields);
+    /** The library keeps the body that it has made, also when a compressed one is sent in its place. */
+    let keptBytes = 0;
+    if (bytes !== undefined && response.status === 200 && isBare(call) && !call.isOver) {
+      const body = (await call.server.compression.compress(call, fields, bytes)) ?? bytes;
+      if (body !== bytes) keptBytes = bytes.length;
+      bytes = body;
     }
+    if (!call.isOver) stream.respond(new FieldSection(response.status, fields));
     while (bytes !== undefined) {
       if (call.isOver) return;
       if (!stream.write(encode?.(bytes) ?? bytes)) {
         // The method has counted its message, and this is the library's copy of it.
-        call.share?.pend(stream.pendingBytes);
+        call.share?.pend(stream.pendingBytes + keptBytes);
         call.share?.wait();
         await new Promise<void>((resolve) => {
           wake = resolve;
@@ -190,26 +196,30 @@ async function respond(call: Call, response: UniversalServerResponse): Promise<v
     }
     if (response.trailer !== undefined) completeTrailer(call, response.trailer);
     call.isAnswered = true;
-    stream.end(undefined, response.trailer && sectionOf(undefined, response.trailer));
+    stream.end(
+      undefined,
+      response.trailer && new FieldSection(undefined, fieldsOf(response.trailer)),
+    );
   } finally {
     // Ends the generators behind it. One that still waits is woken by the call's signal.
     pieces?.return?.().catch(() => {});
   }
 }
 
-function sectionOf(
-  status: number | undefined,
-  headers: Headers | undefined,
-  added?: Fields,
-): FieldSection {
+function fieldsOf(headers: Headers | undefined, added?: Fields): SentFields {
   const fields: SentFields = { ...added };
   putFields(fields, headers, "");
-  return new FieldSection(status, fields);
+  return fields;
+}
+
+/** True if the body of the response is one message without an envelope. */
+function isBare({ protocol, route }: Call): boolean {
+  return protocol === "connect" && !route.isStreaming;
 }
 
 /**
- * True when the request is compressed. Only then the response is, too: most libraries accept gzip without being
- * asked, and compressing fast tails for all of them would cost many times what serving them does.
+ * True when the request is compressed. Only then the library compresses the response, too: most clients accept gzip
+ * without being asked, and compressing fast tails for all of them would cost many times what serving them does.
  */
 function isCompressed(stream: HttpStream): boolean {
   return ENCODING_HEADERS.some((name) => (stream.headers[name] ?? "identity") !== "identity");

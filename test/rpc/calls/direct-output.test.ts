@@ -7,6 +7,7 @@ import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import type { BodyReader, DrainListener, HttpStream } from "../../../src/http/stream.ts";
 import { ErrorMap } from "../../../src/rpc/calls/error-map.ts";
 import { framingOf } from "../../../src/rpc/calls/protocol.ts";
+import { ResponseCompression } from "../../../src/rpc/calls/response-compression.ts";
 import { SingleRequestCall } from "../../../src/rpc/calls/single-request-call.ts";
 import type { Route } from "../../../src/rpc/method.ts";
 import { fullSize } from "../../../src/rpc/request-size.ts";
@@ -89,6 +90,7 @@ function open() {
     limits: REQUEST_LIMITS,
     errors,
     buffers: poisoningPool(),
+    compression: new ResponseCompression(clock),
     deadlines,
     draining,
   };

@@ -134,6 +134,14 @@ const LOG_ROWS = [
     producerId: "p".repeat(64),
   })),
   rpc(log.consume, async (scene) => ({ topic: await scene.large() }), { count: 14 }),
+  rpc(log.consume, async (scene) => ({ topic: await scene.large() }), {
+    variant: "that accepts gzip",
+    count: 14,
+    alter: (request) => ({
+      ...request,
+      headers: { ...request.headers, "accept-encoding": "gzip" },
+    }),
+  }),
   rpc(log.consume, async (scene) => ({ topic: await scene.compressed(), key: encodeText(KEY) }), {
     variant: "by key of a compressed topic",
     count: 14,
