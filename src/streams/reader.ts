@@ -14,6 +14,8 @@ import { EventText, endsWhole, INCOMPLETE_BYTES_MAX, mayContinue } from "./text.
 
 /** A long poll is silent while it waits, so it must end within the read timeouts for which heartbeats are sent. */
 const POLL_MS = HEARTBEAT_MS_DEFAULT;
+/** `fetch` in browsers and Node.js, which sends `Sec-Fetch-Mode`, waits for minutes. Longer polls cost much less. */
+const FETCH_POLL_MS = 20_000;
 
 /** Connections end after so long, so that proxies can join readers at the same place. Clients reconnect. */
 const CONNECTION_MS = 60_000;
@@ -96,9 +98,10 @@ export class StreamReader {
   }
 
   /** Waits for data behind the tail of an open stream. Without data: the stream has changed, or none came. */
-  async poll(stream: ReadableStream, call: RequestContext): Promise<Piece> {
+  async poll(stream: ReadableStream, call: HttpCall): Promise<Piece> {
     const { place, tail } = stream;
-    const found = await this.#consume(place, tail, { waitMs: POLL_MS }, false, call);
+    const waitMs = call.headers["sec-fetch-mode"] === undefined ? POLL_MS : FETCH_POLL_MS;
+    const found = await this.#consume(place, tail, { waitMs }, false, call);
     const { hasMark, nextOffset, values } = dataIn(found.records, tail);
     const isUpToDate = found.resumeOffset >= found.highWatermark;
     if (!hasMark) return { values, nextOffset, isUpToDate, isEnd: false };
