@@ -154,3 +154,8 @@ export function baseUrlOf({ connection, headers }: HttpStream): string {
   const isTls = "encrypted" in connection || headers["x-forwarded-proto"] === "https";
   return `${isTls ? "https" : "http"}://${headers.host ?? headers[":authority"] ?? "localhost"}`;
 }
+
+/** Whether a proxy has added a header about its client. */
+export function isProxied(headers: HttpHeaders): boolean {
+  return ["via", "forwarded", "x-forwarded-for"].some((name) => headers[name] !== undefined);
+}

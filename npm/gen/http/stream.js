@@ -38,3 +38,7 @@ export function baseUrlOf({ connection, headers }) {
     const isTls = "encrypted" in connection || headers["x-forwarded-proto"] === "https";
     return `${isTls ? "https" : "http"}://${headers.host ?? headers[":authority"] ?? "localhost"}`;
 }
+/** Whether a proxy has added a header about its client. */
+export function isProxied(headers) {
+    return ["via", "forwarded", "x-forwarded-for"].some((name) => headers[name] !== undefined);
+}

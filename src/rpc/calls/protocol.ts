@@ -1,7 +1,7 @@
 import type { ConnectError } from "@connectrpc/connect";
 import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 import type { Protocol } from "../../frontend/deadline-header.ts";
-import { FieldSection, type HttpHeaders, type HttpStream } from "../../http/stream.ts";
+import { FieldSection, type HttpHeaders, type HttpStream, isProxied } from "../../http/stream.ts";
 
 /** The protocol of a request, by its media type. Unknown types go to Connect, which refuses them. */
 export function protocolOf({ headers }: { readonly headers: HttpHeaders }): Protocol {
@@ -140,7 +140,7 @@ export function framingOf(
 export function isConnectGoOverHttp1({ headers, rawHeaders }: HttpStream): boolean {
   if (rawHeaders?.includes("User-Agent") !== true) return false;
   if (headers["user-agent"]?.startsWith("connect-go/") !== true) return false;
-  return ["via", "forwarded", "x-forwarded-for"].every((name) => headers[name] === undefined);
+  return !isProxied(headers);
 }
 
 const MESSAGE = "grpc-message";
