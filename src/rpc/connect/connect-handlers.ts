@@ -68,7 +68,10 @@ export class ConnectHandlers {
     const codec: Codec = {
       copiedAs: "json",
       read: (message) => toBinary(input, message),
-      write: (bytes) => toShownMessage(output, bytes),
+      write(bytes) {
+        countAllocation(GARBAGE_COPIES * bytes.length);
+        return toShownMessage(output, bytes);
+      },
     };
     return add(router, desc, this.#implement(route, codec), { jsonOptions });
   }
@@ -211,15 +214,15 @@ const RAW: Codec = {
   },
 };
 
-/** Decoding a request in JSON leaves about this many copies of it as garbage. */
-const DECODED_COPIES = 6;
+/** Decoding or encoding a message in JSON leaves about this many copies of it as garbage. */
+const GARBAGE_COPIES = 6;
 
 /** Encodes a request for its method, and empties the message, which the library keeps for the whole call. */
 function takeBytes(message: Message, codec: Codec, call: Call): Uint8Array {
   const bytes = codec.read(message);
   for (const name of Object.keys(message)) Reflect.set(message, name, undefined);
   call.items.release();
-  countAllocation(DECODED_COPIES * bytes.length);
+  countAllocation(GARBAGE_COPIES * bytes.length);
   return bytes;
 }
 
