@@ -267,7 +267,7 @@ function checkPage(call: HttpCall): void {
 /** A request with a token has passed a preflight, and the certificate of a proxy is not the user's. */
 function usesBrowserCertificate({ connection, headers }: HttpCall): boolean {
   const hasCertificate = "authorized" in connection && connection.authorized === true;
-  return hasCertificate && headers.authorization === undefined && !isProxied(headers);
+  return hasCertificate && !/^bearer /i.test(headers.authorization ?? "") && !isProxied(headers);
 }
 
 function pieceFields({ isEnd, isUpToDate, nextOffset }: Piece): Fields {

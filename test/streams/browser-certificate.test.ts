@@ -51,6 +51,7 @@ test("only a page whose origin is listed by name may use the browser's certifica
 
   const write = (headers: Record<string, string>) => post("/streams/default", headers, "hello");
   assert.equal(await write({ origin: OTHER }), 403);
+  assert.notEqual(await write({ origin: OTHER, authorization: "Basic YTpi" }), 204);
   assert.equal(await write({ origin: NAMED }), 204);
   assert.equal(await write({ origin: OTHER, authorization }), 204);
   assert.equal(await write({ origin: OTHER, "x-forwarded-for": "192.0.2.1" }), 204);
