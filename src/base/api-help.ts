@@ -11,9 +11,12 @@ ${post("TopicService/CreateTopic", '{"topic":"greetings"}')}
 ${post("LogService/Produce", '{"topic":"greetings","records":[{"value":"aGVsbG8="}]}')}
 ${post("LogService/Consume", '{"topic":"greetings","offset":"0"}')}
 
-Keys and values are base64: "aGVsbG8=" is "hello". To read on, send the
-resumeOffset of a response as the offset, and "wait":"30s" to wait for records.
-With access control, add -H "authorization: Bearer $PROGLOG_TOKEN".
+Keys and values are base64: "aGVsbG8=" is "hello". Always encode them, because
+some words are valid base64 too. To continue reading, set "offset" to the
+resumeOffset of the response, and add "wait":"30s" to wait for records. Reads
+ignore unknown fields. With access control, add:
+
+  -H 'authorization: Bearer TOKEN'
 
 To generate a client, get the proto files and templates for buf:
 

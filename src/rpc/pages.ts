@@ -46,8 +46,8 @@ export interface PageContext {
   /** Replaces `metrics` for callers that are neither anonymous nor end users. It may name other callers. */
   readonly trustedMetrics?: (() => Promise<Uint8Array>) | undefined;
   readonly hold: HoldPage;
-  /** A sentence for a request with an unknown path. */
-  readonly adviceFor: (path: string) => string;
+  /** A sentence for a request with an unknown path. Absent: this port has no API. */
+  readonly adviceFor?: (path: string) => string;
   /** Why the server at this address, or any server, must not be stopped now; absent: this port does not tell. */
   readonly restartBlockers?: (address: string | undefined) => Promise<readonly string[]>;
   /** Absent: everybody may see every page. */
@@ -86,13 +86,13 @@ export function answerPage(
 }
 
 function pageOf(stream: HttpStream, path: string, context: PageContext): Page | Promise<Page> {
-  const { metrics, state, version } = context;
+  const { adviceFor, metrics, state, version } = context;
   const isPage = isPublic(path) && (path === "/" || path === "/livez" || path === "/readyz");
   if (!isPage && (path !== "/metrics" || metrics === undefined)) {
     const shown = shortened(path, SHOWN_CHARACTERS_MAX);
     return {
       status: 404,
-      text: `No method or page exists at "${shown}". ${context.adviceFor(path)}\n`,
+      text: `No method or page exists at "${shown}". ${adviceFor?.(path) ?? PROBES_ONLY}\n`,
     };
   }
   if (stream.method !== "GET" && stream.method !== "HEAD") {
@@ -103,7 +103,10 @@ function pageOf(stream: HttpStream, path: string, context: PageContext): Page | 
     const address = new URLSearchParams(/\?.*/.exec(stream.target)?.[0]).get("restart");
     return address === null ? readiness(state) : restartReadiness(address, context);
   }
-  if (path === "/" || metrics === undefined) return { status: 200, text: help(version, stream) };
+  if (path === "/" || metrics === undefined) {
+    const about = adviceFor === undefined ? PROBES_ONLY : aboutApi(stream);
+    return { status: 200, text: help(version, about) };
+  }
   return metricsPage(stream, path, metrics, context);
 }
 
@@ -181,16 +184,22 @@ async function restartReadiness(
 /** The commands can be pasted into a shell, so they repeat only a host name that is harmless there. */
 const PLAIN_URL = /^https?:\/\/[\w.:[\]-]+$/;
 
-function help(version: string, stream: HttpStream): string {
+const PROBES_ONLY = "This port serves only probes and metrics.";
+
+function aboutApi(stream: HttpStream): string {
   const used = baseUrlOf(stream);
   const baseUrl = PLAIN_URL.test(used) ? used : "http://HOST:PORT";
-  return `proglog ${version}, a commit log server.
-
-${apiHelp(baseUrl)}
+  return `${apiHelp(baseUrl)}
 
 Streams take plain text: curl -d hello ${baseUrl}/streams/default/KEY
 
-Open ${baseUrl}/ in a browser to see topics, records and the cluster.
+Open ${baseUrl}/ in a browser to see topics, records and the cluster.`;
+}
+
+function help(version: string, about: string): string {
+  return `proglog ${version}, a commit log server.
+
+${about}
 
 GET /livez succeeds while the process is running. GET /readyz succeeds when the server accepts
 calls. GET /metrics returns metrics in the Prometheus format.

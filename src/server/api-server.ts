@@ -124,6 +124,7 @@ export class ApiServer {
   readonly #streams: StreamServer;
   readonly #pages: PageContext;
   readonly #probes: PageContext;
+  readonly #adviceFor = (path: string): string => this.#calls.adviceFor(path);
   /** For forwarded calls. */
   readonly #client: HttpClient;
   /** Takes over a paused connection that speaks Kafka's protocol; undefined if that is not served. */
@@ -153,11 +154,17 @@ export class ApiServer {
     const hold: HoldPage = (stream, bytes) => this.#calls.admission.enterOther(stream, bytes);
     const metrics = options.metrics && sharedPage(options.metrics, clock);
     const trustedMetrics = options.trustedMetrics && sharedPage(options.trustedMetrics, clock);
-    const adviceFor = (path: string) => this.#calls.adviceFor(path);
-    this.#pages = { ...options, adviceFor, guard, hold, hosts, metrics, trustedMetrics };
+    this.#pages = {
+      ...options,
+      adviceFor: this.#adviceFor,
+      guard,
+      hold,
+      hosts,
+      metrics,
+      trustedMetrics,
+    };
     this.#probes = {
       ...options,
-      adviceFor: () => "This port serves only probes and metrics.",
       hold,
       metrics: options.probeMetrics && sharedPage(options.probeMetrics, clock),
       trustedMetrics: undefined,
@@ -226,7 +233,7 @@ export class ApiServer {
     if (path !== stream.target && this.#calls.handle(stream, path, added)) return;
     if (this.#streams.handle(stream, path, added)) return;
     admission.enterOther(stream);
-    if (answerUnknownMethod(stream, path, this.#pages.adviceFor, this.#errors, added)) return;
+    if (answerUnknownMethod(stream, path, this.#adviceFor, this.#errors, added)) return;
     if (answerFile(stream, path, this.#pages.hold, added)) return;
     answerPage(stream, path, this.#pages, added);
   };

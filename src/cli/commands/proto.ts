@@ -38,9 +38,9 @@ export const protoCommand: Command = {
     }
     if (changed.size > 0 && !input.has("force")) {
       const lines = [
-        "Nothing was written, because these files were edited or come from another version:",
+        "Nothing was written, because these files exist and have different contents:",
         ...changed.keys(),
-        "Add --force to overwrite them, or choose another directory.",
+        "Choose another directory, or add --force to overwrite them, as after an upgrade.",
       ];
       throw new CommandError(lines.join("\n"), { exitCode: EXIT.refused });
     }

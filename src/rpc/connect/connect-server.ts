@@ -97,7 +97,7 @@ async function serve(
   handler: UniversalHandler,
 ): Promise<void> {
   const { addedFields, stream } = call;
-  const refusal = grpcNeedsHttp2(stream) ?? queryError(stream, handler.allowedMethods);
+  const refusal = grpcNeedsHttp2(stream) ?? queryError(stream, route);
   if (refusal !== undefined) {
     answerBare(stream, ended(call, refusal), 400, addedFields);
     return;

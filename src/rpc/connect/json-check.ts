@@ -130,7 +130,7 @@ function checkValue(
 }
 
 function base64Advice(value: JsonValue): string {
-  if (typeof value === "string" && value.length <= QUOTED_CHARACTERS_MAX) {
+  if (typeof value === "string" && value.length <= QUOTED_CHARACTERS_MAX && value.isWellFormed()) {
     return `for this text, send "${base64Encode(encodeText(value))}"`;
   }
   return "encode it as a string, for example with: printf %s 'TEXT' | base64 -w0";

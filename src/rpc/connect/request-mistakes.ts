@@ -1,3 +1,4 @@
+import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { ProglogError } from "../../base/errors.ts";
 import { closestOf, isBase64 } from "../../base/text.ts";
 import type { HttpStream } from "../../http/stream.ts";
@@ -31,10 +32,7 @@ export const STREAM_ADVICE =
   'Each message of a stream must have a binary prefix with its length, so streaming methods need a generated client or buf curl. With curl, call Produce, or Consume with "wait":"30s"';
 
 /** Checks the message of a GET: the library takes invalid base64 for a defect, or skips characters. */
-export function queryError(
-  stream: HttpStream,
-  allowedMethods: readonly string[],
-): ProglogError | undefined {
+export function queryError(stream: HttpStream, { desc }: Route): ProglogError | undefined {
   if (stream.method !== "GET") return undefined;
   const query = queryOf(stream);
   const text = query.get("message") ?? "";
@@ -45,8 +43,11 @@ export function queryError(
   }
   const isPlainJson =
     query.get("encoding") === "json" && (query.get("compression") ?? "identity") === "identity";
+  const acceptsGet =
+    desc.methodKind === "unary" &&
+    desc.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS;
   // Without --globoff, curl removes the braces from an address.
-  if (!isPlainJson || !allowedMethods.includes("GET") || text.trimStart().startsWith("{")) {
+  if (!isPlainJson || !acceptsGet || text.trimStart().startsWith("{")) {
     return undefined;
   }
   return unreadableError(`the query parameter "message" must be a JSON object; ${GET_ADVICE}`);

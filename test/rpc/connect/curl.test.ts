@@ -67,6 +67,13 @@ test("each mistake with GET gets a command that works", async (t) => {
   }
 });
 
+test("a method that needs POST does not advise a GET", async (t) => {
+  const service = `http://127.0.0.1:${(await startApi(t)).port}/proglog.v1.LogService`;
+  for (const method of ["Produce", "ConsumeStream"]) {
+    assert.match(await shell(`curl ${service}/${method}?encoding=json`), /POST/);
+  }
+});
+
 test("a mistyped path gets the path that works", async (t) => {
   const base = `http://127.0.0.1:${(await startApi(t)).port}`;
   for (const [path, meant] of [

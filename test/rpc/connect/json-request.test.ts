@@ -59,6 +59,7 @@ const PRODUCE_SLIPS: readonly (readonly [string, string, string])[] = [
   ["FIELD_INVALID", "records[1].value", record('{"value":"hello world"}')],
   ["FIELD_INVALID", "records[1].value", record('{"value":"order 1"}')],
   ["FIELD_INVALID", "records[1].value", record('{"value":"hello"}')],
+  ["FIELD_INVALID", "records[1].value", record('{"value":"\\ud800"}')],
   ["FIELD_INVALID", "records[1].key", record('{"key":"status"}')],
   ["FIELD_INVALID", "records[1].key", record('{"key":"YQ="}')],
   ["FIELD_INVALID", "records[1].key", record('{"key":"YQ==YQ=="}')],
