@@ -146,7 +146,8 @@ test("a large record goes both ways, whole", async (t) => {
     const value = new Uint8Array(900 * KIB).map((_, at) => at % 251);
     await log.produce({ topic: "default", records: [{ value }] });
     const { records } = await log.consume({ topic: "default" });
-    assert.deepEqual(records[0]?.record?.value, value, way.name);
+    // The client returns a Buffer if it has decompressed the response.
+    assert.deepEqual(Uint8Array.from(records[0]?.record?.value ?? []), value, way.name);
     const [first] = await collect(log.consumeStream({ topic: "default", endOffset: 1n }));
     assert.deepEqual(first?.records[0]?.record?.value, value);
   }
