@@ -105,7 +105,7 @@ export function refusal(
   if (kind === "anonymous") {
     return new ProglogError(
       "CREDENTIALS_MISSING",
-      `Cannot ${deed}: authentication is required; send an access token, a JWT or a client certificate`,
+      `Cannot ${deed}: authentication is required; send an access token or a JWT ("authorization: Bearer TOKEN"), or a client certificate`,
       known,
     );
   }

@@ -140,8 +140,6 @@ export function closestOf(word, candidates) {
     let best;
     let bestDistance = limit + 1;
     for (const candidate of candidates) {
-        if (Math.abs(word.length - candidate.length) >= bestDistance)
-            continue;
         const distance = editDistance(word, candidate);
         if (distance < bestDistance) {
             best = candidate;

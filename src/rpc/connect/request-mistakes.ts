@@ -69,12 +69,15 @@ export function mediaTypeError(stream: HttpStream, { isStreaming }: Route): Prog
   return fieldError("content-type", `${problem}; ${wanted}`);
 }
 
+/** No method has a longer name. The comparison takes time that grows with the length. */
+const NAME_CHARACTERS_MAX = 32;
+
 /** A sentence for a request with an unknown path, which names the method that was probably meant. */
 export function pathAdvice(path: string, routes: Iterable<Route>): string {
   const [word = "", service] = path.toLowerCase().split(/[/.]+/).filter(Boolean).reverse();
   const known = [...routes].filter(({ isPeer }) => !isPeer);
   const nameOf = ({ desc }: Route) => desc.name.toLowerCase();
-  const meant = closestOf(word, known.map(nameOf));
+  const meant = closestOf(word.slice(0, NAME_CHARACTERS_MAX), known.map(nameOf));
   const namesakes = known.filter((route) => nameOf(route) === meant);
   const route =
     namesakes.find(({ desc }) => desc.parent.name.toLowerCase() === service) ?? namesakes[0];
