@@ -1,14 +1,13 @@
 import { assertShared, ifThere, madeByNewer, ProglogError } from "../base/errors.ts";
-import { KIB, MIB, type Position } from "../base/units.ts";
+import { KIB, type Position } from "../base/units.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
+import { Allocator } from "./allocator.ts";
 import type { LiveCounts } from "./entry-table.ts";
 import { type FileJob, FileJobs, type FilesOwner } from "./file-jobs.ts";
 import { BLOCK_BYTES, encodeFileHead, FIRST_FLUSH } from "./format.ts";
 import { DIGITS, JournalFile, journalPath, synced, walName } from "./journal-file.ts";
+import type { SyncLatency } from "./sync-latency.ts";
 import type { JournalSettings } from "./types.ts";
-
-/** Zeros that are filled in at a time, ahead of the flushes. */
-const ALLOCATION_BYTES = 4 * MIB;
 
 /** Zeros in the first file of a new journal: fewer, so that a new node starts quickly. */
 const FIRST_ALLOCATION_BYTES = 256 * KIB;
@@ -16,8 +15,11 @@ const FIRST_ALLOCATION_BYTES = 256 * KIB;
 /** Room at the end of each file for votes and trims when no other file can be had. */
 const RESERVE_BYTES = 256 * KIB;
 
-/** Free files that are kept for later use; more are deleted. */
-const FREE_FILES_MAX = 2;
+/** So many free files are always kept for later use. */
+const FREE_FILES_KEPT = 2;
+
+/** A further one is deleted when the load has not needed it for so long. */
+const UNUSED_MS_MAX = 30_000;
 
 /**
  * The journal's files: makes the next one before it is needed, fills files with
@@ -32,8 +34,11 @@ export class FileSet {
   /** From the oldest kept to the current one; the current one is the last. */
   readonly #files: JournalFile[];
   #next: JournalFile | undefined;
-  /** Names of free files. */
-  readonly #free: string[] = [];
+  /** The names of free files, and since when they are free. The last is used first, so that those not needed grow old. */
+  readonly #free = new Map<string, number>();
+  /** The disk space that free files beyond {@link FREE_FILES_KEPT} may take. */
+  #spareBytesMax = 0;
+  readonly #allocator: Allocator;
   /** Free, as soon as its new name is durable. */
   #renamed: JournalFile | undefined;
   readonly #jobs: FileJobs;
@@ -45,7 +50,9 @@ export class FileSet {
     counts: LiveCounts,
     files: readonly JournalFile[],
     owner: FilesOwner,
+    latency: SyncLatency,
   ) {
+    this.#allocator = new Allocator(options.clock, latency);
     this.#options = options;
     this.#counts = counts;
     this.#reserveBytes = Math.min(
@@ -132,6 +139,15 @@ export class FileSet {
     });
   }
 
+  /**
+   * Sets the disk space for further free files, and deletes those that exceed it or were not needed lately. Call it
+   * regularly, also while nothing is written.
+   */
+  limitFreeFiles(bytesMax: number): void {
+    this.#spareBytesMax = bytesMax;
+    if (this.#surplus !== undefined) this.lookAhead();
+  }
+
   /** True while something found no room and waits to be tried again. */
   get isOutOfSpace(): boolean {
     return this.#jobs.isOutOfSpace;
@@ -187,13 +203,14 @@ export class FileSet {
   }
 
   #soon(): FileJob | undefined {
-    if (this.#isReleasable()) return this.#release;
+    if (this.#isReleasable() || this.#surplus !== undefined) return this.#release;
     if (this.isOutOfSpace) return undefined;
     const { allocatedBytes, endPosition } = this.current;
     const wanted = this.#options.fileBytes + this.#reserveBytes;
-    const isShort = allocatedBytes - endPosition < ALLOCATION_BYTES / 2 + this.#reserveBytes;
+    const { aheadBytes } = this.#allocator;
+    const isShort = allocatedBytes - endPosition < aheadBytes / 2 + this.#reserveBytes;
     if (isShort && allocatedBytes < wanted) {
-      return this.#growTo(Math.min(wanted, allocatedBytes + ALLOCATION_BYTES));
+      return this.#growTo(Math.min(wanted, allocatedBytes + aheadBytes));
     }
     if (this.#next === undefined && endPosition > this.#options.fileBytes / 2)
       return this.#makeNext;
@@ -204,15 +221,15 @@ export class FileSet {
     const file = this.current;
     return async () => {
       const wanted = this.#options.fileBytes + this.#reserveBytes;
-      const ahead = Math.min(wanted, file.allocatedBytes + ALLOCATION_BYTES);
-      if (file.allocatedBytes < bytes) await file.allocate(Math.max(bytes, ahead));
+      const ahead = Math.min(wanted, file.allocatedBytes + this.#allocator.aheadBytes);
+      if (file.allocatedBytes < bytes) await this.#allocator.fill(file, Math.max(bytes, ahead));
     };
   }
 
   readonly #makeNext: FileJob = async () => {
     if (this.#next !== undefined) return;
     const { fileBytes } = this.#options;
-    const bytes = Math.min(ALLOCATION_BYTES, fileBytes + this.#reserveBytes);
+    const bytes = Math.min(this.#allocator.aheadBytes, fileBytes + this.#reserveBytes);
     this.#next = await this.#make(this.current.sequence + 1, bytes);
   };
 
@@ -221,18 +238,18 @@ export class FileSet {
    * the old content of the file is not valid any more.
    */
   async #make(sequence: number, bytes: number): Promise<JournalFile> {
-    const { fs, random, sync } = this.#options;
-    const name = this.#free[0] ?? freeName(sequence);
-    if (this.#free.length === 0) this.#free.push(name);
+    const { clock, fs, random, sync } = this.#options;
+    const name = [...this.#free.keys()].at(-1) ?? freeName(sequence);
+    this.#free.set(name, clock.monotonicMs());
     const salt = random.safeInteger();
     const plain = await fs.open(journalPath(name), { mode: "create" });
     try {
       const size = await plain.size();
       await plain.write([encodeFileHead({ sequence, salt })], 0 as Position);
       const file = new JournalFile({ sequence, salt }, plain, Math.max(size, BLOCK_BYTES));
-      await file.allocate(bytes);
+      await this.#allocator.fill(file, bytes);
       await fs.rename(journalPath(name), journalPath(walName(sequence)));
-      this.#free.shift();
+      this.#free.delete(name);
       await synced(fs.syncDir(JOURNAL_DIR));
       if (sync === "always") await file.openDurable(fs);
       return file;
@@ -260,8 +277,18 @@ export class FileSet {
     return this.#counts.of(oldest.sequence) === 0 && !oldest.isRead;
   }
 
+  /** The free file that should be deleted next, if any. */
+  get #surplus(): string | undefined {
+    const spareCount = this.#free.size - FREE_FILES_KEPT;
+    if (spareCount <= 0) return undefined;
+    const { clock, fileBytes } = this.#options;
+    const [[name, sinceMs] = ["", 0]] = this.#free;
+    const isUnused = clock.monotonicMs() - sinceMs > UNUSED_MS_MAX;
+    return isUnused || spareCount * fileBytes > this.#spareBytesMax ? name : undefined;
+  }
+
   readonly #release: FileJob = async () => {
-    const { fs, sync, fileBytes } = this.#options;
+    const { clock, fs, sync, fileBytes } = this.#options;
     while (this.#renamed !== undefined || this.#isReleasable()) {
       const file = this.#renamed ?? this.oldest;
       const name = freeName(file.sequence);
@@ -278,8 +305,12 @@ export class FileSet {
       this.#renamed = undefined;
       await file.close();
       const isUsual = file.allocatedBytes <= fileBytes + this.#reserveBytes;
-      if (isUsual && this.#free.length < FREE_FILES_MAX) this.#free.push(name);
+      if (isUsual) this.#free.set(name, clock.monotonicMs());
       else await fs.remove(journalPath(name));
+    }
+    for (let name = this.#surplus; name !== undefined; name = this.#surplus) {
+      await ifThere(fs.remove(journalPath(name)));
+      this.#free.delete(name);
     }
     // Without waiting for the next attempt: there may be room now.
     this.#jobs.retry();

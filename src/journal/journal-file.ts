@@ -1,12 +1,11 @@
-import { assertShared } from "../base/errors.ts";
+import { assertShared, isNoSpace } from "../base/errors.ts";
 import { KIB, type Position } from "../base/units.ts";
 import type { File, FileSystem } from "../platform/file-system.ts";
 import { diskFailed } from "../storage/errors.ts";
 import { JOURNAL_DIR, joinPath } from "../storage/layout.ts";
 import { BLOCK_BYTES, FIRST_FLUSH, type FileHead } from "./format.ts";
 
-/** What allocation writes and syncs at a time: while the disk is busy with much, flushes wait for it. */
-const ZEROS = new Uint8Array(512 * KIB);
+export const ZEROS = new Uint8Array(512 * KIB);
 
 /** One open file of the journal. */
 export class JournalFile {
@@ -66,19 +65,26 @@ export class JournalFile {
     return this.#plain.sync();
   }
 
-  /**
-   * Fills the file with zeros up to `bytes`, durably, and makes its head durable. After an error what was filled before
-   * counts.
-   */
+  /** Fills the file with zeros up to `bytes`, and makes them and its head durable with one sync. */
   async allocate(bytes: number): Promise<void> {
     let at = this.allocatedBytes;
-    do {
-      const count = Math.max(0, Math.min(ZEROS.length, bytes - at));
-      if (count > 0) await this.#plain.write([ZEROS.subarray(0, count)], at as Position);
-      await synced(this.#plain.sync());
-      at += count;
-      this.allocatedBytes = Math.max(this.allocatedBytes, at);
-    } while (at < bytes);
+    try {
+      while (at < bytes) {
+        const zeros = ZEROS.subarray(0, bytes - at);
+        await this.#plain.write([zeros], at as Position);
+        at += zeros.length;
+      }
+    } catch (error) {
+      // What was filled before the disk became full counts.
+      if (isNoSpace(error) && at > this.allocatedBytes) await this.#syncThrough(at);
+      throw error;
+    }
+    await this.#syncThrough(at);
+  }
+
+  async #syncThrough(bytes: number): Promise<void> {
+    await synced(this.#plain.sync());
+    this.allocatedBytes = bytes;
   }
 
   async read(target: Uint8Array, at: number): Promise<number> {

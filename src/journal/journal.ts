@@ -257,6 +257,16 @@ export class Journal {
     return this.#writer.meter;
   }
 
+  /** What a sync takes whatever its size: see `sync-latency.ts`. */
+  get syncLatencyMs(): number {
+    return this.#writer.latency.ms;
+  }
+
+  /** See {@link FileSet.limitFreeFiles}. */
+  limitFreeFiles(bytesMax: number): void {
+    this.#files.limitFreeFiles(bytesMax);
+  }
+
   /** Writes a flush without frames, so that {@link meter} measures an idle disk. It is refused like an entry. */
   probe(done: AppendDone): void {
     this.#add({ done, isUrgent: false, isSynced: false });

@@ -19,6 +19,7 @@ import {
 import { FlushMeter } from "./flush-meter.ts";
 import type { JournalFile } from "./journal-file.ts";
 import type { Queued, Replica, ReplicaSet } from "./replica-set.ts";
+import { SyncLatency } from "./sync-latency.ts";
 import type { JournalSettings, NewEntry, RaftWrite } from "./types.ts";
 
 /**
@@ -44,6 +45,7 @@ export class JournalWriter {
     durations: new Histogram(),
   };
   readonly files: FileSet;
+  readonly latency = new SyncLatency();
   readonly meter: FlushMeter;
   readonly #options: JournalSettings;
   readonly #replicas: ReplicaSet;
@@ -79,7 +81,7 @@ export class JournalWriter {
   ) {
     this.#options = options;
     this.#replicas = replicas;
-    this.files = new FileSet(options, replicas.counts, files, this);
+    this.files = new FileSet(options, replicas.counts, files, this, this.latency);
     this.#chain = chain;
     this.meter = new FlushMeter(options.clock);
     this.#queue = new BatchQueue(options.flushBytesMax);
@@ -258,7 +260,11 @@ export class JournalWriter {
   async #flush(): Promise<void> {
     assertShared(this.#inFlight === undefined, "Two flushes are in flight");
     const file = this.files.current;
-    const batch = this.#queue.takeFirst() ?? new Batch(this.#queue.buffer());
+    // Without room for the next file, a probe would use up the space for urgent writes.
+    const isProbe = this.latency.needsProbe && !this.files.isOutOfSpace;
+    this.latency.needsProbe = isProbe;
+    const batch =
+      (isProbe ? undefined : this.#queue.takeFirst()) ?? new Batch(this.#queue.buffer());
     // The first flush of a file has the list of replicas and is always synced: after it, older files can be freed.
     const isSynced = this.#options.sync === "always" || batch.isSynced || file.isUnused;
     const input = { batch, replicas: this.#replicas, marks: this.#marks, file };
@@ -313,6 +319,7 @@ export class JournalWriter {
     file.endPosition = position + bytes;
     const nowMs = this.#options.clock.monotonicMs();
     this.meter.end(nowMs);
+    this.latency.flushed(bytes, nowMs - startMs, nowMs);
     this.written.durations.add((nowMs - startMs) / 1_000);
     if (!this.files.isOutOfSpace) this.isDiskFull = this.#isReserveSpent;
   }

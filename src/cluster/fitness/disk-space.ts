@@ -31,7 +31,10 @@ interface DiskSpaceOptions {
   readonly fs: Pick<FileSystem, "space">;
   readonly errors: ErrorPolicy;
   readonly logger: Logger;
-  readonly journal: Pick<Journal, "written" | "usedBytes" | "isDiskFull" | "isOutOfSpace">;
+  readonly journal: Pick<
+    Journal,
+    "written" | "usedBytes" | "isDiskFull" | "isOutOfSpace" | "limitFreeFiles"
+  >;
   readonly reserve: Reserve;
   readonly server: { readonly nodeId: string };
   readonly headroomBytesMax: number;
@@ -142,6 +145,8 @@ export class DiskSpace implements NodeSpace {
     const headroomBytes = Math.min(headroomBytesMax, Math.floor(totalBytes * HEADROOM_PART_MAX));
     const wasLow = this.#measured.freeBytes <= this.#measured.headroomBytes;
     this.#measured = { freeBytes, headroomBytes, writtenBytes };
+    // The journal's spare files never take more than is left for appends, so they do not make a disk full.
+    this.#options.journal.limitFreeFiles(this.roomBytes);
     const isLow = freeBytes <= headroomBytes;
     if (isLow) this.#options.onLow();
     if (isLow === wasLow) return;

@@ -146,3 +146,20 @@ test("a trim works after a restart during which another program takes all free s
   await cluster.clock.advance(2_000);
   await cluster.append("events", "after");
 });
+
+test("the journal gives its spare files back before they make the disk full", async (t) => {
+  const cluster = new Several();
+  t.after(() => cluster.closeAll());
+  const node = await cluster.start("a", { settings: { ...settings, checkpointBytes: 16 * MIB } });
+  const { fs } = cluster.server("a");
+  fs.setCapacity(200 * MIB);
+  await cluster.create("events");
+  await load(cluster, 17 * MIB);
+  const freeCount = () => [...fs.dump().keys()].filter((name) => name.endsWith(".free")).length;
+  await cluster.clock.advance(1_000);
+  assert.ok(freeCount() >= 6, `${freeCount()} files`);
+  fs.setCapacity(fs.usedBytes + MIB);
+  await cluster.clock.advance(1_000);
+  assert.ok(freeCount() <= 3, `${freeCount()} files`);
+  assert.equal(node.work.space.isFull, false);
+});
