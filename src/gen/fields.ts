@@ -396,6 +396,8 @@ export const PEER_VITALS_IS_STALE_NUMBER = 7;
 export const PEER_VITALS_IS_STALE_TAG = 0x38;
 export const PEER_VITALS_ROOM_BYTES_NUMBER = 8;
 export const PEER_VITALS_ROOM_BYTES_TAG = 0x40;
+export const PEER_VITALS_SYNC_LATENCY_MS_NUMBER = 9;
+export const PEER_VITALS_SYNC_LATENCY_MS_TAG = 0x48;
 
 // proglog.internal.v1.ControlResponse
 export const PEER_CONTROL_RESPONSE_RECEIVED_BYTES_NUMBER = 1;

@@ -105,8 +105,12 @@ export class AppendQueue {
     this.#claim = undefined;
   }
 
-  /** The replica has all entries up to `index`. */
-  arrived(index: number): void {
+  /**
+   * The replica has all entries up to `index`.
+   * @param isDecisive some of them were not committed yet
+   */
+  arrived(index: number, isDecisive: boolean): void {
+    if (isDecisive) this.#budget.countDecisive();
     let count = 0;
     for (const { last, bytes } of this.#sent) {
       if (last > index) break;

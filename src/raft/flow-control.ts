@@ -1,6 +1,6 @@
 import { ProglogError } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
-import { DrainWindow } from "./drain-window.ts";
+import { allowanceOf, DrainWindow, type PathLatency } from "./drain-window.ts";
 
 /** A topic may have this much in flight whatever the window, so that small appends do not wait for an import. */
 const TOPIC_RESERVE_BYTES = 128 * KIB;
@@ -27,8 +27,17 @@ const ONLY_WINDOW: BudgetLimits = {
   waitingCountMax: Number.POSITIVE_INFINITY,
 };
 
-/** A follower's target latency is this multiple of that of proposals, so that it can catch up under load. */
-const FOLLOWER_TARGETS = 4;
+/** How long a proposal should wait behind those before it. */
+export const QUEUE_MS = 50;
+
+/** A follower's queue may be longer, so that it can catch up under load. */
+const FOLLOWER_QUEUE_MS = 4 * QUEUE_MS;
+
+/** The latencies of the disks that a node's proposals must reach. */
+export interface NodeLatencies {
+  /** @param nodeId undefined for this node */
+  latencyOf(nodeId?: string): PathLatency;
+}
 
 /** A proposal that needs memory, and may have to wait for it. */
 export interface BudgetWaiter {
@@ -74,7 +83,11 @@ function windowBytesOf({ movingBytes, stalledBytes }: TopicAccount): number {
  */
 export class FlowControl {
   readonly limits: BudgetLimits;
-  readonly window = new DrainWindow();
+  readonly window: DrainWindow;
+  /** In a follower's budget: its acknowledgements since the last tick for which a commit has waited. */
+  decisiveCount = 0;
+  /** The mean allowance of the followers for which commits have last waited. */
+  #followersMs = 0;
   /** In all partitions together, as the next three. */
   inFlightBytes = 0;
   #windowBytes = 0;
@@ -96,8 +109,13 @@ export class FlowControl {
   #isAdmitting = false;
   #admitsAgain = false;
 
-  constructor(limits: BudgetLimits, topicOf: (partitionId: number) => string = String) {
+  constructor(
+    limits: BudgetLimits,
+    topicOf: (partitionId: number) => string = String,
+    queueMs = QUEUE_MS,
+  ) {
     this.limits = limits;
+    this.window = new DrainWindow(queueMs);
     this.#topicOf = topicOf;
   }
 
@@ -106,10 +124,10 @@ export class FlowControl {
   }
 
   /** Call it at each tick of the node. */
-  tick(elapsedMs: number, targetMs = this.window.targetMs): void {
-    this.window.adjust(elapsedMs, targetMs);
-    for (const budget of this.#followers.values())
-      budget.tick(elapsedMs, FOLLOWER_TARGETS * targetMs);
+  tick(elapsedMs: number, latencies?: NodeLatencies): void {
+    if (latencies !== undefined) this.#setTargets(latencies);
+    this.window.adjust(elapsedMs);
+    for (const budget of this.#followers.values()) budget.tick(elapsedMs);
     for (const { name, active } of this.#topics.values()) {
       for (const partition of active) partition.tick();
       if (active.size === 0) this.#topics.delete(name);
@@ -117,12 +135,27 @@ export class FlowControl {
     this.admit();
   }
 
+  /** A slow or distant follower raises the node's target only as far as commits have to wait for it. */
+  #setTargets(latencies: NodeLatencies): void {
+    let sumMs = 0;
+    let count = 0;
+    for (const [nodeId, budget] of this.#followers) {
+      budget.window.allowanceMs = allowanceOf(latencies.latencyOf(nodeId));
+      sumMs += budget.decisiveCount * budget.window.allowanceMs;
+      count += budget.decisiveCount;
+      budget.decisiveCount = 0;
+    }
+    if (count > 0 || this.inFlightBytes === 0) this.#followersMs = sumMs / Math.max(1, count);
+    this.window.allowanceMs = Math.max(allowanceOf(latencies.latencyOf()), this.#followersMs);
+  }
+
   /**
    * The budget for the entries that were sent to another node and are not in its journal yet. A majority does not wait for
    * its slowest follower, so the window of the proposals does not limit the queue there.
    */
   forFollower(nodeId: string): FlowControl {
-    const budget = this.#followers.get(nodeId) ?? new FlowControl(ONLY_WINDOW, this.#topicOf);
+    const budget =
+      this.#followers.get(nodeId) ?? new FlowControl(ONLY_WINDOW, this.#topicOf, FOLLOWER_QUEUE_MS);
     this.#followers.set(nodeId, budget);
     return budget;
   }
@@ -384,9 +417,9 @@ export class PartitionFlow {
     );
   }
 
-  /** See {@link DrainWindow.committed}. */
-  committed(latencyMs: number, isReplicated: boolean): void {
-    this.#flowControl.window.committed(latencyMs, isReplicated);
+  /** In a follower's budget: it has acknowledged entries that were not committed yet. */
+  countDecisive(): void {
+    this.#flowControl.decisiveCount += 1;
   }
 
   /** Takes memory at once, also beyond the limits. */

@@ -15,7 +15,6 @@ const SHARED_BYTES_MAX = MIB;
 export interface ProposalOwner<O, C> {
   /** The partition has no other member. */
   readonly isSole: boolean;
-  readonly isOnlyVoter: boolean;
   /** The journal lacks entries that are applied already. */
   readonly isAheadOfJournal: boolean;
   whenJournalled(): Promise<unknown>;
@@ -106,7 +105,6 @@ export class ProposalQueue<O, C> {
   readonly #budget: PartitionFlow;
   readonly #machine: Pick<StateMachine<O, C>, "written" | "buffered" | "canShare">;
   readonly #timing: EntryTiming;
-  readonly #clock: Clock;
   readonly #owner: ProposalOwner<O, C>;
   readonly #pacing: EntryPacing;
   readonly #waiting = new Set<Proposal<O, C>>();
@@ -138,7 +136,6 @@ export class ProposalQueue<O, C> {
     this.#budget = budget;
     this.#machine = machine;
     this.#timing = timing;
-    this.#clock = clock;
     this.#owner = owner;
     this.#pacing = new EntryPacing(clock, () => this.#proposeSoon());
   }
@@ -283,7 +280,6 @@ export class ProposalQueue<O, C> {
     assert(outcomes.length === length, "%s outcomes for %s commands", outcomes.length, length);
     const entry = this.#takeProposed(batch);
     if (entry === undefined) return;
-    this.#budget.committed(this.#clock.monotonicMs() - entry.madeMs, !this.#owner.isOnlyVoter);
     if (!this.#owner.isSole) {
       let concurrency = length + this.#shared.length;
       for (const other of this.#proposed) concurrency += other.batch.length;

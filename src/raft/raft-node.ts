@@ -12,7 +12,7 @@ import {
 import { isCoreMessage } from "./core-messages.ts";
 import type { EntryCacheBudget } from "./entry-cache.ts";
 import { EntryTiming } from "./entry-timing.ts";
-import type { FlowControl } from "./flow-control.ts";
+import type { FlowControl, NodeLatencies } from "./flow-control.ts";
 import type { RaftEnvelope, RaftReceiver, RaftTransport } from "./state-machine.ts";
 
 /** Limits for the memory and the time of a node's partitions. */
@@ -91,7 +91,7 @@ interface ReplicaPlaces {
 }
 
 /** What is known of the disks and links of the nodes: see `cluster/fitness/`. */
-export interface NodeFitness {
+export interface NodeFitness extends NodeLatencies {
   /** A node with a lower number is a better leader. */
   of(nodeId: string): number;
   /** The node responds, but stores nothing. */
@@ -420,7 +420,7 @@ export class RaftNode implements RaftReceiver {
     this.#lastTickMs = nowMs;
     this.#schedule();
     try {
-      this.options.flowControl.tick(elapsedMs);
+      this.options.flowControl.tick(elapsedMs, this.options.fitness);
       for (let left = Math.min(Math.max(due, 1), TICKS_MADE_UP_MAX); left > 0; left -= 1) {
         this.#tickAll();
       }

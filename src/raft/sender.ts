@@ -101,7 +101,7 @@ export class RaftSender {
     this.#held.acknowledged(fromReplica, index, commit);
     const queue = this.#queues.get(fromReplica);
     if (queue === undefined) return;
-    queue.arrived(index);
+    queue.arrived(index, index > commit);
     this.#sendNext(queue);
   }
 

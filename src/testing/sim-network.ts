@@ -240,6 +240,11 @@ export class SimNetwork {
     return true;
   }
 
+  /** The time of the fastest message. */
+  latencyMs(from: NetworkPort, target: NetworkPort): number {
+    return (this.#link(from.name, target.name).settings ?? this.#settings).latencyMsMin;
+  }
+
   #carry(from: NetworkPort, target: NetworkPort, item: Transit): void {
     const link = this.#link(from.name, target.name);
     const settings = link.settings ?? this.#settings;

@@ -88,6 +88,12 @@ export class SimPort implements NodeNetwork, NetworkPort {
     return this.#peers.get(nodeId)?.clockOffsetUs;
   }
 
+  roundTripMs(nodeId: string): number | undefined {
+    const address = this.#peers.get(nodeId)?.address;
+    const target = address === undefined ? undefined : this.network.at(address);
+    return target && this.network.latencyMs(this, target) + this.network.latencyMs(target, this);
+  }
+
   close(): Promise<void> {
     this.network.disconnect(this);
     return Promise.resolve();

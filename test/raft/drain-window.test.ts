@@ -1,18 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB, MIB } from "../../src/base/units.ts";
-import { DrainWindow } from "../../src/raft/drain-window.ts";
-import { FlowControl } from "../../src/raft/flow-control.ts";
+import { allowanceOf, DrainWindow } from "../../src/raft/drain-window.ts";
+import { FlowControl, QUEUE_MS } from "../../src/raft/flow-control.ts";
 
 const TICK_MS = 100;
 
 /** The window after a minute in which it is always full. */
-function settledBytes(bytesPerMs: number, latencyMs: number, window = new DrainWindow()): number {
-  window.committed(1, false);
-  window.committed(latencyMs, true);
+function settledBytes(
+  bytesPerMs: number,
+  latencyMs: number,
+  window = new DrainWindow(QUEUE_MS),
+): number {
+  window.allowanceMs = allowanceOf({ syncMs: 0, roundTripMs: latencyMs });
   for (let tick = 0; tick < 600; tick += 1) {
     window.drained(TICK_MS * Math.min(bytesPerMs, window.bytes / latencyMs));
-    window.adjust(TICK_MS, window.targetMs);
+    window.adjust(TICK_MS);
   }
   return Math.round(window.bytes);
 }
@@ -36,7 +39,7 @@ function setUp() {
 }
 
 test("the window follows the rate of the disks, down to its minimum", () => {
-  const window = new DrainWindow();
+  const window = new DrainWindow(QUEUE_MS);
   const sizes = [500_000, 100_000, 1_000].map((rate) => settledBytes(rate, 5, window));
   assert.deepEqual(sizes, [30_000_000, 6_000_000, MIB / 2]);
 });

@@ -51,6 +51,7 @@ export class Member {
     isStalled: () => false,
     isFull: () => false,
     isDiskStalled: false,
+    latencyOf: () => ({ syncMs: 0, roundTripMs: 0 }),
   };
   /** Of its partition, to be broken. */
   core: CorePartition | undefined;

@@ -1,15 +1,19 @@
 import net, { type AddressInfo } from "node:net";
 import type { TestContext } from "node:test";
 
-/** Something before the server at `address` that passes nothing on while it is held. */
-export async function startRelay(t: TestContext, address: string) {
+/** Something before the server at `address` that passes nothing on while it is held, or only no responses. */
+export async function startRelay(
+  t: TestContext,
+  address: string,
+  holds: "all" | "responses" = "all",
+) {
   const sockets: net.Socket[] = [];
   let isHeld = false;
   let held: (() => void)[] = [];
-  const pass = (from: net.Socket, to: net.Socket) => {
+  const pass = (from: net.Socket, to: net.Socket, canHold: boolean) => {
     from.on("error", () => {});
     from.on("data", (bytes) => {
-      if (isHeld) held.push(() => to.write(bytes));
+      if (isHeld && canHold) held.push(() => to.write(bytes));
       else to.write(bytes);
     });
   };
@@ -17,8 +21,8 @@ export async function startRelay(t: TestContext, address: string) {
     const [host = "", port] = address.split(":");
     const far = net.connect(Number(port), host);
     sockets.push(near, far);
-    pass(near, far);
-    pass(far, near);
+    pass(near, far, holds === "all");
+    pass(far, near, true);
   });
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   t.after(() => {

@@ -1,6 +1,7 @@
 import type { Clock, Logger } from "../../base/environment.ts";
 import type { Journal } from "../../journal/journal.ts";
 import type { CatalogueState } from "../../metadata/catalogue-state.ts";
+import type { PathLatency } from "../../raft/drain-window.ts";
 import type { NodeFitness } from "../../raft/raft-node.ts";
 import type { SlowDisk } from "../cluster-view.ts";
 import type { NodeNetwork } from "../peers/peers.ts";
@@ -19,8 +20,8 @@ interface MonitorOptions {
   readonly space: DiskSpace;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly journal: Pick<Journal, "isDiskFull" | "meter" | "probe">;
-  readonly network: Pick<NodeNetwork, "isUp">;
+  readonly journal: Pick<Journal, "isDiskFull" | "meter" | "probe" | "syncLatencyMs">;
+  readonly network: Pick<NodeNetwork, "isUp" | "roundTripMs">;
   readonly server: { readonly nodeId: string };
   readonly catalogue: Pick<CatalogueState, "members">;
   /** The path of the data directory, for messages. */
@@ -77,6 +78,7 @@ export class FitnessMonitor implements NodeFitness {
     return {
       fitness: this.own,
       syncMs: Math.round(this.#disk.syncMs),
+      syncLatencyMs: Math.round(this.#options.journal.syncLatencyMs),
       bytesPerSecond: this.#disk.bytesPerSecond,
       unreached,
       isFull,
@@ -94,6 +96,16 @@ export class FitnessMonitor implements NodeFitness {
   of(nodeId: string): number {
     if (nodeId === this.#options.server.nodeId) return this.own;
     return this.#peers.get(nodeId)?.vitals.fitness ?? Fitness.fit;
+  }
+
+  /** A peer that reports no latency of its disk is assumed to have the same as this server. */
+  latencyOf(nodeId?: string): PathLatency {
+    const { journal, network } = this.#options;
+    if (nodeId === undefined) return { syncMs: journal.syncLatencyMs, roundTripMs: 0 };
+    return {
+      syncMs: this.#peers.get(nodeId)?.vitals.syncLatencyMs ?? journal.syncLatencyMs,
+      roundTripMs: network.roundTripMs(nodeId) ?? 0,
+    };
   }
 
   isStalled(nodeId: string): boolean {

@@ -226,6 +226,8 @@ export interface NodeNetwork {
   isAddressTaken(nodeId: string): boolean;
   /** What the peer's clock is ahead of ours, in microseconds; undefined: not known. */
   clockOffsetUs(nodeId: string): number | undefined;
+  /** The time of the fastest recent ping, which does not wait behind entries; undefined: not known. */
+  roundTripMs(nodeId: string): number | undefined;
   close(): Promise<void>;
 }
 
@@ -255,6 +257,7 @@ export function offlineNetwork(): NodeNetwork {
     hasDuplicateId: () => false,
     isAddressTaken: () => false,
     clockOffsetUs: () => undefined,
+    roundTripMs: () => undefined,
     async close() {},
   };
 }

@@ -17,6 +17,8 @@ export interface Vitals {
   readonly fitness: number;
   /** The latest latency of its journal's disk. */
   readonly syncMs: number;
+  /** The part of that latency which does not depend on the load. Absent before version 0.18.0. */
+  readonly syncLatencyMs?: number;
   /** What it has recently written to its journal and to copies of partitions. It is 0 before version 0.17.0. */
   readonly bytesPerSecond: number;
   /** The members with which it is not in contact. */

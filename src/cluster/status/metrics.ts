@@ -134,6 +134,14 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Bytes of the journal that a restart would replay. Appends are throttled when checkpoints cannot keep the journal short.",
     ({ journal }) => journal.usedBytes,
   ),
+  proglog_flow_control_window_bytes: gauge(
+    "Bytes of appends that the leaders on this server may have in flight. It follows the rate that the disks and links achieve.",
+    ({ raft }) => Math.round(raft.options.flowControl.window.bytes),
+  ),
+  proglog_flow_control_target_seconds: gauge(
+    "Time in which the appends in flight should finish. It follows the latency of the disks and links that commits wait for.",
+    ({ raft }) => raft.options.flowControl.window.targetMs / 1_000,
+  ),
   proglog_journal_written_bytes_total: counter(
     "Bytes written to the journal.",
     ({ journal }) => journal.written.bytes,

@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { MIB } from "../../base/units.ts";
 import type { BodyReader } from "../../http/stream.ts";
 import { MESSAGE_COST_BYTES, withSlack } from "../../service/limits.ts";
 import { silentError } from "../../service/request-errors.ts";
@@ -254,8 +253,8 @@ export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
   onData(bytes: Uint8Array): void {
     if (!this.#isReading) return;
     this.#reader.isTrusted = this.#receiver?.isTrusted === true;
-    // There are few such streams, and replication must not wait for their windows.
-    if (this.#reader.isTrusted) this.stream.widen?.(MIB);
+    // There are few such streams, and replication must not wait for their windows, so they get the widest.
+    if (this.#reader.isTrusted) this.stream.widen?.(Number.POSITIVE_INFINITY);
     const messages: Uint8Array[] = [];
     const error = this.#reader.read(bytes, messages);
     try {

@@ -502,6 +502,7 @@ export function fromVitals({
   isFull,
   isStale = false,
   roomBytes = Number.POSITIVE_INFINITY,
+  syncLatencyMs,
 }: Vitals) {
   return {
     fitness,
@@ -511,6 +512,7 @@ export function fromVitals({
     diskFull: isFull,
     isStale,
     ...(Number.isFinite(roomBytes) && { roomBytes: BigInt(roomBytes) }),
+    ...(syncLatencyMs !== undefined && { syncLatencyMs: BigInt(syncLatencyMs) }),
   };
 }
 
@@ -522,6 +524,7 @@ function toVitals({
   diskFull,
   isStale,
   roomBytes,
+  syncLatencyMs,
 }: wire.Vitals): Vitals {
   return {
     fitness,
@@ -531,6 +534,7 @@ function toVitals({
     isFull: diskFull,
     ...(isStale && { isStale }),
     ...(roomBytes !== undefined && { roomBytes: Number(roomBytes) }),
+    ...(syncLatencyMs !== undefined && { syncLatencyMs: Number(syncLatencyMs) }),
   };
 }
 

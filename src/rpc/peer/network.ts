@@ -97,6 +97,10 @@ export class PeerNetwork implements NodeNetwork, RaftTransport {
     return this.#links.get(nodeId)?.clockOffsetUs;
   }
 
+  roundTripMs(nodeId: string): number | undefined {
+    return this.#links.get(nodeId)?.roundTripMs.value;
+  }
+
   /**
    * Something has arrived from a peer. A peer that is not known yet is checked, too: it is up when both directions
    * work.

@@ -2,6 +2,7 @@ import { AbortSource } from "../../base/abortable.ts";
 import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import type { Clock, Logger, Random } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { RecentMinimum } from "../../base/recent-minimum.ts";
 import type { NetworkedNode } from "../../cluster/peers/peers.ts";
 import {
   ControlRequestSchema,
@@ -68,6 +69,8 @@ export class PeerLink {
   isAddressTaken = false;
   /** The time by which its clock is ahead of ours; undefined: not known. */
   clockOffsetUs: number | undefined;
+  /** Of the last three pings. */
+  readonly roundTripMs = new RecentMinimum(3);
   readonly #problems: Record<StreamName, string> = { control: "", payload: "" };
   /** The last logged state of each stream. */
   readonly #told: Record<StreamName, "up" | "down" | undefined> = {
@@ -194,8 +197,9 @@ export class PeerLink {
     const response = decodeRequest(ControlResponseSchema, message);
     const { clock, logger } = this.#context;
     if (response.echoedClockUnixUs !== 0n) {
-      const middleUs = (clock.wallUs() + Number(response.echoedClockUnixUs)) / 2;
-      this.clockOffsetUs = Math.round(Number(response.clockUnixUs) - middleUs);
+      const [sentUs, nowUs] = [Number(response.echoedClockUnixUs), clock.wallUs()];
+      this.clockOffsetUs = Math.round(Number(response.clockUnixUs) - (sentUs + nowUs) / 2);
+      this.roundTripMs.add(Math.max(0, nowUs - sentUs) / 1_000);
     }
     this.#answeredMs = this.#listenedMs;
     this.#takenSinceMs ??= this.#answeredMs;

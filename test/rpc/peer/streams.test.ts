@@ -6,6 +6,8 @@ import { messageIndex } from "../../../src/raft/core-messages.ts";
 import type { RaftEnvelope } from "../../../src/raft/state-machine.ts";
 import { eventually } from "../../support/eventually.ts";
 import fc from "../../support/fast-check.ts";
+import { FOR_EVER_MS } from "../../support/for-ever.ts";
+import { startRelay } from "../../support/held-relay.ts";
 import { append, heartbeat, PeerWorld, QUICK, type TestNode } from "./peer-world.ts";
 
 async function pair(t: TestContext): Promise<readonly [TestNode, TestNode]> {
@@ -170,6 +172,24 @@ test("health and clock of a peer are known when something came of it", async (t)
   );
   await eventually("the peer to be up", () => one.network.isUp("two") === true);
   assert.ok(Math.abs(one.network.clockOffsetUs("two") ?? 1e9) < 1e6);
+  assert.ok((one.network.roundTripMs("two") ?? -1) >= 0);
+});
+
+test("a peer gets megabytes of entries within one round trip", async (t) => {
+  const world = new PeerWorld(t);
+  const limits = { pingTimeoutMs: FOR_EVER_MS };
+  const [one, two] = [await world.start("one", { limits }), await world.start("two", { limits })];
+  const relay = await startRelay(t, two.address, "responses");
+  world.places.set("two", relay.address);
+  const send = async (index: number, bytes: number) => {
+    one.network.send("two", append(index, new Uint8Array(bytes)));
+    await eventually(`entry ${index}`, () => two.host.received.length === index);
+  };
+  await send(1, 1);
+  // More than the first window, so the stream's own has arrived.
+  await send(2, 1.25 * MIB);
+  relay.hold();
+  await send(3, 2 * MIB);
 });
 
 test("a peer that is idle stays up: it answers when it is asked", async (t) => {

@@ -246,6 +246,7 @@ class Simulation implements ClientContext {
       isAddressTaken: () => false,
       isUp: (nodeId) => port.isUp(nodeId),
       clockOffsetUs: (nodeId) => port.clockOffsetUs(nodeId),
+      roundTripMs: (nodeId) => port.roundTripMs(nodeId),
       close: () => port.close(),
     };
   }
