@@ -1,37 +1,38 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { concat } from "../base/bytes.ts";
 import { elementAt } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { KIB } from "../base/units.ts";
+import { copyBytes } from "../platform/copy-bytes.ts";
 import type { EncodedBatch } from "../storage/frame.ts";
+import {
+  EntryBlock,
+  frameStartOf,
+  PACKED_BLOCK_BYTES_MAX,
+  PackedBlock,
+  type RecentBlock,
+} from "./recent-blocks.ts";
 import type { ReadLimits, RecordRun } from "./topics.ts";
 
-/** Memory that an entry takes beside its frames. */
-const ENTRY_OVERHEAD_BYTES = 256;
+/** A packed block takes at most this part of a topic's memory, and a packed entry this part of the largest block. */
+const PACKED_PART_MAX = 1 / 4;
 
 /** Memory that a run takes for each record. */
 const RUN_RECORD_BYTES = 2 * Uint32Array.BYTES_PER_ELEMENT + 2 * Float64Array.BYTES_PER_ELEMENT;
 
-/** Smaller entries are returned several at a time, in a copy. */
+/** Smaller blocks are returned several at a time, in a copy. */
 const JOINED_BYTES_MAX = 32 * KIB;
 
-/** So many records of one entry are returned without a copy to readers that ask for an entry. */
+/** So many records of one block are returned without a copy to readers that ask for a block. */
 const ALONE_RECORDS_MIN = 8;
 
 /** Offsets of one topic whose runs are kept: those at which readers are. */
 const PLACES_MAX = 4;
 
-/** The records of one applied entry, in the frames that are written to the topic's log. */
-interface Entry {
-  readonly batch: EncodedBatch;
-  readonly appendTimeUs: number;
-}
-
 /** The run that readers at one offset got. */
 interface Place {
   readonly run: RecordRun;
-  /** Its memory in addition to that of the entries. */
+  /** Its memory in addition to that of the blocks. */
   readonly bytes: number;
   /** The last part of it for readers with lower limits, so that they share it too. */
   cut: { readonly limits: ReadLimits; readonly run: RecordRun } | undefined;
@@ -39,13 +40,13 @@ interface Place {
 
 /** The memory for the recent records of all topics. The topic with the oldest last append loses its records first. */
 export class RecentRecordsMemory {
-  readonly #bytesMax: number;
+  readonly bytesMax: number;
   /** In the order of their last append. */
   readonly #caches = new Set<RecentRecords>();
   bytes = 0;
 
   constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
   }
 
   /** Counts `bytes` more for that topic, and drops old records while the limit is exceeded. */
@@ -54,8 +55,8 @@ export class RecentRecordsMemory {
     this.#caches.delete(recent);
     this.#caches.add(recent);
     for (const oldest of this.#caches) {
-      if (this.bytes <= this.#bytesMax) break;
-      while (this.bytes > this.#bytesMax && oldest.dropOldest());
+      if (this.bytes <= this.bytesMax) break;
+      while (this.bytes > this.bytesMax && oldest.dropOldest());
       if (oldest.isEmpty) this.#caches.delete(oldest);
     }
   }
@@ -72,15 +73,15 @@ export class RecentRecordsMemory {
 /**
  * The last entries of one topic in memory, for readers at its end: they need no disk.
  *
- * It keeps the same frames that are written to the log, so it costs only memory. They need no check. It holds
- * their pooled buffers, and detaches each one before a reader gets a view of it, because readers release nothing.
+ * It keeps the same frames that are written to the log, so they need no check. A large entry is a block of its own.
+ * Small ones are packed, so that the number of objects depends on the memory and the topics, and not on the entries.
  */
 export class RecentRecords {
   readonly #memory: RecentRecordsMemory;
   readonly #bytesMax: number;
-  /** Oldest first. Those before `#head` were dropped. */
-  #entries: Entry[] = [];
-  #head = 0;
+  readonly #packedBytesMax: number;
+  /** Oldest first. */
+  readonly #blocks: RecentBlock[] = [];
   #bytes = 0;
   /** By offset. */
   readonly #places = new Map<number, Place>();
@@ -89,10 +90,12 @@ export class RecentRecords {
   constructor(memory: RecentRecordsMemory, bytesMax: number) {
     this.#memory = memory;
     this.#bytesMax = bytesMax;
+    const partBytes = Math.floor(PACKED_PART_MAX * Math.min(bytesMax, memory.bytesMax));
+    this.#packedBytesMax = Math.min(PACKED_BLOCK_BYTES_MAX, partBytes);
   }
 
   get isEmpty(): boolean {
-    return this.#head === this.#entries.length;
+    return this.#blocks.length === 0;
   }
 
   has(offset: number): boolean {
@@ -101,35 +104,50 @@ export class RecentRecords {
 
   /** The entry's frames must follow those of the last one. */
   add(batch: EncodedBatch, appendTimeUs: number): void {
-    batch.buffer?.retain();
-    this.#entries.push({ batch, appendTimeUs });
-    const bytes = sizeOf(batch);
+    // A small run no longer reaches to the end, so the next reader at its offset gets a new one.
+    for (const [offset, { run }] of this.#places) if (!isLarge(run)) this.#forgetPlace(offset);
+    const bytes = this.#store(batch, appendTimeUs);
     this.#bytes += bytes;
-    while (this.#bytes > this.#bytesMax && this.#entries.length - this.#head > 1) {
-      this.dropOldest();
-    }
+    while (this.#bytes > this.#bytesMax && this.#blocks.length > 1) this.dropOldest();
     this.#memory.took(this, bytes);
+  }
+
+  /** @returns the memory of a new block, or 0 if the last one had room */
+  #store(batch: EncodedBatch, appendTimeUs: number): number {
+    const last = this.#blocks.at(-1);
+    if (last instanceof PackedBlock && last.hasRoomFor(batch)) {
+      last.add(batch, appendTimeUs);
+      return 0;
+    }
+    const size = PackedBlock.sizeOf(batch);
+    const isSmall = size <= PACKED_PART_MAX * this.#packedBytesMax;
+    if (!isSmall) return this.#push(new EntryBlock(batch, appendTimeUs));
+    // Blocks double while small entries follow each other, so a topic with few of them takes little memory.
+    const doubled = last instanceof PackedBlock ? 2 * Math.max(last.bytes.length, size) : size;
+    const block = new PackedBlock(batch.firstOffset, Math.min(doubled, this.#packedBytesMax));
+    block.add(batch, appendTimeUs);
+    return this.#push(block);
+  }
+
+  #push(block: RecentBlock): number {
+    this.#blocks.push(block);
+    return block.memoryBytes;
   }
 
   /** @returns false when there is nothing to drop */
   dropOldest(): boolean {
-    const oldest = this.#entries[this.#head];
+    const oldest = this.#blocks.shift();
     if (oldest === undefined) return false;
-    this.#head += 1;
-    this.#gaveBack(sizeOf(oldest.batch));
-    const end = oldest.batch.firstOffset + oldest.batch.count;
+    this.#gaveBack(oldest.memoryBytes);
+    const end = endOf(oldest);
     for (const offset of this.#places.keys()) if (offset < end) this.#forgetPlace(offset);
-    oldest.batch.buffer?.release();
-    if (this.#head * 2 >= this.#entries.length) {
-      this.#entries = this.#entries.slice(this.#head);
-      this.#head = 0;
-    }
+    oldest.release();
     return true;
   }
 
-  /** Drops all entries with records below `offset`. */
+  /** Drops all blocks with records below `offset`. */
   dropBefore(offset: number): void {
-    while ((this.#entries[this.#head]?.batch.firstOffset ?? offset) < offset) this.dropOldest();
+    while ((this.#blocks[0]?.firstOffset ?? offset) < offset) this.dropOldest();
   }
 
   /** Drops everything. */
@@ -156,44 +174,38 @@ export class RecentRecords {
   }
 
   /**
-   * The records from `offset` on of the entry that has it, if they are so many that a copy together with those of the
-   * next entries would cost more.
+   * The records from `offset` on of the block that has it, if they are so many that a copy together with those of the
+   * next blocks would cost more.
    */
   readEntry(offset: number): RecordRun | undefined {
-    const entry = this.#entries[this.#find(offset)];
-    if (entry === undefined) return undefined;
-    const { firstOffset, count } = entry.batch;
-    return firstOffset + count - offset < ALONE_RECORDS_MIN
-      ? undefined
-      : runOf([entry], forReaders(entry), offset);
+    const block = this.#blocks[this.#find(offset)];
+    if (block === undefined || endOf(block) - offset < ALONE_RECORDS_MIN) return undefined;
+    return runOf([block], offset);
   }
 
   /** The record at `offset`, if it is here. It does not affect what readers of the next records share. */
   readOne(offset: number): RecordRun | undefined {
-    const entry = this.#entries[this.#find(offset)];
-    if (entry === undefined) return undefined;
-    const { ends, firstOffset, headBytes } = entry.batch;
-    const place = offset - firstOffset;
+    const block = this.#blocks[this.#find(offset)];
+    if (block === undefined) return undefined;
+    const index = offset - block.firstOffset;
+    block.detach();
     return {
       count: 1,
-      bytes: forReaders(entry),
-      starts: Uint32Array.of((place === 0 ? 0 : elementAt(ends, place - 1)) + headBytes),
-      ends: Uint32Array.of(elementAt(ends, place)),
+      bytes: block.bytes,
+      starts: Uint32Array.of(block.bodyStartOf(index)),
+      ends: Uint32Array.of(block.endOf(index)),
       offsets: Float64Array.of(offset),
-      appendTimesUs: Float64Array.of(entry.appendTimeUs),
+      appendTimesUs: Float64Array.of(block.appendTimeUsOf(index)),
       resumeOffset: offset + 1,
     };
   }
 
   #placeAt(offset: number): Place | undefined {
     const known = this.#places.get(offset);
-    if (known !== undefined && (known.run.resumeOffset === this.#end || isLarge(known.run))) {
-      return known;
-    }
+    if (known !== undefined) return known;
     const first = this.#find(offset);
     if (first < 0) return undefined;
     const made = this.#makePlace(first, offset);
-    this.#forgetPlace(offset);
     if (this.#places.size >= PLACES_MAX) {
       const [oldest] = this.#places.keys();
       if (oldest !== undefined) this.#forgetPlace(oldest);
@@ -204,36 +216,27 @@ export class RecentRecords {
     return made;
   }
 
-  /** Offset after the last record. */
-  get #end(): number {
-    const last = this.#entries.at(-1);
-    return last === undefined ? 0 : last.batch.firstOffset + last.batch.count;
-  }
-
-  /** Place in the list of the entry that holds `offset`, or -1. */
+  /** The index of the block that holds `offset`, or -1. */
   #find(offset: number): number {
-    const oldest = this.#entries[this.#head];
-    if (oldest === undefined || offset < oldest.batch.firstOffset || offset >= this.#end) return -1;
-    const entries = this.#entries;
-    const isBefore = (at: number) => (entries[at]?.batch.firstOffset ?? 0) <= offset;
-    return firstNotBefore(this.#head + 1, entries.length, isBefore) - 1;
+    const blocks = this.#blocks;
+    const last = blocks.at(-1);
+    if (last === undefined || offset >= endOf(last)) return -1;
+    if (offset >= last.firstOffset) return blocks.length - 1;
+    return firstNotBefore(0, blocks.length, (at) => blocks[at]!.firstOffset <= offset) - 1;
   }
 
-  /** A run from `offset` on, which is in entry `first`: of that one, or of several small ones. */
+  /** A run from `offset` on, which is in block `first`: of that one, or of several small ones. */
   #makePlace(first: number, offset: number): Place {
-    const entries: Entry[] = [];
+    const blocks: RecentBlock[] = [];
     let bytes = 0;
-    for (let at = first; at < this.#entries.length; at += 1) {
-      const entry = this.#entries[at];
-      if (entry === undefined) break;
-      bytes += entry.batch.bytes.length;
-      if (entries.length > 0 && bytes > JOINED_BYTES_MAX) break;
-      entries.push(entry);
+    for (let at = first; at < this.#blocks.length; at += 1) {
+      const block = this.#blocks[at]!;
+      bytes += sizeFrom(block, offset);
+      if (blocks.length > 0 && bytes > JOINED_BYTES_MAX) break;
+      blocks.push(block);
     }
-    const only = entries.length === 1 ? entries[0] : undefined;
-    const joined = only ? forReaders(only) : concat(entries.map(({ batch }) => batch.bytes));
-    const run = runOf(entries, joined, offset);
-    const copiedBytes = only ? 0 : joined.length;
+    const run = runOf(blocks, offset);
+    const copiedBytes = blocks.length === 1 ? 0 : run.bytes.length;
     return { run, bytes: copiedBytes + run.count * RUN_RECORD_BYTES, cut: undefined };
   }
 
@@ -248,15 +251,15 @@ export class RecentRecords {
   }
 }
 
-/** The frames of an entry, which stay valid from now on for as long as they are referenced. */
-function forReaders({ batch }: Entry): Uint8Array {
-  batch.buffer?.detach();
-  return batch.bytes;
+/** The offset after the last record of the block. */
+function endOf({ firstOffset, count }: RecentBlock): number {
+  return firstOffset + count;
 }
 
-function sizeOf({ bytes, buffer, count }: EncodedBatch): number {
-  const frameBytes = buffer?.capacity ?? bytes.length;
-  return frameBytes + count * Uint32Array.BYTES_PER_ELEMENT + ENTRY_OVERHEAD_BYTES;
+/** The size of the block's frames from `offset` on. */
+function sizeFrom(block: RecentBlock, offset: number): number {
+  const skip = Math.max(0, offset - block.firstOffset);
+  return frameStartOf(block, block.count) - frameStartOf(block, skip);
 }
 
 function isLarge({ count, starts, ends }: RecordRun): boolean {
@@ -271,30 +274,38 @@ function isSame(left: ReadLimits, right: ReadLimits): boolean {
   );
 }
 
-/** The records of `entries`, whose frames are `bytes`, from `offset` on. */
-function runOf(entries: readonly Entry[], bytes: Uint8Array, offset: number): RecordRun {
-  const last = entries.at(-1)?.batch;
-  const resumeOffset = last === undefined ? offset : last.firstOffset + last.count;
+/** The records of `blocks` from `offset` on, which is in the first one. Only several blocks are copied. */
+function runOf(blocks: readonly RecentBlock[], offset: number): RecordRun {
+  const last = elementAt(blocks, blocks.length - 1);
+  const resumeOffset = endOf(last);
   const count = resumeOffset - offset;
+  const isJoined = blocks.length > 1;
+  if (!isJoined) last.detach();
+  const bytes = isJoined
+    ? new Uint8Array(blocks.reduce((sum, block) => sum + sizeFrom(block, offset), 0))
+    : last.bytes;
   const starts = new Uint32Array(count);
   const ends = new Uint32Array(count);
   const offsets = new Float64Array(count);
   const appendTimesUs = new Float64Array(count);
   let at = 0;
-  let entryStart = 0;
-  for (const { batch, appendTimeUs } of entries) {
-    const skip = Math.max(0, offset - batch.firstOffset);
-    let start = skip === 0 ? 0 : batch.ends[skip - 1]!;
-    for (let record = skip; record < batch.count; record += 1) {
-      const end = batch.ends[record]!;
-      starts[at] = entryStart + start + batch.headBytes;
-      ends[at] = entryStart + end;
-      offsets[at] = batch.firstOffset + record;
-      appendTimesUs[at] = appendTimeUs;
-      at += 1;
-      start = end;
+  let copiedBytes = 0;
+  for (const block of blocks) {
+    const skip = Math.max(0, offset - block.firstOffset);
+    let shift = 0;
+    if (isJoined) {
+      const [start, end] = [frameStartOf(block, skip), frameStartOf(block, block.count)];
+      copyBytes(block.bytes, start, end, bytes, copiedBytes);
+      shift = copiedBytes - start;
+      copiedBytes += end - start;
     }
-    entryStart += batch.bytes.length;
+    for (let index = skip; index < block.count; index += 1) {
+      starts[at] = shift + block.bodyStartOf(index);
+      ends[at] = shift + block.endOf(index);
+      offsets[at] = offset + at;
+      appendTimesUs[at] = block.appendTimeUsOf(index);
+      at += 1;
+    }
   }
   return { count, bytes, starts, ends, offsets, appendTimesUs, resumeOffset };
 }

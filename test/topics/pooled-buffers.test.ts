@@ -81,6 +81,9 @@ test("a record that ends beyond its source is refused, instead of leaving stale 
   );
 });
 
+/** Too large to be copied into a packed block. */
+const LARGE = spansOf(Array.from({ length: 10 }, (_, at) => new Uint8Array(1_000).fill(at)));
+
 const READS = {
   nothing: () => undefined,
   read: (recent: RecentRecords) => recent.read(0, MANY),
@@ -92,14 +95,25 @@ for (const [name, read] of Object.entries(READS)) {
   test(`recent frames are reused when they are dropped, unless a reader got them: ${name}`, () => {
     const pool = poisoningPool();
     const recent = new RecentRecords(new RecentRecordsMemory(MIB), MIB);
-    const batch = framesOf(TEN, pool);
+    const batch = framesOf(LARGE, pool);
     recent.add(batch, 3);
     batch.buffer?.release();
     assert.equal(pool.freeBytes, 0);
     const run = read(recent);
     recent.clear();
     if (name === "nothing") assert.equal(pool.freeBytes, batch.buffer?.capacity);
-    else assert.deepEqual(run?.bytes, framesOf(TEN).bytes);
+    else assert.deepEqual(run?.bytes, framesOf(LARGE).bytes);
+  });
+
+  test(`small recent frames are copied, and their buffer is reused at once: ${name}`, () => {
+    const pool = poisoningPool();
+    const recent = new RecentRecords(new RecentRecordsMemory(MIB), MIB);
+    const batch = framesOf(TEN, pool);
+    recent.add(batch, 3);
+    batch.buffer?.release();
+    assert.equal(pool.freeBytes, batch.buffer?.capacity);
+    const run = read(recent);
+    if (run !== undefined) assert.deepEqual(bodiesOf(run), bodiesOf(TEN).slice(0, run.count));
   });
 }
 

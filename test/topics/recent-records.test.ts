@@ -17,6 +17,8 @@ const WIDE = 10_000_000;
 class Writer {
   readonly recent: RecentRecords;
   next = 0;
+  /** By offset. */
+  readonly timesUs: number[] = [];
 
   constructor(memory = new RecentRecordsMemory(WIDE), bytesMax = WIDE) {
     this.recent = new RecentRecords(memory, bytesMax);
@@ -29,6 +31,7 @@ class Writer {
     const input = { firstOffset, raftIndex: this.next + 2, appendTimeUs, records: spansOf(bodies) };
     this.recent.add(encodeBatch(input), appendTimeUs);
     this.next += count;
+    this.timesUs.push(...bodies.map(() => appendTimeUs));
   }
 }
 
@@ -86,6 +89,26 @@ test("a large entry is given out as it was written, small ones together", () => 
   writer.add(1);
   assert.equal(writer.recent.read(10, MANY), large);
   assert.deepEqual(offsetsOf(large), [10]);
+});
+
+test("a run stays the same while its block is filled, and after the block is dropped", () => {
+  const writer = new Writer();
+  for (let count = 0; count < 16; count += 1) writer.add(1);
+  const run = writer.recent.read(15, MANY);
+  for (let count = 0; count < 3_000; count += 1) writer.add(1);
+  assert.deepEqual(offsetsOf(writer.recent.readOne(2_900)), [2_900]);
+  writer.recent.clear();
+  assert.deepEqual(offsetsOf(run), [15]);
+});
+
+test("small entries between large ones take little memory", () => {
+  const memory = new RecentRecordsMemory(WIDE);
+  const writer = new Writer(memory);
+  for (let count = 0; count < 50; count += 1) {
+    writer.add(1, 10_000);
+    writer.add(1, 100);
+  }
+  assert.ok(memory.bytes < 50 * 11_000, `${memory.bytes} bytes`);
 });
 
 test("a topic keeps so many bytes and its last entry; older ones are gone", () => {
@@ -154,10 +177,18 @@ test("whatever is appended and asked, a run holds what follows, as much as fits"
         const offset = writer.next - one.back;
         const endOffset = one.endBack === undefined ? undefined : writer.next - one.endBack;
         const limits = { recordsMax: one.recordsMax, bytesMax: one.bytesMax, endOffset };
+        for (const other of [writer.recent.readOne(offset), writer.recent.readEntry(offset)]) {
+          assert.ok(other === undefined || offsetsOf(other)[0] === offset);
+          assert.ok(other === undefined || other.appendTimesUs[0] === writer.timesUs[offset]);
+        }
         const run = offset < 0 ? undefined : writer.recent.read(offset, limits);
         if (run === undefined) continue;
         const found = offsetsOf(run);
         assert.equal(found[0], offset);
+        assert.deepEqual(
+          [...run.appendTimesUs.subarray(0, run.count)],
+          writer.timesUs.slice(offset, offset + run.count),
+        );
         assert.deepEqual(
           found,
           found.toSorted((left, right) => left - right),
@@ -187,6 +218,6 @@ test("a run from memory says the same as its frames read from a store", () => {
   recent.add(batch, 77);
   const run = recent.read(0, MANY) ?? assert.fail("nothing in memory");
   const { endAt, ...read } = decodeFrames({ bytes: batch.bytes, first: 0 as Offset });
-  assert.deepEqual({ ...run }, { ...read });
+  assert.deepEqual({ ...run, bytes: run.bytes.subarray(0, endAt) }, { ...read });
   assert.equal(endAt, batch.bytes.length);
 });
