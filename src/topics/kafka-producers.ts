@@ -1,17 +1,22 @@
 import type { ByteReader, ByteWriter } from "../base/bytes.ts";
-import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
+import { FLAG, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
 import { assert } from "../base/errors.ts";
 import { TRANSACTIONAL_SUFFIX } from "../storage/batches/kafka-format.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { FinishedProducers, type ProducerPosition, SEQUENCE_END } from "./finished-producers.ts";
+import {
+  answerAmong,
+  batchesOf,
+  type KeptBatches,
+  keepBatch,
+  keptOf,
+  lastBatchOf,
+} from "./producer-batches.ts";
 import { clientIdOf, ownerOf } from "./producer-owners.ts";
 import { PRODUCERS_MAX, ProducerSlots } from "./producer-slots.ts";
 import type { AppendedBatch, Verdict } from "./producers.ts";
 import type { KafkaProducerBatch } from "./topics.ts";
 import type { TransactionTable } from "./transactions/table.ts";
-
-/** Kafka's clients keep at most this many batches of a partition in flight. */
-const BATCHES_KEPT = 5;
 
 /** The memory of a producer with all its batches. `test/kafka/groups/memory.test.ts` measures it. */
 export const KAFKA_PRODUCER_BYTES = 1_088;
@@ -41,7 +46,15 @@ const RESTORE_SEPARATOR = "@";
 
 const PRODUCERS = listOf(struct({ id: TEXT, producer: PRODUCER }));
 
-type Producer = Decoded<typeof PRODUCER>;
+/** An append changes it in place, because a new object for each batch would outlive the next garbage collection. */
+interface Producer {
+  /** Its key in the slots. */
+  readonly id: string;
+  epoch: number;
+  isRestored: boolean;
+  /** Never empty. */
+  readonly batches: KeptBatches;
+}
 
 export interface KafkaProducerStatus extends ProducerPosition {
   readonly producerId: number;
@@ -112,7 +125,7 @@ export class KafkaProducerTable {
       if (missing <= 0) break;
       if (ownerOf(other) !== undefined || isPinned?.(other, producer)) continue;
       // A time in the far future comes from a wrong clock, and must not lock out new producers until then.
-      const ageUs = Math.abs(nowUs - (producer.batches.at(-1)?.appendTimeUs ?? 0));
+      const ageUs = Math.abs(nowUs - lastBatchOf(producer.batches).appendTimeUs);
       if (!isTransactional(other) && ageUs < RETRY_MS * 1_000) return false;
       missing -= 1;
     }
@@ -198,11 +211,18 @@ export class KafkaProducerTable {
   ): void {
     const producer = this.#slots.all.get(id);
     assert(epoch >= (producer?.epoch ?? 0), "A fenced Kafka producer has appended a batch");
-    const earlier = epoch === producer?.epoch ? producer.batches.slice(1 - BATCHES_KEPT) : [];
-    const batches = [...earlier, { sequence, ...answer }];
-    const isPinned = producer === undefined ? this.#pinnedAgainst(id, transactions) : undefined;
-    if (producer === undefined && isPackable(id)) this.#packed?.delete(producerNumberOf(id));
-    this.#use(id, { epoch, isRestored: false, batches }, isPinned);
+    if (producer === undefined) {
+      const isPinned = this.#pinnedAgainst(id, transactions);
+      if (isPackable(id)) this.#packed?.delete(producerNumberOf(id));
+      const batches = keptOf([{ sequence, ...answer }]);
+      this.#use({ id, epoch, isRestored: false, batches }, isPinned);
+      return;
+    }
+    if (epoch !== producer.epoch) producer.batches.length = 0;
+    producer.epoch = epoch;
+    producer.isRestored = false;
+    keepBatch(producer.batches, sequence, answer);
+    this.#use(producer, undefined);
   }
 
   /** Leaves out the producers from before a restore. */
@@ -256,10 +276,11 @@ export class KafkaProducerTable {
   restored(nextOffset: number): KafkaProducerTable {
     const table = new KafkaProducerTable();
     for (const [id, producer] of this.#slots.all) {
-      const batches = producer.batches.filter(
+      const batches = batchesOf(producer.batches).filter(
         ({ firstOffset, recordCount }) => firstOffset + recordCount <= nextOffset,
       );
-      if (batches.length > 0) table.#slots.use(id, { ...producer, isRestored: true, batches });
+      if (batches.length > 0)
+        table.#slots.use(id, { ...producer, isRestored: true, batches: keptOf(batches) });
     }
     return table;
   }
@@ -273,13 +294,19 @@ export class KafkaProducerTable {
   encodeUnpacked(writer: ByteWriter): void {
     PRODUCERS.write(
       writer,
-      Array.from(this.#slots.all, ([id, producer]) => ({ id, producer })),
+      Array.from(this.#slots.all, ([id, { batches, epoch, isRestored }]) => ({
+        id,
+        producer: { epoch, isRestored, batches: batchesOf(batches) },
+      })),
     );
   }
 
   static decode(reader: ByteReader): KafkaProducerTable {
     const table = new KafkaProducerTable();
-    for (const { id, producer } of PRODUCERS.read(reader)) table.#use(id, producer, () => true);
+    for (const { id, producer } of PRODUCERS.read(reader)) {
+      const { batches, epoch, isRestored } = producer;
+      table.#use({ id, epoch, isRestored, batches: keptOf(batches) }, () => true);
+    }
     if (reader.remaining > 0) table.#packed = FinishedProducers.decode(reader);
     return table;
   }
@@ -297,7 +324,8 @@ export class KafkaProducerTable {
       this.#packable.has(id) || isOpen?.(id, producer) === true;
   }
 
-  #use(id: string, producer: Producer, isPinned: ReturnType<typeof pinnedBy>): void {
+  #use(producer: Producer, isPinned: ReturnType<typeof pinnedBy>): void {
+    const { id } = producer;
     const victim = this.#slots.use(id, producer, isPinned);
     if (victim !== undefined) this.#packable.delete(victim);
     if (producer.isRestored || !isPackable(id)) return;
@@ -339,7 +367,7 @@ function isPackable(storedId: string): boolean {
 }
 
 function positionOf({ batches, epoch }: Producer): ProducerPosition {
-  const { sequence = 0, recordCount = 0, appendTimeUs = 0 } = batches.at(-1) ?? {};
+  const { sequence, recordCount, appendTimeUs } = lastBatchOf(batches);
   return { epoch, lastSequence: (sequence + recordCount - 1) % SEQUENCE_END, appendTimeUs };
 }
 
@@ -359,14 +387,5 @@ function pinnedBy(transactions: TransactionTable | undefined) {
 }
 
 function isIdle({ batches }: Producer, beforeUs: number): boolean {
-  return (batches.at(-1)?.appendTimeUs ?? 0) < beforeUs;
-}
-
-function answerAmong(
-  batches: Producer["batches"],
-  sequence: number,
-  recordCount: number,
-): AppendedBatch | undefined {
-  const kept = batches.find((one) => one.sequence === sequence && one.recordCount === recordCount);
-  return kept && { firstOffset: kept.firstOffset, recordCount, appendTimeUs: kept.appendTimeUs };
+  return lastBatchOf(batches).appendTimeUs < beforeUs;
 }
