@@ -106,6 +106,11 @@ export class HeldAppends {
     if (!follower.isSpare && follower.heldBytes > 0) this.release(from);
   }
 
+  /** The highest index that the replica has acknowledged, or 0 if that is not known. */
+  matchIndexOf(replicaId: number): number {
+    return this.#followers.get(replicaId)?.matchIndex ?? 0;
+  }
+
   /** Drops what is held for that replica. Its next entries are sent at once. */
   drop(to: number): void {
     this.#followers.delete(to);

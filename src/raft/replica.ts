@@ -799,7 +799,19 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   #dropApplied(keptBytes: number): void {
     // An entry that the journal lacks can be sent, or written again, only from memory.
     const lastDropped = this.isAheadOfJournal ? this.#applier.coreIndex : this.appliedIndex;
+    if (keptBytes > 0) this.#log.dropApplied(Math.min(lastDropped, this.#matchIndexOfAll()), 0);
     this.#log.dropApplied(lastDropped, keptBytes);
+  }
+
+  /** No other replica needs the entries up to this index. */
+  #matchIndexOfAll(): number {
+    const { voters, learners, votersOutgoing } = this.conf;
+    let index = this.#log.lastIndex;
+    for (const ids of [voters, learners, votersOutgoing]) {
+      for (const id of ids)
+        if (id !== this.replicaId) index = Math.min(index, this.#sender.matchIndexOf(id));
+    }
+    return index;
   }
 
   /** Entries were applied, or the role, term or leader has changed. */

@@ -127,6 +127,11 @@ export class RaftSender {
     this.#held.drop(toReplica);
   }
 
+  /** See {@link HeldAppends.matchIndexOf}. */
+  matchIndexOf(replicaId: number): number {
+    return this.#held.matchIndexOf(replicaId);
+  }
+
   /** The replica has left the partition. A held message is still sent, because it may tell the replica so. */
   removed(replicaId: number): void {
     this.#queues.get(replicaId)?.clear();

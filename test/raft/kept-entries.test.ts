@@ -9,9 +9,11 @@ import type { Abortable } from "../../src/base/abortable.ts";
 import { collectGarbage } from "../support/garbage.ts";
 import { RaftCluster } from "./raft-cluster.ts";
 
-/** Applies one entry for each of `count` callers. */
-async function afterEntries(count: number) {
+/** Applies one entry for each of `count` callers. @param isBehind whether one follower gets none of them */
+async function afterEntries(count: number, isBehind = true) {
   const cluster = await RaftCluster.started();
+  const [slow] = cluster.followers;
+  if (isBehind) cluster.route = (from, to) => (to === slow || from === slow ? [] : [1]);
   const { partition, node } = cluster.leader ?? assert.fail();
   assert.ok(partition !== undefined && node !== undefined);
   const callers: WeakRef<Abortable>[] = [];
@@ -37,8 +39,13 @@ test("the number of small entries is limited", async () => {
   assert.equal(more.budget.bytes, fewer.budget.bytes);
 });
 
+test("a leader does not keep the entries that all followers have", async () => {
+  const [one, many] = [await afterEntries(1, false), await afterEntries(100, false)];
+  assert.ok(many.budget.bytes <= 2 * one.budget.bytes, `${many.budget.bytes} bytes`);
+});
+
 test("a quiesced leader keeps no entries", async () => {
-  const { cluster, budget } = await afterEntries(10);
+  const { cluster, budget } = await afterEntries(10, false);
   assert.ok(budget.bytes > 0);
   await cluster.run(30_000);
   assert.equal(budget.bytes, 0);
