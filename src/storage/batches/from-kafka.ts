@@ -22,6 +22,9 @@ const RECORD_BYTES_MIN = 7;
 const RECORD_GROWTH_MAX = 12;
 const HEADER_GROWTH_MAX = 8;
 
+/** Spare room in the output, so that a few headers in its last record do not cause a copy of all of it. */
+const SPARE_BYTES = 2 * RECORD_GROWTH_MAX + 8 * HEADER_GROWTH_MAX;
+
 /** In microseconds, a later time would not be a safe integer. It is in the year 2255. */
 const TIME_MS_MAX = Math.floor(Number.MAX_SAFE_INTEGER / 1_000);
 const NO_TIME = -1;
@@ -66,7 +69,7 @@ export function convertRecords(
   allocate?: Allocate,
 ): ConvertedRecords {
   checkCount(batch, body);
-  const size = body.length + batch.count * RECORD_GROWTH_MAX;
+  const size = body.length + batch.count * RECORD_GROWTH_MAX + SPARE_BYTES;
   return new Converter(body, bytesMax, allocate?.(size) ?? Buffer.allocUnsafe(size)).run(batch);
 }
 
