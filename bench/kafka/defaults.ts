@@ -7,6 +7,7 @@ import type { Sample } from "../compare/results.ts";
 import { configureKafka, KAFKA, type System } from "../compare/systems.ts";
 import { median } from "../rpc/rounds.ts";
 import { bytesIn, journalMbOf, peakMbOf, watchNewPartitions } from "./footprint.ts";
+import { timePlainWrite } from "./plain-write.ts";
 import type { Stage } from "./stage.ts";
 
 export const CLIENT = "kafka/client";
@@ -53,6 +54,9 @@ export function workloadOf(serverCount: number, codec: string): string {
   return `${serverCount}-${codec}`;
 }
 
+/** The workload that the disk limits most. It is also compared with a plain write, and timed until its records are on disk. */
+export const DISK_WORKLOAD = workloadOf(1, "none");
+
 /** Measures one system once. */
 export type Turn = (
   comparison: Comparison,
@@ -66,7 +70,7 @@ export function defaultsStage(
   options: DefaultsOptions,
   turns: { readonly warmUp: Turn; readonly measured: Turn } = {
     warmUp: takeTurn,
-    measured: takeTurn,
+    measured: takeTurnBesideDisk,
   },
 ): Stage {
   let warm: readonly Deployment[] = [];
@@ -129,7 +133,10 @@ function takeTurn(
       const produced = await run({ mode: "produce", codec, dur: duration(seconds) });
       const sent = (figure: string) =>
         [...steady, produced].reduce((sum, sample) => sum + (sample[figure] ?? 0), 0);
+      const flushStartMs = performance.now();
       comparison.flushDisk();
+      const flushSeconds = (performance.now() - flushStartMs) / 1_000;
+      const { records = NaN, recordsPerSecond = NaN } = produced;
       const consumed: Sample[] = [];
       while (consumed.length < reads) {
         consumed.push(
@@ -140,6 +147,7 @@ function takeTurn(
         ...mediansOf("steady", steady),
         ...mediansOf("produce", [produced]),
         ...mediansOf("consume", consumed),
+        "flushed.recordsPerSecond": records / (records / recordsPerSecond + flushSeconds),
         // The small batches of the fixed rate compress less, and would weigh more on the slower system.
         storedPerByte: (storedBytes() - bytesBefore) / (produced["bytes"] ?? NaN),
         journalMb: journalMbOf(deployment),
@@ -147,6 +155,21 @@ function takeTurn(
       };
     },
   );
+}
+
+/** After a turn of {@link DISK_WORKLOAD}, also writes as many bytes as it has produced to a plain file. */
+async function takeTurnBesideDisk(...turn: Parameters<Turn>): Promise<Sample> {
+  const [comparison, deployment, codec] = turn;
+  const sample = await takeTurn(...turn);
+  if (workloadOf(deployment.servers.length, codec) !== DISK_WORKLOAD) return sample;
+  const { "produce.bytes": bytes = NaN, "produce.records": records = NaN } = sample;
+  comparison.flushDisk();
+  const seconds = timePlainWrite(deployment.dir, bytes);
+  return {
+    ...sample,
+    "plain.mbPerSecond": bytes / seconds / 1e6,
+    "plain.ratio": (sample["produce.recordsPerSecond"] ?? NaN) / (records / seconds),
+  };
 }
 
 /** Names each figure `ACTION.FIGURE`. */

@@ -18,11 +18,11 @@ take turns, and proglog always syncs before it responds. There are four parts:
              Like defaults, but franz-go also commits a transaction every 100 ms. It takes about
              8 minutes. It runs only with --parts transactions.
   steady     Like defaults, but at a fixed rate, with up to 2,000 partitions, following consumers and
-             retention. It takes about 45 minutes. It runs only with --parts steady.
+             retention. Each of its 12 rows takes about 9 minutes. It runs only with --parts steady.
 
 The parts defaults and steady replace their published results in bench/kafka if they compare an
-executable with Kafka under the published load. For defaults, that needs both numbers of servers and
-at least the codecs ${PUBLISHED_CODECS}. For steady, it needs --parts steady.
+executable with Kafka under the published load. That needs both numbers of servers. For defaults, it
+also needs at least the codecs ${PUBLISHED_CODECS}, and for steady, --parts steady.
 
   --parts LIST        default: the first two, or the one that --servers, --codecs or --run implies
   --systems LIST      default proglog,kafka
@@ -55,7 +55,7 @@ Options of the part steady, which also has --servers and --warm-up (default 45):
   --rate N            records per second (default 1000 on one server, and 200 on three)
   --expiring N        partitions whose records expire during a turn (default 12)
   --seconds N         measured time of a turn, at most 150 (default 60). Less than 60 is not published
-  --rounds N          default 1
+  --rounds N          default 3. Fewer are not published
 
 Options of the part synced:
   --run PATTERN       only the workloads that match this regular expression. Their names are
@@ -68,6 +68,7 @@ const TEXT = { type: "string" } as const;
 const MAIN_PARTS = ["defaults", "synced"] as const;
 const PARTS = [...MAIN_PARTS, "transactions", "steady"] as const;
 export const STEADY_SECONDS = 60;
+export const STEADY_ROUNDS = 3;
 export type PartName = (typeof PARTS)[number];
 
 export function parseOptions() {
@@ -124,13 +125,16 @@ export function partsOf(options: Options): PartName[] {
 export function isPublished(part: PartName, options: Options): boolean {
   const variations = ["systems", "sources", "profile", "reads", "expiring", "compression-type"];
   if (options.quick || variations.some((name) => name in options)) return false;
+  if (options.servers !== undefined) return false;
   if (part === "steady") {
-    const isLongEnough = Number(options.seconds ?? STEADY_SECONDS) >= STEADY_SECONDS;
+    const isLongEnough =
+      Number(options.seconds ?? STEADY_SECONDS) >= STEADY_SECONDS &&
+      Number(options.rounds ?? STEADY_ROUNDS) >= STEADY_ROUNDS;
     return options.parts !== undefined && options.rate === undefined && isLongEnough;
   }
   const codecs: string[] = choose("codec", options.codecs, CODECS);
   const hasCodecs = PUBLISHED_CODECS.every((codec) => codecs.includes(codec));
-  return part === "defaults" && options.servers === undefined && hasCodecs;
+  return part === "defaults" && hasCodecs;
 }
 
 type CountName = "warm-up" | "rate" | "reads" | "expiring";

@@ -20,6 +20,7 @@ import {
   type PartName,
   parseOptions,
   partsOf,
+  STEADY_ROUNDS,
   STEADY_SECONDS,
   steadyOptionsOf,
   USAGE,
@@ -104,7 +105,7 @@ function transactionsPart(options: Options): Part {
 
 function steadyPart(options: Options): Part {
   const own = steadyOptionsOf(options);
-  const settings = settingsOf(options, { rounds: 1, seconds: STEADY_SECONDS }, 150);
+  const settings = settingsOf(options, { rounds: STEADY_ROUNDS, seconds: STEADY_SECONDS }, 150);
   const serverCounts = choose("number of servers", options.servers, SERVER_COUNTS);
   return {
     name: "steady",

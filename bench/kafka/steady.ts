@@ -1,9 +1,11 @@
 /** Compares proglog with Kafka's defaults at a fixed rate, with many partitions, small batches and following consumers. */
+import { setTimeout as sleep } from "node:timers/promises";
 import type { Deployment } from "../compare/deployment.ts";
 import { duration } from "../compare/generator.ts";
 import { formatNumber, type Sample } from "../compare/results.ts";
 import { awaitAllServers, kafkaDefaultsWith, withTopic } from "./defaults.ts";
 import { peakMbOf } from "./footprint.ts";
+import { delaysBetween, readDelays } from "./loop-delay.ts";
 import type { Stage } from "./stage.ts";
 
 export const PARTITION_COUNTS = [12, 200, 2_000] as const;
@@ -15,6 +17,9 @@ const SATURATED_MS = 1_000;
 
 /** The load runs for this part of the measured time before the measurement begins. */
 export const LEAD_IN_PART = 1 / 4;
+
+/** The metrics are read after this part of the lead-in, so that reading them delays no measured record. */
+const METRICS_AT_PART = 0.9;
 
 /** Kafka's default of five minutes would keep retention out of a turn. This is proglog's default. */
 export const KAFKA_STEADY = kafkaDefaultsWith(["log.retention.check.interval.ms=10000"]);
@@ -52,13 +57,15 @@ export function steadyStage(serverCount: number, options: SteadyOptions): Stage 
   const takeTurn = (deployment: Deployment, load: SteadyLoad, leadIn: number, seconds: number) =>
     withTopic(deployment, { ...load, expiring }, async ({ run }): Promise<Sample> => {
       const times = { "lead-in": duration(leadIn), dur: duration(seconds) };
-      const sample = await run({
-        mode: "follow",
-        codec: "lz4",
-        rate: rateOn(serverCount),
-        ...times,
-      });
-      return { ...sample, peakMb: peakMbOf(deployment) };
+      const flags = { mode: "follow", codec: "lz4", rate: rateOn(serverCount), ...times };
+      if (deployment.system.name === "kafka")
+        return { ...(await run(flags)), peakMb: peakMbOf(deployment) };
+      const read = () => readDelays(deployment.addresses.map(({ client }) => client));
+      const [sample, before] = await Promise.all([
+        run(flags),
+        sleep(METRICS_AT_PART * leadIn * 1_000).then(read),
+      ]);
+      return { ...sample, ...delaysBetween(before, await read()), peakMb: peakMbOf(deployment) };
     });
   const warmUp = async (deployment: Deployment) => {
     await awaitAllServers(deployment);

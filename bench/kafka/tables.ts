@@ -2,7 +2,7 @@
 import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
 import { markdownTable, methodOf, NOT_MEASURED } from "../compare/tables.ts";
 import { median } from "../rpc/rounds.ts";
-import { CODECS, SERVER_COUNTS, workloadOf } from "./defaults.ts";
+import { CODECS, DISK_WORKLOAD, SERVER_COUNTS, workloadOf } from "./defaults.ts";
 import { steadyLoads, steadyRemarks, steadyWorkloadOf } from "./steady.ts";
 import { TRANSACTION_CODECS } from "./transactions.ts";
 
@@ -47,12 +47,14 @@ const SYNCED_ROWS: readonly Row[] = [
 export const PUBLISHED_CODECS = ["none", "lz4", "zstd"];
 export const PUBLISHED_ROWS = rowsOf(PUBLISHED_CODECS);
 
+const DISK_ROW: Row = { workload: DISK_WORKLOAD, label: `${serversLabel(1)}, none` };
+
 interface Column {
   readonly heading: string;
   readonly cell: (workload: string) => string;
 }
 
-/** The published form of the part `defaults`: one table for both actions, followed by the use of memory and disk. */
+/** The published form of the part `defaults`: one table for both actions, followed by the plain write and the use of memory and disk. */
 export function overviewOf(results: Results): string {
   const columnsOf = (action: string) => [
     ...figures(
@@ -63,14 +65,18 @@ export function overviewOf(results: Results): string {
     ),
     ...ratios(results, `${action}.recordsPerSecond`),
   ];
+  const linesOf = (action: string) =>
+    PUBLISHED_ROWS.map(({ workload, label }) => [
+      `${label}, ${action}`,
+      ...columnsOf(action).map(({ cell }) => cell(workload)),
+    ]);
+  const flushed = [
+    `${DISK_ROW.label}, produce until on disk`,
+    ...flushedColumns(results).map(({ cell }) => cell(DISK_WORKLOAD)),
+  ];
   const table = markdownTable(
     ["Servers, codec, action", ...columnsOf("produce").map(({ heading }) => heading)],
-    ["produce", "consume"].flatMap((action) =>
-      PUBLISHED_ROWS.map(({ workload, label }) => [
-        `${label}, ${action}`,
-        ...columnsOf(action).map(({ cell }) => cell(workload)),
-      ]),
-    ),
+    [...linesOf("produce"), flushed, ...linesOf("consume")].filter(isMeasured),
   );
   const workloads = PUBLISHED_ROWS.map(({ workload }) => workload);
   const peak = (system: string, figure: string) =>
@@ -80,9 +86,26 @@ export function overviewOf(results: Results): string {
   const sizes = rangeOf(workloads.map((one) => stored(one, "proglog") / stored(one, "kafka")));
   return [
     `${table}\n`,
+    ...plainWriteOf(results),
     `A server's resident memory peaked at ${peak("proglog", "peakMb")} for proglog, and at ${peak("kafka", "peakMb")} for Kafka with its default heap of 1 GiB.`,
     `proglog's topic files had ${sizes} times the size of Kafka's. Its journal, which all topics share, took up to ${peak("proglog", "journalMb")} more.`,
   ].join("\n");
+}
+
+function flushedColumns(results: Results): Column[] {
+  const figure = "flushed.recordsPerSecond";
+  return [...figures(results, figure, "records/s"), ...ratios(results, figure)];
+}
+
+/** A sentence about the plain write, if it was measured. */
+function plainWriteOf(results: Results): string[] {
+  const [rates = [], parts = []] = ["plain.mbPerSecond", "plain.ratio"].map((figure) =>
+    roundsOf(results, DISK_WORKLOAD, "proglog", figure),
+  );
+  if (rates.length === 0) return [];
+  return [
+    `A plain synced write of the same bytes reached ${formatNumber(median(rates))} MB/s. One proglog server stored uncompressed records at ${withRange(median(parts), parts)} times that rate.`,
+  ];
 }
 
 export function defaultsSections(results: Results): Record<string, string> {
@@ -102,6 +125,12 @@ export function defaultsSections(results: Results): Record<string, string> {
   return {
     "defaults-method": methodOf(results),
     produce: throughput("Produce", "produce"),
+    flushed: tableOf("Produce until on disk", [DISK_ROW], flushedColumns(results)),
+    plain: tableOf(
+      "Produce beside a plain synced write",
+      [DISK_ROW],
+      [...figures(results, "plain.ratio", "ratio (MB/s of the write)", "plain.mbPerSecond")],
+    ),
     consume: throughput("Consume", "consume"),
     latency: table(
       "Latency",
@@ -172,10 +201,19 @@ export function steadySections(results: Results): Record<string, string> {
       figures(results, "p99Ms", "p99 ms"),
       ratios(results, "p99Ms"),
       figures(results, "p999Ms", "p99.9 ms"),
+      // Kafka has no event loop.
+      figures(results, "loopP99Ms", "event loop delay, p99 (max) ms", "loopMaxMs").filter(
+        ({ cell }) => STEADY_ROWS.some(({ workload }) => cell(workload) !== NOT_MEASURED),
+      ),
     ),
+    tail: table(figures(results, "p999Ms", "p99.9 ms"), ratios(results, "p999Ms")),
     cpu: table(
       figures(results, "serverCpuUs", "CPU µs/record", "clientCpuUs"),
       ratios(results, "serverCpuUs"),
+    ),
+    peaks: peaksOf(
+      results,
+      STEADY_ROWS.map(({ workload, label }) => ({ label, workloads: [workload] })),
     ),
   };
 }
@@ -217,11 +255,15 @@ function ratios(results: Results, figure: string): Column[] {
       const own = roundsOf(results, workload, "proglog", figure);
       const other = roundsOf(results, workload, name, figure);
       if (own.length === 0 || other.length === 0) return NOT_MEASURED;
-      const range = rangeOf(own.map((value, round) => value / (other[round] ?? NaN)));
-      const ratio = (median(own) / median(other)).toFixed(2);
-      return range === ratio ? ratio : `${ratio} (${range})`;
+      const ofRounds = own.map((value, round) => value / (other[round] ?? NaN));
+      return withRange(median(own) / median(other), ofRounds);
     },
   }));
+}
+
+function withRange(ratio: number, ofRounds: readonly number[]): string {
+  const [text, range] = [ratio.toFixed(2), rangeOf(ofRounds)];
+  return range === text ? text : `${text} (${range})`;
 }
 
 function rangeOf(ratios: readonly number[]): string {

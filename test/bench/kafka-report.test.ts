@@ -12,6 +12,7 @@ import {
   type Results,
   withoutBaseline,
 } from "../../bench/compare/results.ts";
+import { delaysBetween, parseDelays } from "../../bench/kafka/loop-delay.ts";
 import { isPublished, type Options } from "../../bench/kafka/options.ts";
 import { publishedFiles, resultsPath } from "../../bench/kafka/publish.ts";
 import { completedMeasurements } from "../../bench/kafka/stage.ts";
@@ -60,11 +61,40 @@ test("the published table has the ratio of each action, and the published result
   assert.match(overview, /30 MB for proglog.* 1\.10 times/s);
 });
 
+test("the published table has the plain write and the rate until records are on disk, if they were measured", () => {
+  assert.doesNotMatch(overviewOf(withoutBaseline(defaults)), /plain|on disk/);
+  const figures = { "flushed.recordsPerSecond": 90, "plain.mbPerSecond": 500, "plain.ratio": 0.4 };
+  const overview = overviewOf(withoutBaseline(invent(DEFAULTS_ROWS, figures)));
+  assert.match(overview, /\| One server, none, produce until on disk \| 90 \| 100 \| 0\.90 \|/);
+  assert.match(overview, /reached 500 MB\/s.* at 0\.40 times that rate/);
+});
+
+test("the event loop's delay is that of all servers between two readings, and only proglog has a column for it", () => {
+  const page = (...counts: number[]) =>
+    ["0.001", "0.025", "0.1", "+Inf"]
+      .map((bound, at) => `proglog_event_loop_delay_seconds_bucket{le="${bound}"} ${counts[at]}\n`)
+      .join("");
+  const before = parseDelays([page(0, 0, 50, 51), page(0, 0, 0, 0)]);
+  const delays = delaysBetween(
+    before,
+    parseDelays([page(90, 99, 150, 151), page(100, 100, 100, 100)]),
+  );
+  assert.deepEqual(delays, { loopP99Ms: 25, loopMaxMs: 100 });
+  assert.throws(() => delaysBetween(before, before), /no sample/);
+  assert.throws(() => delaysBetween(before, parseDelays([page(0, 0, 50, 52)])), /stalled/);
+  const { run } = withoutBaseline(defaults);
+  const measurements = [measurementOf("3-200-50", "proglog", [delays])];
+  const table = steadySections({ run, measurements })["latency"] ?? "";
+  assert.match(table, /\| proglog, event loop delay[^|]*\| Remarks \|.*\| 25 \(100\) \| – \|/s);
+});
+
 test("only a run with the published load replaces the results", () => {
   const flags = { quick: false, continue: false, help: false };
   const options: Options = { ...flags, "peers-dir": "", "results-dir": "" };
   assert.ok(isPublished("defaults", { ...options, codecs: "none,lz4,zstd", rate: "0" }));
-  assert.ok(isPublished("steady", { ...options, parts: "steady", servers: "1" }));
+  assert.ok(isPublished("steady", { ...options, parts: "steady", partitions: "200" }));
+  assert.ok(!isPublished("steady", { ...options, parts: "steady", servers: "1" }));
+  assert.ok(!isPublished("steady", { ...options, parts: "steady", rounds: "2" }));
   assert.ok(!isPublished("defaults", { ...options, codecs: "lz4" }));
   assert.ok(!isPublished("defaults", { ...options, sources: true }));
   assert.ok(!isPublished("steady", { ...options, parts: "steady", seconds: "10" }));
