@@ -188,6 +188,13 @@ groups:
         annotations:
           summary: "A transaction{{ with $labels.owner }} of {{ . }}{{ end }} has been open{{ with $labels.topic }} in topic {{ . }}{{ end }} on {{ $labels.instance }} for {{ $value | humanizeDuration }}, and holds up the readers of its partitions."
           description: "Run `proglog transaction list` for details, and restart its producer. Before you abort it, see docs/operations/transactions.md."
+      - alert: ProglogMaintenanceOverdue
+        expr: proglog_maintenance_overdue_replicas > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Retention, compaction or compression makes no progress in {{ $value }} replicas on {{ $labels.instance }}, so its disk may fill up."
+          description: "Run `proglog cluster status` to see the topics. Read the server's log, and check its free disk space and the archive."
       - alert: ProglogArchiveBehind
         expr: proglog_archive_lag_seconds > 300
         for: 5m

@@ -132,6 +132,8 @@ export interface ServerReport {
   readonly missingTopics?: readonly string[];
   /** Sentences about transactions that have been open for too long. It is absent if there are none. */
   readonly oldTransactions?: readonly string[];
+  /** The ends of sentences about the server, on maintenance that makes no progress. It is absent if there are none. */
+  readonly overdueMaintenance?: readonly string[];
 }
 
 /** What a server has found in the archives of the partitions that it leads. */
@@ -278,6 +280,7 @@ export interface Problem {
     | "groupStopped"
     | "archiveDamaged"
     | "transactionOpen"
+    | "maintenanceOverdue"
     | "retentionDiffers"
     | "addressTaken"
     | "addressClaimed"

@@ -321,13 +321,14 @@ export class Node implements NodeListener {
     this.#health = health;
     const view = new NodeView(local, health);
     const archiver = new Archiver(local, view.transactions.cuts, options.archive);
-    const survey = new Survey(local, view, health, archiver, options.callCount ?? (() => 0));
+    const retention = new Retention(local, archiver, stopping);
+    const callCount = options.callCount ?? (() => 0);
+    const survey = new Survey(local, view, health, archiver, retention.overdue, callCount);
     view.survey = () => survey.ask();
     view.histories = survey.histories;
     view.archiveStatusOf = (topicId) => archiver.verificationOf(topicId);
     this.#loop = new ControlLoop(local, view, stopping);
     const checkpoints = new Checkpoints(local);
-    const retention = new Retention(local, archiver, stopping);
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.#tasks = nodeTasks({ ...this.work, view, health, control: this.#loop }, stopping);
     this.cluster = view;

@@ -195,7 +195,8 @@ export class PeerRequestHandler implements PeerHost {
     // The other replica lacks something: a quiesced partition would not notice that too few of its replicas are left.
     replica.raft.wake();
     let isWhole = false;
-    const stored = replica.machine.stored({ firstOffset, endOffset });
+    const range = { firstOffset, endOffset };
+    const stored = replica.machine.copies.serve(fromReplica, range, replica.machine.stored(range));
     try {
       for await (const piece of this.#node.hasLevel(LEVELS.sparseCopy)
         ? stored

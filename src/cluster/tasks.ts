@@ -8,6 +8,7 @@
 
 import type { ControlLoop } from "./control/control-loop.ts";
 import { announceReplicationFactors } from "./control/replication-factors.ts";
+import { OVERDUE_CHECK_MS } from "./maintenance/overdue.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { WORKER_SIZE_FACTORS } from "./maintenance/retention.ts";
 import { Scrubber } from "./maintenance/scrubber.ts";
@@ -73,6 +74,9 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
     afterRecovery: [
       task("check connections", CONTROL, () => control.checkConnections()),
       task("check the data directory", every(5_000), () => health.checkFiles()),
+      task("check for overdue maintenance", every(OVERDUE_CHECK_MS), () =>
+        retention.checkOverdue(),
+      ),
       task("check replicas that are behind", every(5_000), () => health.checkProgress()),
       task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
       task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),

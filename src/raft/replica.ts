@@ -755,6 +755,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const beside = this.sentSnapshots.besideOf(message);
     const isSent = node.send(this, to, message, { payloads: beside });
     this.sentSnapshots.sent(to);
+    const snapshot = messageSnapshot(message);
+    if (snapshot) this.#machine.snapshotSent?.(to, snapshot.index, beside?.[0] ?? snapshot.data);
     if (!isSent) this.#onSnapshotLost(to);
     return isSent;
   }

@@ -113,7 +113,7 @@ export interface StateMachine<O, C> {
    */
   canApply(): boolean;
   whenCanApply(): Promise<void>;
-  /** False while records must be read from files before the entry can be applied; then call {@link whenReadyFor}. */
+  /** False while files must be read or cut back before the entry can be applied; then call {@link whenReadyFor}. */
   isReadyFor(payload: Uint8Array): boolean;
   /** @throws STORE_CORRUPT when a record is damaged and no other replica has it: this replica cannot continue */
   whenReadyFor(payload: Uint8Array): Promise<void>;
@@ -133,6 +133,8 @@ export interface StateMachine<O, C> {
   readonly isDiskFull: boolean;
   /** The state without the files: the data of a snapshot. */
   readonly state: { encode(): Uint8Array };
+  /** A snapshot was sent to that replica. @param head the beginning of its data, or all of it */
+  snapshotSent?(toReplica: number, index: number, head: Uint8Array): void;
 }
 
 /** A snapshot that a leader offers: everything up to `index`, without records. */

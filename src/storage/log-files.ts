@@ -171,6 +171,11 @@ export class LogFiles {
     });
   }
 
+  /** The segments that are being deleted and still have files, in the order of their deletion. */
+  get leaving(): readonly Segment[] {
+    return [...this.#leaving];
+  }
+
   /** Ends what is under way, and closes the files of `segments` and of those that are being deleted. */
   async close(segments: readonly Segment[]): Promise<void> {
     await this.#removals.idle();

@@ -372,8 +372,8 @@ export class Log {
 
   /**
    * Reads the frames of [firstOffset, endOffset) as they are stored, for a peer: in order, about `bytesMax` with one read,
-   * every checksum verified. From the first piece until the generator ends all of them can be read, also if they are
-   * trimmed meanwhile.
+   * every checksum verified. From the first piece on, the rest can be read as it was then, also if it is trimmed or
+   * rewritten meanwhile.
    *
    * @throws OFFSET_OUT_OF_RANGE when some of it is not there; STORE_CORRUPT at a damaged one, after those
    *   before it; DRAINING when the log is closed
@@ -392,27 +392,41 @@ export class Log {
     if (!isThere) throw offsetOutOfRange(firstOffset, this);
     this.#refuseClosed();
     const segments = this.#segments.from(toOffset(firstOffset));
-    const release = this.#keep(segments.all());
+    const release = this.#keep(segments.all().filter(({ base }) => base < endOffset));
     const reader = new LogReader(segments, this.#writer.pending, this.#files);
     const limits = { bytesMax, end: toOffset(endOffset) };
     try {
       for (let next = firstOffset; next < endOffset; ) {
         this.#refuseClosed();
         const piece = await reader.readForPeer(toOffset(next), limits);
-        yield piece;
         next = endOfFrames(piece);
+        release(next);
+        yield piece;
       }
     } finally {
       release();
     }
   }
 
-  /** Keeps the files of `segments` until the returned function is called, or the log is closed. */
-  #keep(segments: readonly Segment[]): () => void {
+  /** True if files with offsets in [first, end) were trimmed or replaced, and are kept only for a reader. */
+  isRemovalWaiting(first: number, end: number): boolean {
+    return this.#files.leaving.some(
+      ({ base, nextOffset, isLeased }) => isLeased && base < end && nextOffset > first,
+    );
+  }
+
+  /** The first offset of the segment whose files are deleted next; undefined if none is being deleted. */
+  get leavingOffset(): number | undefined {
+    return this.#files.leaving[0]?.base;
+  }
+
+  /** Keeps the files of `segments` until the log is closed. @returns what releases those that end by an offset, or all */
+  #keep(segments: Segment[]): (offset?: number) => void {
     for (const segment of segments) segment.lease();
-    const release = () => {
-      if (!this.#copies.delete(release)) return;
-      for (const segment of segments) segment.release();
+    const release = (offset = Number.POSITIVE_INFINITY) => {
+      while (segments[0] !== undefined && segments[0].nextOffset <= offset)
+        segments.shift()?.release();
+      if (segments.length === 0) this.#copies.delete(release);
     };
     this.#copies.add(release);
     return release;

@@ -430,6 +430,13 @@ function encodeSection<Name extends SectionName>(
   return { tag, parts: writer.parts };
 }
 
+/** Reads only the next offset, from the first bytes that {@link encodePartitionData} wrote. */
+export function decodeNextOffset(head: Uint8Array): number {
+  const reader = new ByteReader(head.subarray(2));
+  reader.varint();
+  return reader.varint();
+}
+
 /** Reads what {@link encodePartitionData} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version or section */
 export function decodePartitionData(
   bytes: Uint8Array,

@@ -31,6 +31,7 @@ import {
   hasOnlyAppends,
   makesRoom,
   mayNeedKeys,
+  type PartitionCommand,
   type ProposedCommand,
 } from "./commands.ts";
 import { Compactor, newBytesOf } from "./compactor.ts";
@@ -44,12 +45,13 @@ import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
 import { KeyIndex } from "./keys/key-index.ts";
 import { refusalOfCommand } from "./levels.ts";
-import { decodePartitionData } from "./partition-data.ts";
+import { decodeNextOffset, decodePartitionData } from "./partition-data.ts";
 import { type CommandOutcome, PartitionState } from "./partition-state.ts";
 import { PartitionReader, type StoredPartition } from "./reader.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
+import { ServedCopies } from "./served-copies.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { SizeMeter } from "./size-meter.ts";
 import type { CompactionProgress, DeletionMarks, PartitionStatus } from "./topics.ts";
@@ -128,6 +130,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly compactor: Compactor;
   readonly compressor: Compressor;
   readonly eraser: AbortedEraser;
+  readonly copies: ServedCopies;
   readonly sizes: SizeMeter;
   readonly backlogMemory: BacklogMemory;
   readonly #options: ReplicaOptions;
@@ -164,6 +167,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.compactor = new Compactor(options, mayReplace);
     this.compressor = new Compressor(options, mayReplace);
     this.eraser = new AbortedEraser(options, mayReplace);
+    this.copies = new ServedCopies(log, options.clock);
     this.backlogMemory = options.backlogMemory ?? new BacklogMemory(0, options.clock);
     this.sizes = new SizeMeter(options);
     this.#savedCompacted = log.compacted;
@@ -255,6 +259,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
         if (command.annotations?.ids.length) this.#noteOccurrences(command, outcome, accepted);
       } else if (outcome.kind === "restored")
         this.#restored(outcome.block, index, command.kind === "restore" && command.usesRuns);
+      else if (plansRemoval(command)) this.copies.removalPlanned(index);
       else if (outcome.kind !== "due") this.#carryOut(outcome);
       else if (outcome.copies.length > 0)
         this.#append([{ ...outcome, ...spansOf(outcome.copies) }], index);
@@ -369,12 +374,14 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   async whenCanApply(): Promise<void> {
-    if (this.#gap !== undefined) {
-      await this.#options.onCutOff();
-      await this.#log.cutBack(this.#gap.before);
-      this.#gap = undefined;
-    }
+    if (this.#gap !== undefined) await this.#closeGap(this.#gap);
     await this.#log.whenRoom();
+  }
+
+  async #closeGap({ before }: LogGap): Promise<void> {
+    await this.#options.onCutOff();
+    await this.#log.cutBack(before);
+    this.#gap = undefined;
   }
 
   /** True when more records were appended since then than a replica could read soon after a restart. */
@@ -391,11 +398,14 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return this.#log.bytesFrom(toOffset(offset));
   }
 
+  /** A gap counts here too, because {@link canApply} is not asked for entries that this replica has proposed. */
   isReadyFor(payload: Uint8Array): boolean {
+    if (this.#gap !== undefined) return false;
     return !mayNeedKeys(payload) || this.#unknownSince(payload) === undefined;
   }
 
   async whenReadyFor(payload: Uint8Array): Promise<void> {
+    if (this.#gap !== undefined) await this.#closeGap(this.#gap);
     const since = this.#unknownSince(payload);
     if (since !== undefined) await this.conflicts.read(since);
   }
@@ -493,6 +503,11 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     }
   }
 
+  snapshotSent(toReplica: number, index: number, head: Uint8Array): void {
+    // A state that could not be attached has no next offset, and its receiver copies nothing.
+    if (head.length > 0) this.copies.offered(toReplica, index, decodeNextOffset(head));
+  }
+
   /** Tries to have the damaged record at `offset` repaired. @returns true when it is to be read again */
   async repair(offset: number): Promise<boolean> {
     return (await this.#options.repair?.repair(offset)) ?? false;
@@ -578,6 +593,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#gap = undefined;
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
     this.effectiveSettings = this.#configure();
+    this.copies.removalPlanned();
     this.#times.clear();
     this.sizes.reset();
     this.#recent.clear();
@@ -633,6 +649,16 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     await this.#log.close({ discardPending: discard });
   }
 
+  /** The first offset of the oldest segment whose files should be gone, because it was trimmed or replaced. */
+  get undeletedOffset(): number | undefined {
+    const [oldest] = this.#log.segments();
+    const isTrimmed =
+      oldest?.isOpen === false &&
+      oldest.storeBytes > 0 &&
+      oldest.nextOffset <= this.state.startOffset;
+    return this.#log.leavingOffset ?? (isTrimmed ? oldest.base : undefined);
+  }
+
   /** Oldest first, as retention judges them. */
   segments(): RetainedSegment[] {
     return this.#log.segments().map(({ base, nextOffset, storeBytes, indexBytes, isOpen }) => {
@@ -666,6 +692,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#log.configure({ segmentBytesMax: segmentBytesOf(settings), segmentRecordsMax });
     return settings;
   }
+}
+
+/** Whether the command lets compaction or erasure remove more records. */
+function plansRemoval(command: PartitionCommand): boolean {
+  if (command.kind === "transaction") return command.command.kind === "erase-aborted";
+  return command.kind === "compact" || command.kind === "erase-copies";
 }
 
 /** The error for a snapshot that comes while the disk has no room for a checkpoint of compacted files. */

@@ -326,6 +326,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "transactions",
     "Run proglog transaction list, and restart the producer. Before you abort the transaction, see docs/operations/transactions.md.",
   ],
+  [ProblemKind.MAINTENANCE_OVERDUE]: [
+    "maintenance",
+    "Read the server's log, and check its free disk space and the archive. See docs/operations/full-disk.md.",
+  ],
   [ProblemKind.RETENTION_DIFFERS]: [
     "retention",
     "Give all servers the same --topic-retention-age and --topic-retention-bytes, or set the limits on each topic.",

@@ -13,6 +13,8 @@
  *
  * Compression needs no decision of the leader. `compressAll` takes the segments that `topics/compression.ts` selects
  * through steps 6 and 7.
+ *
+ * `topics/served-copies.ts` limits how long a replica that copies from this one can delay these steps.
  */
 
 import { hasReason, ProglogError } from "../../base/errors.ts";
@@ -32,6 +34,7 @@ import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { propose } from "../transactions/propose.ts";
+import { type MaintenanceStep, OverdueMaintenance } from "./overdue.ts";
 import { ReplicaReports } from "./replica-reports.ts";
 import { Trimmer } from "./trimmer.ts";
 
@@ -60,6 +63,7 @@ export class Retention {
   /** By compaction since the start, in all replicas here. */
   removedRecords = 0;
   freedBytes = 0;
+  readonly overdue: OverdueMaintenance;
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
   readonly #trimmer: Trimmer;
@@ -72,6 +76,8 @@ export class Retention {
   readonly #failed = new Set<number>();
   /** Topics that a worker is compacting or compressing. */
   readonly #compacting = new Set<number>();
+  /** Topics that a worker has read or written since the last check for overdue work. */
+  readonly #paced = new Set<number>();
   /** Workers pause one after the other, so they share the rate equally. */
   readonly #pauses = new Serial();
   /** At most one segment of the server takes its space twice. */
@@ -88,6 +94,42 @@ export class Retention {
     this.#archiver = archiver;
     this.#trimmer = new Trimmer(node, archiver);
     this.#stopping = stopping;
+    // Records are removed in the round after their upload.
+    const intervalsMs = 2 * (node.settings.retentionIntervalMs + (archiver.intervalMs ?? 0));
+    this.overdue = new OverdueMaintenance(intervalsMs);
+  }
+
+  // --- Overdue work ---
+
+  checkOverdue(): void {
+    const { replicas, errors } = this.#node;
+    this.overdue.check(replicas.list(), (step, replica) =>
+      errors.isolate(replica.entry.id, () => this.#positionOf(step, replica)),
+    );
+    this.#paced.clear();
+  }
+
+  /** See `PositionOf`. */
+  #positionOf(step: MaintenanceStep, { entry, machine, raft }: LocalReplica): number | undefined {
+    const { compactor, compressor, eraser, effectiveSettings, state } = machine;
+    if (state.isRestoring) return undefined;
+    const dueIf = (isDue: boolean) => (isDue ? 0 : undefined);
+    // A large topic may take hours, and others wait for its worker. A run that fails again and again is no progress.
+    const isServed =
+      !this.#failed.has(entry.id) &&
+      (this.#compacting.has(entry.id) ? this.#paced.has(entry.id) : this.#paced.size > 0);
+    switch (step) {
+      case "trim":
+        return dueIf(raft.isLeaderReady);
+      case "plan":
+        return dueIf(raft.isLeaderReady && effectiveSettings.compaction !== 0);
+      case "delete":
+        return machine.undeletedOffset;
+      case "compact":
+        return dueIf(!isServed && (compactor.isDue || eraser.isDue));
+      case "compress":
+        return isServed || compactor.isDue ? undefined : compressor.nextFrom(0)?.base;
+    }
   }
 
   // --- Trims ---
@@ -105,9 +147,11 @@ export class Retention {
 
   async #trim(replica: LocalReplica, reports: ReplicaReports): Promise<void> {
     try {
+      await replica.machine.copies.endSlow();
       await this.#keepTime(replica);
       await replica.machine.closeOldSegment(this.#node.clock.wallUs());
-      await this.#trimmer.trim(replica, reports);
+      if (await this.#trimmer.trim(replica, reports))
+        this.overdue.advanced("trim", replica.entry.id);
     } catch (error) {
       if (this.#node.errors.reportBug(error, replica.entry.id) || this.#stopping.aborted) return;
       // The topic is damaged or was deleted, or the disk is full. The next round tries again.
@@ -168,14 +212,16 @@ export class Retention {
     const rangesMax = this.#node.stateMemory.abortedRangesMax(topics);
     for (const replica of topics) {
       if (this.#stopping.aborted) return;
-      const { effectiveSettings, state } = replica.machine;
+      const { effectiveSettings, state, copies } = replica.machine;
+      if (copies.holdsPlans) continue;
       if (replica.raft.isLeaderReady && !state.transactions.isUnused)
         await this.#planErasure(replica, reports, rangesMax).catch((error) =>
           this.#report(replica, error),
         );
       if (effectiveSettings.compaction === 0 || state.isRestoring) continue;
-      if (!replica.raft.isLeaderReady || !this.#node.hasLevel(LEVELS.keys)) continue;
-      await this.#planTopic(replica, reports).catch((error) => this.#report(replica, error));
+      if (!this.#node.hasLevel(LEVELS.keys)) this.overdue.advanced("plan", replica.entry.id);
+      else if (replica.raft.isLeaderReady)
+        await this.#planTopic(replica, reports).catch((error) => this.#report(replica, error));
     }
   }
 
@@ -208,6 +254,8 @@ export class Retention {
     const { compactionMaxLagMs } = replica.effectiveSettings;
     const erasure = mayErase ? nextErasure(replica.state, nowUs, compactionMaxLagMs) : undefined;
     if (erasure !== undefined) await topic.handle.eraseCopies(erasure);
+    if (mayAdvance || Math.min(dueOffset, waitingFrom) <= point.endOffset)
+      this.overdue.advanced("plan", topic.entry.id);
   }
 
   /**
@@ -257,8 +305,7 @@ export class Retention {
       const { entry, machine, checkpointer } = topic;
       if (this.#stopping.aborted) return;
       const { compactor, eraser } = machine;
-      if (checkpointer.isStopped || !isFree(checkpointer) || this.#compacting.has(entry.id))
-        continue;
+      if (checkpointer.isStopped || this.#compacting.has(entry.id)) continue;
       const isDue = () =>
         (compactor.isDue || eraser.isDue) && machine.status.decodedBytes <= topicBytesMax;
       if (!this.#node.errors.isolate(entry.id, isDue)) continue;
@@ -280,6 +327,7 @@ export class Retention {
       await compactor.run(this.#hostOf(replica));
       await eraser.run(this.#hostOf(replica));
       this.#failed.delete(replica.entry.id);
+      this.overdue.advanced("compact", replica.entry.id);
       const { cleanOffset } = compactor.done;
       const fields = { topic: replica.entry.name, cleanOffset, ...removed() };
       this.#node.logger.debug("Compacted a topic", fields);
@@ -305,8 +353,7 @@ export class Retention {
         const { entry, machine, checkpointer } = topic;
         const { compactor, compressor } = machine;
         if (this.#stopping.aborted) return;
-        if (checkpointer.isStopped || !isFree(checkpointer) || this.#compacting.has(entry.id))
-          continue;
+        if (checkpointer.isStopped || this.#compacting.has(entry.id)) continue;
         // Compaction comes first, and compresses what it rewrites.
         const segment = this.#node.errors.isolate(entry.id, () =>
           compactor.isDue ? undefined : compressor.nextFrom(passed.get(entry.id) ?? 0),
@@ -367,7 +414,7 @@ export class Retention {
       pace: (bytes) => this.#pace(replica, bytes),
       withRoom: (rewrite) =>
         this.#rewrites.run(async () => {
-          this.#refuseBusy(replica);
+          this.#refuseClosed(replica);
           this.#rewriteBytes = largestSegmentBytes(replica);
           try {
             await this.#refuseShortDisk(this.#rewriteBytes);
@@ -381,6 +428,7 @@ export class Retention {
   }
 
   async #pace(topic: LocalReplica, bytes: number): Promise<void> {
+    this.#paced.add(topic.entry.id);
     this.#owedMs += (bytes * 1_000) / BYTES_PER_SECOND_MAX;
     if (this.#owedMs >= PAUSE_MS_MIN) {
       const pauseMs = this.#owedMs;
@@ -388,23 +436,20 @@ export class Retention {
       const { clock } = this.#node;
       await this.#pauses.run(() => waitFor(clock, pauseMs, this.#stopping));
     }
-    this.#refuseBusy(topic);
+    this.#refuseClosed(topic);
   }
 
   /** @throws DRAINING when the replica may not be compacted any longer */
-  #refuseBusy({ checkpointer }: LocalReplica): void {
-    if (!this.#stopping.aborted && !checkpointer.isStopped && isFree(checkpointer)) return;
-    throw new ProglogError(
-      "DRAINING",
-      "Compaction stopped: the replica is closed or is being copied",
-    );
+  #refuseClosed({ checkpointer }: LocalReplica): void {
+    if (!this.#stopping.aborted && !checkpointer.isStopped) return;
+    throw new ProglogError("DRAINING", "Compaction stopped: the replica is closed");
   }
 
   async #save(topic: LocalReplica): Promise<void> {
     const { machine, checkpointer } = topic;
     const isSaved = await checkpointer.checkpoint();
     // A stopped replica skips its checkpoint.
-    if (checkpointer.isStopped) this.#refuseBusy(topic);
+    if (checkpointer.isStopped) this.#refuseClosed(topic);
     if (isSaved) return;
     if (checkpointer.isInstalling || !machine.canCapture)
       throw new ProglogError("DRAINING", "Compaction stopped: the replica is receiving a snapshot");
@@ -441,12 +486,4 @@ export class Retention {
 
 function largestSegmentBytes({ machine }: LocalReplica): number {
   return Math.max(...machine.segments().map(({ diskBytes }) => diskBytes));
-}
-
-/**
- * False while another replica copies this one's records. It then applies the entries after its snapshot, whose
- * conditions may look back on records that later compactions remove.
- */
-function isFree({ raft }: LocalReplica["checkpointer"]): boolean {
-  return raft.sentSnapshots.isIdle;
 }

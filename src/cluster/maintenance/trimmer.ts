@@ -18,7 +18,7 @@ export class Trimmer {
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
   /** The calls of {@link trim} that are in progress, by topic ID. */
-  readonly #running = new Map<number, Promise<void>>();
+  readonly #running = new Map<number, Promise<boolean>>();
   /** The IDs of the topics whose proposed sizes have not been applied yet. */
   readonly #recording = new Set<number>();
 
@@ -27,23 +27,38 @@ export class Trimmer {
     this.#archiver = archiver;
   }
 
-  /** Applies retention to a topic, if this node leads it. */
-  async trim(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
+  /**
+   * Applies retention to a topic, if this node leads it.
+   * @returns false if records are due, and none were removed because of the archive
+   */
+  async trim(topic: LocalReplica, reports: ReplicaReports): Promise<boolean> {
     const { entry, raft } = topic;
-    if (!raft.isLeaderReady) return;
+    if (!raft.isLeaderReady) return true;
     const running =
       this.#running.get(entry.id) ??
-      this.#trimByAge(topic, reports)
-        .then(() => this.#trimBySize(topic, reports))
-        .finally(() => this.#running.delete(entry.id));
+      this.#trimByBoth(topic, reports).finally(() => this.#running.delete(entry.id));
     this.#running.set(entry.id, running);
-    await running;
+    return await running;
   }
 
-  async #trimByAge(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
+  async #trimByBoth(topic: LocalReplica, reports: ReplicaReports): Promise<boolean> {
+    const { state } = topic.machine;
+    const { startOffset } = state;
+    const byAge = await this.#trimByAge(topic, reports);
+    const bySize = await this.#trimBySize(topic, reports);
+    const due = Math.min(
+      Math.max(byAge, bySize),
+      this.#keptByGroupsFrom(topic),
+      state.stableOffset,
+    );
+    return due <= startOffset || state.startOffset > startOffset;
+  }
+
+  /** @returns the offset below which records have expired */
+  async #trimByAge(topic: LocalReplica, reports: ReplicaReports): Promise<number> {
     const { machine: replica } = topic;
     const retentionAgeMs = this.#limitOf(topic, "retentionAgeMs");
-    if (retentionAgeMs === 0 || !this.#node.clockWatch.isTrusted) return;
+    if (retentionAgeMs === 0 || !this.#node.clockWatch.isTrusted) return 0;
     const { startOffset, lastAppendTimeUs } = replica.state;
     const nowUs = this.#node.clock.wallUs();
     const input = {
@@ -58,28 +73,32 @@ export class Trimmer {
     const { delays, stableOffset } = replica.state;
     const wanted = Math.min(expired, delays.waiting.oldestOffset, stableOffset);
     await this.#remove(topic, reports, wanted, { reason: "retention-age", retentionAgeMs });
+    return wanted;
   }
 
-  async #trimBySize(replica: LocalReplica, reports: ReplicaReports): Promise<void> {
+  /** @returns the offset below which records exceed the limit */
+  async #trimBySize(replica: LocalReplica, reports: ReplicaReports): Promise<number> {
     const { compactor, sizes: meter, state } = replica.machine;
-    if (this.#limitOf(replica, "retentionBytes") === 0) return;
+    if (this.#limitOf(replica, "retentionBytes") === 0) return 0;
     await meter.initialize();
     // Another replica may already have carried out a compaction, so the size of its range is unknown until this one has.
     const countedFrom = compactor.isDue ? state.compaction.endOffset : 0;
     const recorded = state.sizes;
     const sizes = await meter.measure();
     const retentionBytes = this.#limitOf(replica, "retentionBytes");
-    if (retentionBytes === 0 || state.sizes !== recorded) return;
+    if (retentionBytes === 0 || state.sizes !== recorded) return 0;
     const cause = {
       reason: "retention-bytes",
       retentionBytes,
       sizeBytes: totalBytesOf(sizes),
     } as const;
-    await this.#remove(replica, reports, trimBySize(sizes, retentionBytes, countedFrom), cause);
+    const wanted = trimBySize(sizes, retentionBytes, countedFrom);
+    await this.#remove(replica, reports, wanted, cause);
     const kept = sizesWithin(sizes, state.startOffset, state.nextOffset);
     const mayRecord = this.#node.hasLevel(LEVELS.retention) && !replica.raft.isDiskFull;
     if (mayRecord && replica.raft.isLeaderReady && differsMuch(recorded, kept, retentionBytes))
       this.#record(replica, kept);
+    return wanted;
   }
 
   /** Does not wait, because a topic without a majority would delay all others. The next round repeats a failed proposal. */
@@ -130,15 +149,16 @@ export class Trimmer {
 
   /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. */
   #heldFrom(replica: LocalReplica): number {
-    const { state } = replica.machine;
+    return Math.min(this.#keptByGroupsFrom(replica), this.#archiver.offsets.of(replica));
+  }
+
+  #keptByGroupsFrom({ machine: { state } }: LocalReplica): number {
     const { clock, clockWatch } = this.#node;
     // No dead letter expires by a clock that may be wrong.
     const retainedFrom = state.groups.retainedFrom(clockWatch.isTrusted ? clock.wallUs() : 0);
     // No consumer group has finished the records that are not due.
-    const byGroups =
-      retainedFrom === undefined
-        ? Number.POSITIVE_INFINITY
-        : Math.min(retainedFrom, state.delays.waiting.oldestOffset);
-    return Math.min(byGroups, this.#archiver.offsets.of(replica));
+    return retainedFrom === undefined
+      ? Number.POSITIVE_INFINITY
+      : Math.min(retainedFrom, state.delays.waiting.oldestOffset);
   }
 }

@@ -176,6 +176,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Topics whose replica on this server has not yet been compacted up to the offset that the leader chose.",
     ({ topics }) => sumOf(topics, ({ machine }) => Number(machine.compactor.isDue)),
   ),
+  proglog_maintenance_overdue_replicas: gauge(
+    "Replicas on this server whose retention, compaction or compression is due, but has made no progress for at least 15 minutes.",
+    ({ retention }) => retention.overdue.replicaCount,
+  ),
   proglog_archive_lag_seconds: gauge(
     "Largest archive lag among the topics that this server leads: the time span that a restore from the archive would lose.",
     ({ archiver }) => archiver.lag.seconds,

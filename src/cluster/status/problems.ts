@@ -169,6 +169,12 @@ export function problemsOf(
     for (const message of answer.oldTransactions ?? [])
       add("transactionOpen", message, nodeId, false);
   }
+  for (const member of members) {
+    const answer = answers.get(member.nodeId);
+    if (typeof answer !== "object") continue;
+    for (const what of answer.overdueMaintenance ?? [])
+      add("maintenanceOverdue", `${serverName(member)} ${what}`, member.nodeId, false);
+  }
   return problems.slice(0, PROBLEMS_MAX);
 }
 

@@ -18,6 +18,7 @@ import {
   topicSetOf,
 } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
+import type { OverdueMaintenance } from "../maintenance/overdue.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
 import { describeDivergence } from "../replicas/divergence-file.ts";
@@ -61,6 +62,7 @@ export class Survey {
   readonly #view: NodeView;
   readonly #health: ReplicaHealth;
   readonly #archiver: Archiver;
+  readonly #overdue: OverdueMaintenance;
   readonly #meter: LoadMeter;
   #last: { readonly atMs: number; readonly survey: Promise<ClusterSurvey> } | undefined;
   #diskRead: Promise<unknown> | undefined;
@@ -70,6 +72,7 @@ export class Survey {
     view: NodeView,
     health: ReplicaHealth,
     archiver: Archiver,
+    overdue: OverdueMaintenance,
     callCount: () => number,
   ) {
     this.#meter = new LoadMeter(node, callCount);
@@ -80,6 +83,7 @@ export class Survey {
     this.#view = view;
     this.#health = health;
     this.#archiver = archiver;
+    this.#overdue = overdue;
   }
 
   /** The failures that the cluster tolerates, as far as this server knows. Undefined if it cannot tell. */
@@ -104,6 +108,7 @@ export class Survey {
     const archive = this.#archiver.verification;
     const missingTopics = this.#view.kafka.missingTopics.list();
     const oldTransactions = reportOldTransactions(this.#node);
+    const overdueMaintenance = this.#overdue.describe();
     const failedGroups = this.#ledGroups(({ name }, { handle }) => handle.groups.isFailed(name));
     const quarantined = this.#node.replicas
       .damagedReplicas()
@@ -138,6 +143,7 @@ export class Survey {
       ...(archive !== undefined && { archive }),
       ...(missingTopics.length > 0 && { missingTopics }),
       ...(oldTransactions.length > 0 && { oldTransactions }),
+      ...(overdueMaintenance.length > 0 && { overdueMaintenance }),
     };
   }
 

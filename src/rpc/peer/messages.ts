@@ -580,6 +580,7 @@ export function fromServerReport(report: ServerReport) {
     missingTopics: [...(report.missingTopics ?? [])],
     ...(report.tolerance && { tolerance: report.tolerance }),
     oldTransactions: [...(report.oldTransactions ?? [])],
+    overdueMaintenance: [...(report.overdueMaintenance ?? [])],
   };
 }
 
@@ -622,6 +623,9 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.missingTopics.length > 0 && { missingTopics: message.missingTopics }),
     ...(message.tolerance && { tolerance: toTolerance(message.tolerance) }),
     ...(message.oldTransactions.length > 0 && { oldTransactions: message.oldTransactions }),
+    ...(message.overdueMaintenance.length > 0 && {
+      overdueMaintenance: message.overdueMaintenance,
+    }),
   };
 }
 

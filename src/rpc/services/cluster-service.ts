@@ -219,6 +219,7 @@ const PROBLEMS = {
   groupStopped: ProblemKind.GROUP_STOPPED,
   archiveDamaged: ProblemKind.ARCHIVE_DAMAGED,
   transactionOpen: ProblemKind.TRANSACTION_OPEN,
+  maintenanceOverdue: ProblemKind.MAINTENANCE_OVERDUE,
   retentionDiffers: ProblemKind.RETENTION_DIFFERS,
   addressTaken: ProblemKind.ADDRESS_TAKEN,
   addressClaimed: ProblemKind.ADDRESS_CLAIMED,

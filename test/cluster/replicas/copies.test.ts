@@ -8,7 +8,7 @@ import { KIB } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { GOOD_LINK } from "../../../src/testing/sim-network.ts";
 import { Several } from "../../support/simulated/cluster.ts";
-import { readAll, texts } from "../../support/simulated/node.ts";
+import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 
 // Goal: a copy to a replica that has nothing ends, however often servers stop meanwhile, since each attempt goes on where
 // the last one was synced. Method: links so slow that a copy takes many seconds; what is copied is counted.
@@ -181,4 +181,27 @@ test("A server is replaced although some server is killed every two seconds", as
   assert.ok(kills > 4, `${kills} kills`);
   await checkEnd(cluster, "d");
   assert.ok(copied.count < 2 * COUNT, `${copied.count} of ${COUNT} were copied`);
+});
+
+test("A replica applies its own proposals after a copy that began beyond its records has failed", async () => {
+  const { node, failures } = await startNode();
+  const machineOf = async (name: string) => {
+    const { id } = await node.topics.create(name, {});
+    return node.work.replicas.get(id)?.machine ?? assert.fail(name);
+  };
+  const [source, target] = [await machineOf("source"), await machineOf("target")];
+  await node.topics.topic("source").produce({ records: texts(...records(0, 5)) });
+  await node.topics.topic("source").trim(4);
+  await node.topics.topic("target").produce({ records: texts("one") });
+  const prepared = target.prepare(source.state.encode(), {
+    copy: () => assert.fail("the source is gone"),
+    isSaveDue: () => false,
+    save: async () => {},
+    signal: new AbortController().signal,
+  });
+  await assert.rejects(prepared, /the source is gone/);
+  await node.topics.topic("target").produce({ records: texts("two") });
+  assert.deepEqual(await readAll(node, "target"), ["one", "two"]);
+  assert.ok(target.canCapture);
+  assert.deepEqual(failures, []);
 });

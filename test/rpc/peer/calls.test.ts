@@ -341,6 +341,7 @@ test("how a server is comes whole, with all that it says", async (t) => {
     compacted: [{ replicaId: 12, erasedEnd: 7, cleanOffset: 2 ** 40 }],
     stoppedGroups: [{ topic: "orders", group: "billing" }],
     failedGroups: [{ topic: "orders", group: "mails" }],
+    overdueMaintenance: ['has made no progress with the compaction of "orders" for 16 minutes'],
     quarantined: { topicIds: [7], count: 1 },
     diverged: ["has records that the other servers have lost"],
     catalogue: { index: 2 ** 40, hash: "ab" },

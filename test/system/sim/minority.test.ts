@@ -12,7 +12,7 @@ import { runProduct, serverCountOf } from "./product/run.ts";
 // Goal: while a minority of the servers stays faulty, every client makes progress within a bounded time.
 // Method: see product/README.md.
 
-/** Each of these runs fails with version 0.12.1. Even seeds have three servers, and odd ones five. */
+/** Each of these runs fails with an earlier version. Even seeds have three servers, and odd ones five. */
 const REGRESSIONS = [
   ["five servers tolerate the loss of two", 11, "kill", "appends"],
   ["a cut-off server traps no Kafka producer", 2, "cut-off", "kafka-producers"],
@@ -20,6 +20,8 @@ const REGRESSIONS = [
   ["a stalled disk does not delay a revocation", 2, "stalled-disk", "revoked-tokens"],
   ["a slow disk does not set the median append", 2, "slow-disk", "latency"],
   ["a frozen server holds no worker", 2, "freeze", "workers"],
+  ["a full disk stops no maintenance on the others", 2, "full-disk", "maintenance"],
+  ["a stalled disk stops no maintenance on the others", 2, "stalled-disk", "maintenance"],
 ] as const;
 
 const reached = new Set<string>();

@@ -35,6 +35,8 @@ tests:
         values: 1x180
       - series: 'proglog_disk_slow{instance="a"}'
         values: 1x180
+      - series: 'proglog_maintenance_overdue_replicas{instance="a"}'
+        values: 1x180
       - series: 'proglog_server_stale{instance="a"}'
         values: 1x180
       - series: 'proglog_raft_peer_lag_entries{instance="a", server_id="b"}'
@@ -181,6 +183,8 @@ tests:
             value: 2
           - labels: '{alertname="ProglogGroupStopped"}'
             value: 2
+          - labels: '{alertname="ProglogMaintenanceOverdue"}'
+            value: 1
           - labels: '{alertname="ProglogNoClusterLeader"}'
             value: 1
           - labels: '{alertname="ProglogPeerBehind"}'

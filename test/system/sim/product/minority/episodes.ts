@@ -7,14 +7,15 @@ import { READ_TOPICS, type Stage } from "./stage.ts";
 /** Idle partitions quiesce within this time, and repaired servers catch up. */
 const CALM_MS = 15_000;
 
-/** Longer than every bound, so that the repair cannot rescue a client. */
-const FAULTY_MS = 35_000;
+/** Longer than the bound of every client, so that the repair cannot rescue one. */
+export const FAULTY_MS = 35_000;
 
 /** Makes as many servers faulty as the topics tolerate, and leaves them so. It ends the run after the last repair. */
 export async function runEpisodes(
   { world, faults, replicationFactor }: Stage,
   kinds: readonly FaultKind[],
   episodeCount: number,
+  faultyMs: number,
 ): Promise<void> {
   const { machines } = world.cluster;
   for (let episode = 0; episode < episodeCount; episode += 1) {
@@ -28,7 +29,7 @@ export async function runEpisodes(
       if (left > 1) await world.sleep(0, world.pick([0, 3_000, 12_000]));
     }
     if (faults.kinds.length > 1) world.count("minority: two faults at once");
-    await world.sleep(FAULTY_MS);
+    await world.sleep(faultyMs);
     faults.repairAll();
     while (!machines.every(isRunning)) await world.sleep(100);
   }

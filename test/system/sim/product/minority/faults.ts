@@ -44,6 +44,10 @@ export const LASTING_FAULTS = {
       victim.slowness = 1;
     };
   },
+  "full-disk"(_world, victim) {
+    victim.setRoom(0);
+    return () => victim.setRoom(undefined);
+  },
 } satisfies Record<string, Start>;
 
 export type FaultKind = keyof typeof LASTING_FAULTS;

@@ -9,11 +9,12 @@ import { PRODUCERS } from "../actors/producers.ts";
 import { READERS } from "../actors/readers.ts";
 import { STREAMS } from "../actors/streams.ts";
 import { TRANSACTIONS } from "../actors/transactions.ts";
-import { runEpisodes } from "./episodes.ts";
+import { FAULTY_MS, runEpisodes } from "./episodes.ts";
 import { type FaultKind, LASTING_FAULTS } from "./faults.ts";
 import { streams } from "./http-clients.ts";
 import { kafkaConsumers, kafkaGroups, kafkaProducers, kafkaTransactions } from "./kafka-clients.ts";
 import { latency } from "./latency.ts";
+import { MAINTENANCE_FAULTY_MS, maintenance } from "./maintenance.ts";
 import {
   adminCalls,
   appends,
@@ -54,6 +55,7 @@ export const CHECKS: Readonly<Record<string, Check>> = {
   "revoked-tokens": revokedTokens,
   readiness,
   latency,
+  maintenance,
 };
 
 export const MINORITY_COUNTS = [
@@ -61,6 +63,7 @@ export const MINORITY_COUNTS = [
   ...Object.keys(BOUNDS_MS).map((kind) => `progress of ${kind}`),
   ...["new token checked", "valid token accepted", "revoked token checked"],
   ...["two faults at once", "stale server not ready", "median append checked"],
+  "maintenance checked",
 ].map((one) => `minority: ${one}`);
 
 export interface MinorityOptions {
@@ -109,12 +112,13 @@ const minority = ({ faults, checks, episodeCount = 2, onWait }: MinorityOptions)
     // A run with many kinds of clients has few of each, to limit its cost.
     const stage = new Stage(world, names.length > 4 ? 2 : world.cluster.machines.length, onWait);
     const kinds = (faults ?? Object.keys(LASTING_FAULTS)) as FaultKind[];
+    const faultyMs = names.includes("maintenance") ? MAINTENANCE_FAULTY_MS : FAULTY_MS;
     return {
       prepare: () => prepare(stage),
       async run() {
         world.trace(`replication factor ${stage.replicationFactor}, checks: ${names.join(", ")}`);
         await Promise.all([
-          runEpisodes(stage, kinds, episodeCount),
+          runEpisodes(stage, kinds, episodeCount, faultyMs),
           feed(stage),
           ...names.map((name) => CHECKS[name]?.(stage)),
         ]);

@@ -1,0 +1,92 @@
+import type { LocalReplica } from "../replicas/reconciler.ts";
+
+export const OVERDUE_CHECK_MS = 60_000;
+/** Work is overdue after this time without progress, in addition to the intervals at which it runs. */
+const OVERDUE_MS = 15 * OVERDUE_CHECK_MS;
+const TOPICS_NAMED_MAX = 5;
+
+/** A leader trims and plans. Every replica deletes, compacts and compresses its own files. */
+const STEPS = {
+  trim: "retention",
+  delete: "retention",
+  plan: "compaction",
+  compact: "compaction",
+  compress: "compression",
+} as const;
+
+export type MaintenanceStep = keyof typeof STEPS;
+
+/** Undefined if the step has nothing to do in this replica. Otherwise a number whose change counts as progress. */
+export type PositionOf = (step: MaintenanceStep, replica: LocalReplica) => number | undefined;
+
+interface Stall {
+  readonly position: number;
+  /** Checks are counted instead of the time, so that a pause of the whole server does not count. */
+  readonly checkCount: number;
+  readonly topic: string;
+}
+
+/**
+ * Finds maintenance that makes no progress. It relies on signs of progress, not on errors, so it also finds work that is
+ * skipped or that hangs.
+ */
+export class OverdueMaintenance {
+  /** By step and topic ID. */
+  readonly #stalls = new Map<MaintenanceStep, Map<number, Stall>>();
+  readonly #checkCountMax: number;
+
+  /** @param intervalsMs the time for which work may wait for its next turn */
+  constructor(intervalsMs: number) {
+    this.#checkCountMax = Math.ceil((OVERDUE_MS + intervalsMs) / OVERDUE_CHECK_MS);
+  }
+
+  /** The step has made progress in this topic, or has found nothing to do. */
+  advanced(step: MaintenanceStep, topicId: number): void {
+    this.#stalls.get(step)?.delete(topicId);
+  }
+
+  /** Call it every {@link OVERDUE_CHECK_MS}. */
+  check(replicas: readonly LocalReplica[], positionOf: PositionOf): void {
+    for (const step of Object.keys(STEPS) as MaintenanceStep[]) {
+      const stalls = new Map<number, Stall>();
+      for (const replica of replicas) {
+        const position = positionOf(step, replica);
+        if (position === undefined) continue;
+        const { id, name: topic } = replica.entry;
+        const known = this.#stalls.get(step)?.get(id);
+        const checkCount = known?.position === position ? known.checkCount + 1 : 0;
+        stalls.set(id, { position, checkCount, topic });
+      }
+      this.#stalls.set(step, stalls);
+    }
+  }
+
+  /** The number of replicas with overdue work. */
+  get replicaCount(): number {
+    return new Set(this.#overdue().map(({ topic }) => topic)).size;
+  }
+
+  /** One sentence for each kind of overdue work, without its subject, which is the server. */
+  describe(): string[] {
+    return Array.from(
+      Map.groupBy(this.#overdue(), ({ work }) => work),
+      ([work, stalls]) => {
+        const topics = [...new Set(stalls.map(({ topic }) => topic))];
+        const named = topics.slice(0, TOPICS_NAMED_MAX).map((topic) => `"${topic}"`);
+        const more = topics.length - named.length;
+        const checkCount = stalls.reduce((most, one) => Math.max(most, one.checkCount), 0);
+        const minutes = (checkCount * OVERDUE_CHECK_MS) / 60_000;
+        const list = `${named.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+        return `has made no progress with the ${work} of ${list} for ${minutes} minutes`;
+      },
+    );
+  }
+
+  #overdue() {
+    return [...this.#stalls].flatMap(([step, stalls]) =>
+      [...stalls.values()]
+        .filter(({ checkCount }) => checkCount >= this.#checkCountMax)
+        .map((stall) => ({ ...stall, work: STEPS[step] })),
+    );
+  }
+}
