@@ -144,7 +144,11 @@ export class KafkaClient {
 
   /** Reports a code that is not expected, because real clients give up after it. */
   expect(what: string, code: KafkaCodeName, expected: readonly KafkaCodeName[]): void {
-    if (!expected.includes(code)) this.world.report(`${what} got the fatal error ${code}`);
+    // Real clients retry this code, but only a full disk justifies it.
+    const isDiskFull =
+      code === "KAFKA_STORAGE_ERROR" && this.world.cluster.machines.some((one) => one.isDiskFaulty);
+    if (!expected.includes(code) && !isDiskFull)
+      this.world.report(`${what} got the fatal error ${code}`);
     this.distrust();
   }
 
