@@ -11,7 +11,13 @@ const INTERVAL_MS = 100;
 const GROWTH_BYTES_MAX = 32 * MIB;
 
 /** A synchronous collection runs when the process has grown by this many bytes despite the concurrent ones. */
-const WAITED_GROWTH_BYTES_MAX = 96 * MIB;
+const WAITED_GROWTH_BYTES_MAX = 64 * MIB;
+
+/**
+ * Growth that is older than this does not count toward it, unless memory is tight. Caches and old garbage cause such slow
+ * growth under a steady load, and the runtime's own full collections keep up with it.
+ */
+const GROWTH_MS_MAX = 5_000;
 
 /** Above this part of its memory limit, a process that grows at all is collected synchronously, and checked more often. */
 const TIGHT_PART = 0.7;
@@ -36,7 +42,7 @@ interface MemorySource {
  *
  * Batches live in array buffers, of which Bun's collector sees little: with 8 calls of 1 MiB in flight the process grew
  * to 4 times what it needed before it collected (Bun 1.4.5; bench/data-size.ts). So a collection is requested after
- * much was allocated. It runs concurrently. A synchronous one stops the program for 30 ms and more, and only runs when
+ * much was allocated. It runs concurrently. A synchronous one stops the program for 100 ms and more, and only runs when
  * garbage comes faster than it is collected. What is left afterwards is in use, so further growth is measured from
  * there.
  *
@@ -55,18 +61,22 @@ export function relieveMemory(
   /** Memory after the last requested, and the last synchronous collection; or less, if it has shrunk since. */
   let askedBytes = source.rssBytes();
   let waitedBytes = askedBytes;
+  /** When the growth from `waitedBytes` began. */
+  let sinceMs = clock.monotonicMs();
   let isTight = false;
   const look = () => {
     const bytes = source.rssBytes();
     askedBytes = Math.min(askedBytes, bytes);
-    waitedBytes = Math.min(waitedBytes, bytes);
     isTight = bytes > TIGHT_PART * limitBytes;
+    const nowMs = clock.monotonicMs();
+    if (bytes <= waitedBytes || (!isTight && nowMs - sinceMs > GROWTH_MS_MAX))
+      [waitedBytes, sinceMs] = [bytes, nowMs];
     const waits =
       bytes - waitedBytes >= (isTight ? TIGHT_GROWTH_BYTES_MAX : WAITED_GROWTH_BYTES_MAX);
     if (waits || bytes - askedBytes >= GROWTH_BYTES_MAX) {
       collect(waits);
       askedBytes = source.rssBytes();
-      if (waits) waitedBytes = askedBytes;
+      if (waits) [waitedBytes, sinceMs] = [askedBytes, nowMs];
     }
     ceiling?.update(waits);
   };

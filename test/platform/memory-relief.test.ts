@@ -70,6 +70,23 @@ test("nothing is left behind when it stops, or where the runtime collects by its
   assert.equal(clock.timerCount, 0);
 });
 
+test("slow growth stops nobody, and does not postpone the collection of a later burst", async () => {
+  const clock = new SimClock();
+  const { memory, source } = fakeProcess();
+  const end = relieveMemory(clock, source);
+  for (let step = 0; step < 600; step += 1) {
+    memory.rss += MIB / 2;
+    memory.needed = memory.rss;
+    await clock.advance(100);
+  }
+  assert.equal(memory.waited, 0);
+  await clock.advance(60_000);
+  memory.rss += 100 * MIB;
+  await clock.advance(100);
+  assert.equal(memory.waited, 1);
+  end();
+});
+
 test("when garbage comes faster than it goes, a collection is waited for", async () => {
   const clock = new SimClock();
   const { memory, source } = fakeProcess();
@@ -85,9 +102,9 @@ test("when garbage comes faster than it goes, a collection is waited for", async
     memory.rss += 5 * MIB;
     await clock.advance(100);
   }
-  assert.equal(memory.waited, 2);
-  assert.ok(memory.rss < 200 * MIB, `${memory.rss}`);
-  assert.equal(memory.collections, 2 + 5);
+  assert.equal(memory.waited, 3);
+  assert.ok(memory.rss < 130 * MIB, `${memory.rss}`);
+  assert.equal(memory.collections, 3 + 4);
   end();
 });
 
@@ -121,7 +138,7 @@ test("garbage of reads that leave no time for timers is collected before it reac
     memory.rss += bytes.length;
     assert.ok(memory.rss < 256 * MIB);
   }
-  assert.equal(memory.waited, 2);
+  assert.equal(memory.waited, 3);
 });
 
 test("requests share only what a collection leaves of the container", async (t) => {
