@@ -90,8 +90,19 @@ export function headlineTableOf(all: Comparisons): string {
     "Fastest other system",
     "Ratio",
   ];
-  return [
-    markdownTable(header, lines),
-    `Measured on proglog ${versionOf(all.api, "proglog")}. Servers and clients shared ${all.api.run.machine}.`,
-  ].join("\n\n");
+  return [markdownTable(header, lines), originsOf(all)].join("\n\n");
+}
+
+/** The version and the machine. While a version is in development, they can differ between the interfaces. */
+function originsOf(all: Comparisons): string {
+  const byOrigin = Map.groupBy(GROUPS, ({ source }) => {
+    const [machine] = all[source].run.machine.split(", load");
+    return `on proglog ${versionOf(all[source], "proglog")}. Servers and clients shared ${machine}.`;
+  });
+  return [...byOrigin]
+    .map(([origin, groups]) => {
+      const names = groups.map(({ name }) => name).join(" and ");
+      return byOrigin.size === 1 ? `Measured ${origin}` : `${names}: measured ${origin}`;
+    })
+    .join("\n");
 }

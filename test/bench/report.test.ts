@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes node
 
 import assert from "node:assert/strict";
@@ -10,6 +11,7 @@ import { archiveTableOf } from "../../bench/report/archive.ts";
 import { drawChart } from "../../bench/report/chart.ts";
 import { barsOf, headlineTableOf } from "../../bench/report/headlines.ts";
 import { fillSections, findInconsistentResults, generatedFiles } from "../../bench/report/pages.ts";
+import { fromTier } from "../support/tier.ts";
 
 // Goal: the published figures are those of the recorded run, and the tables and the chart represent a run correctly.
 // Method: the writers run on recorded and on invented results. Nothing is measured.
@@ -52,9 +54,13 @@ test("the benchmarks page, the README and the chart match the recorded results",
   }
 });
 
-test("the published results come from one version, and those of the README from one machine", () => {
-  assert.deepEqual(findInconsistentResults(), []);
-});
+test(
+  "the published results come from one version, and those of the README from one machine",
+  fromTier("release"),
+  () => {
+    assert.deepEqual(findInconsistentResults(), []);
+  },
+);
 
 test("the README compares each workload with the fastest other system, and omits none", () => {
   const workloads =
@@ -71,6 +77,12 @@ test("the README compares each workload with the fastest other system, and omits
   const all = { api: results, jobs: results, kafka: results };
   assert.match(headlineTableOf(all), /Produce with[^|]+\| 30 \| 60 \(nats\) \| 0\.50 \|/);
   assert.match(headlineTableOf(all), /Consume with[^|]+\| 60 \| 120 \(nats\) \| 0\.50 \|/);
+  const other = { ...results, run: { ...results.run, machine: "another machine" } };
+  assert.match(headlineTableOf(all), /^Measured on /m);
+  assert.match(
+    headlineTableOf({ ...all, kafka: other }),
+    /^Kafka's protocol: measured .* another machine\.$/m,
+  );
   assert.throws(() => headlineTableOf({ ...all, jobs: INVENTED }), /no comparison/);
 });
 
