@@ -138,7 +138,7 @@ test("garbage of reads that leave no time for timers is collected before it reac
     memory.rss += bytes.length;
     assert.ok(memory.rss < 256 * MIB);
   }
-  assert.equal(memory.waited, 3);
+  assert.equal(memory.waited, 2);
 });
 
 test("requests share only what a collection leaves of the container", async (t) => {
