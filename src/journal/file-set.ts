@@ -18,8 +18,8 @@ const RESERVE_BYTES = 256 * KIB;
 /** So many free files are always kept for later use. */
 const FREE_FILES_KEPT = 2;
 
-/** A further one is deleted when the load has not needed it for so long. */
-const UNUSED_MS_MAX = 30_000;
+/** Further ones are deleted when the load has not needed that many during a period of this length. */
+const PERIOD_MS = 15_000;
 
 /**
  * The journal's files: makes the next one before it is needed, fills files with
@@ -34,8 +34,12 @@ export class FileSet {
   /** From the oldest kept to the current one; the current one is the last. */
   readonly #files: JournalFile[];
   #next: JournalFile | undefined;
-  /** The names of free files, and since when they are free. The last is used first, so that those not needed grow old. */
-  readonly #free = new Map<string, number>();
+  /** Names of free files. The oldest is used or deleted first, so that none keeps erased records for long. */
+  readonly #free: string[] = [];
+  /** The lowest number of free files in this period, and its end. */
+  #period = { freeCountMin: 0, endMs: 0 };
+  /** The number of free files that the last period did not need, and that are not deleted yet. */
+  #unneededCount = 0;
   /** The disk space that free files beyond {@link FREE_FILES_KEPT} may take. */
   #spareBytesMax = 0;
   readonly #allocator: Allocator;
@@ -145,7 +149,12 @@ export class FileSet {
    */
   limitFreeFiles(bytesMax: number): void {
     this.#spareBytesMax = bytesMax;
-    if (this.#surplus !== undefined) this.lookAhead();
+    const nowMs = this.#options.clock.monotonicMs();
+    if (nowMs >= this.#period.endMs) {
+      this.#unneededCount = Math.max(0, this.#period.freeCountMin - FREE_FILES_KEPT);
+      this.#period = { freeCountMin: this.#free.length, endMs: nowMs + PERIOD_MS };
+    }
+    if (this.#hasSurplus) this.lookAhead();
   }
 
   /** True while something found no room and waits to be tried again. */
@@ -203,7 +212,7 @@ export class FileSet {
   }
 
   #soon(): FileJob | undefined {
-    if (this.#isReleasable() || this.#surplus !== undefined) return this.#release;
+    if (this.#isReleasable() || this.#hasSurplus) return this.#release;
     if (this.isOutOfSpace) return undefined;
     const { allocatedBytes, endPosition } = this.current;
     const wanted = this.#options.fileBytes + this.#reserveBytes;
@@ -238,9 +247,9 @@ export class FileSet {
    * the old content of the file is not valid any more.
    */
   async #make(sequence: number, bytes: number): Promise<JournalFile> {
-    const { clock, fs, random, sync } = this.#options;
-    const name = [...this.#free.keys()].at(-1) ?? freeName(sequence);
-    this.#free.set(name, clock.monotonicMs());
+    const { fs, random, sync } = this.#options;
+    const name = this.#free[0] ?? freeName(sequence);
+    if (this.#free.length === 0) this.#free.push(name);
     const salt = random.safeInteger();
     const plain = await fs.open(journalPath(name), { mode: "create" });
     try {
@@ -249,7 +258,7 @@ export class FileSet {
       const file = new JournalFile({ sequence, salt }, plain, Math.max(size, BLOCK_BYTES));
       await this.#allocator.fill(file, bytes);
       await fs.rename(journalPath(name), journalPath(walName(sequence)));
-      this.#free.delete(name);
+      this.#dropOldestFree();
       await synced(fs.syncDir(JOURNAL_DIR));
       if (sync === "always") await file.openDurable(fs);
       return file;
@@ -277,18 +286,19 @@ export class FileSet {
     return this.#counts.of(oldest.sequence) === 0 && !oldest.isRead;
   }
 
-  /** The free file that should be deleted next, if any. */
-  get #surplus(): string | undefined {
-    const spareCount = this.#free.size - FREE_FILES_KEPT;
-    if (spareCount <= 0) return undefined;
-    const { clock, fileBytes } = this.#options;
-    const [[name, sinceMs] = ["", 0]] = this.#free;
-    const isUnused = clock.monotonicMs() - sinceMs > UNUSED_MS_MAX;
-    return isUnused || spareCount * fileBytes > this.#spareBytesMax ? name : undefined;
+  get #hasSurplus(): boolean {
+    const spareBytes = (this.#free.length - FREE_FILES_KEPT) * this.#options.fileBytes;
+    return spareBytes > (this.#unneededCount > 0 ? 0 : this.#spareBytesMax);
+  }
+
+  #dropOldestFree(): void {
+    this.#free.shift();
+    this.#unneededCount = Math.max(0, this.#unneededCount - 1);
+    this.#period.freeCountMin = Math.min(this.#period.freeCountMin, this.#free.length);
   }
 
   readonly #release: FileJob = async () => {
-    const { clock, fs, sync, fileBytes } = this.#options;
+    const { fs, sync, fileBytes } = this.#options;
     while (this.#renamed !== undefined || this.#isReleasable()) {
       const file = this.#renamed ?? this.oldest;
       const name = freeName(file.sequence);
@@ -302,15 +312,16 @@ export class FileSet {
         this.#renamed = file;
       }
       await synced(fs.syncDir(JOURNAL_DIR));
+      const isUsual = file.allocatedBytes <= fileBytes + this.#reserveBytes;
+      const isKept = isUsual && (await file.clearRest());
       this.#renamed = undefined;
       await file.close();
-      const isUsual = file.allocatedBytes <= fileBytes + this.#reserveBytes;
-      if (isUsual) this.#free.set(name, clock.monotonicMs());
+      if (isKept) this.#free.push(name);
       else await fs.remove(journalPath(name));
     }
-    for (let name = this.#surplus; name !== undefined; name = this.#surplus) {
-      await ifThere(fs.remove(journalPath(name)));
-      this.#free.delete(name);
+    while (this.#hasSurplus) {
+      await ifThere(fs.remove(journalPath(this.#free[0] ?? "")));
+      this.#dropOldestFree();
     }
     // Without waiting for the next attempt: there may be room now.
     this.#jobs.retry();

@@ -82,6 +82,22 @@ export class JournalFile {
     await this.#syncThrough(at);
   }
 
+  /**
+   * Overwrites what an earlier use of the file has left behind its last flush. Flushes end at different places, so erased
+   * records could otherwise stay there through many uses. @returns false when the disk has no room for that
+   */
+  async clearRest(): Promise<boolean> {
+    try {
+      for (let at = this.endPosition; at < this.allocatedBytes; at += ZEROS.length) {
+        await this.#plain.write([ZEROS.subarray(0, this.allocatedBytes - at)], at as Position);
+      }
+      return true;
+    } catch (error) {
+      if (isNoSpace(error)) return false;
+      throw error;
+    }
+  }
+
   async #syncThrough(bytes: number): Promise<void> {
     await synced(this.#plain.sync());
     this.allocatedBytes = bytes;
