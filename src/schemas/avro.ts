@@ -1,6 +1,6 @@
 import type { ForSchemaOptions, Type } from "avsc";
 import avro from "avsc/etc/browser/avsc-types.js";
-// biome-ignore lint/style/useNodejsImportProtocol: In the console, this must resolve to the module that avsc gets.
+// Without "node:", because in the console this must resolve to the module that avsc gets.
 import { Buffer } from "buffer";
 import type { Schema } from "./framing.ts";
 import { OutputBudget } from "./output-budget.ts";

@@ -41,7 +41,10 @@ test("proto writes nothing if it would overwrite an edited file, unless it is fo
 
   const refused = await runCli(["proto", dir]);
   assert.equal(refused.code, 4);
-  assert.ok(refused.stderr.includes(`${template}\n  Choose another directory, or add --force`), refused.stderr);
+  assert.ok(
+    refused.stderr.includes(`${template}\n  Choose another directory, or add --force`),
+    refused.stderr,
+  );
   assert.equal(read(template), "edited");
   assert.ok(!existsSync(join(dir, "buf.yaml")));
 

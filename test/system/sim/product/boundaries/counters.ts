@@ -52,8 +52,8 @@ const WRAPPING: Readonly<Record<string, Counter>> = {
     ],
     crossing: [
       KAFKA_PRODUCERS,
-      "const batches = [...earlier",
-      "sequence < earlier.at(-1)?.sequence",
+      "keepBatch(producer.batches, sequence, answer);",
+      "sequence < lastBatchOf(producer.batches).sequence",
     ],
   },
   "Kafka producer epoch": {
