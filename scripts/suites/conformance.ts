@@ -38,6 +38,7 @@ const KNOWN_FAILING = "test/system/conformance/known-failing.txt";
 /**
  * The suite's client has the same deadline as the server. If it expires between the headers and the body of the server's
  * error, the client reports the unread body as invalid JSON. `test/rpc/protocols.test.ts` checks that response instead.
+ * Only CI tolerates this. The release tier, which can repeat a step, requires these cases too.
  */
 const KNOWN_FLAKY = "Timeouts/*/Protocol:PROTOCOL_CONNECT/**/unary";
 
@@ -123,7 +124,7 @@ function runRunner(
   const skips = isAtLeast("release") ? [] : skipped.flatMap((pattern) => ["--skip", pattern]);
   return collect(RUNNER, [
     ...["--mode", "server", "--conf", CONFIG, "--known-failing", `@${KNOWN_FAILING}`],
-    ...["--known-flaky", KNOWN_FLAKY],
+    ...(isAtLeast("release") ? [] : ["--known-flaky", KNOWN_FLAKY]),
     ...(options.trace ? ["--trace"] : []),
     ...only,
     ...skips,
