@@ -28,6 +28,8 @@ interface Offers {
   last: number;
   /** The snapshots up to this one are older than a removal. */
   outdated: number;
+  /** Since when requests for `first` have been refused. An idle topic gives several snapshots the same offset. */
+  refusedSinceMs?: number | undefined;
 }
 
 interface OpenCopy {
@@ -64,7 +66,10 @@ export class ServedCopies {
 
   /** A snapshot of the entries up to `index` was sent to that replica. */
   offered(replicaId: number, index: number, nextOffset: number): void {
-    const offers = this.#offers.get(replicaId) ?? { first: nextOffset, last: 0, outdated: -1 };
+    const known = this.#offers.get(replicaId);
+    // Once it was refused its only offset, the replica's next request for that offset is for this snapshot.
+    const isAnswered = known?.refusedSinceMs !== undefined && known.first === nextOffset;
+    const offers = (isAnswered ? undefined : known) ?? { first: nextOffset, last: 0, outdated: -1 };
     offers.first = Math.min(offers.first, nextOffset);
     offers.last = nextOffset;
     if (index < this.#plannedIndex) offers.outdated = nextOffset;
@@ -121,17 +126,22 @@ export class ServedCopies {
     }
   }
 
-  /** Repairs and comparisons request ranges too. A snapshot is judged only once, so a request that is mistaken for one succeeds later. */
+  /** Repairs and comparisons request ranges too. A refusal does not last, so a request that is mistaken for a copy succeeds later. */
   #admit(replicaId: number, endOffset: number): void {
     const offers = this.#offers.get(replicaId);
     if (offers === undefined || endOffset < offers.first || endOffset > offers.last) return;
-    if (endOffset === offers.last) this.#offers.delete(replicaId);
-    else offers.first = endOffset + 1;
-    if (endOffset > offers.outdated) {
+    const nowMs = this.#clock.monotonicMs();
+    const sinceMs = (endOffset === offers.first ? offers.refusedSinceMs : undefined) ?? nowMs;
+    if (endOffset > offers.outdated || nowMs - sinceMs >= COPY_WAIT_MS_MAX) {
+      if (endOffset === offers.last) this.#offers.delete(replicaId);
+      offers.first = endOffset + 1;
+      offers.refusedSinceMs = undefined;
       this.#hold?.replicaIds.delete(replicaId);
       return;
     }
-    this.#hold ??= { untilMs: this.#clock.monotonicMs() + COPY_WAIT_MS_MAX, replicaIds: new Set() };
+    offers.first = endOffset;
+    offers.refusedSinceMs = sinceMs;
+    this.#hold ??= { untilMs: nowMs + COPY_WAIT_MS_MAX, replicaIds: new Set() };
     this.#hold.replicaIds.add(replicaId);
     throw needsNewerSnapshot("a compaction was planned after its snapshot");
   }
