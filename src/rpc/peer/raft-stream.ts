@@ -199,7 +199,8 @@ export class PeerLink {
     if (response.echoedClockUnixUs !== 0n) {
       const [sentUs, nowUs] = [Number(response.echoedClockUnixUs), clock.wallUs()];
       this.clockOffsetUs = Math.round(Number(response.clockUnixUs) - (sentUs + nowUs) / 2);
-      this.roundTripMs.add(Math.max(0, nowUs - sentUs) / 1_000);
+      // A clock that was set back makes the time negative. One set forward gives a high sample, which the minimum ignores.
+      if (nowUs >= sentUs) this.roundTripMs.add((nowUs - sentUs) / 1_000);
     }
     this.#answeredMs = this.#listenedMs;
     this.#takenSinceMs ??= this.#answeredMs;
