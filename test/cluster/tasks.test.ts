@@ -2,10 +2,14 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { assertShared, InvariantError, ProglogError } from "../../src/base/errors.ts";
 import type { LocalReplica } from "../../src/cluster/replicas/reconciler.ts";
 import { TaskRunner } from "../../src/cluster/task-runner.ts";
+import type { Joined } from "../../src/service/kafka/groups/classic-group.ts";
+import { Coordinator } from "../../src/service/kafka/groups/coordinator.ts";
 import { PartitionState } from "../../src/topics/partition-state.ts";
+import { ANYONE, joinRequest, NEVER } from "../kafka/groups/fake-cluster.ts";
 import { Several, type StartOptions } from "../support/simulated/cluster.ts";
 
 const PRODUCTION = { onBrokenInvariant: "quarantine" } as const;
@@ -170,4 +174,27 @@ test("a slow task neither overlaps itself nor delays others, and a stop waits fo
   assert.deepEqual(events, ["changed", "slow", "silent", "quick", "quick"]);
   slow.resolve();
   await closed;
+});
+
+test("a failed assertion in the background work of Kafka's group coordinator stops the server", async (t) => {
+  const { clock, cluster, failures, node } = await start(t);
+  const { kafka } = node.cluster;
+  const term = kafka.beginCoordinating();
+  const coordinator = new Coordinator({
+    ...{ term, clock, logger: SILENT_LOGGER, offsets: kafka.offsets },
+    memory: kafka.coordinatorMemory(term),
+    findTopic: () => undefined,
+    topicNames: () => [],
+  });
+  const request = joinRequest({ sessionTimeoutMs: 6_000 });
+  const joined = (await cluster.run(coordinator.join("billing", request, ANYONE, NEVER))) as Joined;
+  const unnamed = { instanceId: undefined, protocolType: undefined, protocolName: undefined };
+  await cluster.run(
+    coordinator.sync("billing", { ...joined, ...unnamed, assignments: [] }, ANYONE, NEVER),
+  );
+  // The member's session expires, and no request waits for that change.
+  term.save = () => Promise.reject(ASSERTION);
+  await clock.advance(7_000);
+  term.end();
+  assert.deepEqual(failures.splice(0).slice(0, 1), [ASSERTION]);
 });

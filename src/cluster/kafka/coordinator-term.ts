@@ -44,6 +44,10 @@ export class CatalogueTerm implements CoordinatorTerm {
     if (reason !== undefined) throw reason;
   }
 
+  tolerate(error: unknown): void {
+    this.#node.errors.tolerate("server")(error);
+  }
+
   end(): void {
     if (this.#ended.reason === undefined) this.#ended.abort(notCoordinator());
   }

@@ -175,6 +175,8 @@ export interface CoordinatorTerm {
   save(change: KafkaGroupChange): Promise<void>;
   /** Resolves if a majority has confirmed, after the call, that the term lasts. @throws NOT_LEADER, NO_QUORUM */
   confirm(): Promise<void>;
+  /** Handles an error of work that no request waits for, by the node's policy: a failed assertion stops the server. */
+  tolerate(error: unknown): void;
   end(): void;
 }
 

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import { rethrowBug } from "../../../src/base/bugs.ts";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
@@ -164,7 +165,12 @@ export class FakeCluster {
     const startMs = this.clock.monotonicMs() - unusedMs;
     const term = { term: this.#term, startMs, random: this.#random, ended, save, end() {} };
     this.coordinator = new Coordinator({
-      term: { ...term, groups: () => this.stored.all, confirm: async () => {} },
+      term: {
+        ...term,
+        groups: () => this.stored.all,
+        confirm: async () => {},
+        tolerate: rethrowBug,
+      },
       offsets: this.offsets,
       memory: createCoordinatorMemory({ kafkaGroupBytesMax: this.#memoryBytesMax }),
       clock: this.clock,

@@ -294,14 +294,18 @@ export class Coordinator {
     this.#cancelTick = this.#options.clock.schedule(TICK_MS, () => this.#tick());
     for (const [id, { group, host }] of this.#entries) {
       if (group.hasMembers) this.keeper.noteUse(id);
-      group.expire();
+      try {
+        group.expire();
+      } catch (error) {
+        this.#options.term.tolerate(error);
+      }
       if (group.isVacant || !host.record.isStored) void this.#storeSoon(id);
     }
   }
 
   /** No request waits for this write. If it fails, the next tick repeats it. */
   async #storeSoon(id: string): Promise<void> {
-    await this.stored(id).catch((error: unknown) => this.#logUnexpected(error));
+    await this.stored(id).catch((error: unknown) => this.#options.term.tolerate(error));
   }
 
   /** A check that fails is made up for by the next. */
@@ -309,14 +313,9 @@ export class Coordinator {
     this.#cancelExpiry = this.#options.clock.schedule(EXPIRY_CHECK_MS, async () => {
       await this.confirm()
         .then(() => this.keeper.expire((id) => this.group(id) !== undefined))
-        .catch((error: unknown) => this.#logUnexpected(error));
+        .catch((error: unknown) => this.#options.term.tolerate(error));
       if (!this.hasEnded) this.#expireLater();
     });
-  }
-
-  #logUnexpected(error: unknown): void {
-    if (error instanceof ProglogError && !hasReason(error, "INTERNAL")) return;
-    this.#options.logger.error("Failed to maintain Kafka's groups", {}, error);
   }
 
   #end(): void {
