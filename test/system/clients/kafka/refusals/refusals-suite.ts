@@ -23,7 +23,7 @@ const LIBRARIES = [
   SHARE_LIBRARY,
 ];
 
-const CHECKS_OF_CI = /^isolated server: (java|confluent-kafka|franz-go)$/;
+const CHECKS_OF_CI = /^(isolated server|rolling restart): (java|confluent-kafka|franz-go)$/;
 
 export const REFUSALS_SUITE: Suite = {
   sizes: [3],
