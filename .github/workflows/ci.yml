@@ -21,7 +21,11 @@ defaults:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [fast, 1/3, 2/3, 3/3]
     # The tests install Debian's packages, create mounts and network namespaces, and leave orphans for init to reap.
     container:
       image: node:24-bookworm
@@ -37,11 +41,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run
-      - if: failure()
+      - run: .ci/run ${{ matrix.part }}
+      # The output includes the duration of each step.
+      - if: always()
         uses: actions/upload-artifact@v5
         with:
-          name: test-output
+          name: test-output-${{ strategy.job-index }}
           path: dist/test-output
 
   build:

@@ -6,12 +6,14 @@ import { findOverrides } from "./environment.ts";
 import { findRevision, History } from "./history.ts";
 import { findMissing, isOptional, lacksOptional } from "./programs.ts";
 import { runTier } from "./run-tier.ts";
+import { parseShard, stepsOfShard } from "./schedule.ts";
 import type { Step } from "./step.ts";
 import { stepsOf } from "./steps.ts";
 
 const USAGE = `Usage: npm test | npm run test:ci | npm run test:release [-- OPTIONS WORD...]
 
   WORD...     Run only the steps that have one of these words in their name.
+  --shard N/M Run only the Nth of M parts, which together have every step.
   --status    Run nothing, and list the steps with the commit at which each last passed.
   --resume    Leave out the steps that have passed at this revision.
   --no-build  Use the executable and the packages in dist/. The results are not recorded.`;
@@ -36,16 +38,25 @@ function parseCommandLine() {
   const flags = { help: flag, status: flag, resume: flag, "no-build": flag };
   try {
     const { values, positionals } = parseArgs({
-      options: { ...flags, tier: { type: "string", default: "fast" } },
+      options: {
+        ...flags,
+        tier: { type: "string", default: "fast" },
+        shard: { type: "string", default: "1/1" },
+      },
       allowPositionals: true,
     });
-    return { ...values, tier: parseTier(values.tier), words: positionals };
+    return {
+      ...values,
+      tier: parseTier(values.tier),
+      shard: parseShard(values.shard),
+      words: positionals,
+    };
   } catch (error) {
     return refuse(`${(error as Error).message}\n\n${USAGE}`);
   }
 }
 
-const { tier, words, ...options } = parseCommandLine();
+const { tier, shard, words, ...options } = parseCommandLine();
 const outputDir = join("dist/test-output", tier);
 const overrides = findOverrides();
 // Without a build, the files in dist/ may come from any revision.
@@ -101,13 +112,15 @@ function run(all: readonly Step[]): Promise<number> {
   const { builds = [], tests = [] } = Object.groupBy(all, ({ schedule }) =>
     schedule === "build" ? "builds" : "tests",
   );
-  const named = selectNamed(all).filter((step) => tests.includes(step));
+  const own = stepsOfShard(tests, shard);
+  const named = selectNamed(all).filter((step) => own.includes(step));
   const pending = named.filter(({ name }) => !(options.resume && history.hasPassed(name)));
   const unavailable = findUnavailable(named);
   const due = pending.filter((step) => !unavailable.includes(step));
   const leftOut: string[] = [...LATER_TIERS[tier]];
-  const [unnamed, resumed] = [tests.length - named.length, named.length - pending.length];
+  const [unnamed, resumed] = [own.length - named.length, named.length - pending.length];
   for (const step of unavailable) leftOut.push(`${step.name}, which is ${describeOptional(step)}`);
+  if (own.length < tests.length) leftOut.push(`${tests.length - own.length} steps of other shards`);
   if (unnamed > 0) leftOut.push(`${unnamed} steps that were not named`);
   if (resumed > 0) leftOut.push(`${resumed} steps that have already passed at ${revision}`);
   for (const name of overrides) leftOut.push(`what ${name} overrides, so no result was recorded`);

@@ -1,5 +1,5 @@
 /** Runs the selected steps of a tier, and reports what passed, what failed and what was left out. */
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import type { Tier } from "../../test/support/tier.ts";
@@ -43,15 +43,17 @@ export async function runTier(run: TierRun): Promise<number> {
   );
 
   const beganMs = performance.now();
-  const results: StepResult[] = [];
+  const byStep = new Map<Step, StepResult>();
   await runInPhases(runnable, availableParallelism(), async (step) => {
     const result = await runner.run(step);
-    results.push(result);
+    byStep.set(step, result);
     history.record(step.name, result.failed === 0);
     print(`${step.name}: ${describeCount(result)} (${describeTimes(result)})`);
     return result.failed === 0;
   });
   print(`\nThe ${tier} tier took ${((performance.now() - beganMs) / 1000).toFixed(0)} s.`);
+  const results = [...byStep.values()];
+  writeDurations(byStep, outputDir);
   reportCosts(runner.cpu, run);
   for (const failure of results.flatMap(({ failures }) => failures)) print(`\n${failure}`);
 
@@ -79,6 +81,15 @@ function describeCount({ passed, failed, skipped }: Count): string {
 function describeTimes({ seconds, cpuSeconds }: StepResult): string {
   const cost = cpuSeconds === undefined ? "" : `, ${cpuSeconds.toFixed(1)} s of CPU time`;
   return `${seconds.toFixed(1)} s${cost}`;
+}
+
+/** Writes a line for each step, the longest first. */
+function writeDurations(byStep: ReadonlyMap<Step, StepResult>, outputDir: string): void {
+  const lines = [...byStep]
+    .toSorted(([, left], [, right]) => right.seconds - left.seconds)
+    .map(([{ name, schedule }, result]) => `${name} (${schedule}): ${describeTimes(result)}\n`);
+  mkdirSync(outputDir, { recursive: true });
+  writeFileSync(join(outputDir, "durations.txt"), lines.join(""));
 }
 
 function reportCosts(cpu: CpuLedger, { outputDir, print }: TierRun): void {

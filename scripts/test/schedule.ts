@@ -1,4 +1,4 @@
-/** Decides which steps run at the same time. */
+/** Decides which steps run at the same time, and on which machine. */
 import type { Step } from "./step.ts";
 
 /** More steps than this gain little, because the longest one then decides the duration. */
@@ -28,4 +28,24 @@ export async function runInPhases(
   await runPhase(cores + 2, "shared", "own-process");
   await runPhase(cores, "real-timers");
   await runPhase(1, "alone");
+}
+
+/** One of the parts into which a tier is divided for several machines. The first has the number 1. */
+export interface Shard {
+  readonly number: number;
+  readonly count: number;
+}
+
+export function parseShard(text: string): Shard {
+  const [number = 0, count = 0] = /^(\d+)\/(\d+)$/.exec(text)?.slice(1).map(Number) ?? [];
+  if (number < 1 || number > count) throw new Error(`Expected a shard such as 2/4, got "${text}"`);
+  return { number, count };
+}
+
+/** Deals the steps out in turn, phase by phase, so that each shard gets a similar part of every phase. */
+export function stepsOfShard(steps: readonly Step[], { number, count }: Shard): readonly Step[] {
+  const byPhase = steps.toSorted((left, right) =>
+    left.schedule.localeCompare(right.schedule, "en"),
+  );
+  return steps.filter((step) => byPhase.indexOf(step) % count === number - 1);
 }

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { parseTestFile, readTestFile } from "../../../scripts/test/files.ts";
+import { parseShard, stepsOfShard } from "../../../scripts/test/schedule.ts";
 import { stepsOf } from "../../../scripts/test/steps.ts";
 import { fileSteps, SUITES } from "../../../scripts/test/suites.ts";
 import { TIERS } from "../../support/tier.ts";
@@ -45,6 +46,20 @@ test("every suite that is a script, and every Kafka suite, belongs to a tier", (
 test("the steps of a tier have different names", () => {
   const names = STEPS.map(({ tier, name }) => `${tier} ${name.replaceAll(":", "-")}`);
   assert.deepEqual(names, [...new Set(names)]);
+});
+
+test("the workflow's jobs run the fast tier, and every step of the CI tier once", () => {
+  const workflow = readFileSync(".github/workflows/ci.yml", "utf8");
+  const [fast, ...shards] = /part: \[(.*)\]/.exec(workflow)?.[1]?.split(", ") ?? [];
+  assert.equal(fast, "fast");
+  const steps = stepsOf("ci");
+  const sharded = shards.flatMap((shard) => stepsOfShard(steps, parseShard(shard)));
+  assert.deepEqual(
+    sharded.map(({ name }) => name).toSorted(),
+    steps.map(({ name }) => name).toSorted(),
+  );
+  for (const text of ["0/4", "5/4", "2", "a/b"])
+    assert.throws(() => parseShard(text), /such as 2\/4/);
 });
 
 test("no step of the fast tier needs a program", () => {
