@@ -31,8 +31,10 @@ export const overload = (given: Partial<Overload>): Feature => ({
     const load = { ...draw(world), ...given };
     const stage = new Stage(world, 1);
     const bulk = new Import(stage, load);
-    // A new topic is a reason to balance the leaders.
-    const checks = Object.entries(CHECKS).filter(([name]) => name !== "admin-calls");
+    // A new topic is a reason to balance the leaders, and the check of maintenance needs faults.
+    const checks = Object.entries(CHECKS).filter(
+      ([name]) => !["admin-calls", "maintenance"].includes(name),
+    );
     const runImport = async () => {
       await world.sleep(WARM_UP_MS);
       limitBandwidth(world, load);
