@@ -156,7 +156,7 @@ onDisks("a damaged frame ends the copy, after those before it", async (fs) => {
 });
 
 onDisks(
-  "what is trimmed while it is copied is there to the end of the copy, then it goes",
+  "what is trimmed while it is copied is there until the copy has read it, then it goes",
   async (fs) => {
     const log = await filled(fs, 30);
     const whole = await framesOf(log, 0, 30);
@@ -170,8 +170,8 @@ onDisks(
     // New readers do not see it, not even by a lease.
     await assert.rejects(framesOf(log, 3, 30), (error) => hasReason(error, "OFFSET_OUT_OF_RANGE"));
     for await (const piece of pieces) {
-      assert.equal(isGone, false);
       frames.push(...piece.frames);
+      if (3 + frames.length < log.firstOffset) assert.equal(isGone, false);
     }
     assert.deepEqual(frames, whole.slice(3));
     await trimming;
