@@ -1,5 +1,6 @@
 /** A job that fails, cannot be decoded or kills its worker delays only its own key. */
 import type { GroupSettings } from "proglog/admin";
+import { SeededRandom } from "../../../../../src/testing/random.ts";
 import {
   BATCH_RECORDS_MAX,
   type Fields,
@@ -32,16 +33,23 @@ const outputs = (count: number) => ({
 const JOB_BYTES = 4_000;
 const ATTEMPTS = 60;
 
+/** The random bytes in a job, which no compressed response can go below. */
+const RANDOM_BYTES = (3 * JOB_BYTES) / 4;
+
+function incompressible(seed: number): string {
+  return Buffer.from(new SeededRandom(seed + 1).bytes(RANDOM_BYTES)).toString("base64");
+}
+
 function traffic(what: string, keyCount: number, group: GroupSettings, reply: Fields, work = {}) {
   const jobs = numbered("job", ATTEMPTS, keyCount);
   return {
     name: `failing jobs: ${what} cost less than twice their size per attempt`,
     group: { lease: "1h", ...group },
     steps: [
-      { given: jobs.map((one) => ({ ...one, value: "x".repeat(JOB_BYTES) })) },
+      { given: jobs.map((one, at) => ({ ...one, value: incompressible(at) })) },
       { op: "work", ...work, start: "worker" },
       ...jobs.flatMap(() => [{ next: "worker" }, { reply: "worker", with: reply }]).slice(0, -1),
-      { relayedBytes: [ATTEMPTS * JOB_BYTES, 2 * ATTEMPTS * JOB_BYTES] },
+      { relayedBytes: [ATTEMPTS * RANDOM_BYTES, 2 * ATTEMPTS * JOB_BYTES] },
     ],
   } satisfies Scenario;
 }
