@@ -10,7 +10,7 @@ import type { Codec } from "./codec.ts";
 import { ProglogError } from "./errors.ts";
 
 /** The highest level that this version supports. A released level never gets another feature. */
-export const FEATURE_LEVEL = 20;
+export const FEATURE_LEVEL = 21;
 
 /** The level of each feature, and its description in `docs/reference/compatibility.md`. */
 export const FEATURES = {
@@ -108,6 +108,7 @@ export const FEATURES = {
   externalAddress: [19, "Servers know each other's external addresses."],
   groupQuotas: [20, "The group settings `max-concurrency`, `max-rate` and `rate-period`."],
   permanentFailures: [20, "A permanent failure counts among the attempts of its dead letter."],
+  runningCancellation: [21, "Running jobs can be canceled."],
 } as const;
 
 type Feature = keyof typeof FEATURES;
