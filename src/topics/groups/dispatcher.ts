@@ -53,6 +53,7 @@ import { Responder } from "./responder.ts";
 import { keepPicked, Scanner } from "./scanner.ts";
 import type { Delivered, GroupState } from "./state.ts";
 import type { Group } from "./table.ts";
+import { Turns } from "./turns.ts";
 
 /** Records that wait behind dead letters or retries are left behind at this part of the limit on open records. */
 const STRANDED_PART_MAX = 1 / 4;
@@ -89,6 +90,7 @@ export class Dispatcher implements WaitingReader {
   readonly #ahead: ReadAhead;
   readonly #reporter: DeadLetterReporter;
   readonly #index = new LaneIndex();
+  readonly #turns = new Turns();
   /** The state and revision that the index describes. */
   #indexed: { readonly state: GroupState; readonly revision: number } | undefined;
   /** Only {@link #enter} changes it. */
@@ -401,16 +403,21 @@ export class Dispatcher implements WaitingReader {
     }
     const picked = picker.finish(this.#name);
     if (picker.lacking.size > 0) this.responder.neededBytes = Math.max(...picker.lacking.values());
-    for (const poll of picker.waiting)
+    // The members that get no first attempt may get retries in the next round.
+    const skipsRetries = picker.turn === "firstAttempts";
+    for (const poll of skipsRetries && !picker.hasPassedEnough ? [] : picker.waiting)
       if ((poll.triesOnce || picker.lacking.has(poll)) && !picked?.recipients.includes(poll))
         this.giveUp(poll);
     const isPaused = picked?.isOptional && this.#groups.clock.monotonicMs() < this.#optionalFromMs;
+    if (skipsRetries && (picked === undefined || isPaused || picker.wantsMore))
+      this.#turns.cancelDebt();
     if (picked !== undefined && !isPaused) {
       // During a read, a lease may end or a settlement fail. Applying the delivery then passes that lane.
       if (reading === undefined) assertLanesFree(picked.command, state, this.settling);
       await this.#deliver(picked, state, runs);
       return true;
     }
+    if (skipsRetries) return true;
 
     runs.length = 0;
     this.polls.settleSoon(this.#groups.appends.lastMs);
@@ -477,6 +484,7 @@ export class Dispatcher implements WaitingReader {
       state.members.withRoom(this.polls),
       this.#isolation.begin(state, nowMs),
       this.quota.room(state),
+      this.#turns.next,
     );
   }
 
@@ -534,13 +542,14 @@ export class Dispatcher implements WaitingReader {
     this.polls.settleAll();
     // The recipients leave the queue, so that they get their records even if they expire meanwhile.
     for (const poll of recipients) this.polls.remove(poll);
-    if (this.#index.wantedFrom === undefined) {
+    if (this.#index.wantedFrom === undefined && picked.turn !== "firstAttempts") {
       const leftCount = Math.max(0, this.#groups.replica.state.stableOffset - command.to);
       const isAtEnd = leftCount === 0 && !this.#isHeldBack(command.to);
       this.polls.expire(state.isQuiet && recipients.length === 0 && isAtEnd, leftCount);
     }
 
     this.#gathering.delivering(picked.hasHotKey);
+    this.#turns.count(picked);
     this.quota.count(state, recordCount);
     const delivered = await this.#propose(picked);
     this.#gathering.delivered();

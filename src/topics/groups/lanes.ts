@@ -6,8 +6,10 @@ import { ASIDE, type LaneState, newRecord, type OpenRecord, WAITING } from "./op
 /** What code outside `GroupState` may know about the lanes. */
 export interface LaneView {
   readonly singles: Pick<LaneTable, "find" | "holderAt" | "placeAt">;
-  /** An index for the picker: the free lanes with waiting or passed records, unless the first one is parked. */
-  readonly ready: ReadonlySet<Lane>;
+  /** An index for the picker: the free lanes that begin with a waiting record that is not parked, longest waiting first. */
+  readonly readyOpen: ReadonlySet<Lane>;
+  /** Likewise, the free lanes that begin with a passed record. */
+  readonly readyPassed: ReadonlySet<Lane>;
   /** Whether any lane is free and has waiting or passed records. */
   readonly hasFree: boolean;
   /** The number of open records that wait behind a dead letter or a postponed record. */
@@ -38,9 +40,10 @@ export class Lanes implements LaneView {
    * Without this form, a server takes about a third more CPU time per record when members receive 1,000 at a time.
    */
   readonly singles = new LaneTable();
-  readonly ready = new Set<Lane>();
+  readonly readyOpen = new Set<Lane>();
+  readonly readyPassed = new Set<Lane>();
   readonly packed = new PackedLetters();
-  /** The free lanes that are not {@link ready}. */
+  /** The free lanes whose first record is parked. */
   readonly #parked = new Set<LaneState>();
   /** The lanes that count in {@link stalledCount}, each with its part of it. */
   readonly #stalled = new Map<LaneState, number>();
@@ -55,7 +58,7 @@ export class Lanes implements LaneView {
   }
 
   get hasFree(): boolean {
-    return this.ready.size > 0 || this.#parked.size > 0;
+    return this.readyOpen.size > 0 || this.readyPassed.size > 0 || this.#parked.size > 0;
   }
 
   get stalledCount(): number {
@@ -101,7 +104,7 @@ export class Lanes implements LaneView {
 
   /** Adds a lane that has no state yet. */
   add(lane: Lane): LaneState {
-    const state: LaneState = { lane, open: [], busy: 0, next: -1, isReady: false };
+    const state: LaneState = { lane, open: [], busy: 0, next: -1, readyIn: undefined };
     this.#states.set(lane, state);
     return state;
   }
@@ -141,11 +144,11 @@ export class Lanes implements LaneView {
       state,
       first?.isPostponed || first?.status === ASIDE ? state.open.length - 1 : 0,
     );
-    const isReady = state.busy === 0 && !isEmpty && !isParked;
-    if (isReady === state.isReady) return;
-    state.isReady = isReady;
-    if (isReady) this.ready.add(state.lane);
-    else this.ready.delete(state.lane);
+    const index = first === undefined ? this.readyPassed : this.readyOpen;
+    const readyIn = state.busy === 0 && !isEmpty && !isParked ? index : undefined;
+    if (readyIn === state.readyIn) return;
+    state.readyIn?.delete(state.lane);
+    state.readyIn = readyIn?.add(state.lane);
   }
 
   #setStalled(state: LaneState, count: number): void {

@@ -61,8 +61,8 @@ export interface LaneState {
    * Invariant: it is above all open records of the lane, and below the position.
    */
   next: number;
-  /** Whether the lane is in `Lanes.ready`. */
-  isReady: boolean;
+  /** The one of `Lanes.readyOpen` and `Lanes.readyPassed` that has the lane. */
+  readyIn: Set<Lane> | undefined;
 }
 
 /** Creates a record that is in flight for the first time. */

@@ -43,6 +43,9 @@ export interface WaitingMember {
   readonly memory?: ResponseMemory | undefined;
 }
 
+/** What a delivery takes first: see `turns.ts`. In the turn of the first attempts, it takes no open records. */
+export type Turn = "suspects" | "retries" | "firstAttempts";
+
 /** Replaces the lane of a single pick that has become an {@link OpenPick}. */
 const NO_LANE: Lane = -1;
 
@@ -110,7 +113,8 @@ interface FreeLane {
 /**
  * Picks the records of one delivery, and fills one waiting member after the other. It takes, in this order:
  *
- * 1. restricted suspects (`isolation.ts`), and other records that wait for redelivery (in the constructor);
+ * 1. restricted suspects (`isolation.ts`), and other records that wait for redelivery, longest due first, as far as the
+ *    {@link Turn} allows (in the constructor);
  * 2. passed records of lanes that are free now, oldest first (in the constructor);
  * 3. new records from the position on ({@link scan}), and passes those whose lanes are not free.
  *
@@ -121,6 +125,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** The new position: the offset at which the scan continues. */
   to: number;
   readonly waiting: readonly M[];
+  readonly turn: Turn;
   /** The members that have no memory for their first record, each with the size of that record. */
   readonly lacking = new Map<WaitingMember, number>();
   readonly #state: GroupState;
@@ -143,6 +148,9 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   readonly #flightMax: number;
   #count = 0;
   #bytes = 0;
+  /** The picked records that are open already. */
+  #retryCount = 0;
+  #hasSuspects = false;
   /** The number and the size of the new records that were passed. */
   #passedCount = 0;
   #passedBytes = 0;
@@ -165,6 +173,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     waiting: readonly M[],
     selectSuspects?: SuspectSelector,
     countMax = Number.POSITIVE_INFINITY,
+    turn: Turn = "suspects",
   ) {
     this.#state = state;
     this.#revision = state.revision;
@@ -172,18 +181,17 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     this.#settling = settling;
     this.#nowMs = nowMs;
     this.waiting = waiting;
+    this.turn = turn;
     this.to = state.position;
     this.#singles = index.picked;
     this.#singles.clear();
     this.#room = Math.min(state.settings.openMax - state.openCount + settling.count, countMax);
     this.#keysRoom = state.settings.keysBehindMax - state.limitedBehind;
     this.#flightMax = Math.min(state.settings.openMax - state.inFlight + settling.count, countMax);
-    if (selectSuspects !== undefined) this.#pickSuspects(selectSuspects);
-    if (state.waiting > 0) {
-      this.#pickRecords(state.readyUnordered);
-      this.#pickRecords(state.timers.due(nowMs));
-    }
-    if (state.lanes.ready.size > 0 || state.behind > 0) this.#pickLanes();
+    if (turn === "suspects" && selectSuspects) this.#pickSuspects(selectSuspects);
+    if (turn !== "firstAttempts" && state.waiting > 0) this.#pickRetries();
+    if (turn === "retries" && selectSuspects) this.#pickSuspects(selectSuspects);
+    if (state.behind > 0) this.#pickPassed();
   }
 
   /** Whether the state's revision has changed since the picking began, so that the delivery would be ignored. */
@@ -230,7 +238,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     for (let at = this.#at; at < this.waiting.length && wanted < SCAN_RECORDS_MAX; at += 1) {
       wanted += (this.waiting[at]?.recordsMax ?? 0) - (this.#portions[at]?.count ?? 0);
     }
-    return Math.min(Math.max(wanted, SCAN_RECORDS_MIN), this.#room, SCAN_RECORDS_MAX);
+    return Math.max(Math.min(wanted, this.#room, SCAN_RECORDS_MAX), SCAN_RECORDS_MIN);
   }
 
   /**
@@ -275,6 +283,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** Adds a record that is open already. */
   #addWaiting(portion: Portion): void {
     this.#add(portion, 0);
+    this.#retryCount += 1;
     this.#room = Math.min(this.#room, this.#flightRoom);
   }
 
@@ -286,11 +295,14 @@ export class Picker<M extends WaitingMember = WaitingMember> {
 
   /** A member that gets restricted suspects gets nothing else. */
   #pickSuspects(select: SuspectSelector): void {
-    for (let portion = this.#begin(); portion !== undefined; portion = this.#begin()) {
+    for (let at = 0; at < this.waiting.length; at += 1) {
+      const portion = this.#portions[at] ?? this.#begin();
+      if (portion === undefined || portion.count > 0 || portion.isClosed) continue;
       const { member, recordsMax, takesOnePerLane } = portion.waiting;
       const countMax = Math.min(recordsMax, this.#flightRoom);
       for (const records of select(member, countMax, takesOnePerLane ? 1 : countMax)) {
         portion.isClosed = true;
+        this.#hasSuspects = true;
         const first = records[0]!;
         if (first.within === undefined) {
           this.#addUnordered(portion, first);
@@ -303,9 +315,9 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     }
   }
 
-  /** Picks those of these waiting records that have no lane, and the free lanes that begin with one of them. */
-  #pickRecords(records: Iterable<OpenRecord>): void {
-    for (const record of records) {
+  /** Picks the due records that have no lane, and the free lanes that begin with a due record. */
+  #pickRetries(): void {
+    for (const record of dueRecords(this.#state, this.#nowMs)) {
       if (this.#isFull || this.#flightRoom <= 0) return;
       const { within } = record;
       if (within !== undefined) {
@@ -323,17 +335,15 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     return record.attempts > 0 && !record.isOverdue && !this.#state.suspects.has(record);
   }
 
-  /** Picks records below the position: those that wait for another attempt, then those that were passed. */
-  #pickLanes(): void {
+  /** Picks from the free lanes that begin with a passed record. */
+  #pickPassed(): void {
     const free = new Map<Lane, FreeLane>();
     const freeMax = COMPARED_LANES * this.waiting.reduce((sum, one) => sum + one.recordsMax, 0);
-    for (const lane of this.#state.lanes.ready) {
+    for (const lane of this.#state.lanes.readyPassed) {
       if (this.#isFull || this.#flightRoom <= 0 || free.size >= freeMax) break;
       const known = this.#state.lanes.get(lane);
-      if (known?.open.length === 0) free.set(lane, known);
-      else this.#pickWaiting(lane);
+      if (known !== undefined) free.set(lane, known);
     }
-    if (this.#state.behind === 0) return;
     this.#settling.forEach(({ offset, deliveryId }) => {
       const lane = this.#state.recordAt(offset, deliveryId)?.lane ?? 0;
       const isNew = lane !== 0 && !this.#picks.has(lane) && !free.has(lane);
@@ -565,18 +575,38 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     return {
       command: { kind: "deliver", group, revision: this.#revision, to: this.to, recipients },
       recipients: used.map(({ waiting }) => waiting as M),
+      turn: this.turn,
       recordCount: this.#count,
+      retryCount: this.#retryCount,
+      hasSuspects: this.#hasSuspects,
       hasHotKey: used.some(({ hasHotKey }) => hasHotKey),
       isOptional,
     };
   }
 }
 
+/** Yields the waiting records whose delays have ended, roughly in that order. Those of busy lanes may be among them. */
+function* dueRecords(state: GroupState, nowMs: number): Generator<OpenRecord, void, void> {
+  const unordered = state.readyUnordered.values();
+  let other = unordered.next().value;
+  for (const lane of state.lanes.readyOpen) {
+    const first = state.lanes.get(lane)!.open[0]!;
+    for (; other && other.readyMs <= first.readyMs; other = unordered.next().value) yield other;
+    yield first;
+  }
+  for (; other; other = unordered.next().value) yield other;
+  yield* state.timers.due(nowMs);
+}
+
 export interface PickedDelivery<M extends WaitingMember> {
   readonly command: DeliverCommand;
   /** The members in the order of the command's recipients. */
   readonly recipients: readonly M[];
+  readonly turn: Turn;
   readonly recordCount: number;
+  /** How many of the records were delivered before, and whether any of them is a restricted suspect. */
+  readonly retryCount: number;
+  readonly hasSuspects: boolean;
   /** One lane fills at least half of a member's portion, and is still behind. */
   readonly hasHotKey: boolean;
   /** The delivery only passes records that cannot be delivered yet, so no member depends on its success. */

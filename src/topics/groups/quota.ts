@@ -135,7 +135,8 @@ export class Quota {
   reachedLimit(state: GroupState): QuotaLimit | undefined {
     const { nowMs, replica } = this.#groups;
     const [dueRetry] = state.timers.due(nowMs);
-    const readyCount = state.lanes.ready.size + state.readyUnordered.size;
+    const { readyOpen, readyPassed } = state.lanes;
+    const readyCount = readyOpen.size + readyPassed.size + state.readyUnordered.size;
     if (!dueRetry && readyCount + replica.state.countDeliverable(state.position) === 0)
       return undefined;
     if (this.#freeSlots(state) <= 0) return "concurrencyMax";

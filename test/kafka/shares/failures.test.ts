@@ -126,8 +126,8 @@ test("failures in share groups", async (t) => {
       assert.deepEqual(await last.fetch(), [], "nothing is fetched ahead");
       await last.acknowledge({}, -1);
       const { member } = await start("poison");
-      assert.deepEqual(await member.fetch(), ["1#5"]);
-      assert.deepEqual(await member.fetch({ 1: "accept" }), ["2#1"]);
+      assert.deepEqual(await member.fetch(), ["2#1"], "first attempts have their turn");
+      assert.deepEqual(await member.fetch({ 2: "accept" }), ["1#5"]);
     },
   );
 

@@ -134,3 +134,32 @@ test("limits are divided again when partitions are added, and never leave one wi
     assert.ok((await workers.stop()) <= 8);
     assert.equal(workers.runningMax, 4);
   }));
+
+for (const limit of [{ maxRate: 40 }, { maxConcurrency: 4 }])
+  test(`a tenant that only postpones its jobs leaves the others most of ${JSON.stringify(limit)}`, () =>
+    simulated(3, 1, async (world) => {
+      const { cluster, log } = world;
+      const measure = async (topic: string, throttledCount: number) => {
+        const queue = await log.createQueue(topic, "g", { partitions: 4, ...limit });
+        const throttled = (length: number) =>
+          Array.from({ length }, (_, at) => ({ key: `throttled/${at % 40}`, value: "429" }));
+        const others = Array.from({ length: 190 }, (_, at) => [
+          ...throttled(throttledCount),
+          { key: `tenant-${at % 19}/${at % 4}`, value: "200" },
+        ]);
+        await queue.appendAll([...throttled(40 * throttledCount), ...others.flat()]);
+        const [startMs, stop] = [cluster.clock.monotonicMs(), new AbortController()];
+        let leftCount = others.length;
+        await queue.group("g").run(
+          async (record, job) => {
+            await world.sleep(100);
+            if (record.text() === "429") job.retryAfter("1s");
+            else if (--leftCount === 0) stop.abort();
+          },
+          { concurrency: 6, signal: stop.signal },
+        );
+        return cluster.clock.monotonicMs() - startMs;
+      };
+      const [aloneMs, sharedMs] = [await measure("alone", 0), await measure("shared", 9)];
+      assert.ok(sharedMs < 2 * aloneMs, `${sharedMs} ms instead of ${aloneMs} ms`);
+    }));

@@ -410,6 +410,8 @@ export class GroupWorld {
       nowMs,
       wanting,
       this.#isolation.begin(state, nowMs),
+      this.#chance(0.2) ? 1 + this.#below(3) : undefined,
+      (["suspects", "retries", "firstAttempts"] as const)[this.#below(3)],
     );
     while (picker.wantsMore && picker.to < this.#log.nextOffset) {
       const end = Math.min(this.#log.nextOffset, picker.to + 1 + this.#below(30));
@@ -656,7 +658,7 @@ function indexesOf(table: GroupTable) {
   const sets = [state.readyUnordered, suspects.waiting, timers.due(Number.MAX_SAFE_INTEGER)];
   return [
     [state.limitedBehind, lanes.stalledCount, lanes.hasFree, state.soonestReadyMs(state.nowMs)],
-    lanes.ready,
+    [lanes.readyOpen, lanes.readyPassed],
     new Map(Array.from(suspects.deliveries, ([id, delivery]) => [id, delivery.count])),
     sets.map((records) => new Set(Array.from(records, ({ offset }) => offset))),
   ];

@@ -2,7 +2,7 @@
 
 // What the leader does for job queues: pauses, postponements and retries.
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
@@ -11,45 +11,7 @@ import {
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
 } from "../../../src/topics/groups/commands.ts";
-import type { GroupSettings } from "../../../src/topics/settings.ts";
-import type { Received } from "../../../src/topics/topics.ts";
-import { stop } from "../../cluster/refusals.ts";
-import { keyed } from "../../support/keyed-records.ts";
-import { startNode } from "../../support/simulated/node.ts";
-
-const CALL = { group: "g", member: "m", sequence: 0 };
-
-async function startQueue(t: TestContext, settings: GroupSettings = {}) {
-  const life = await startNode();
-  t.after(() => stop(life));
-  await life.node.topics.create("t", {});
-  const topic = life.node.topics.topic("t");
-  const { groups } = topic;
-  await groups.create("g", 0, settings);
-  const poll = async (waitMs: number) => {
-    const call = { ...CALL, settlements: [], recordsMax: 10, bytesMax: 100_000, waitMs };
-    return (await groups.receive(call, new AbortSource(), new AbortController().signal)).received;
-  };
-  return {
-    groups,
-    clock: life.clock,
-    poll,
-    append: (keys: Iterable<string>) =>
-      topic.produce({ records: Array.from(keys, (key) => keyed(key, "x")) }),
-    async receive() {
-      const polling = poll(0);
-      await life.clock.advance(20);
-      return await polling;
-    },
-    settle({ delivered }: Received, outcome: number, delayMs?: number) {
-      const { deliveryId = 0, offsets = [] } = delivered ?? {};
-      return groups.settle({
-        ...CALL,
-        settlements: [{ deliveryId, offsets, outcome, delayMs, reason: "why" }],
-      });
-    },
-  };
-}
+import { startQueue } from "./leader-queue.ts";
 
 test("a paused group delivers nothing, accepts settlements, and wakes its members when it is resumed", async (t) => {
   const { groups, clock, append, poll, receive, settle } = await startQueue(t);

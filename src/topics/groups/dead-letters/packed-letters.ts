@@ -90,7 +90,7 @@ export class PackedLetters {
   laneAt(lane: Lane): LaneState | undefined {
     const blocked = this.lanes.get(lane);
     if (blocked === undefined) return undefined;
-    const state: LaneState = { lane, open: [], busy: 1, next: blocked.next, isReady: false };
+    const state: LaneState = { lane, open: [], busy: 1, next: blocked.next, readyIn: undefined };
     if (blocked.offset < 0) return state;
     const record = newRecord(blocked.offset, lane, state, NO_DELIVERY);
     record.status = ASIDE;

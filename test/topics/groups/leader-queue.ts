@@ -1,0 +1,44 @@
+import type { TestContext } from "node:test";
+import { AbortSource } from "../../../src/base/abortable.ts";
+import type { GroupSettings } from "../../../src/topics/settings.ts";
+import type { Received } from "../../../src/topics/topics.ts";
+import { stop } from "../../cluster/refusals.ts";
+import { keyed } from "../../support/keyed-records.ts";
+import { startNode } from "../../support/simulated/node.ts";
+
+const CALL = { group: "g", member: "m", sequence: 0 };
+
+export type Queue = Awaited<ReturnType<typeof startQueue>>;
+
+/** Starts a simulated server with the topic `t` and its consumer group `g`. */
+export async function startQueue(t: TestContext, settings: GroupSettings = {}) {
+  const life = await startNode();
+  t.after(() => stop(life));
+  await life.node.topics.create("t", {});
+  const topic = life.node.topics.topic("t");
+  const { groups } = topic;
+  await groups.create("g", 0, settings);
+  const poll = async (waitMs: number, recordsMax = 10) => {
+    const call = { ...CALL, settlements: [], recordsMax, bytesMax: 100_000, waitMs };
+    return (await groups.receive(call, new AbortSource(), new AbortController().signal)).received;
+  };
+  return {
+    groups,
+    clock: life.clock,
+    poll,
+    append: (keys: Iterable<string>) =>
+      topic.produce({ records: Array.from(keys, (key) => keyed(key, "x")) }),
+    async receive(recordsMax?: number) {
+      const polling = poll(0, recordsMax);
+      await life.clock.advance(20);
+      return await polling;
+    },
+    settle({ delivered }: Received, outcome: number, delayMs?: number) {
+      const { deliveryId = 0, offsets = [] } = delivered ?? {};
+      return groups.settle({
+        ...CALL,
+        settlements: [{ deliveryId, offsets, outcome, delayMs, reason: "why" }],
+      });
+    },
+  };
+}
