@@ -1,6 +1,7 @@
 // @runtimes bun
 
 import assert from "node:assert/strict";
+import { globSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -14,6 +15,7 @@ type Write = CutWriter["write"];
 /** The topics `left` and `right` have the transaction "first", and the archive has it in cut 1. */
 async function begin(t: TestContext) {
   const dir = makeFolder();
+  const archive = join(dir, "archive");
   const source = await LocalServer.start(join(dir, "source"));
   const target = await LocalServer.start(join(dir, "target"));
   const log = connect(`http://${source.address}`);
@@ -27,9 +29,7 @@ async function begin(t: TestContext) {
   const runOn =
     (server: LocalServer) =>
     async (line: string, isFailure = false) => {
-      const words = line
-        .split(" ")
-        .map((word) => (word === "ARCHIVE" ? join(dir, "archive") : word));
+      const words = line.split(" ").map((word) => (word === "ARCHIVE" ? archive : word));
       const { code, stdout, stderr } = await server.run(words);
       assert.equal(code !== 0, isFailure, stderr);
       return stdout + stderr;
@@ -51,7 +51,7 @@ async function begin(t: TestContext) {
   };
   await commit("first");
   await runOn(source)("backup ARCHIVE");
-  return { atNextCut, commit, source: runOn(source), target: runOn(target) };
+  return { archive, atNextCut, commit, source: runOn(source), target: runOn(target) };
 }
 
 test("a deleted topic that the archive still lists does not keep the others at an old cut", async (t) => {
@@ -157,4 +157,28 @@ test("a cut is inexact for a topic that was trimmed between the requested time a
 
   for (const name of ["left", "late"]) await target(`topic delete ${name} --yes`);
   assert.match(await target(restore), /"late" to the consistent cut 2: .*An earlier cut is used/);
+});
+
+test("a cut has the records that were trimmed between the requested time and the oldest remaining backup", async (t) => {
+  const { archive, commit, source, target } = await begin(t);
+  await source("topic create late");
+  await source("produce late -m trimmed -m kept");
+  await commit("second");
+  await source("backup ARCHIVE left right");
+  await setTimeout(2);
+  const restore = `restore ARCHIVE left late --until ${new Date().toISOString()}`;
+  await commit("third", ["left", "late"]);
+  await source("backup ARCHIVE");
+  await source("topic trim late --before 1 --yes");
+  await source("backup ARCHIVE late");
+  // Of many backups in one hour, the archive keeps only the last head. The records of the others stay.
+  const heads = globSync(join(archive, "*/topics/*/heads/*"))
+    .filter((path) => readFileSync(path, "utf8").includes('"name":"late"'))
+    .sort();
+  assert.ok(heads.length > 1);
+  for (const path of heads.slice(0, -1)) rmSync(path);
+
+  assert.match(await target(restore), /consistent cut 2 of/);
+  assert.equal(await target("consume late"), "trimmed\nkept\n");
+  assert.equal(await target("consume left"), "first\nsecond\n");
 });
