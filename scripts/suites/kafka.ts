@@ -14,6 +14,7 @@
 import { parseArgs } from "node:util";
 import type { Suite, SuiteRun } from "../../test/system/clients/kafka/suite.ts";
 import { KAFKA_SUITES } from "../../test/system/clients/kafka/suites.ts";
+import { KNOWN_FAILURE } from "../test/failures.ts";
 import { findMissing, lacksOptional, TEST_PATH } from "../test/programs.ts";
 import { type Count, runAll } from "./suite.ts";
 
@@ -44,21 +45,27 @@ if (!(faultSeconds > 0 && faultSeconds <= 3_600)) {
 
 /** One line for each failure so far. */
 const failures: string[] = [];
+const knownFailures: string[] = [];
 
 /** @returns the number of checks that passed */
 async function runSuite(suiteName: string, suite: Suite, size: number): Promise<number> {
   let passed = 0;
   const title = `${suiteName}, ${size === 1 ? "1 server" : `${size} servers`}`;
-  const fail = (name: string, error: unknown): void => {
+  const fail = (name: string, error: unknown, knownFailure?: RegExp): void => {
     const reason = error instanceof Error ? error.message : String(error);
-    failures.push(`failed: ${title}: ${name}: ${reason.split("\n")[0]}\n`);
+    const summary = `${title}: ${name}: ${reason.split("\n")[0]}\n`;
+    if (knownFailure?.test(reason)) {
+      knownFailures.push(`${KNOWN_FAILURE}${summary}`);
+      return;
+    }
+    failures.push(`failed: ${summary}`);
     process.stdout.write(`not ok ${title}: ${name}\n${reason.replace(/^/gm, "    ")}\n`);
   };
   const run: SuiteRun = {
     size,
     faultSeconds,
     isSelected: (name) => pattern.test(name),
-    async check(name, check) {
+    async check(name, check, knownFailure) {
       if (!run.isSelected(name)) return;
       const startMs = performance.now();
       try {
@@ -68,7 +75,7 @@ async function runSuite(suiteName: string, suite: Suite, size: number): Promise<
         if (seconds >= LISTED_SECONDS_MIN)
           process.stdout.write(`ok ${title}: ${name} (${seconds} s)\n`);
       } catch (error) {
-        fail(name, error);
+        fail(name, error, knownFailure);
       }
     },
   };
@@ -83,7 +90,9 @@ async function runSuites(entries: typeof KAFKA_SUITES): Promise<Count> {
     const sizes = suite.sizes.filter((size) => options.servers?.includes(`${size}`) ?? true);
     for (const size of sizes) passed += await runSuite(name, suite, size);
   }
-  if (passed + failures.length === 0) refuse("No check matches --run and --servers.");
+  process.stdout.write(knownFailures.join(""));
+  if (passed + failures.length + knownFailures.length === 0)
+    refuse("No check matches --run and --servers.");
   process.stdout.write(failures.slice(0, REPEATED_FAILURES_MAX).join(""));
   return { passed, failed: failures.length };
 }

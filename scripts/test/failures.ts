@@ -3,6 +3,13 @@ const LINES_MAX = 40;
 /** A step whose tests all fail for one reason must not hide the others. */
 const FAILURES_MAX = 20;
 
+/** Begins a line with which a step reports a failure that it expects. The run repeats these lines at its end. */
+export const KNOWN_FAILURE = "Known failure: ";
+
+export function knownFailuresOf(output: string): string[] {
+  return output.split("\n").filter((line) => line.startsWith(KNOWN_FAILURE));
+}
+
 /**
  * What failed in a step, from the output of its runner, without colours: the name of each test, and what it says.
  * Of a step without tests it is the end of the output.

@@ -61,6 +61,7 @@ export async function runTier(run: TierRun): Promise<number> {
   const [passed, skipped] = [sum("passed"), sum("skipped")];
   const failed = sum("failed") + (run.isStrict ? blocked.length : 0);
   print("");
+  for (const line of results.flatMap(({ knownFailures }) => knownFailures)) print(line);
   for (const step of blocked) {
     const verdict = run.isStrict ? "Failed" : "Left out";
     print(`${verdict}: ${step.name}, which needs ${lacksOf(step).join(", ")}.`);

@@ -6,7 +6,7 @@ import { stripVTControlCharacters } from "node:util";
 import type { Count } from "./counts.ts";
 import { CpuLedger, FILE_HEADING } from "./cpu-time.ts";
 import { hideOtherPrograms } from "./environment.ts";
-import { failuresOf } from "./failures.ts";
+import { failuresOf, knownFailuresOf } from "./failures.ts";
 import type { Step } from "./step.ts";
 
 export interface StepResult extends Count {
@@ -14,6 +14,7 @@ export interface StepResult extends Count {
   readonly cpuSeconds: number | undefined;
   /** The name and message of each failed test. */
   readonly failures: readonly string[];
+  readonly knownFailures: readonly string[];
 }
 
 export interface RunnerOptions {
@@ -40,7 +41,8 @@ export class StepRunner {
     const { code, output, cpuSeconds } = await this.#execute(step);
     const count = judge(step, code, output);
     const failures = count.failed > 0 ? failuresOf(step.name, output) : [];
-    return { ...count, failures, cpuSeconds, seconds: (performance.now() - beganMs) / 1000 };
+    const seconds = (performance.now() - beganMs) / 1000;
+    return { ...count, failures, knownFailures: knownFailuresOf(output), cpuSeconds, seconds };
   }
 
   killAll(): void {

@@ -45,6 +45,13 @@ test("another run names the step that it left out, and does not record it as pas
   assert.equal(historyAt("first").describe("checker"), "never passed");
 });
 
+test("a known failure is repeated at the end, and does not fail the run", async (t) => {
+  const script = "echo 'Known failure: a client stalls'; echo '1 passed, 0 failed'";
+  const { code, lines } = await run(t, [step("clients", script, { count: countSuite })]);
+  assert.equal(code, 0);
+  assert.deepEqual(lines.slice(-2), ["Known failure: a client stalls", "1 passed, 0 failed"]);
+});
+
 for (const [fault, script] of Object.entries({
   "runs no test": "echo '0 passed, 0 failed'",
   "ends without its summary": "true",

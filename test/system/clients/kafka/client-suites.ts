@@ -5,7 +5,7 @@ import { createTopicsWithEndGap, END_GAP_STEPS } from "./end-gap-steps.ts";
 import { SECURITY_STEPS, withSecureServer } from "./security-steps.ts";
 import { withRelays } from "./servers.ts";
 import { MORE_SHARE_STEPS } from "./share-steps.ts";
-import { Session, type Step, sessionName } from "./step.ts";
+import { Session, type Step, sessionName, WITH_DEFAULTS } from "./step.ts";
 import { Servers, STEPS } from "./steps.ts";
 import type { Suite, SuiteRun } from "./suite.ts";
 
@@ -71,6 +71,11 @@ async function planSteps<T>(run: SuiteRun, allSteps: readonly Step<T>[]): Promis
     client,
     steps: allSteps
       .filter(({ needs }) => needs === undefined || !client.lacks.includes(needs))
+      .flatMap((step): (Step<T> & { knownFailure?: RegExp })[] => {
+        const knownFailure = step.knownFailures?.[client.name];
+        if (knownFailure === undefined) return [step];
+        return [step, { ...step, name: `${step.name}${WITH_DEFAULTS}`, knownFailure }];
+      })
       .filter(({ name }) => run.isSelected(`${client.name}: ${name}`)),
   })).filter(({ steps }) => steps.length > 0);
   const prepared = await Promise.all(
@@ -85,7 +90,11 @@ async function planSteps<T>(run: SuiteRun, allSteps: readonly Step<T>[]): Promis
         prepared.map(async ({ client, steps, driver }) => {
           for (const step of steps) {
             const session = new Session(client, driver, step.name, brokers);
-            await run.check(`${client.name}: ${step.name}`, () => step.run(session, servers));
+            await run.check(
+              `${client.name}: ${step.name}`,
+              () => step.run(session, servers),
+              step.knownFailure,
+            );
           }
           driver.close();
         }),

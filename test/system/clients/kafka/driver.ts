@@ -105,6 +105,8 @@ export type Request = Operation & {
   readonly clientId: string;
   readonly security?: Security;
   readonly topic: string;
+  /** Leaves out the workaround that docs/guides/kafka.md advises for this client. */
+  readonly withoutWorkaround?: boolean;
 };
 
 export interface ApplicationEvent {

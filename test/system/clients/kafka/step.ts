@@ -6,8 +6,13 @@ import type { Driver, NewRecord, Operation, Response, Security } from "./driver.
 export interface Step<Servers> {
   readonly name: string;
   readonly needs?: Feature | undefined;
+  /** The clients that fail this step without their workaround, and how. They also run it that way. */
+  readonly knownFailures?: Readonly<Record<string, RegExp>>;
   run(session: Session, servers: Servers): Promise<void>;
 }
+
+/** Ends the name of a check in which a client lacks its workaround. */
+export const WITH_DEFAULTS = " with its defaults";
 
 /** Returns the name of a step's topic and group, which is also its client ID. */
 export function sessionName(client: Client, step: string): string {
@@ -20,8 +25,10 @@ export class Session {
   readonly #client: Client;
   readonly #driver: Driver;
   readonly #brokers: readonly string[];
+  readonly #withoutWorkaround: boolean;
 
   constructor(client: Client, driver: Driver, step: string, brokers: readonly string[]) {
+    this.#withoutWorkaround = step.endsWith(WITH_DEFAULTS);
     this.name = sessionName(client, step);
     this.#client = client;
     this.#driver = driver;
@@ -52,6 +59,7 @@ export class Session {
       brokers: this.#brokers,
       clientId: name,
       topic: name,
+      ...(this.#withoutWorkaround && { withoutWorkaround: true }),
       ...operation,
     });
   }

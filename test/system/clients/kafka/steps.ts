@@ -134,7 +134,12 @@ export const STEPS: readonly Step<Servers>[] = [
   { name: "gaps", run: readCompactedTopic },
   { name: "delayed records", run: readDelayedRecords },
   { name: "curl", run: readRecordOfCurl },
-  { name: "transaction", needs: "transactions", run: transact },
+  {
+    name: "transaction",
+    needs: "transactions",
+    run: transact,
+    knownFailures: { platformatic: /^The client failed before its last commit/ },
+  },
   SHARE_STEP,
   // This step needs a prompt election, so it must not run while all drivers start.
   { name: "create", needs: "create", run: createAndProduce },

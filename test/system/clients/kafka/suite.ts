@@ -7,8 +7,12 @@ export interface SuiteRun {
   readonly faultSeconds: number;
   /** Whether the command line selects the check with this name. */
   isSelected(name: string): boolean;
-  /** Runs a check if it is selected, and reports its result. The check fails by throwing. Never rejects. */
-  check(name: string, run: () => Promise<void>): Promise<void>;
+  /**
+   * Runs a check if it is selected, and reports its result. The check fails by throwing. Never rejects.
+   * @param knownFailure matches the failure of a client that lacks a workaround from docs/guides/kafka.md. Such a failure is
+   *   reported, but counts as neither passed nor failed
+   */
+  check(name: string, run: () => Promise<void>, knownFailure?: RegExp): Promise<void>;
 }
 
 /** Starts the checks in order, so that at most `count` of them run at the same time. */

@@ -1,10 +1,14 @@
-/** The applications that must process each input exactly once. Their Kafka clients keep the default settings. */
+/**
+ * The applications that must process each input exactly once. Their Kafka clients keep the default settings, except as
+ * docs/guides/kafka.md advises.
+ */
 import assert from "node:assert/strict";
 import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { ServerProcess } from "../../../../../bench/compare/server-process.ts";
 import { freePort } from "../../../../support/free-port.ts";
 import { confluentPackages } from "../clients.ts";
+import { WITH_DEFAULTS } from "../step.ts";
 import { addConnector, CLI, workerConfig } from "../tools/connect-suite.ts";
 import { buildApplication, installFrameworks } from "../tools/java.ts";
 import { FLINK } from "../tools/processor-suites.ts";
@@ -43,6 +47,14 @@ export interface Application {
   readonly faults: readonly Fault[];
   start(run: RecipeRun): Promise<Running>;
 }
+
+/** On a single server, it can hang after a restart. */
+export const LIBRDKAFKA_WITH_DEFAULTS: Application = {
+  name: `librdkafka${WITH_DEFAULTS}`,
+  idPrefix: "capitals",
+  faults: [GROUP_COORDINATOR, LEADER],
+  start: (run) => startLibrdkafka(run, "--without-workaround"),
+};
 
 const PARTITIONS = 3;
 const FAULTS = [LEADER, ...COORDINATOR, APPLICATION_BEFORE_COMMIT];
@@ -100,10 +112,10 @@ async function copiedTopics(
   };
 }
 
-async function startLibrdkafka(run: RecipeRun): Promise<Running> {
+async function startLibrdkafka(run: RecipeRun, ...flags: string[]): Promise<Running> {
   const python = { command: ["python3"], version: "", env: await confluentPackages() };
   const topics = await copiedTopics(run, PARTITIONS);
-  const args = [source("python/capitals.py"), run.proglog];
+  const args = [source("python/capitals.py"), run.proglog, ...flags];
   return { ...topics, process: run.programs.start("application", python, args) };
 }
 

@@ -6,7 +6,7 @@ import { withRelays } from "../servers.ts";
 import { type Check, checkConcurrently, type Suite } from "../suite.ts";
 import { JavaPrograms } from "../tools/java.ts";
 import type { RecipeRun } from "../tools/recipe-suite.ts";
-import { APPLICATIONS, type Application } from "./applications.ts";
+import { APPLICATIONS, type Application, LIBRDKAFKA_WITH_DEFAULTS } from "./applications.ts";
 import { checkEtl } from "./etl.ts";
 import { COORDINATOR, GROUP_COORDINATOR, killServer, LEADER, stalledServer } from "./faults.ts";
 
@@ -23,14 +23,18 @@ export const EXACTLY_ONCE_SUITE: Suite = {
       name,
       () => withRelays(`exactly-once-${name.replaceAll(" ", "-")}`, { size: run.size }, use),
     ];
-    const ofApplications = APPLICATIONS.map((application) =>
+    const checkOfApplication = (application: Application) =>
       checkOf(application.name, (cluster, relays) => {
         const places = { dir: cluster.dir, proglog: relays.addresses.join(",") };
         return JavaPrograms.during(cluster.dir, (programs) =>
           processUnderFaults(application, { ...places, cluster, programs }, relays),
         );
-      }),
-    );
+      });
+    const ofApplications = APPLICATIONS.map(checkOfApplication);
+    if (run.size === 1) {
+      const [name, check] = checkOfApplication(LIBRDKAFKA_WITH_DEFAULTS);
+      ofApplications.unshift([name, check, /^Waited \d+ ms for the (output after|step at which) /]);
+    }
     await checkConcurrently(run, APPLICATIONS_AT_ONCE, ofApplications);
     // This test keeps the processors busy, and fails if a request times out.
     for (const [at, fault] of [LEADER, GROUP_COORDINATOR, ...COORDINATOR].entries())

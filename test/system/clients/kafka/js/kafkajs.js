@@ -118,13 +118,17 @@ async function start(request) {
     await producer.send({ topic, messages: [{ partition, value }] });
   };
   // As the guide advises. Its own restart keeps an address for as long as that accepts connections.
-  const retry = { restartOnFailure: async () => false };
+  const workaround = request.withoutWorkaround
+    ? {}
+    : { retry: { restartOnFailure: async () => false } };
   return startApplication(request, send, (onValue) =>
-    using(connect(request).consumer({ groupId: group, retry }), async (consumer) => {
+    using(connect(request).consumer({ groupId: group, ...workaround }), async (consumer) => {
       await consumer.subscribe({ topic, fromBeginning: true });
       const eachMessage = async ({ message }) => onValue(message.value);
       await new Promise((_, reject) => {
-        consumer.on(consumer.events.CRASH, ({ payload }) => reject(payload.error));
+        consumer.on(consumer.events.CRASH, ({ payload }) => {
+          if (!payload.restart) reject(payload.error);
+        });
         consumer.run({ eachMessage }).catch(reject);
       });
     }),

@@ -111,7 +111,7 @@ function transaction(request) {
       await open.send({ messages: [{ topic: request.topic, value: toBytes(ending) }] });
       if (ending === "fence")
         await using(Producer, request, options, (successor) =>
-          successor.beginTransaction(NO_PRODUCER),
+          successor.beginTransaction(request.withoutWorkaround ? {} : NO_PRODUCER),
         );
       await (ending === "abort" ? open.abort() : open.commit());
     }

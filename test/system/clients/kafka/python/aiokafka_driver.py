@@ -127,8 +127,9 @@ def start(request):
         return client
 
     member = {"group_id": request["group"], "auto_offset_reset": "earliest"}
-    # As the guide advises. It does not refresh its metadata when ListOffsets meets a former leader.
-    member["metadata_max_age_ms"] = 30_000
+    if not request.get("withoutWorkaround"):
+        # It does not refresh its metadata when ListOffsets meets a former leader.
+        member["metadata_max_age_ms"] = 30_000
     return start_application(
         request,
         lambda: wait(started(AIOKafkaProducer)),

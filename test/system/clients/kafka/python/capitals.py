@@ -5,7 +5,7 @@ import sys
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 
 config = {"bootstrap.servers": sys.argv[1]}
-if "," not in sys.argv[1]:
+if "," not in sys.argv[1] and "--without-workaround" not in sys.argv:
     # After librdkafka 2.16 has lost all servers and bootstrapped again, it can wait forever to
     # send offsets through a connection that it has discarded (confluentinc/librdkafka#5511).
     config["metadata.recovery.strategy"] = "none"

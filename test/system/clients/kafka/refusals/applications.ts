@@ -1,16 +1,24 @@
 /**
- * Applications that produce and consume, and what they have seen. They have their library's default retries and timeouts,
- * except for the two settings that docs/guides/kafka.md advises for aiokafka and KafkaJS.
+ * Applications that produce and consume, and what they have seen. They have their library's default retries and timeouts.
+ * Those of aiokafka and KafkaJS run both with and without the setting that docs/guides/kafka.md advises.
  */
 import assert from "node:assert/strict";
 import { eventually } from "../../../../support/eventually.ts";
 import { CLIENTS } from "../clients.ts";
 import type { ApplicationEvent, Driver, Operation } from "../driver.ts";
+import { WITH_DEFAULTS } from "../step.ts";
 
 export const PARTITIONS = 3;
 
 /** Java's producer with Java's share consumer. */
 export const SHARE_LIBRARY = "java-share";
+
+/** The libraries whose consumer can stall without the setting that the guide advises. */
+export const STALLING_LIBRARIES = ["aiokafka", "kafkajs"].map((name) => `${name}${WITH_DEFAULTS}`);
+
+export function clientOf(library: string): string {
+  return library === SHARE_LIBRARY ? "java" : library.replace(WITH_DEFAULTS, "");
+}
 
 /** Longer than two session timeouts, which is what some libraries need to replace a member of a group. */
 const PROGRESS_MS_MAX = 120_000;
@@ -34,13 +42,13 @@ export class Applications {
   }
 
   static async of(library: string, brokers: readonly string[]): Promise<Applications> {
-    const name = library === SHARE_LIBRARY ? "java" : library;
+    const name = clientOf(library);
     const client = CLIENTS.find((one) => one.name === name) ?? assert.fail(name);
     return new Applications(library, await client.prepare(), brokers);
   }
 
   topicOf(start: Start): string {
-    return `${this.library}-${start}`;
+    return `${this.library.replaceAll(" ", "-")}-${start}`;
   }
 
   async start(start: Start): Promise<void> {
@@ -61,7 +69,8 @@ export class Applications {
       const sent = valuesOf(events, "sent");
       await this.#until(`the consumer of ${topic}`, () => {
         const received = valuesOf(events, "received");
-        return [...sent].every((value) => received.has(value));
+        const missing = [...sent.difference(received)].join();
+        return missing === "" || new Error(`It lacks ${missing}, and has ${received.size} records`);
       });
     }
   }
@@ -92,7 +101,7 @@ export class Applications {
     this.#driver.close();
   }
 
-  async #until(what: string, isReached: () => boolean): Promise<void> {
+  async #until(what: string, isReached: () => boolean | Error): Promise<void> {
     const check = async () => {
       const { events = [] } = await this.#perform({ operation: "events" });
       for (const event of events) this.#events.get(event.topic)?.push(event);
@@ -103,7 +112,9 @@ export class Applications {
 
   async #perform(operation: Operation, topic = "") {
     const request = { ...operation, brokers: this.#brokers, clientId: topic, topic };
-    const response = await this.#driver.perform(request);
+    const response = await this.#driver.perform(
+      this.library.endsWith(WITH_DEFAULTS) ? { ...request, withoutWorkaround: true } : request,
+    );
     assert.equal(response.error, undefined);
     return response;
   }

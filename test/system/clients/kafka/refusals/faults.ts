@@ -1,14 +1,14 @@
 /** The situations in which a server refuses Kafka's clients for a while. docs/reference/kafka.md lists its responses. */
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
 import { connect } from "node:net";
-import { join, resolve } from "node:path";
+import { resolve } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type {
   ClusterOptions,
   ClusterProcesses,
 } from "../../../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../../../support/child-process/cluster-node.ts";
+import { delaySyncs, writeDelayedServer } from "../../../../support/child-process/delayed-disk.ts";
 import { EXECUTABLE } from "../../../../support/child-process/server.ts";
 import { eventually } from "../../../../support/eventually.ts";
 import { buildGo } from "../install.ts";
@@ -60,7 +60,7 @@ export const FAULTS: readonly Fault[] = [
     options: async () => ({ executable: await withDelayedDisk() }),
     async inject({ startLate, victim }) {
       const logged = nextLog(victim, "This server is stale");
-      writeFileSync(join(victim.place.dataDir, "sync.delay"), "1h");
+      delaySyncs(victim, "1h");
       await logged;
       await startLate();
     },
@@ -133,15 +133,7 @@ async function nextLog(node: ClusterNode, text: string): Promise<void> {
   await eventually(`"${text}" in the log`, async () => node.log.includes(text, length));
 }
 
-/** Returns a command that runs a server whose syncs wait for the duration in the file `sync.delay` of its directory. */
 async function withDelayedDisk(): Promise<string> {
   const disk = await buildGo("disk", resolve("bench/pauses/disk/main.go"));
-  // The arguments begin with `serve --listen ADDRESS --data-dir DIR`.
-  const script = [
-    "#!/bin/sh",
-    'address="$3" dir="$5"; shift 5; mkdir -p "$dir"',
-    `exec "${disk}" "$dir" "${EXECUTABLE}" serve --listen "$address" --data-dir "$dir/data" "$@"`,
-  ];
-  writeFileSync(`${disk}.sh`, `${script.join("\n")}\n`, { mode: 0o755 });
-  return `${disk}.sh`;
+  return writeDelayedServer(`${disk}.sh`, disk, EXECUTABLE);
 }

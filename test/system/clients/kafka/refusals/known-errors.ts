@@ -1,18 +1,73 @@
+/** The errors that may reach an application. A client that is not listed may report none. */
 import type { ApplicationEvent } from "../driver.ts";
 
-/** The errors that may reach an application. Each pattern is matched against `FAULT: LIBRARY: KIND: TEXT`. */
-const KNOWN_ERRORS: readonly RegExp[] = [
-  // These libraries give up after a few attempts, which an election can outlast.
-  /^[^:]+: (sarama|kafka-go|kafkajs|platformatic): /,
-  // Its poll raises when two connections in a row fail while it looks for the coordinator. The next poll continues.
-  /^[^:]+: kafka-python: consumer error: (KafkaConnectionError|NodeNotReadyError)/,
-  // A new coordinator does not know a member whose first rebalance was unfinished. It reports that, and joins again.
-  /^[^:]+: franz-go: consumer error: unable to join group session: UNKNOWN_MEMBER_ID/,
-  // It tries each address once when it starts, and gives a record up after 40 seconds.
-  /^(lost majority|full disks): aiokafka: /,
-];
+interface KnownError {
+  /** Matched against `KIND: TEXT`. */
+  readonly text: RegExp;
+  /** By default, any fault may cause it. */
+  readonly faults?: readonly string[];
+}
 
-/** @param check `FAULT: LIBRARY` */
-export function isKnownError(check: string, { kind, text }: ApplicationEvent): boolean {
-  return KNOWN_ERRORS.some((pattern) => pattern.test(`${check}: ${kind}: ${text}`));
+const FULL_DISK: KnownError = {
+  text: /^producer error: .*disk error when trying to access log file/i,
+  faults: ["full disks"],
+};
+
+const GO_CONNECTION: KnownError = {
+  text: /connection (refused|reset by peer)|broken pipe|use of closed network connection|i\/o timeout|\bEOF\b/,
+};
+
+const ELECTION: KnownError = { text: /in the middle of a leadership election/i };
+
+const KNOWN_ERRORS: Readonly<Record<string, readonly KnownError[]>> = {
+  // These four give up after a few attempts, which a failover can outlast.
+  sarama: [
+    FULL_DISK,
+    GO_CONNECTION,
+    ELECTION,
+    { text: /broker not connected|circuit breaker is open|has run out of available brokers/ },
+    { text: /a replica that is not the leader/ },
+    { text: /^consumer error: .*is not coordinated by this broker/ },
+  ],
+  "kafka-go": [
+    FULL_DISK,
+    GO_CONNECTION,
+    { text: /topic partition has no leader|Leader Not Available|Not Leader For Partition/ },
+    { text: /^consumer error: .*(Not Coordinator For Group|Group Coordinator Not Available)/ },
+  ],
+  kafkajs: [
+    FULL_DISK,
+    ELECTION,
+    { text: /Connection (error|timeout)|Closed connection/ },
+    { text: /This server is not the leader/ },
+    { text: /^consumer error: .*(not the correct coordinator|Failed to find group coordinator)/ },
+  ],
+  platformatic: [
+    FULL_DISK,
+    ELECTION,
+    { text: /Connection (closed|error|to \S+ (failed|timed out))|Request timed out/ },
+    { text: /Cannot find broker with node id/ },
+    { text: /the broker is not (the current leader|available in the current cluster metadata)/ },
+    { text: /^consumer error: .*(not the correct coordinator|The coordinator is not available)/ },
+  ],
+  // Its poll raises when two connections in a row fail while it looks for the coordinator. The next poll continues.
+  "kafka-python": [{ text: /^consumer error: (KafkaConnectionError|NodeNotReadyError)/ }],
+  // A new coordinator does not know a member whose first rebalance was unfinished. It reports that, and joins again.
+  "franz-go": [{ text: /^consumer error: unable to join group session: UNKNOWN_MEMBER_ID/ }],
+  aiokafka: [
+    // It tries each address once when it starts.
+    { text: /: KafkaConnectionError\("Unable to bootstrap/, faults: ["lost majority"] },
+    // It gives a record up after 40 seconds.
+    {
+      text: /^producer error: (KafkaStorage|NotLeaderForPartition|LeaderNotAvailable|NodeNotReady)Error/,
+      faults: ["lost majority", "full disks"],
+    },
+  ],
+};
+
+export function isKnownError(fault: string, client: string, error: ApplicationEvent): boolean {
+  return (KNOWN_ERRORS[client] ?? []).some(
+    ({ text, faults }) =>
+      text.test(`${error.kind}: ${error.text}`) && (faults?.includes(fault) ?? true),
+  );
 }

@@ -13,7 +13,14 @@ import { isAtLeast } from "../../../../support/tier.ts";
 import { CLIENTS } from "../clients.ts";
 import { withServers } from "../servers.ts";
 import type { Suite, SuiteRun } from "../suite.ts";
-import { Applications, PARTITIONS, SHARE_LIBRARY, STARTS } from "./applications.ts";
+import {
+  Applications,
+  clientOf,
+  PARTITIONS,
+  SHARE_LIBRARY,
+  STALLING_LIBRARIES,
+  STARTS,
+} from "./applications.ts";
 import { FAULTS, type Fault } from "./faults.ts";
 import { isKnownError } from "./known-errors.ts";
 
@@ -21,7 +28,10 @@ import { isKnownError } from "./known-errors.ts";
 const LIBRARIES = [
   ...CLIENTS.map(({ name }) => name).filter((name) => name !== "kcat"),
   SHARE_LIBRARY,
+  ...STALLING_LIBRARIES,
 ];
+
+const STALLED_CONSUMER = /^Waited \d+ ms for the consumer of /;
 
 const CHECKS_OF_CI = /^(isolated server|rolling restart): (java|confluent-kafka|franz-go)$/;
 
@@ -70,15 +80,17 @@ async function checkFault(
     });
     await forAll((one) => {
       const name = `${fault.name}: ${one.library}`;
-      return run.check(name, async () => {
-        await one.awaitProgress().finally(() => report(name, one.summary(sinceMs), cluster.dir));
+      const checkErrors = () => {
         one.close();
-        const { consumerErrors, producerErrors } = one.summary(sinceMs);
-        const unknown = [...producerErrors, ...consumerErrors].filter(
-          (error) => !isKnownError(name, error),
+        const summary = one.summary(sinceMs);
+        report(name, summary, cluster.dir);
+        const unknown = [...summary.producerErrors, ...summary.consumerErrors].filter(
+          (error) => !isKnownError(fault.name, clientOf(one.library), error),
         );
         assert.deepEqual([...new Set(unknown.map(({ kind, text }) => `${kind}: ${text}`))], []);
-      });
+      };
+      const knownFailure = STALLING_LIBRARIES.includes(one.library) ? STALLED_CONSUMER : undefined;
+      return run.check(name, () => one.awaitProgress().finally(checkErrors), knownFailure);
     });
   } finally {
     for (const one of all) one.close();
