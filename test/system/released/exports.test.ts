@@ -1,0 +1,44 @@
+// @tiers ci
+// @runtimes node
+// @needs git
+
+// Goal: a program that imports the newest release's package can import the same from this version, under every condition.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { test } from "node:test";
+import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { RELEASES } from "./releases.ts";
+
+/** Returns `ENTRY CONDITION` for each file of the package's exports, and `ENTRY CONDITION NAME` for what the client exports. */
+async function exportsOf(root: string): Promise<Set<string>> {
+  const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
+  const found = new Set<string>();
+  for (const [entry, files] of Object.entries<string | Record<string, string>>(exports)) {
+    for (const [condition, file] of Object.entries(
+      typeof files === "string" ? { default: files } : files,
+    )) {
+      found.add(`${entry} ${condition}`);
+      if (!/^\.\/npm\/gen\/.*\.js$/.test(file)) continue;
+      for (const name of Object.keys(await import(resolve(root, file))))
+        found.add(`${entry} ${condition} ${name}`);
+    }
+  }
+  return found;
+}
+
+const { version, revision } = RELEASES.at(-1) ?? assert.fail();
+
+test(`the package exports all that ${version} did`, async (t) => {
+  const dir = makeFolder("exports");
+  t.after(() => removeFolder(dir));
+  const files = ["archive", revision, "package.json", "npm/gen"];
+  execFileSync("tar", ["-x", "-C", dir], {
+    input: execFileSync("git", files, { maxBuffer: 2 ** 28 }),
+  });
+  const released = await exportsOf(dir);
+  assert.ok(released.has(". node connect"));
+  assert.deepEqual([...released.difference(await exportsOf("."))], []);
+});
