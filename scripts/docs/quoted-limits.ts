@@ -21,6 +21,7 @@ const REQUEST_SIZE = size(serverSetting("request-bytes-max").fallback);
 const BATCH_SIZE = size(serverSetting("batch-bytes-max").fallback);
 const BATCH_RECORDS = serverSetting("batch-records-max").fallback;
 const KEY_SIZE = bytes(field("ConsumeRequest", "key", "bytes").max);
+const CONFLICT_WINDOW = text`last ${TOPIC.conflictWindowRecords.fallback} records`;
 const WAIT = time(calls.CONSUME_WAIT_MS_MAX);
 
 const QUOTES: Readonly<Record<string, readonly string[]>> = {
@@ -30,8 +31,10 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
     text`for ${time(GROUP.leaseMs.fallback)} by default`,
     text`up to ${time(RETRY_DELAY_MS_MAX)}`,
   ],
-  "docs/operations/compaction.md": [text`Above ${ABORTED_RANGES_KEPT} ranges`],
-  "docs/concepts/keys.md": [text`Keys of up to ${KEY_SIZE}`],
+  "docs/operations/compaction.md": [text`Above ${ABORTED_RANGES_KEPT} ranges`, CONFLICT_WINDOW],
+  "docs/concepts/compaction.md": [text`${TOPIC.conflictWindowRecords.fallback} records. If`],
+  "docs/concepts/kafka-users.md": [CONFLICT_WINDOW],
+  "docs/concepts/keys.md": [text`Keys of up to ${KEY_SIZE}`, CONFLICT_WINDOW],
   "docs/concepts/partitions.md": [text`has up to ${PARTITION_COUNT_MAX}`],
   "docs/concepts/producers.md": [text`at most ${RECORD_IDS_MAX} IDs`],
   "docs/concepts/records-and-topics.md": [text`record can be up to ${RECORD_SIZE}`],

@@ -35,6 +35,18 @@ test("the API and the contract of every release are stored", () => {
   );
 });
 
+test("every release has its date in the changelog, and is named as the start of a tested upgrade", () => {
+  const changelog = ["CHANGELOG.md", "CHANGELOG-early.md"].map((path) =>
+    readFileSync(path, "utf8"),
+  );
+  const dated = changelog.join("").match(/(?<=^## )\S+(?=\n\nReleased on \d{4}-\d\d-\d\d\.$)/gm);
+  const released = RELEASES.map((release) => release.version);
+  assert.deepEqual(new Set<string>(released).difference(new Set(dated)), new Set());
+  const page = readFileSync("docs/reference/compatibility.md", "utf8");
+  const section = /^## Tested upgrades$(.*?)^## /ms.exec(page)?.[1];
+  assert.deepEqual(section?.match(/\d+\.\d+\.\d+/g), released);
+});
+
 test("the lock file, the Helm chart and the installation guide have the version of package.json", () => {
   const versionsIn = (path: string, pattern: RegExp) =>
     [...readFileSync(path, "utf8").matchAll(pattern)].map(([, found]) => found);
