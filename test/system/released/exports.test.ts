@@ -40,5 +40,9 @@ test(`the package exports all that ${version} did`, async (t) => {
   });
   const released = await exportsOf(dir);
   assert.ok(released.has(". node connect"));
-  assert.deepEqual([...released.difference(await exportsOf("."))], []);
+  const current = await exportsOf(".");
+  assert.deepEqual(
+    [...released].filter((name) => !current.has(name)),
+    [],
+  );
 });

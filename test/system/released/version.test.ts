@@ -41,7 +41,7 @@ test("every release has its date in the changelog, and is named as the start of 
   );
   const dated = changelog.join("").match(/(?<=^## )\S+(?=\n\nReleased on \d{4}-\d\d-\d\d\.$)/gm);
   const released = RELEASES.map((release) => release.version);
-  assert.deepEqual(new Set<string>(released).difference(new Set(dated)), new Set());
+  assert.deepEqual(dated?.slice(-released.length).toReversed(), released);
   const page = readFileSync("docs/reference/compatibility.md", "utf8");
   const section = /^## Tested upgrades$(.*?)^## /ms.exec(page)?.[1];
   assert.deepEqual(section?.match(/\d+\.\d+\.\d+/g), released);

@@ -69,7 +69,7 @@ export class Applications {
       const sent = valuesOf(events, "sent");
       await this.#until(`the consumer of ${topic}`, () => {
         const received = valuesOf(events, "received");
-        const missing = [...sent.difference(received)].join();
+        const missing = [...sent].filter((value) => !received.has(value)).join();
         return missing === "" || new Error(`It lacks ${missing}, and has ${received.size} records`);
       });
     }
