@@ -4,6 +4,7 @@ import { DAY_MS } from "../base/units.ts";
 import { choice, duration, integer, type SettingType } from "../server/setting-types.ts";
 import type { CommandContext } from "./context.ts";
 import { UsageError } from "./errors.ts";
+import { commandHint, flagHint } from "./related-commands.ts";
 
 export interface FlagSpec {
   readonly name: string;
@@ -184,7 +185,11 @@ export function parseCommandLine(args: readonly string[], commands: readonly Com
   }
   if (command === undefined) throw new UsageError(unknownCommand(words, commands));
   const values = readArguments(command, words.slice(command.words.length));
-  return { kind: "run", command, input: commandInput(values, readFlags(command, options)) };
+  return {
+    kind: "run",
+    command,
+    input: commandInput(values, readFlags(command, options, commands)),
+  };
 }
 
 /** The words of the command that was meant, for hints; empty when it is unknown. */
@@ -312,7 +317,7 @@ function unknownCommand(words: readonly string[], commands: readonly Command[]):
     return `Unknown command "${noun}"${suggestion === "" ? `: ${firsts.join(", ")}` : suggestion}`;
   }
   if (verb === undefined) return `"proglog ${noun}" needs a subcommand: ${verbs.join(", ")}`;
-  const suggestion = didYouMean(verb, verbs);
+  const suggestion = commandHint(words, commands) ?? didYouMean(verb, verbs);
   const all = suggestion === "" ? `: ${verbs.join(", ")}` : suggestion;
   return `Unknown command "${noun} ${verb}"${all}`;
 }
@@ -335,7 +340,11 @@ function readArguments(command: Command, words: readonly string[]): Map<string, 
   return values;
 }
 
-function readFlags(command: Command, options: readonly OptionToken[]): Map<string, string[]> {
+function readFlags(
+  command: Command,
+  options: readonly OptionToken[],
+  commands: readonly Command[],
+): Map<string, string[]> {
   const flags = new Map<string, string[]>();
   const own = [...command.flags, ...GLOBAL_FLAGS];
   for (const option of options) {
@@ -344,7 +353,7 @@ function readFlags(command: Command, options: readonly OptionToken[]): Map<strin
       const names = own.map(({ name }) => `--${name}`);
       throw new UsageError(
         `"proglog ${command.words.join(" ")}" has no flag ${option.rawName}` +
-          didYouMean(option.rawName, names),
+          (flagHint(command, option.name, commands) ?? didYouMean(option.rawName, names)),
       );
     }
     const values = flags.get(flag.name) ?? [];

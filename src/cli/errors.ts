@@ -203,7 +203,7 @@ function settingFix(field: string | undefined, max: number): string {
     return "Upgrade the server to version 0.10.0 or later, or choose shorter retries, such as --retry-for 15h.";
   }
   return Object.values(GROUP_SETTINGS).some((setting) => setting.field === field)
-    ? "For the available settings, see proglog group create --help. For their current values, run proglog group get TOPIC GROUP."
+    ? "For the available settings, see proglog queue update --help. For their current values, run proglog group get TOPIC GROUP."
     : "For the available settings, see proglog topic create --help. For their current values, run proglog topic get TOPIC.";
 }
 

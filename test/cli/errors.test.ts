@@ -115,7 +115,7 @@ test("the advice for a refused setting fits its owner, and the server's version"
     return `${endingOf(error).lines[1]}`;
   };
   assert.match(adviceFor("max_attempts", 100), /Upgrade the server.*--retry-for 15h/);
-  assert.match(adviceFor("max_attempts", 10_000), /group create --help/);
-  assert.match(adviceFor("lease", 100), /group create --help/);
+  assert.match(adviceFor("max_attempts", 10_000), /queue update --help/);
+  assert.match(adviceFor("lease", 100), /queue update --help/);
   assert.match(adviceFor("max_delay", 100), /topic create --help/);
 });

@@ -185,3 +185,24 @@ test("idle workers of a partitioned queue are listed, although they share one po
   assert.match(await print("queue list wide"), /^wide +g +2 /m);
   assert.match(await print("group members wide g"), /^host +2 +0 /m);
 });
+
+test("a flag or a subcommand of a related command leads to that command", async () => {
+  for (const [mistake, hint] of Object.entries({
+    "group update t g --after-dead-letter continue": 'Use it with "proglog queue update"',
+    "group create t g --retention 1d": 'Use it with "proglog queue create"',
+    "queue create t g --max-attempts 3": 'Use it with "proglog queue update"',
+    "queue create t g --order none": 'Use it with "proglog group create"',
+    "job retry t g 0-1 --include-retrying": 'Use it with "proglog queue retry"',
+    "job cancel t g 0-1 --offsets 1": "such as 0-17",
+    "group pause t g": 'Use "proglog queue pause"',
+    "queue members t g": 'Use "proglog queue workers"',
+    "queue aside t g": 'Use "proglog queue dead-letters"',
+    "queue skip t g": 'Use "proglog job cancel" or "proglog queue cancel-dead-letters"',
+    "queue move t g": 'Use "proglog group move"',
+    "queue add t x": 'Use "proglog job add"',
+    "group skip t g": "`proglog job cancel`",
+  })) {
+    const { stderr } = await run(mistake, 2);
+    assert.ok(stderr.includes(hint), stderr);
+  }
+});

@@ -53,7 +53,7 @@ export const QUEUE_CREATE: Command = serverCommand({
   flags: [
     flag(
       "--after-dead-letter continue|block",
-      "Whether the later jobs of a dead letter's key run, or wait until it is retried or skipped.",
+      "Whether the later jobs of a dead letter's key run, or wait until it is retried or canceled.",
       { type: POLICY, fallback: "block" },
     ),
     { ...RETRY_FOR_FLAG, fallback: printDuration(DAY_MS) },

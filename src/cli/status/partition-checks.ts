@@ -72,11 +72,11 @@ function* examineGroup(
   const differing = partitions.filter((one) => one.settingsDiffer).map((one) => one.partition);
   if (missing.length > 0) {
     const what = `consumer group ${name} is missing in ${of(missing)}, whose records it does not deliver`;
-    const fix = `Repeat proglog group create ${topic} ${name}, or proglog group delete if the group is no longer needed.`;
+    const fix = `Repeat the command that created it, such as proglog queue create ${topic} ${name}, or run proglog queue delete if the group is no longer needed.`;
     yield problem(CHECK, what, fix);
   }
   if (differing.length > 0) {
     const what = `consumer group ${name} has other settings in ${of(differing)}`;
-    yield warning(CHECK, what, `Repeat the last proglog group update ${topic} ${name}.`);
+    yield warning(CHECK, what, `Repeat the last proglog queue update ${topic} ${name}.`);
   }
 }
