@@ -14,6 +14,8 @@ const (
 	refreshTime = 50 * time.Millisecond
 	turnTime    = 50 * time.Millisecond
 	stallTime   = 500 * time.Millisecond
+	// A server counts a worker for 10 seconds after its last call.
+	announceTime = 4 * time.Second
 	// A partition may lack the group for this long, while it is being created. Then the worker fails.
 	missingTimeMax = 30 * time.Second
 	// A leader that responds late is taken to be busy, until that has lasted this long.
@@ -68,7 +70,25 @@ func runTurns(w *worker, concurrency int) {
 		partitions: map[int]*scheduled{}, size: newDeliverySize(w.batchSize),
 	}
 	s.queue(wholeTopic, true)
+	s.turns.Go(s.announce)
 	s.turns.Wait()
+}
+
+// announce keeps the worker counted while it waits for its rate limit, and so neither polls nor receives.
+func (s *scheduler) announce() {
+	t := s.client.transport
+	for sleep(s.ctx, announceTime) {
+		if s.hasWaiter.Load() || s.isPartitioned.Load() {
+			continue
+		}
+		c := &call{
+			method: "GroupService/FindReadyPartitions", end: time.Now().Add(announceTime),
+			request:  &pb.FindReadyPartitionsRequest{Topic: s.topic.name, Group: s.name, Member: s.id},
+			response: &pb.FindReadyPartitionsResponse{},
+		}
+		// The calls that get records report any lasting error.
+		_ = t.inTurn(s.ctx, c, len(t.urls))
+	}
 }
 
 func (s *scheduler) poll(layout *layout) {

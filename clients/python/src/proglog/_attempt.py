@@ -70,6 +70,7 @@ def _requested(record: Delivery) -> Outcome:
 class Attempt:
     def __init__(self, records: list[Delivery], has_total_order: bool, staging: Staging) -> None:
         self.staging = staging
+        self.first = records[0]
         self._records = records
         self._has_total_order = has_total_order
         self._withheld: dict[Delivery, Outcome] = {}

@@ -39,7 +39,7 @@ from ._gen import group_service_pb2 as pb
 from ._member import Lease, Member, new_worker_id, persist
 from ._partitions import partition_name
 from ._rate import Permits, RateLimit
-from ._records import typed
+from ._records import identity_of, typed
 from ._staging import Staging
 from ._tasks import Stopped, Tasks, poll, until
 from ._transport import ANSWER_SECONDS, Transport
@@ -47,6 +47,8 @@ from ._values import Codec
 
 _CONCURRENCY_MAX = 1_000
 _WAIT_SECONDS = 10
+# A server counts a worker for 10 seconds after its last call.
+_ANNOUNCE_SECONDS = 4
 BATCH_SIZE_MAX = 1_000
 # A canceled handler has this long to end, before its records are settled without it.
 _GRACE_SECONDS = 1.0
@@ -225,6 +227,18 @@ class Worker:
             self._start_polls(response)
         else:
             self._enqueue(_WHOLE)
+            await until(self._stopped, self._announce(request))
+
+    async def _announce(self, request: pb.FindReadyPartitionsRequest) -> None:
+        """Keep the worker counted while it waits for its rate limit, and so does not receive."""
+        method, response = "GroupService/FindReadyPartitions", pb.FindReadyPartitionsResponse
+        while not self._is_partitioned:
+            await asyncio.sleep(_ANNOUNCE_SECONDS)
+            if self._waiter is None:
+                # The calls that get records report any lasting error.
+                with contextlib.suppress(LogError):
+                    deadline = monotonic() + _ANNOUNCE_SECONDS
+                    await self._transport.call(method, request, response, deadline=deadline)
 
     def _start_polls(self, response: pb.FindReadyPartitionsResponse) -> None:
         if not self._is_partitioned:
@@ -282,8 +296,9 @@ class Worker:
         def abandon() -> None:
             if not call.done():
                 call.set_result(None)
-                message = 'A canceled handler of "%s" in group "%s" is still running'
-                self._transport.warn(message, self._topic, self._group)
+                message = 'The canceled handler of job %s of "%s" in group "%s" is still running'
+                job = identity_of(attempt.first)
+                self._transport.warn(message, job, self._topic, self._group)
 
         timer = None
         if (limit := self._handler_seconds) is not None:

@@ -179,6 +179,27 @@ export const JOBS: readonly Scenario[] = [
       { cancel: "slow" },
     ],
   },
+  ...[1, 2].map(
+    (partitions): Scenario => ({
+      name: `jobs: a worker at its rate limit stays listed, with ${partitions} partitions`,
+      topic: { partitions },
+      group: {},
+      steps: [
+        { given: numbered("job", 6, 6) },
+        { op: "work", rateLimit: { records: 1, periodMs: 3_600_000 }, start: "slow" },
+        { next: "slow" },
+        { reply: "slow" },
+        // The server forgets a worker 10 seconds after its last call.
+        { pauseMs: 11_000 },
+        {
+          admin: "getGroup",
+          args: ["$topic", "workers"],
+          until: { members: [{ inFlightRecords: 0 }] },
+        },
+        { cancel: "slow" },
+      ],
+    }),
+  ),
   {
     name: "jobs: a delayed record is listed and canceled",
     topic: { partitions: 2 },
