@@ -49,7 +49,7 @@ func (r *StoredRecord) JobID() JobID {
 	if r.NotBefore.IsZero() {
 		return newJobID(r.Partition, r.Offset, r.Time)
 	}
-	return newJobID(r.Partition, r.OriginalOffset, r.Time)
+	return newJobID(r.Partition, r.OriginalOffset, cmp.Or(r.originalTime, r.Time))
 }
 
 // JobID identifies the delayed job.

@@ -44,7 +44,8 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 		m.settle(l, l.batch, released)
 		m.release(l)
 	} else if context.Cause(leased) == ErrLeaseLost {
-		w.warn("a lease was lost, so its records will be delivered again", "partition", m.partition)
+		w.warn("a lease was lost, so its records will be delivered again",
+			"job", m.identityOf(l.batch[0]), "partition", m.partition)
 	}
 	m.forget(l)
 	l.batch = nil

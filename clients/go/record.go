@@ -111,6 +111,9 @@ type StoredRecord struct {
 	// delayed record.
 	OriginalOffset int64
 
+	// originalTime is the time that the append of a delayed record returned, if a consumer group has received it.
+	originalTime time.Time
+
 	mark cursorMark
 	// source is the name of the partition, or of the only one's topic, if a consumer group has delivered the record.
 	source string
@@ -227,6 +230,9 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 			r.NotBefore = time.UnixMicro(us)
 		case name == "original-offset":
 			r.OriginalOffset, _ = strconv.ParseInt(string(header.Value), 10, 64)
+			if us := content.GetOriginalAppendTimeUnixUs(); us > 0 {
+				r.originalTime = time.UnixMicro(us)
+			}
 		}
 	}
 	if isKeyless := r.Tombstone && len(r.Key) == 0; isKeyless || nullHeaders != nil {

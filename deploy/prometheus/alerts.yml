@@ -148,7 +148,7 @@ groups:
           summary: "Most attempts of consumer group {{ $labels.group }} of topic {{ $labels.topic }} fail."
           description: "To see the reasons, run `proglog queue retrying {{ $labels.topic }} {{ $labels.group }}`. Expired leases mean that workers crash or freeze."
       - alert: ProglogGroupNoWorkers
-        expr: max by (job, topic, group) (proglog_group_workers) == 0 and sum by (job, topic, group) (proglog_group_lag_records) > 0 unless sum by (job, topic, group) (proglog_group_paused_partitions + rate(proglog_group_done_records_total[5m])) > 0
+        expr: max by (job, topic, group) (proglog_group_workers) == 0 and sum by (job, topic, group) (proglog_group_lag_records) > 0 unless max by (job, topic, group) (proglog_group_wait_seconds) == 0 unless sum by (job, topic, group) (proglog_group_paused_partitions + rate(proglog_group_done_records_total[5m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -167,7 +167,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} is {{ $value | humanizeDuration }} behind."
-          description: "Run `proglog queue get {{ $labels.topic }} {{ $labels.group }}`, which says what is holding up the jobs. If nothing is, add workers or make them faster."
+          description: "Run `proglog queue get {{ $labels.topic }} {{ $labels.group }}`, which says what is holding up the jobs. If nothing is, and the waiting time is long, add workers or make them faster."
       - alert: ProglogGroupPaused
         expr: proglog_group_lag_seconds > 900 and proglog_group_paused_partitions > 0
         for: 5m

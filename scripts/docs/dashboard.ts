@@ -141,7 +141,8 @@ const ROWS: readonly (readonly [string, readonly Panel[]])[] = [
       panel("Jobs done", "ops", rateByGroup("proglog_group_done_records_total")),
       panel("Failed attempts", "ops", rateByGroup("proglog_group_failed_attempts_total")),
       panel("Expired leases", "ops", rateByGroup("proglog_group_expired_attempts_total")),
-      panel("Waiting time before the first attempt", "s", byGroup("proglog_group_wait_seconds")),
+      panel("Postponed attempts", "ops", rateByGroup("proglog_group_postponed_attempts_total")),
+      panel("Waiting time of jobs that could start", "s", byGroup("proglog_group_wait_seconds")),
       panel("Live workers (groups with the fewest)", "count", {
         expr: `bottomk(10, max by (topic, group) (proglog_group_workers{${OF}}))`,
         legend: "{{topic}} {{group}}",

@@ -202,19 +202,19 @@ const TABLE = {
     code: "failed_precondition",
     when: "A job cannot be rescheduled, because it is running, done, canceled or unknown. Nothing was changed.",
     fix: "To run the job again, append a new one.",
-    metadata: ["topic", "group", "offset", "state"],
+    metadata: ["topic", "group", "job", "offset", "state"],
   },
   JOB_NOT_DELAYED: {
     code: "failed_precondition",
     when: "The request sets `all_groups`, but the job is already due, and the topic has several consumer groups. Nothing was changed.",
     fix: "Cancel or reschedule the job in each group, without `all_groups`.",
-    metadata: ["topic", "group", "offset"],
+    metadata: ["topic", "group", "job", "offset"],
   },
   JOB_SHARED: {
     code: "failed_precondition",
     when: "A delayed job can only be canceled or rescheduled for all consumer groups, and the topic has several. Nothing was changed.",
     fix: "To change the job for all groups, set `all_groups`, or `--all-groups` in the CLI.",
-    metadata: ["topic", "group", "offset"],
+    metadata: ["topic", "group", "job", "offset"],
   },
   JOB_CHANGES_FULL: {
     code: "resource_exhausted",

@@ -17,6 +17,8 @@ import { printTime } from "./time.ts";
 export interface RecordPlace {
   /** Undefined for a topic with one partition. */
   readonly partition?: number | undefined;
+  /** The identity of the job, if a consumer group has delivered the record. */
+  readonly job?: string;
   /** Makes the cursor that lies after the record. Absent where there is none to continue from. */
   readonly cursor?: () => string;
 }
@@ -131,7 +133,9 @@ function writeJson(
   decoded?: DecodedParts,
 ): void {
   const partition = place?.partition;
-  const stored = JSON.stringify(toJson(record));
+  const stored = JSON.stringify(
+    place?.job ? { ...toJson(record), job: place.job } : toJson(record),
+  );
   const json = decoded === undefined ? stored : withDecoded(stored, decoded);
   output.appendForeignText(
     partition === undefined ? json : `{"partition":${partition},${json.slice(1)}`,
@@ -270,6 +274,7 @@ const RECORD_KEYS = [
 const IGNORED_KEYS = [
   "partition",
   "offset",
+  "job",
   "time",
   "decodedKey",
   "decodedValue",

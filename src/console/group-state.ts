@@ -1,4 +1,5 @@
 import { namePartitions } from "../base/partitions.ts";
+import { lacksWorkers } from "../base/queue-status.ts";
 import {
   type Group,
   type GroupPartition,
@@ -88,6 +89,7 @@ export function activityFigures({ activity }: Group): (readonly [title: string, 
   return [
     ["Done", orUnknown(activity?.doneRecords, count)],
     ["Failed attempts", orUnknown(activity?.failedAttempts, count)],
+    ["Postponed attempts", orUnknown(activity?.postponedAttempts, count)],
     ["Expired leases", orUnknown(activity?.expiredAttempts, count)],
     ["Waiting time", orUnknown(activity?.waitMs, (ms) => (ms > 0n ? age(Number(ms)) : "none"))],
   ];
@@ -111,10 +113,9 @@ export function healthOf(group: Group): Status | undefined {
   if (isPaused(group)) return { text: "paused", tone: "caution" };
   if (status.moving) return { text: "moving", tone: "" };
   if (isMost(...BLOCKED)) return { text: "blocked", tone: "bad" };
+  if (lacksWorkers(group)) return { text: "no workers", tone: "caution" };
   if (isMost("retrying", ...BLOCKED)) return { text: "retrying", tone: "caution" };
   if (status.blockingAsideRecords) return { text: "keys blocked", tone: "caution" };
-  if (group.activity?.workers === 0 && status.lagRecords > 0n)
-    return { text: "no workers", tone: "caution" };
   if (group.activity?.overdueSchedules) return { text: "schedule overdue", tone: "caution" };
   if (status.reachedLimit === ReachedLimit.RATE) return { text: "at rate limit", tone: "" };
   if (status.reachedLimit === ReachedLimit.CONCURRENCY)

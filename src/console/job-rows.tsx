@@ -95,7 +95,7 @@ function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: 
   const { offset, partition } = job;
   const id = { partition, offset: job.record ? readableOffsetOf(job.record) : offset };
   const record = job.record?.record;
-  const name = `${item} ${offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
+  const name = `${item} ${id.offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
   return (
     <article class="job" aria-label={name}>
       <div class="line">

@@ -12,6 +12,7 @@ import {
 } from "@opentelemetry/api";
 import { failureReason } from "./groups/failure-reason.ts";
 import { checkKnown } from "./input.ts";
+import { jobIdentity } from "./jobs/job-id.ts";
 import type { Middleware, OutgoingRecord } from "./middleware-types.ts";
 import type { Job } from "./types.ts";
 
@@ -66,8 +67,15 @@ export function tracing(options: { readonly tracerProvider?: TracerProvider } = 
         "messaging.consumer.group.name": group,
         "messaging.destination.partition.id": `${record.partition ?? 0}`,
         ...(jobs.length > 1
-          ? { "messaging.batch.message_count": jobs.length }
-          : { "messaging.message.id": idempotencyKey, "proglog.attempt": attempt }),
+          ? {
+              "messaging.batch.message_count": jobs.length,
+              "proglog.jobs": jobs.map((job) => jobIdentity(job.record)),
+            }
+          : {
+              "messaging.message.id": idempotencyKey,
+              "proglog.job": jobIdentity(record),
+              "proglog.attempt": attempt,
+            }),
       };
       const span = { kind: SpanKind.CONSUMER, root: true, links: jobs.flatMap(linksOf) };
       return inSpan("process", topic, { ...span, attributes }, next);

@@ -1,4 +1,6 @@
 /* The operations on one job. */
+import { rethrowBug } from "../base/bugs.ts";
+import { printJobId } from "../base/job-identity.ts";
 import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/jobs/job.ts";
 import type { PartitionJobs, StoredRecord } from "../topics/topics.ts";
 import { wideUse } from "./access/topic-use.ts";
@@ -18,6 +20,8 @@ interface GetRequest extends JobRequest {
 export interface JobResult extends Job {
   readonly record?: StoredRecord | undefined;
   readonly partition?: number | undefined;
+  readonly identity?: string;
+  readonly blockingJob?: string | undefined;
 }
 
 function jobOperation<Request extends JobRequest>(
@@ -29,7 +33,16 @@ function jobOperation<Request extends JobRequest>(
   return operation(routed, async (node, request: Request, context): Promise<JobResult> => {
     const topic = node.topicOf(request);
     await topic.confirm({ caller: context });
-    return { ...(await serve(topic.jobs, request, context)), partition: topic.partition?.index };
+    const job = await serve(topic.jobs, request, context);
+    const { blockingOffset, offset, originalOffset } = job;
+    const partition = topic.partition?.index;
+    // A change has been made by now, so its response must not fail.
+    const blockingJob =
+      blockingOffset === undefined
+        ? undefined
+        : await topic.jobs.identityAt(blockingOffset).catch(rethrowBug);
+    const identity = printJobId(partition, originalOffset ?? offset);
+    return { ...job, partition, identity, ...(blockingJob && { blockingJob }) };
   });
 }
 

@@ -23,10 +23,15 @@ interface Item {
   readonly reason?: string;
 }
 
+interface Details {
+  /** It is undefined if it was not requested, or cannot be read. */
+  readonly record?: StoredRecord | undefined;
+  readonly identity?: string | undefined;
+}
+
 /** As with every page, a last item at `limit` only shows that there is another page. */
 export interface RecordPage<Listed> {
-  /** `record` is undefined if it was not requested, or cannot be read. */
-  readonly found: readonly (Listed & { readonly record?: StoredRecord | undefined })[];
+  readonly found: readonly (Listed & Details)[];
   readonly limit: number;
   /** Undefined unless the topic is partitioned. */
   readonly partition: number | undefined;
@@ -68,11 +73,10 @@ function listing<Request extends ListRequest, Listed extends Item>(
       for (const [at, item] of found.slice(0, limit - 1).entries()) {
         const record = includesRecords ? await topic[source].readRecord(item.offset) : undefined;
         bytesLeft -= (record?.bytes.length ?? 0) + (item.reason?.length ?? 0);
-        const isLate =
-          includesRecords && context.server.clock.monotonicMs() > context.startMs + RECORD_PAGE_MS;
+        const isLate = context.server.clock.monotonicMs() > context.startMs + RECORD_PAGE_MS;
         if ((bytesLeft < 0 || isLate) && at > 0)
           return { found: found.slice(0, at + 1), limit: at + 1, partition };
-        found[at] = { ...item, record };
+        found[at] = { ...item, record, identity: await topic.jobs.identityAt(item.offset) };
       }
       return { found, limit, partition };
     };

@@ -68,9 +68,9 @@ const REFUSALS: Readonly<Partial<Record<Reason, string>>> = {
   GROUP_LIMIT:
     'Cannot apply these consumer group settings on topic "{topic}": the sum of {limit} over all of its consumer groups must not exceed {limitMax}',
   GROUP_ASIDE_FULL: `Cannot receive from ${GROUP}: it has reached its limit of dead letters ({asideCount}, the first at offset {offset}); retry or skip some of them, or raise {limit}`,
-  JOB_NOT_WAITING: `Cannot reschedule the job at offset {offset} for ${GROUP}: its state is {state}`,
-  JOB_NOT_DELAYED: `Cannot change the job at offset {offset} for ${GROUP} and the other consumer groups at once: it is already due; change it in each group, without the option for all groups`,
-  JOB_SHARED: `Cannot change the job at offset {offset} only for ${GROUP}: it is delayed, so the change would apply to the other consumer groups too; allow that with the option for all groups`,
+  JOB_NOT_WAITING: `Cannot reschedule job {job} for ${GROUP}: its state is {state}`,
+  JOB_NOT_DELAYED: `Cannot change job {job} for ${GROUP} and the other consumer groups at once: it is already due; change it in each group, without the option for all groups`,
+  JOB_SHARED: `Cannot change job {job} only for ${GROUP}: it is delayed, so the change would apply to the other consumer groups too; allow that with the option for all groups`,
   JOB_CHANGES_FULL: `Cannot change another job for ${GROUP}: {limit} allows only {limitMax} canceled or postponed jobs that are waiting`,
   GROUP_MEMBERS_FULL: `Cannot receive from ${GROUP}: the maximum number of members already hold records`,
   CALL_SUPERSEDED: `Cannot complete call {sequence} of member "{member}" of ${GROUP}: a newer call from the same member has superseded it`,

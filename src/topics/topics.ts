@@ -757,6 +757,8 @@ export interface PartitionJobs {
   reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job>;
   listRunning(group: string, fromOffset: number, limit: number): readonly Job[];
   listBlocking(group: string, fromOffset: number, limit: number): Promise<readonly Job[]>;
+  /** Returns the identity of the job that consumer groups know by this offset, unless it is an unreadable copy. */
+  identityAt(offset: number): Promise<string | undefined>;
   /** @returns undefined if the record was removed, is corrupt or is not committed */
   readRecord(offset: number): Promise<StoredRecord | undefined>;
 }

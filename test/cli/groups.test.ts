@@ -92,7 +92,7 @@ test("a command runs for each record, and one that fails keeps its key waiting u
   assert.match(stderr, /is retried, and dead-lettered after its last attempt/);
   assert.match(
     await run("group", "aside", "run", "g"),
-    /^OFFSET +ATTEMPTS +FAILED +WORKER +REASON\n0 +1 +\S+ +\S+ +exit code 7\n$/,
+    /^OFFSET +ATTEMPTS +FAILED +WORKER +JOB +REASON\n0 +1 +\S+ +\S+ +0-0 +exit code 7\n$/,
   );
 
   await run("group", "skip", "run", "g", "--offsets", "0", "--yes");

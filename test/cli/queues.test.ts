@@ -82,7 +82,10 @@ test("failed jobs show their time and worker, and can be canceled or run at once
   const failed = String.raw`\d +\S+Z +\S+\[${process.pid}\] +exit code`;
   const retrying = RegExp(String.raw`REASON\n0-0 +\S+Z +a +${failed} 1\n0-1 .*\n$`);
   assert.match((await run("queue retrying failing g")).stdout, retrying);
-  assert.match((await run("group aside failing g")).stdout, RegExp(`REASON\n2 +${failed} 65\n$`));
+  assert.match(
+    (await run("group aside failing g")).stdout,
+    RegExp(`REASON\n2 +${failed.replace("exit", "0-2 +exit")} 65\n$`),
+  );
 
   await run("queue cancel failing --offsets 0 --yes", 3);
   await run("queue cancel failing --group g --offsets 0 --yes");

@@ -113,6 +113,7 @@ test("the span of a batch is linked to the appends of its records, and has its e
     [send?.name, send?.kind, process?.name, process?.kind, process?.status.code],
     ["send traced", SpanKind.PRODUCER, "process traced", SpanKind.CONSUMER, SpanStatusCode.ERROR],
   );
+  assert.deepEqual(process?.attributes["proglog.jobs"], ["0-0", "0-1", "0-2", "0-3"]);
   assert.deepEqual(
     process?.links.map(({ context }) => context.spanId),
     ["b".repeat(16), send?.spanContext().spanId],

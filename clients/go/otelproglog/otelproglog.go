@@ -90,9 +90,15 @@ func (t tracing) process(ctx context.Context, deliveries []proglog.Delivery, nex
 		trace.WithAttributes(attribute.String("messaging.consumer.group.name", first.Group), partition(first.Partition)))
 	defer span.End()
 	if len(deliveries) > 1 {
-		span.SetAttributes(attribute.Int("messaging.batch.message_count", len(deliveries)))
+		jobs := make([]string, len(deliveries))
+		for at, delivery := range deliveries {
+			jobs[at] = string(proglog.JobIdentity(delivery))
+		}
+		span.SetAttributes(attribute.Int("messaging.batch.message_count", len(jobs)),
+			attribute.StringSlice("proglog.jobs", jobs))
 	} else {
 		span.SetAttributes(attribute.String("messaging.message.id", first.IdempotencyKey()),
+			attribute.String("proglog.job", string(proglog.JobIdentity(first))),
 			attribute.Int("proglog.attempt", first.Attempt))
 	}
 	err := next(ctx)

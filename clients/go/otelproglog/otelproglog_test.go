@@ -3,8 +3,10 @@ package otelproglog
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -45,6 +47,9 @@ func TestAJobIsLinkedToTheRequestThatAppendedIt(t *testing.T) {
 	isLinked := process.Links()[0].SpanContext.Equal(send.SpanContext().WithRemote(true))
 	if !isLinked || !process.SpanContext().Equal(current) || process.SpanKind() != trace.SpanKindConsumer {
 		t.Errorf("the consumer span is %+v", process)
+	}
+	if !slices.Contains(process.Attributes(), attribute.String("proglog.job", "0-0")) {
+		t.Errorf("the consumer span has the attributes %v", process.Attributes())
 	}
 	if process.Parent().IsValid() {
 		t.Error("the job has joined the trace of its worker")

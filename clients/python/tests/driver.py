@@ -326,6 +326,7 @@ def from_delivery(record: Delivery) -> Json:
         "record": from_record(record),
         "attempt": record.attempt,
         "isLastAttempt": record.is_last_attempt,
+        "job": job_id(record),
         "identity": job_identity(record),
         "idempotencyKey": record.idempotency_key,
         "data": asdict(record.data) if isinstance(record.data, Typed) else None,

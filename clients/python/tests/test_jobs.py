@@ -225,6 +225,7 @@ def test_the_span_of_a_job_links_to_its_request(url: str, topic: Topic) -> None:
         send.context.span_id
     ]
     assert (process.attributes or {})["error.type"] == "ZeroDivisionError"
+    assert (process.attributes or {})["proglog.job"] == "0-0"
 
 
 def test_a_delivery_can_be_built() -> None:

@@ -13,6 +13,8 @@
  *
  * A topic without partitions needs neither 1 nor 4. Instead, one Receive at a time waits for records, which saves a round
  * trip. Either way, an idle worker has one call in flight.
+ *
+ * A worker that waits for its rate limit or for a slot has no such call, and announces itself every ANNOUNCE_MS instead.
  */
 import { deferred } from "../base/deferred.js";
 import { partitionName } from "../base/partitions.js";
@@ -22,6 +24,8 @@ const WAIT_MS = 10_000;
 const REFRESH_MS = 50;
 const TURN_MS = 50;
 const STALL_MS = 500;
+/** A server counts a worker for 10 seconds after its last call. */
+const ANNOUNCE_MS = 4_000;
 /** A partition may lack the group for this long, while it is being created. Then the worker fails. */
 const MISSING_MS_MAX = 30_000;
 /** A leader that responds late is taken to be busy, until that has lasted this long. */
@@ -62,6 +66,9 @@ class Scheduler {
     #contact;
     #lostCount = 0;
     #polledMs = Number.NEGATIVE_INFINITY;
+    /** The number of calls of Receive in flight for the whole topic. */
+    #receivingWhole = 0;
+    #cancelAnnouncement = () => { };
     constructor(options) {
         this.#options = options;
         this.#id = newMemberName(options.owner);
@@ -72,10 +79,27 @@ class Scheduler {
         this.#repeat = retrier({ ...options, signal: this.#signal, waitsForServer: true }).repeat;
     }
     async run() {
+        this.#announceLater();
         this.#advance();
         await this.#done.promise;
+        this.#cancelAnnouncement();
         if (this.#failure !== undefined)
             throw this.#failure.error;
+    }
+    #announceLater() {
+        const { answerMs, clock, group, groups, topic } = this.#options;
+        this.#cancelAnnouncement = clock.schedule(ANNOUNCE_MS, () => {
+            if (this.#signal.aborted)
+                return;
+            this.#announceLater();
+            if (this.#isPolling || this.#receivingWhole > 0)
+                return;
+            const request = { topic, group, member: this.#id, wait: toDuration(0) };
+            // The calls that get records report any lasting error.
+            groups
+                .findReadyPartitions(request, { timeoutMs: answerMs, signal: this.#signal })
+                .catch(() => { });
+        });
     }
     /** Starts whatever can start now. It is called after every change. */
     #advance() {
@@ -252,6 +276,7 @@ class Scheduler {
         return this.#late.length > 0 || this.#queue.size > (this.#queue.has(partition) ? 1 : 0);
     }
     async #receiveWhole(member, wanted) {
+        this.#receivingWhole += 1;
         try {
             const delivery = await member.receive(wanted, member === this.#waiter ? WAIT_MS : 0);
             // This turn will end with the first empty response.
@@ -270,6 +295,9 @@ class Scheduler {
             this.#whole = undefined;
             this.#waiter = undefined;
             return undefined;
+        }
+        finally {
+            this.#receivingWhole -= 1;
         }
     }
     async #receive(partition, member, wanted, slot) {

@@ -3,6 +3,7 @@
 import { createTraceState, isSpanContextValid, SpanKind, SpanStatusCode, trace, } from "@opentelemetry/api";
 import { failureReason } from "./groups/failure-reason.js";
 import { checkKnown } from "./input.js";
+import { jobIdentity } from "./jobs/job-id.js";
 /** The headers are always those of W3C Trace Context, whatever the global propagator is, because all libraries read them. */
 const TRACEPARENT = /^(?!ff)[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(?:-|$)/;
 const UTF8 = new TextDecoder();
@@ -46,8 +47,15 @@ export function tracing(options = {}) {
                 "messaging.consumer.group.name": group,
                 "messaging.destination.partition.id": `${record.partition ?? 0}`,
                 ...(jobs.length > 1
-                    ? { "messaging.batch.message_count": jobs.length }
-                    : { "messaging.message.id": idempotencyKey, "proglog.attempt": attempt }),
+                    ? {
+                        "messaging.batch.message_count": jobs.length,
+                        "proglog.jobs": jobs.map((job) => jobIdentity(job.record)),
+                    }
+                    : {
+                        "messaging.message.id": idempotencyKey,
+                        "proglog.job": jobIdentity(record),
+                        "proglog.attempt": attempt,
+                    }),
             };
             const span = { kind: SpanKind.CONSUMER, root: true, links: jobs.flatMap(linksOf) };
             return inSpan("process", topic, { ...span, attributes }, next);

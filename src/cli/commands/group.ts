@@ -45,7 +45,7 @@ import {
   printLag,
   warningsOf,
 } from "../status/group-reports.ts";
-import { FAILURE_COLUMNS, printJobs } from "../status/job-reports.ts";
+import { ASIDE_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
 import { printOldestTransaction } from "../status/transaction-reports.ts";
 import { printTime } from "../time.ts";
@@ -282,7 +282,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
     ],
     async call(server, input, context) {
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      await printJobs(context, AsideRecordSchema, FAILURE_COLUMNS, undefined, (page) =>
+      await printJobs(context, AsideRecordSchema, ASIDE_COLUMNS, undefined, (page) =>
         server.groups.listAside({ topic, group, includePartitions: true, ...page }),
       );
     },
@@ -325,7 +325,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
       if (isAll && offsets.length > 0) throw new UsageError("Cannot use --all with --offsets");
       if (offsets.length === 0 && !isAll)
         throw new UsageError(
-          "Cannot skip without --offsets. To list the dead letters, run `proglog group dead-letters`",
+          "Cannot skip without --offsets. To list the dead letters, run `proglog queue dead-letters`. To cancel one, run `proglog job cancel`",
         );
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
       const letters = isAll

@@ -109,8 +109,8 @@ export const JOB_COMMANDS: readonly Command[] = [
       while (input.has("wait") && !job.ended) {
         job = await jobOf(server.groups.getJob({ ...request, wait: durationFromMs(pollMs) }));
       }
-      if (job.blockingOffset !== undefined && !context.isJson) {
-        // The server names the blocking job by the offset of its delivery, which differs if it was delayed.
+      if (job.blockingOffset !== undefined && !job.blockingJob && !context.isJson) {
+        // An older server names the blocking job by the offset of its delivery, which differs if it was delayed.
         const blocking = { ...request, offset: job.blockingOffset, appendTimeUnixUs: 0n };
         const { originalOffset } = await jobOf(server.groups.getJob(blocking));
         job.blockingOffset = originalOffset ?? blocking.offset;

@@ -250,7 +250,8 @@ class GroupWorker {
       const record = new ConsumedRecord();
       for (const [at, message] of messages.entries()) {
         showMessage(record, message);
-        format(record, stdout, { partition }, decoded[at]);
+        const job = printJobId(partition, record.offset, message.record?.headers);
+        format(record, stdout, { partition, job }, decoded[at]);
       }
       await stdout.flush();
     };

@@ -1,6 +1,7 @@
 import { forEachOf } from "../../base/for-each.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { partitionName } from "../../base/partitions.ts";
+import { lacksWorkers } from "../../base/queue-status.ts";
 import type { AsideRecord, Group } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import { listGroups } from "../partitions.ts";
@@ -68,8 +69,7 @@ async function examineGroup(
     const resume = `To deliver its records again, run proglog queue resume ${topic} ${name}.`;
     found.push(warning("pauses", `${subject} is paused`, resume));
   }
-  const { workers, waitMs = 0n } = group.activity ?? {};
-  if (workers === 0 && waitMs > UNATTENDED_MS && !effectiveSettings?.paused) {
+  if (lacksWorkers(group) && (group.activity?.waitMs ?? 0n) > UNATTENDED_MS) {
     const fix = `Start a worker, or check its log. For details, run proglog queue get ${topic} ${name}.`;
     found.push(warning("workers", `${subject} has waiting jobs and no worker`, fix));
   }

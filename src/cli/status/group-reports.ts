@@ -127,7 +127,8 @@ export function describeActivity(group: Group): (readonly [string, Cell])[] {
     [
       `${activity.doneRecords} done`,
       `${activity.failedAttempts} failed`,
-      `${activity.expiredAttempts} expired in the last ${printRoughly(Math.max(0, Date.now() - Number(activity.startTimeUnixUs) / 1_000))}`,
+      `${activity.expiredAttempts} expired`,
+      `${activity.postponedAttempts ?? "unknown"} postponed in the last ${printRoughly(Math.max(0, Date.now() - Number(activity.startTimeUnixUs) / 1_000))}`,
     ].join(", ");
   return [
     ["workers", activity?.workers ?? "unknown"],
@@ -179,12 +180,12 @@ export function warningsOf({ name, partitions }: Group): string[] {
     [
       partitions.filter(({ missing }) => missing),
       "does not exist in",
-      ". Repeat the `group create` or `group delete` that was interrupted",
+      ". Repeat the interrupted command that created or deleted it",
     ],
     [
       partitions.filter(({ settingsDiffer }) => settingsDiffer),
       "has other settings in",
-      ". Repeat the `group update` that was interrupted",
+      ". Repeat the `queue update` that was interrupted",
     ],
   ] as const;
   return findings.flatMap(([found, what, advice]) => {

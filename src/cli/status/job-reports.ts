@@ -19,7 +19,7 @@ import { printTime } from "../time.ts";
 
 const PREVIEW_LENGTH_MAX = 60;
 
-type Listed = Pick<AsideRecord, "partition" | "offset" | "record" | "dueTimeUnixUs">;
+type Listed = Pick<AsideRecord, "partition" | "offset" | "record" | "dueTimeUnixUs" | "identity">;
 
 /** The columns that follow the job's ID or position, by their titles. */
 type Columns<T> = Readonly<Record<string, (job: T) => Cell>>;
@@ -34,12 +34,21 @@ export const DELAYED_COLUMNS: Columns<DelayedRecord> = {
   VALUE: ({ record }) => preview(record?.record?.value),
 };
 
-export const FAILURE_COLUMNS = {
+const FAILURE_COLUMNS = {
   ATTEMPTS: ({ attempts }) => attempts,
   FAILED: ({ failTimeUnixUs }) => printSecond(failTimeUnixUs),
   WORKER: ({ member }) => workerOfMember(member) || undefined,
   REASON: ({ reason }) => reason.trim().split("\n", 1)[0]?.replaceAll(/\s+/g, " "),
 } satisfies Columns<Pick<AsideRecord, "attempts" | "failTimeUnixUs" | "member" | "reason">>;
+
+/** For `group aside`, whose rows begin with positions. */
+export const ASIDE_COLUMNS: Columns<AsideRecord> = {
+  ATTEMPTS: FAILURE_COLUMNS.ATTEMPTS,
+  FAILED: FAILURE_COLUMNS.FAILED,
+  WORKER: FAILURE_COLUMNS.WORKER,
+  JOB: ({ identity }) => identity || undefined,
+  REASON: FAILURE_COLUMNS.REASON,
+};
 
 export const DEAD_LETTER_COLUMNS: Columns<AsideRecord> = {
   KEY: WAITING_COLUMNS.KEY,
@@ -83,7 +92,7 @@ export function describeJob(job: Job, address: string): string {
     "blocked by":
       blocker === undefined
         ? undefined
-        : `${printJobId(partition, blocker)} (${wordsOf(JobState, blockingState)})`,
+        : `${job.blockingJob || printJobId(partition, blocker)} (${wordsOf(JobState, blockingState)})`,
     "failed attempts": job.attempts || undefined,
     worker: FAILURE_COLUMNS.WORKER(job),
     "lease ends": printSecond(job.leaseEndTimeUnixUs),
@@ -105,8 +114,8 @@ export async function printJobs<D extends DescMessage, T extends MessageShape<D>
   ask: (page: { pageToken: string }) => Promise<{ records: T[]; nextPageToken: string }>,
 ): Promise<void> {
   const named = parsePartitionName(address ?? "")?.partition;
-  const idOf = ({ partition, offset, record }: T) =>
-    printJobId(partition ?? named, offset, record?.record?.headers);
+  const idOf = ({ identity, partition, offset, record }: T) =>
+    identity || printJobId(partition ?? named, offset, record?.record?.headers);
   const rowOf = (job: T) => [
     ...(address === undefined ? [job.partition, job.offset] : [idOf(job)]),
     ...Object.values(columns).map((cellOf) => cellOf(job)),

@@ -1,6 +1,7 @@
 /* The text that `queue` prints about consumer groups, in the terms of the job guides. */
 import { workerOfMember } from "../../base/member-names.ts";
 import { topicOfName } from "../../base/partitions.ts";
+import { lacksWorkers } from "../../base/queue-status.ts";
 import type { Group, GroupMember } from "../../gen/proglog/v1/group_service_pb.ts";
 import { type Cell, columns, table } from "../results.ts";
 import { retriesOf } from "../retries.ts";
@@ -74,20 +75,15 @@ export function describeQueue(queue: Group): string {
 }
 
 /** Says what needs attention, with the command to run next. */
-export function adviceFor({
-  topic: address,
-  name,
-  status,
-  activity,
-  effectiveSettings,
-}: Group): string[] {
+export function adviceFor(queue: Group): string[] {
+  const { topic: address, name, status, activity, effectiveSettings } = queue;
   const topic = topicOfName(address);
   const run = (command: string, args = [topic, name], flags = {}) =>
     `run:\n  ${printCommand(command, args, flags)}`;
   const findings = [
     [effectiveSettings?.paused, `The queue is paused. To resume it, ${run("queue resume")}`],
     [
-      activity?.workers === 0 && status?.lagRecords,
+      lacksWorkers(queue),
       "Jobs are waiting, but no worker is connected. Start one, or check its log.",
     ],
     [status?.jobCounts?.retrying, `Jobs await a retry. To see why, ${run("queue retrying")}`],

@@ -494,7 +494,7 @@ interface GroupAges {
   readonly oldestOpen: number;
   /** The first one that counts in the lag. */
   readonly lag: number;
-  /** The first one that waits for its first delivery. It is undefined if that record is corrupt. */
+  /** The first one that could start. It is undefined if that is unknown. */
   readonly wait: number | undefined;
 }
 
@@ -520,7 +520,7 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
     ({ ages }) => ages?.lag,
   ),
   proglog_group_wait_seconds: largest(
-    "How long the oldest record that is due has waited for its first delivery, as of the previous scrape. 0 if none waits.",
+    "How long the oldest job that could start has been due, as of the previous scrape. Jobs behind an earlier one of their key do not count, nor do those of a paused or stopped consumer group. 0 if there is none.",
     ({ ages }) => ages?.wait,
   ),
   proglog_group_workers: largest(
@@ -534,6 +534,10 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   proglog_group_failed_attempts_total: counter(
     "Attempts that workers have reported as failed, including permanent failures.",
     ({ state }) => state.outcomes.failed,
+  ),
+  proglog_group_postponed_attempts_total: counter(
+    "Attempts that workers have postponed without a failure, such as after a 429 or for an unknown job.",
+    ({ state }) => state.outcomes.postponed,
   ),
   proglog_group_expired_attempts_total: counter(
     "Attempts whose lease has expired, usually because the worker crashed or froze.",
@@ -626,15 +630,15 @@ export const TOPIC_METRICS = {
 
 async function agesOf(
   { machine, handle }: LocalReplica,
-  name: string,
-  state: GroupState,
+  group: Group,
   nowUs: number,
 ): Promise<GroupAges> {
+  const { name, state } = group;
   const { status } = await handle.groups.get(name);
   const { lagRecords, oldestOpenOffset, oldestOpenTimeUs = nowUs } = status;
   const secondsSince = (timeUs: number) => Math.max(0, nowUs - timeUs) / 1e6;
   const oldestOpen = secondsSince(oldestOpenTimeUs);
-  const waitMs = await handle.groups.waitMs(state);
+  const waitMs = await handle.groups.waitMs(group);
   const wait = waitMs && waitMs / 1_000;
   const first = machine.state.skipHidden(oldestLaggingOf(state), "originals");
   if (lagRecords === 0 || first >= machine.state.nextOffset) return { oldestOpen, wait, lag: 0 };
@@ -764,7 +768,7 @@ export class TopicMetrics implements MetricSource<number> {
       const ages = before.get(key);
       // Another reading may come before the answer.
       if (ages !== undefined) next.set(key, ages);
-      agesOf(open, name, state, nowUs).then(
+      agesOf(open, group, nowUs).then(
         (found) => next.set(key, found),
         (error) => {
           // Usually another server leads now.

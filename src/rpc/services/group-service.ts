@@ -236,7 +236,7 @@ const REACHED_LIMITS = {
   rateMax: ReachedLimit.RATE,
 } as const satisfies Record<Halt | QuotaLimit, ReachedLimit>;
 
-function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof GroupSchema> {
+export function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof GroupSchema> {
   const { name, createTimeUs, settings, effectiveSettings, status } = info;
   const { halt, blockedRecords, blockingOffset, oldestOpenTimeUs } = status;
   const limit = halt ?? status.reachedQuota;
@@ -280,6 +280,7 @@ function toActivityMessage(activity: GroupActivity) {
     doneRecords: BigInt(outcomes.done),
     failedAttempts: BigInt(outcomes.failed),
     expiredAttempts: BigInt(outcomes.expired),
+    postponedAttempts: BigInt(outcomes.postponed),
     deadLetteredRecords: BigInt(outcomes.deadLettered),
     ...(workerCount !== undefined && { workers: workerCount }),
     ...(waitMs !== undefined && { waitMs: BigInt(waitMs) }),

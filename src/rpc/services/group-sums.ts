@@ -72,6 +72,7 @@ function addActivity(left?: GroupActivity, right?: GroupActivity): GroupActivity
     doneRecords: left.doneRecords + right.doneRecords,
     failedAttempts: left.failedAttempts + right.failedAttempts,
     expiredAttempts: left.expiredAttempts + right.expiredAttempts,
+    postponedAttempts: exactSum([left.postponedAttempts, right.postponedAttempts]),
     deadLetteredRecords: left.deadLetteredRecords + right.deadLetteredRecords,
     // A worker serves all partitions.
     workers: exactMax(left.workers, right.workers),

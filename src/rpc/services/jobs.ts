@@ -106,8 +106,16 @@ function toJobRequest(message: GetJobRequest | CancelJobRequest | RescheduleJobR
   return { ...toGroupRequest(message), offset, appendTimeUs };
 }
 
-function toResponse({ partition, record, ...job }: JobResult) {
-  return { job: { ...toJobMessage(job), partition, record: record && toRecordMessage(record) } };
+function toResponse({ partition, record, identity = "", blockingJob = "", ...job }: JobResult) {
+  return {
+    job: {
+      ...toJobMessage(job),
+      partition,
+      identity,
+      blockingJob,
+      record: record && toRecordMessage(record),
+    },
+  };
 }
 
 function toJobMessage(job: Job) {

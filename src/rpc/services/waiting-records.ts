@@ -140,7 +140,8 @@ export function toPageMessage<Item extends { readonly offset: number }, Fields>(
   );
   const records = items.map((item) => {
     const record = item.record && toRecordMessage(item.record);
-    return { ...toFields(item), offset: BigInt(item.offset), partition, record };
+    const { identity = "" } = item;
+    return { ...toFields(item), identity, offset: BigInt(item.offset), partition, record };
   });
   return { records, nextPageToken };
 }

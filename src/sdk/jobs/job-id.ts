@@ -1,5 +1,8 @@
 import { printJobId } from "../../base/job-identity.ts";
+import { numberIn } from "../../client-core/wire.ts";
+import { RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG } from "../../gen/fields.ts";
 import { invalid, toCount } from "../input.ts";
+import { REMAINDER, type Received } from "../values/values.ts";
 import type { JobRef } from "./types.ts";
 
 interface JobPlace {
@@ -31,6 +34,15 @@ export function jobId(job: JobRef): string {
   return `${printJobId(partition, offset)}${timeUs > 0 ? `-${timeUs}` : ""}`;
 }
 
+/** A consumer group receives a delayed record as a copy, whose own time the producer does not know. */
+function originalTimeOf(job: object): number | undefined {
+  const { originalOffset, [REMAINDER]: remainder } = job as Partial<Received>;
+  if (originalOffset === undefined || remainder === undefined) return undefined;
+  return (
+    numberIn(remainder.otherFields, RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG) / 1_000 || undefined
+  );
+}
+
 /** @throws {TypeError} */
 export function placeOf(job: JobRef): JobPlace {
   if (typeof job === "string") {
@@ -44,7 +56,7 @@ export function placeOf(job: JobRef): JobPlace {
   const { partition, time, isDuplicate } = job;
   const offset = job.originalOffset ?? job.record?.originalOffset ?? job.offset;
   // A result that was stored as JSON has its time as text.
-  const timeMs = isDuplicate ? 0 : new Date(time ?? 0).getTime();
+  const timeMs = isDuplicate ? 0 : new Date(originalTimeOf(job) ?? time ?? 0).getTime();
   return {
     partition: partition === undefined ? undefined : toCount(partition, "partition"),
     offset: toCount(offset, "offset"),

@@ -50,7 +50,7 @@ interface Remainder {
 }
 
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
-const REMAINDER = Symbol.for("proglog.remainder");
+export const REMAINDER = Symbol.for("proglog.remainder");
 
 /** The value of a header to which a Kafka producer gave null. It is empty, and is appended as null again. */
 export const NULL_VALUE = new Uint8Array(0);

@@ -7,6 +7,7 @@
  *
  *     name   proglog-copy
  *     value  [offset of the original: varint][the original][header proglog-original-offset, in decimal digits]
+ *            [field original_append_time_unix_us, unless it would exceed COPY_OVERHEAD_BYTES]
  *
  * So it has no key, and neither reads by key nor conditions on keys can find it. What follows the varint is the record
  * that consumer groups deliver. No append can set a header that begins with `proglog-`.
@@ -29,7 +30,12 @@ import {
   type Varint,
   varintSize,
 } from "../../base/bytes.ts";
-import { HEADER_NAME_TAG, HEADER_VALUE_TAG, RECORD_HEADERS_TAG } from "../../gen/fields.ts";
+import {
+  HEADER_NAME_TAG,
+  HEADER_VALUE_TAG,
+  RECORD_HEADERS_TAG,
+  RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG,
+} from "../../gen/fields.ts";
 import { headerOf } from "../record.ts";
 import { COPY_OVERHEAD_BYTES, NOT_BEFORE_HEADER } from "../server-headers.ts";
 import { DUE_MS_MAX } from "./schedule.ts";
@@ -145,12 +151,20 @@ function markOf(prefix: Uint8Array, value: ByteWriter): Uint8Array {
 }
 
 /** Returns the copy of the original at `offset`, in new memory. */
-export function copyOf(original: Uint8Array, offset: number): Uint8Array {
+export function copyOf(original: Uint8Array, offset: number, appendTimeUs?: number): Uint8Array {
   offsetHeader.reset().u8(HEADER_NAME_TAG).text(ORIGINAL_OFFSET_NAME);
   offsetHeader.u8(HEADER_VALUE_TAG).text(`${offset}`);
-  const valueBytes = varintSize(offset) + original.length + 2 + offsetHeader.size;
+  const timeBytes = appendTimeUs === undefined ? 0 : 1 + varintSize(appendTimeUs);
+  const valueBytes = varintSize(offset) + original.length + 2 + offsetHeader.size + timeBytes;
+  const headerBytes = COPY_PREFIX.length + varintSize(valueBytes) + valueBytes;
+  const overheadBytes = 1 + varintSize(headerBytes) + headerBytes - original.length;
+  // The append has reserved no more, which is too little only at offsets of 11 or more digits.
+  if (timeBytes > 0 && overheadBytes > COPY_OVERHEAD_BYTES) return copyOf(original, offset);
   const copy = new ByteWriter(original.length + COPY_OVERHEAD_BYTES + VARINT_BYTES_MAX);
-  copy.u8(RECORD_HEADERS_TAG).varint(COPY_PREFIX.length + varintSize(valueBytes) + valueBytes);
+  copy.u8(RECORD_HEADERS_TAG).varint(headerBytes);
   copy.raw(COPY_PREFIX).varint(valueBytes).varint(offset).raw(original);
-  return copy.u8(RECORD_HEADERS_TAG).sized(offsetHeader.bytes).bytes;
+  copy.u8(RECORD_HEADERS_TAG).sized(offsetHeader.bytes);
+  if (appendTimeUs !== undefined)
+    copy.u8(RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG).varint(appendTimeUs);
+  return copy.bytes;
 }

@@ -259,7 +259,8 @@ export class Releaser implements PartitionDelays {
         lost.push(offset);
         continue;
       }
-      const copy = copyOf(run.bytes.subarray(run.starts[place], run.ends[place]), offset);
+      const original = run.bytes.subarray(run.starts[place], run.ends[place]);
+      const copy = copyOf(original, offset, run.appendTimesUs[place]);
       bytes += copy.length;
       if (bytes > RELEASE_BYTES_MAX && copies.size > 0) break;
       copies.set(offset, copy);

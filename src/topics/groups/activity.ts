@@ -12,6 +12,7 @@ export class Outcomes {
   done = 0;
   failed = 0;
   expired = 0;
+  postponed = 0;
   deadLettered = 0;
 
   reset(): void {

@@ -3,7 +3,6 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
-import { printJobId } from "../../base/job-identity.ts";
 import { countWorkers } from "../../base/member-names.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
 import { Serial } from "../../base/serial.ts";
@@ -11,9 +10,10 @@ import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
-import { countJobs, needsLaneCounts } from "../jobs/blocking.ts";
+import { countJobs, hasBlockers, needsLaneCounts } from "../jobs/blocking.ts";
 import type { JobChange } from "../jobs/commands.ts";
-import { appendedOffsetOf } from "../jobs/locator.ts";
+import { identityAt } from "../jobs/locator.ts";
+import { readUpcoming, waitMsOf } from "../jobs/waiting.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
 import { countOverdue } from "../schedules/status.ts";
@@ -54,7 +54,7 @@ import { type DeadLetterMemory, haltOf } from "./dead-letters/planner.ts";
 import { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./failures.ts";
-import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf, oldestUndeliveredOf } from "./lag.ts";
+import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf } from "./lag.ts";
 import {
   type GroupBugListener,
   type Layout,
@@ -596,19 +596,15 @@ export class GroupsHandle implements PartitionGroups {
       outcomes: group.state.outcomes,
       workerCount: this.workerCount(group),
       overdueScheduleCount: countOverdue(replica.state.schedules, clock.wallUs()),
-      waitMs: await this.waitMs(group.state),
+      waitMs: await this.waitMs(group),
     };
   }
 
   /** See `GroupActivity.wait_ms` in group_service.proto. */
-  async waitMs(state: GroupState): Promise<number | undefined> {
-    const { clock, replica } = this.#led;
-    const offset = replica.state.skipHidden(oldestUndeliveredOf(state), "originals");
-    if (replica.state.countDeliverable(offset) === 0) return 0;
-    const timeUs = await this.#timeAt(offset);
-    return timeUs === undefined
-      ? undefined
-      : Math.max(0, Math.floor((clock.wallUs() - timeUs) / 1_000));
+  async waitMs(group: Group): Promise<number | undefined> {
+    const halt = this.haltOf(group);
+    const isStopped = halt === "paused" || halt === "aside" || halt === "moving";
+    return isStopped ? 0 : await waitMsOf(this.#led, group.state);
   }
 
   async retryAside(group: string, offsets: readonly number[], includesRetrying = false) {
@@ -726,6 +722,9 @@ export class GroupsHandle implements PartitionGroups {
   async #describe(group: Group): Promise<GroupInfo> {
     const { name, createTimeUs, settings, state } = group;
     const counter = this.counterOf(name, state);
+    const upcoming = hasBlockers(state, this.#led.nowMs)
+      ? await readUpcoming(this.#led, state)
+      : undefined;
     await counter.refresh(needsLaneCounts(state, this.#led.nowMs));
     const topic = this.#led.replica.state;
     const oldest = topic.skipHidden(oldestOpenOf(state), "originals");
@@ -735,7 +734,7 @@ export class GroupsHandle implements PartitionGroups {
     const progress = {
       position: state.position,
       ...lag,
-      jobCounts: countJobs(state, lag, counter, this.#led.nowMs),
+      jobCounts: countJobs(state, lag, counter, upcoming, this.#led.nowMs),
       delayedRecords: topic.delays.waiting.count,
       oldestOpenOffset: oldest,
       inFlightRecords: state.inFlight,
@@ -756,19 +755,13 @@ export class GroupsHandle implements PartitionGroups {
     const oldestOpenTimeUs = hasOpen ? await this.#timeAt(oldest) : undefined;
     const { blockingOffset } = progress;
     const blockingJob =
-      blockingOffset === undefined ? undefined : await this.#jobAt(blockingOffset);
+      blockingOffset === undefined ? undefined : await identityAt(this.#led, blockingOffset);
     const status: GroupProgress = {
       ...progress,
       oldestOpenTimeUs,
       ...(blockingJob && { blockingJob }),
     };
     return { name, createTimeUs, settings, effectiveSettings: state.settings, status };
-  }
-
-  async #jobAt(offset: number): Promise<string | undefined> {
-    const { index } = this.#led.layout();
-    const appended = await appendedOffsetOf(this.#led.replica, offset);
-    return appended === undefined ? undefined : printJobId(index, appended);
   }
 
   /** Returns undefined for a corrupt record, so that the status can still show that it blocks the consumer group. */

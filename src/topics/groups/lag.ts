@@ -51,11 +51,6 @@ export function oldestLaggingOf(state: GroupState): number {
   return oldestOf(state, [...lagging, ...state.packed.letters.list("retried", 0, 1)]);
 }
 
-/** Returns the first offset that waits for its first delivery. It is at most the position. */
-export function oldestUndeliveredOf(state: GroupState): number {
-  return oldestOf(state, []);
-}
-
 /** Returns the lowest offset among `records`, the passed records, and the position. */
 function oldestOf(state: GroupState, records: readonly Pick<OpenRecord, "offset">[]): number {
   let oldest = Math.min(state.position, state.packed.lanes.oldestNext);

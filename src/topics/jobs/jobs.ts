@@ -12,6 +12,7 @@
 import { readU48 } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS, needLevel } from "../../base/features.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import type { Releaser } from "../delays/releaser.ts";
@@ -33,7 +34,7 @@ import type {
   SkipCall,
 } from "./job.ts";
 import { hasEnded } from "./job.ts";
-import { type JobPlace, locate, readJobRecord } from "./locator.ts";
+import { identityAt, type JobPlace, locate, readJobRecord } from "./locator.ts";
 import { jobAt, openJob } from "./status.ts";
 import { JobWaiters } from "./waiters.ts";
 
@@ -134,7 +135,8 @@ export class JobsHandle implements PartitionJobs {
       const { job, place, state } = found;
       if (led.replica.state.jobRequests.has(effects.requestHash)) return job;
       if (UNCHANGEABLE.includes(job.state)) {
-        throw led.refusal("JOB_NOT_WAITING", { group, offset: `${offset}`, state: job.state });
+        const metadata = { group, job: this.#identify(place), offset: `${offset}` };
+        throw led.refusal("JOB_NOT_WAITING", { ...metadata, state: job.state });
       }
       this.#checkTime(found, dueMs);
       if (!(await this.#change(call, found, dueMs, effects))) continue;
@@ -161,11 +163,20 @@ export class JobsHandle implements PartitionJobs {
     return await this.#groups.changeJob(group, { offset, lane, dueMs, effects, isMemoryFull });
   }
 
+  #identify({ offset, originalOffset }: JobPlace): string {
+    return printJobId(this.#led.layout().index, originalOffset ?? offset);
+  }
+
+  identityAt(offset: number): Promise<string | undefined> {
+    return identityAt(this.#led, offset);
+  }
+
   /** A delayed job changes for all consumer groups, and a due job for one. The caller must have asked for exactly that. */
-  #checkScope({ group, offset, isForAllGroups }: CancelCall, { kind }: JobPlace): void {
+  #checkScope({ group, offset, isForAllGroups }: CancelCall, place: JobPlace): void {
     const led = this.#led;
+    const { kind } = place;
     if (kind === "canceled" || [...led.table.all()].length === 1) return;
-    const metadata = { group, offset: `${offset}` };
+    const metadata = { group, job: this.#identify(place), offset: `${offset}` };
     if (kind === "delayed" && !isForAllGroups) throw led.refusal("JOB_SHARED", metadata);
     if (kind !== "delayed" && isForAllGroups) throw led.refusal("JOB_NOT_DELAYED", metadata);
   }
@@ -181,7 +192,7 @@ export class JobsHandle implements PartitionJobs {
       if (delayMs <= maxDelayMs) return;
       throw new ProglogError(
         "DELAY_TOO_LONG",
-        `Cannot reschedule the job at offset ${job.offset} of topic "${topic}": it must be due within ${printDuration(maxDelayMs)} ${rule}. Cancel it and append it with a delay instead`,
+        `Cannot reschedule job ${this.#identify(place)} of topic "${topic}": it must be due within ${printDuration(maxDelayMs)} ${rule}. Cancel it and append it with a delay instead`,
         { metadata: { topic, delayMs, maxDelayMs } },
       );
     };

@@ -3,6 +3,7 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { rethrowBug } from "../../base/bugs.ts";
 import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
+import { printJobId } from "../../base/job-identity.ts";
 import { KIB } from "../../base/units.ts";
 import { type FoundCopy, findCopy, notBeforeOf } from "../delays/copies.ts";
 import { outOfRange } from "../errors.ts";
@@ -61,8 +62,8 @@ export async function locate(
   });
   const appendTimeUs = found?.run.appendTimesUs[0];
   // Some clients know times only in milliseconds.
-  if (latestUs && (appendTimeUs ?? 0) >= latestUs + 1_000) throw otherRecord(topic, offset);
-  if (found?.copy?.isEmpty) throw notAJob(topic, offset, found.copy.originalOffset);
+  if (latestUs && (appendTimeUs ?? 0) >= latestUs + 1_000) throw otherRecord(groups, offset);
+  if (found?.copy?.isEmpty) throw notAJob(groups, offset, found.copy.originalOffset);
   const { order } = state.settings;
   if (found?.isOriginal === false) return await placeOf(replica, found, order);
   const original = { offset, originalOffset: offset, appendTimeUs };
@@ -95,6 +96,12 @@ export async function appendedOffsetOf(
   return record && findCopy(record.bytes, 0, record.bytes.length, copy)
     ? copy.originalOffset
     : undefined;
+}
+
+/** Returns the identity of a job, if {@link appendedOffsetOf} knows it. */
+export async function identityAt(groups: LedGroups, offset: number): Promise<string | undefined> {
+  const appended = await appendedOffsetOf(groups.replica, offset);
+  return appended === undefined ? undefined : printJobId(groups.layout().index, appended);
 }
 
 /** Whether the record is a delayed one that was canceled before it was due. */
@@ -176,18 +183,22 @@ async function isSuperseded({ state, compactor, keys }: PartitionMachine, run: R
   return false;
 }
 
-function otherRecord(topic: string, offset: number): ProglogError {
+function otherRecord({ topic, layout }: LedGroups, offset: number): ProglogError {
   return new ProglogError(
     "TOPIC_REPLACED",
-    `Cannot find the job at offset ${offset} of topic "${topic}": the record there was appended later, so the topic was probably deleted and created again`,
+    `Cannot find job ${printJobId(layout().index, offset)} of topic "${topic}": the record at its offset was appended later, so the topic was probably deleted and created again`,
     { metadata: { topic } },
   );
 }
 
-function notAJob(topic: string, offset: number, originalOffset: number): ProglogError {
+function notAJob(
+  { topic, layout }: LedGroups,
+  offset: number,
+  originalOffset: number,
+): ProglogError {
   return new ProglogError(
     "FIELD_INVALID",
-    `Cannot use offset ${offset} of topic "${topic}": it is not a job, but stores a change of the job at offset ${originalOffset}`,
+    `Cannot use offset ${offset} of topic "${topic}": it is not a job, but stores a change of job ${printJobId(layout().index, originalOffset)}`,
     { metadata: { field: "offset" } },
   );
 }

@@ -62,14 +62,19 @@ function waitingJob(
   const deferredUs = (state.jobs.deferred.get(offset)?.dueMs ?? 0) * 1_000;
   const dueUs = readyMs > nowMs ? timeOf(groups, readyMs) : deferredUs;
   const dueTimeUs = dueUs > clock.wallUs() ? dueUs : undefined;
-  const listed = state.lanes.get(lane)?.open[0];
-  // A packed lane does not know whether its dead letter has been retried.
-  const first = listed?.status === ASIDE ? state.recordAt(listed.offset) : listed;
+  const first = firstOpenOf(state, lane);
   const blockingState = first && blockingStateOf(first, nowMs);
   if (first !== undefined && blockingState !== undefined) {
     return { offset, state: "blocked", blockingOffset: first.offset, blockingState, dueTimeUs };
   }
   return { offset, state: dueTimeUs === undefined ? "queued" : "retrying", dueTimeUs };
+}
+
+/** Returns the first open record of a lane, unless that is a single. */
+export function firstOpenOf(state: GroupState, lane: Lane): Readonly<OpenRecord> | undefined {
+  const listed = state.lanes.get(lane)?.open[0];
+  // A packed lane does not know whether its dead letter has been retried.
+  return listed?.status === ASIDE ? state.recordAt(listed.offset) : listed;
 }
 
 /** Returns undefined if the record is running or queued, or waits for an earlier one. */

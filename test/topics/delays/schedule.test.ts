@@ -75,7 +75,7 @@ test("merged ranges keep their total, and never skip an offset that is not a mem
 
 test("a copy stays within its overhead, and names its original", () => {
   for (const bytes of [0, 100, 2 ** 21]) {
-    const copy = copyOf(new Uint8Array(bytes), Number.MAX_SAFE_INTEGER);
+    const copy = copyOf(new Uint8Array(bytes), Number.MAX_SAFE_INTEGER, 2 ** 52);
     const found = { originalOffset: 0, start: 0 };
     assert(findCopy(copy, 0, copy.length, found));
     assert.equal(found.originalOffset, Number.MAX_SAFE_INTEGER);

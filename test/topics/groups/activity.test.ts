@@ -81,7 +81,7 @@ test("each outcome is counted once, and only by the leader of that time", async 
   await attempt(OUTCOME_DONE);
   await attempt(OUTCOME_DONE);
   assert.equal(await metric("group_done_records_total"), 2);
-  assert.equal(await metric("group_wait_seconds"), 0, "a retry is not a first attempt");
+  assert.equal(await metric("group_wait_seconds"), 0, "a retry that is not due cannot start");
 });
 
 test("only members that wait or hold a lease stay listed", async () => {

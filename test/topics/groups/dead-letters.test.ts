@@ -190,7 +190,8 @@ test("the log names the start of a blocked key and the remedy, but not for every
   await queue.fail(200);
   const [entry, ...others] = queue.logged(/blocks the later records/);
   assert.deepEqual([entry?.["key"], others], [`${"語".repeat(21)}...`, []]);
-  assert.match(`${entry?.["remedy"]}`, /proglog job retry t g 0/);
+  assert.match(`${entry?.["remedy"]}`, /proglog job retry t g 0-0,/);
+  assert.equal(entry?.["job"], "0-0");
 });
 
 for (const count of [3, 200]) {

@@ -157,7 +157,7 @@ func listJobs[Info any](list iter.Seq2[Info, error], describe func(Info) object)
 func describeDelivery(d proglog.Delivery) object {
 	return object{
 		"record": describeRecord(d.StoredRecord), "attempt": d.Attempt, "idempotencyKey": d.IdempotencyKey(),
-		"identity": proglog.JobIdentity(d), "isLastAttempt": d.IsLastAttempt(),
+		"job": d.JobID(), "identity": proglog.JobIdentity(d), "isLastAttempt": d.IsLastAttempt(),
 	}
 }
 

@@ -441,6 +441,7 @@ type GroupActivity struct {
 	Workers             *uint32                `protobuf:"varint,6,opt,name=workers,proto3,oneof" json:"workers,omitempty"`
 	WaitMs              *uint64                `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3,oneof" json:"wait_ms,omitempty"`
 	OverdueSchedules    uint32                 `protobuf:"varint,8,opt,name=overdue_schedules,json=overdueSchedules,proto3" json:"overdue_schedules,omitempty"`
+	PostponedAttempts   *uint64                `protobuf:"varint,9,opt,name=postponed_attempts,json=postponedAttempts,proto3,oneof" json:"postponed_attempts,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -527,6 +528,13 @@ func (x *GroupActivity) GetWaitMs() uint64 {
 func (x *GroupActivity) GetOverdueSchedules() uint32 {
 	if x != nil {
 		return x.OverdueSchedules
+	}
+	return 0
+}
+
+func (x *GroupActivity) GetPostponedAttempts() uint64 {
+	if x != nil && x.PostponedAttempts != nil {
+		return *x.PostponedAttempts
 	}
 	return 0
 }
@@ -3700,6 +3708,7 @@ type AsideRecord struct {
 	Member         string                 `protobuf:"bytes,7,opt,name=member,proto3" json:"member,omitempty"`
 	DueTimeUnixUs  *int64                 `protobuf:"varint,8,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3,oneof" json:"due_time_unix_us,omitempty"`
 	BlocksKey      bool                   `protobuf:"varint,9,opt,name=blocks_key,json=blocksKey,proto3" json:"blocks_key,omitempty"`
+	Identity       string                 `protobuf:"bytes,10,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3795,6 +3804,13 @@ func (x *AsideRecord) GetBlocksKey() bool {
 		return x.BlocksKey
 	}
 	return false
+}
+
+func (x *AsideRecord) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
 }
 
 type ListAsideRequest struct {
@@ -4307,6 +4323,7 @@ type DelayedRecord struct {
 	DueTimeUnixUs int64                  `protobuf:"varint,2,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3" json:"due_time_unix_us,omitempty"`
 	Record        *ConsumedRecord        `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
 	Partition     *uint32                `protobuf:"varint,5,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	Identity      string                 `protobuf:"bytes,6,opt,name=identity,proto3" json:"identity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4367,6 +4384,13 @@ func (x *DelayedRecord) GetPartition() uint32 {
 		return *x.Partition
 	}
 	return 0
+}
+
+func (x *DelayedRecord) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
 }
 
 type Schedule struct {
@@ -5095,6 +5119,8 @@ type Job struct {
 	BlockingOffset     *uint64                `protobuf:"varint,14,opt,name=blocking_offset,json=blockingOffset,proto3,oneof" json:"blocking_offset,omitempty"`
 	BlockingState      JobState               `protobuf:"varint,15,opt,name=blocking_state,json=blockingState,proto3,enum=proglog_go.JobState" json:"blocking_state,omitempty"`
 	BlockedRecords     *uint64                `protobuf:"varint,16,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
+	Identity           string                 `protobuf:"bytes,17,opt,name=identity,proto3" json:"identity,omitempty"`
+	BlockingJob        string                 `protobuf:"bytes,18,opt,name=blocking_job,json=blockingJob,proto3" json:"blocking_job,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -5239,6 +5265,20 @@ func (x *Job) GetBlockedRecords() uint64 {
 		return *x.BlockedRecords
 	}
 	return 0
+}
+
+func (x *Job) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *Job) GetBlockingJob() string {
+	if x != nil {
+		return x.BlockingJob
+	}
+	return ""
 }
 
 type JobCounts struct {
@@ -6056,7 +6096,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"incomplete\x18\n" +
 	" \x01(\bR\n" +
 	"incomplete\x125\n" +
-	"\bactivity\x18\v \x01(\v2\x19.proglog_go.GroupActivityR\bactivity\"\xe9\x02\n" +
+	"\bactivity\x18\v \x01(\v2\x19.proglog_go.GroupActivityR\bactivity\"\xb4\x03\n" +
 	"\rGroupActivity\x12+\n" +
 	"\x12start_time_unix_us\x18\x01 \x01(\x03R\x0fstartTimeUnixUs\x12!\n" +
 	"\fdone_records\x18\x02 \x01(\x04R\vdoneRecords\x12'\n" +
@@ -6065,11 +6105,13 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x15dead_lettered_records\x18\x05 \x01(\x04R\x13deadLetteredRecords\x12\x1d\n" +
 	"\aworkers\x18\x06 \x01(\rH\x00R\aworkers\x88\x01\x01\x12\x1c\n" +
 	"\await_ms\x18\a \x01(\x04H\x01R\x06waitMs\x88\x01\x01\x12+\n" +
-	"\x11overdue_schedules\x18\b \x01(\rR\x10overdueSchedulesB\n" +
+	"\x11overdue_schedules\x18\b \x01(\rR\x10overdueSchedules\x122\n" +
+	"\x12postponed_attempts\x18\t \x01(\x04H\x02R\x11postponedAttempts\x88\x01\x01B\n" +
 	"\n" +
 	"\b_workersB\n" +
 	"\n" +
-	"\b_wait_ms\"\xb8\x01\n" +
+	"\b_wait_msB\x15\n" +
+	"\x13_postponed_attempts\"\xb8\x01\n" +
 	"\x0eGroupPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.GroupStatusR\x06status\x12\x14\n" +
@@ -6373,7 +6415,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"partitions\"F\n" +
 	"\x0eMovedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\xfe\x02\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\x9a\x03\n" +
 	"\vAsideRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x16\n" +
@@ -6384,7 +6426,9 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x06member\x18\a \x01(\tR\x06member\x12,\n" +
 	"\x10due_time_unix_us\x18\b \x01(\x03H\x02R\rdueTimeUnixUs\x88\x01\x01\x12\x1d\n" +
 	"\n" +
-	"blocks_key\x18\t \x01(\bR\tblocksKeyB\f\n" +
+	"blocks_key\x18\t \x01(\bR\tblocksKey\x12\x1a\n" +
+	"\bidentity\x18\n" +
+	" \x01(\tR\bidentityB\f\n" +
 	"\n" +
 	"_partitionB\x14\n" +
 	"\x12_fail_time_unix_usB\x13\n" +
@@ -6425,12 +6469,13 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\"q\n" +
 	"\x14ListRetryingResponse\x121\n" +
 	"\arecords\x18\x01 \x03(\v2\x17.proglog_go.AsideRecordR\arecords\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xb5\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xd1\x01\n" +
 	"\rDelayedRecord\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12'\n" +
 	"\x10due_time_unix_us\x18\x02 \x01(\x03R\rdueTimeUnixUs\x122\n" +
 	"\x06record\x18\x04 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12!\n" +
-	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x05 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x1a\n" +
+	"\bidentity\x18\x06 \x01(\tR\bidentityB\f\n" +
 	"\n" +
 	"_partition\"\x9f\x03\n" +
 	"\bSchedule\x12\x12\n" +
@@ -6493,7 +6538,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"-\n" +
 	"\x15CancelDelayedResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"\xaf\x06\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\xee\x06\n" +
 	"\x03Job\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x16\n" +
@@ -6511,7 +6556,9 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x16lease_end_time_unix_us\x18\r \x01(\x03H\x04R\x12leaseEndTimeUnixUs\x88\x01\x01\x12,\n" +
 	"\x0fblocking_offset\x18\x0e \x01(\x04H\x05R\x0eblockingOffset\x88\x01\x01\x12;\n" +
 	"\x0eblocking_state\x18\x0f \x01(\x0e2\x14.proglog_go.JobStateR\rblockingState\x12,\n" +
-	"\x0fblocked_records\x18\x10 \x01(\x04H\x06R\x0eblockedRecords\x88\x01\x01B\f\n" +
+	"\x0fblocked_records\x18\x10 \x01(\x04H\x06R\x0eblockedRecords\x88\x01\x01\x12\x1a\n" +
+	"\bidentity\x18\x11 \x01(\tR\bidentity\x12!\n" +
+	"\fblocking_job\x18\x12 \x01(\tR\vblockingJobB\f\n" +
 	"\n" +
 	"_partitionB\x14\n" +
 	"\x12_fail_time_unix_usB\x13\n" +

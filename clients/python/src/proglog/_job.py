@@ -92,6 +92,7 @@ def _locate(job: Place | str) -> tuple[int, int, int]:
         partition, offset, micros = map(int, match.groups("0"))
     elif hasattr(job, "offset") and hasattr(job, "partition"):
         time = None if getattr(job, "is_duplicate", False) else getattr(job, "time", None)
+        time = getattr(job, "_appended_time", time)
         original = getattr(getattr(job, "record", job), "original_offset", None)
         partition, offset = job.partition, job.offset if original is None else original
         micros = 0 if time is None else to_micros(time, "time")

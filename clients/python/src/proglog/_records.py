@@ -265,6 +265,12 @@ class Record(Generic[V]):
         return None if text is None else int(text)
 
     @property
+    def _appended_time(self) -> datetime:
+        """The time that the append returned, if it is known, and otherwise `time`."""
+        micros = self._message.record.original_append_time_unix_us
+        return from_micros(micros) if micros and self.original_offset is not None else self.time
+
+    @property
     def cursor(self) -> str:
         """The position after this record. Pass it to `read` as `start` to resume there."""
         if self._cursor_at is None:

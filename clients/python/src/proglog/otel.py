@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator, Sequence
+from typing import Any
 
 from opentelemetry import trace
 from opentelemetry.trace import Link, Span, SpanKind, StatusCode, TracerProvider
@@ -11,7 +12,7 @@ from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapProp
 
 from ._delivery import Delivery
 from ._middleware import Middleware
-from ._records import NewRecord
+from ._records import NewRecord, identity_of
 
 __all__ = ["Tracing"]
 
@@ -43,13 +44,16 @@ class Tracing(Middleware):
     @contextlib.contextmanager
     def handle(self, records: Sequence[Delivery]) -> Iterator[None]:
         first = records[0]
-        attributes: dict[str, str | int] = {
+        attributes: dict[str, Any] = {
             "messaging.consumer.group.name": first.group,
             "messaging.destination.partition.id": str(first.partition),
         }
         if len(records) == 1:
             attributes["messaging.message.id"] = first.idempotency_key
+            attributes["proglog.job"] = identity_of(first)
             attributes["proglog.attempt"] = first.attempt
+        else:
+            attributes["proglog.jobs"] = [identity_of(one) for one in records]
         with self._span("process", SpanKind.CONSUMER, first.topic, records, attributes) as span:
             yield
             if first.canceled.is_set() or any(one.error or one.dead_reason for one in records):
@@ -62,7 +66,7 @@ class Tracing(Middleware):
         kind: SpanKind,
         topic: str,
         records: Sequence[NewRecord | Delivery],
-        attributes: dict[str, str | int],
+        attributes: dict[str, Any],
     ) -> Iterator[Span]:
         attributes |= {
             "messaging.system.name": "proglog",

@@ -1,6 +1,8 @@
 // Generated from src/sdk/jobs/job-id.ts by "npm run generate". Do not edit.
 import { printJobId } from "../../base/job-identity.js";
+import { numberIn } from "../../client-core/wire.js";
 import { invalid, toCount } from "../input.js";
+import { REMAINDER } from "../values/values.js";
 /**
  * Returns the identity of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
  * It is the same for the result of an append, a duplicate of it, the record in a handler and an item of a listing.
@@ -21,6 +23,13 @@ export function jobId(job) {
     const { partition, offset, timeUs } = placeOf(job);
     return `${printJobId(partition, offset)}${timeUs > 0 ? `-${timeUs}` : ""}`;
 }
+/** A consumer group receives a delayed record as a copy, whose own time the producer does not know. */
+function originalTimeOf(job) {
+    const { originalOffset, [REMAINDER]: remainder } = job;
+    if (originalOffset === undefined || remainder === undefined)
+        return undefined;
+    return (numberIn(remainder.otherFields, /* RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG */ 0x40) / 1_000 || undefined);
+}
 /** @throws {TypeError} */
 export function placeOf(job) {
     if (typeof job === "string") {
@@ -35,7 +44,7 @@ export function placeOf(job) {
     const { partition, time, isDuplicate } = job;
     const offset = job.originalOffset ?? job.record?.originalOffset ?? job.offset;
     // A result that was stored as JSON has its time as text.
-    const timeMs = isDuplicate ? 0 : new Date(time ?? 0).getTime();
+    const timeMs = isDuplicate ? 0 : new Date(originalTimeOf(job) ?? time ?? 0).getTime();
     return {
         partition: partition === undefined ? undefined : toCount(partition, "partition"),
         offset: toCount(offset, "offset"),

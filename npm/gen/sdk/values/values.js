@@ -3,7 +3,7 @@ import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.js
 import { suggestion } from "../../base/option-names.js";
 import { lossOf, toJson } from "./json.js";
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
-const REMAINDER = Symbol.for("proglog.remainder");
+export const REMAINDER = Symbol.for("proglog.remainder");
 /** The value of a header to which a Kafka producer gave null. It is empty, and is appended as null again. */
 export const NULL_VALUE = new Uint8Array(0);
 export const RECORD_OPTIONS = { id: 1, delay: 1, notBefore: 1 };

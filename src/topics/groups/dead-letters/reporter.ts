@@ -1,4 +1,6 @@
 import type { Logger } from "../../../base/environment.ts";
+import { topicOfName } from "../../../base/partitions.ts";
+import { identityAt } from "../../jobs/locator.ts";
 import { findKey } from "../../key-hash.ts";
 import { ORDER_TOTAL } from "../../settings.ts";
 import type { LedGroups } from "../led-groups.ts";
@@ -39,10 +41,14 @@ export class DeadLetterReporter {
     this.#of(state).blockingOffset = offset;
     const { topic } = this.#led;
     const fields = { topic, group: name, offset, blockedKeyCount: countBlocking(state) };
-    const remedy = `Run proglog job retry ${topic} ${name} ${offset}, or job cancel. To let keys continue, run queue update with --after-dead-letter continue`;
-    void this.#keyAt(offset, state).then((key) => {
+    const naming = identityAt(this.#led, offset).catch((error) => this.#led.attemptFailed(error));
+    void Promise.all([naming, this.#keyAt(offset, state)]).then(([job, key]) => {
+      const target =
+        job === undefined ? `${topic} ${name} ${offset}` : `${topicOfName(topic)} ${name} ${job}`;
+      const remedy = `Run proglog job retry ${target}, or job cancel. To let keys continue, run queue update with --after-dead-letter continue`;
       this.#logger.warn("A dead letter blocks the later records of its key", {
         ...fields,
+        ...(job !== undefined && { job }),
         ...key,
         remedy,
       });

@@ -136,7 +136,7 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
     if (hasFailed) {
       data.suspects.clear(record);
       data.outcomes.failed += 1;
-    }
+    } else if (!isEarly && delayMs !== undefined) data.outcomes.postponed += 1;
     const cause = hasFailed ? "failed" : otherCause;
     takeBack(data, record, decideRetry(data, record, { cause, delayMs, reason }));
   }

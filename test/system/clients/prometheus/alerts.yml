@@ -266,6 +266,12 @@ tests:
         values: 3x180
       - series: 'proglog_group_paused_partitions{instance="a", topic="t", group="periodic"}'
         values: 0x180
+      - series: 'proglog_group_workers{instance="a", topic="t", group="blocked"}'
+        values: 0x180
+      - series: 'proglog_group_lag_records{instance="a", topic="t", group="blocked"}'
+        values: 3x180
+      - series: 'proglog_group_wait_seconds{instance="a", topic="t", group="blocked"}'
+        values: 0x180
       - series: 'proglog_group_workers{instance="a", topic="t", group="empty"}'
         values: 0x180
       - series: 'proglog_group_lag_records{instance="a", topic="t", group="empty"}'

@@ -170,6 +170,7 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
     rateLimit: rateLimit && { records: rateLimit.records, per: rateLimit.periodMs },
   });
   const fromJob = (record: Json, { attempt, isLastAttempt, idempotencyKey }: Delivery) => ({
+    job: jobId(record),
     identity: jobIdentity(record),
     isLastAttempt,
     record: fromRecord(record),

@@ -114,7 +114,7 @@ class Group(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., incomplete: bool = ..., activity: _Optional[_Union[GroupActivity, _Mapping]] = ...) -> None: ...
 
 class GroupActivity(_message.Message):
-    __slots__ = ("start_time_unix_us", "done_records", "failed_attempts", "expired_attempts", "dead_lettered_records", "workers", "wait_ms", "overdue_schedules")
+    __slots__ = ("start_time_unix_us", "done_records", "failed_attempts", "expired_attempts", "dead_lettered_records", "workers", "wait_ms", "overdue_schedules", "postponed_attempts")
     START_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     DONE_RECORDS_FIELD_NUMBER: _ClassVar[int]
     FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +123,7 @@ class GroupActivity(_message.Message):
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     OVERDUE_SCHEDULES_FIELD_NUMBER: _ClassVar[int]
+    POSTPONED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     start_time_unix_us: int
     done_records: int
     failed_attempts: int
@@ -131,7 +132,8 @@ class GroupActivity(_message.Message):
     workers: int
     wait_ms: int
     overdue_schedules: int
-    def __init__(self, start_time_unix_us: _Optional[int] = ..., done_records: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., expired_attempts: _Optional[int] = ..., dead_lettered_records: _Optional[int] = ..., workers: _Optional[int] = ..., wait_ms: _Optional[int] = ..., overdue_schedules: _Optional[int] = ...) -> None: ...
+    postponed_attempts: int
+    def __init__(self, start_time_unix_us: _Optional[int] = ..., done_records: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., expired_attempts: _Optional[int] = ..., dead_lettered_records: _Optional[int] = ..., workers: _Optional[int] = ..., wait_ms: _Optional[int] = ..., overdue_schedules: _Optional[int] = ..., postponed_attempts: _Optional[int] = ...) -> None: ...
 
 class GroupPartition(_message.Message):
     __slots__ = ("partition", "status", "error", "missing", "settings_differ")
@@ -690,7 +692,7 @@ class MovedPartition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
 
 class AsideRecord(_message.Message):
-    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us", "blocks_key")
+    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us", "blocks_key", "identity")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -700,6 +702,7 @@ class AsideRecord(_message.Message):
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     BLOCKS_KEY_FIELD_NUMBER: _ClassVar[int]
+    IDENTITY_FIELD_NUMBER: _ClassVar[int]
     offset: int
     attempts: int
     reason: str
@@ -709,7 +712,8 @@ class AsideRecord(_message.Message):
     member: str
     due_time_unix_us: int
     blocks_key: bool
-    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., blocks_key: bool = ...) -> None: ...
+    identity: str
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., blocks_key: bool = ..., identity: _Optional[str] = ...) -> None: ...
 
 class ListAsideRequest(_message.Message):
     __slots__ = ("topic", "group", "page_size", "page_token", "include_records", "include_partitions")
@@ -798,16 +802,18 @@ class ListRetryingResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[AsideRecord, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
 
 class DelayedRecord(_message.Message):
-    __slots__ = ("offset", "due_time_unix_us", "record", "partition")
+    __slots__ = ("offset", "due_time_unix_us", "record", "partition", "identity")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     RECORD_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
+    IDENTITY_FIELD_NUMBER: _ClassVar[int]
     offset: int
     due_time_unix_us: int
     record: _record_pb2.ConsumedRecord
     partition: int
-    def __init__(self, offset: _Optional[int] = ..., due_time_unix_us: _Optional[int] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ...) -> None: ...
+    identity: str
+    def __init__(self, offset: _Optional[int] = ..., due_time_unix_us: _Optional[int] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., identity: _Optional[str] = ...) -> None: ...
 
 class Schedule(_message.Message):
     __slots__ = ("name", "cron", "time_zone", "start_time_unix_us", "last_run_time_unix_us", "last_offset", "next_run_time_unix_us", "overdue", "partition")
@@ -932,7 +938,7 @@ class CancelDelayedResponse(_message.Message):
     def __init__(self, count: _Optional[int] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us", "state", "ended", "unknown_cause", "original_offset", "lease_end_time_unix_us", "blocking_offset", "blocking_state", "blocked_records")
+    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us", "state", "ended", "unknown_cause", "original_offset", "lease_end_time_unix_us", "blocking_offset", "blocking_state", "blocked_records", "identity", "blocking_job")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -949,6 +955,8 @@ class Job(_message.Message):
     BLOCKING_OFFSET_FIELD_NUMBER: _ClassVar[int]
     BLOCKING_STATE_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    BLOCKING_JOB_FIELD_NUMBER: _ClassVar[int]
     offset: int
     attempts: int
     reason: str
@@ -965,7 +973,9 @@ class Job(_message.Message):
     blocking_offset: int
     blocking_state: JobState
     blocked_records: int
-    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., ended: bool = ..., unknown_cause: _Optional[_Union[UnknownCause, str]] = ..., original_offset: _Optional[int] = ..., lease_end_time_unix_us: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_state: _Optional[_Union[JobState, str]] = ..., blocked_records: _Optional[int] = ...) -> None: ...
+    identity: str
+    blocking_job: str
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., ended: bool = ..., unknown_cause: _Optional[_Union[UnknownCause, str]] = ..., original_offset: _Optional[int] = ..., lease_end_time_unix_us: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_state: _Optional[_Union[JobState, str]] = ..., blocked_records: _Optional[int] = ..., identity: _Optional[str] = ..., blocking_job: _Optional[str] = ...) -> None: ...
 
 class JobCounts(_message.Message):
     __slots__ = ("running", "retrying", "blocked_by_dead_letter", "blocked_by_retry", "queued", "blocked_keys", "estimated")

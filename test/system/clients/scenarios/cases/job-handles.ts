@@ -31,6 +31,25 @@ export const JOB_HANDLES: readonly Scenario[] = [
     ],
   },
   {
+    name: "job handles: the producer and the handler get the same ID, with a time",
+    group: {},
+    steps: [
+      { op: "work", start: "worker" },
+      ...[{ delayMs: 200 }, { notBeforeMs: 1_000 }, {}].flatMap((options): Step[] => [
+        {
+          op: "append",
+          record: { value: "a", ...options },
+          ok: { job: { matches: "^0-\\d+-\\d+$" } },
+          as: "a",
+        },
+        { next: "worker", event: { job: "$a.job" } },
+        { reply: "worker" },
+        statusOf("$a.job", { state: "done" }),
+      ]),
+      { cancel: "worker" },
+    ],
+  },
+  {
     name: "job handles: the result of an append identifies its job in every state",
     group: { lease: "1h", retryDelay: "10m", maxAttempts: 2 },
     steps: [
