@@ -1,3 +1,4 @@
+import { RELAY_METRICS } from "../../src/cli/relay/metrics.ts";
 import { METRIC_TABLES } from "../../src/server/server.ts";
 import { code, lines, page, table } from "./markdown.ts";
 
@@ -13,12 +14,13 @@ const SECTIONS = Object.entries({
   Cluster: /^proglog_(?:cluster|raft|server|diverged)_/,
   Storage: /^proglog_(?:log(?!_lines)|journal|checkpoint|compaction|disk)_/,
   Archive: /^proglog_archive_/,
-  Process: /^/,
+  Process: /^(?!proglog_relay_)/,
+  "PostgreSQL relay": /^/,
 });
 
 export function metricsPage(): string {
   const sections = Map.groupBy(
-    METRIC_TABLES.flatMap((metrics) => Object.entries(metrics)),
+    [...METRIC_TABLES, RELAY_METRICS].flatMap((metrics) => Object.entries(metrics)),
     ([name]) => SECTIONS.find(([, pattern]) => pattern.test(name))?.[0],
   );
   return page("Metrics", [

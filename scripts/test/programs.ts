@@ -99,6 +99,7 @@ const TABLE = {
   },
   nginx: { source: debian("nginx") },
   openssl: { source: debian("openssl") },
+  pgbouncer: { source: debian("pgbouncer") },
   postgres: {
     commands: ["pg_config", "psql"],
     isUsable: () => succeeds("sh", "-c", 'test -x "$(pg_config --bindir)/pg_ctl"'),

@@ -28,6 +28,7 @@ const OTHER_ENV_NAMES = [
   "PROGLOG_CLIENT_KEY",
   "PROGLOG_TOKEN",
   "PROGLOG_TOKEN_FILE",
+  "PROGLOG_RELAY_PROBE_LISTEN",
 ];
 
 /** Kubernetes sets these in every pod beside a service named `proglog`. */

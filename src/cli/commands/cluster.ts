@@ -33,6 +33,7 @@ import { columns, plural, protoJson, protoLines, table } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { checkRestart } from "../status/restart-check.ts";
 import { printTime } from "../time.ts";
+import { PROBE_VARIABLE } from "./relay.ts";
 
 /** The catalogue, of which every member has a replica. */
 const CLUSTER_TOPIC = "_cluster";
@@ -508,7 +509,7 @@ const DEFAULT_ADDRESS = "127.0.0.1:8400";
 /** Asks one server for its readiness page, as a probe does: a container has no shell and no curl for that. */
 export const healthCommand: Command = {
   words: ["health"],
-  summary: "Check whether a server is ready, for example as a container health check.",
+  summary: "Check whether a server or a relay is ready, for example as a container health check.",
   examples: {
     "proglog health": "Check the server on this machine.",
     "proglog health 127.0.0.1:8401":
@@ -526,25 +527,35 @@ export const healthCommand: Command = {
   flags: [],
   details: [
     "This command ignores PROGLOG_SERVER, so that a server that is down cannot appear ready because another one responded. To query the servers in PROGLOG_SERVER, use `proglog cluster status`.",
+    `If no server responds at the default address, it checks the relay at ${PROBE_VARIABLE}. The container image sets both variables.`,
   ],
   async run(input, { env, stdout }) {
     const given = input.optionalArgument("HOST:PORT");
     const url = urlOf(given ?? (env["PROGLOG_PROBE_LISTEN"] || DEFAULT_ADDRESS));
-    const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) }).catch(
-      (cause: unknown) => {
+    const relay = given === undefined ? env[PROBE_VARIABLE] : undefined;
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    let subject = "server";
+    // A server that hangs uses up the time, so that a relay beside it cannot respond in its place.
+    const askRelay = (cause: unknown) => {
+      if (!relay) throw cause;
+      subject = "relay";
+      return fetch(urlOf(relay), { signal });
+    };
+    const response = await fetch(url, { signal })
+      .catch(askRelay)
+      .catch((cause: unknown) => {
         const isOther = given === undefined && (env["PROGLOG_SERVER"] ?? "") !== "";
         const hint = isOther
           ? " This command ignores PROGLOG_SERVER; to query that server, use proglog cluster status"
           : "";
         throw new CommandError(
-          `No response from ${url}. Check that the server is running and that this is its --probe-listen address.${hint}`,
+          `No response from ${url}${relay ? ` or a relay at ${relay}` : ""}. Check that the server is running and that this is its --probe-listen address.${hint}`,
           { exitCode: EXIT.unavailable, cause },
         );
-      },
-    );
+      });
     const text = await response.text();
     if (response.ok) return stdout.appendText(text);
-    const message = `The server is not ready: ${text.trim()}`;
+    const message = `The ${subject} is not ready: ${text.trim()}`;
     throw new CommandError(message, { exitCode: EXIT.unavailable });
   },
 };

@@ -4,7 +4,7 @@
  *
  *     ready ──read──▶ in a batch ──acknowledged──▶ deleted
  *      ▲ ▲                │ │
- *      │ └──unconfirmed───┘ │ refused, behind a held row of its key, or far behind an unfinished batch
+ *      │ └──unconfirmed───┘ │ refused, delayed too long, behind a held row of its key, or far behind an unfinished batch
  *      │                    ▼
  *      └────retry pass──── held
  *
@@ -18,6 +18,7 @@ import { waitFor } from "../../base/wait.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { Appender, type Destination, type Outage } from "./appender.ts";
+import { DelayLimits } from "./delay-limits.ts";
 import { type Outbox, PAGE_BYTES, PAGE_ROWS, type Row, type RowIdentity } from "./outbox.ts";
 import { Outcomes } from "./outcomes.ts";
 import { problemOf } from "./records.ts";
@@ -71,27 +72,36 @@ export class ActiveRelay {
   readonly #batches = new Map<string, Batch>();
   /** The partitions whose last attempt failed. */
   readonly #outages = new Map<string, Backoff>();
+  #failingSinceMs: number | undefined;
 
   constructor(outbox: Outbox, options: RelayOptions) {
     const { signal } = this.#ended;
     setMaxListeners(0, signal);
     this.#outbox = outbox;
     this.#options = options;
-    this.#appender = new Appender(options.server, outbox, { timeoutMs: options.timeoutMs, signal });
-    this.#retries = new RetryPass(outbox, options.clock);
+    const { server, clock, timeoutMs, say } = options;
+    const delays = new DelayLimits(clock, say);
+    this.#appender = new Appender(server, outbox, delays, { timeoutMs, signal });
+    this.#retries = new RetryPass(outbox, clock, delays);
   }
 
-  /** Runs until it is stopped. @throws {DatabaseError} */
-  async run(): Promise<void> {
-    try {
-      while (!this.#options.stop.aborted) {
-        await this.#round();
-        this.#ended.signal.throwIfAborted();
-        await this.#settle();
-      }
-    } finally {
-      this.#ended.abort();
-    }
+  /** Since when appends have failed without any that succeeded. Undefined if they have not. */
+  get failingSinceMs(): number | undefined {
+    return this.#failingSinceMs;
+  }
+
+  /** Runs one round. @returns the number of rows that were appended @throws {DatabaseError} */
+  async step(): Promise<number> {
+    await this.#round();
+    this.#ended.signal.throwIfAborted();
+    const count = await this.#settle();
+    if (count > 0) this.#failingSinceMs = undefined;
+    return count;
+  }
+
+  /** Cancels the unfinished batches, which the next relay repeats. */
+  close(): void {
+    this.#ended.abort();
   }
 
   async #round(): Promise<void> {
@@ -106,6 +116,7 @@ export class ActiveRelay {
     const page = await this.#outbox.read(ids);
     // Dead rows make an empty read slow, and polling must not then occupy a core of the database.
     const idleMs = Math.min(Math.max(pollMs, 2 * (clock.monotonicMs() - startMs)), WAIT_MS_MAX);
+    if (page.length === 0 && unfinished.length === 0) this.#failingSinceMs = undefined;
     // If no partition can be served, holding rows would only load the database.
     const isStalled = page.length > 0 && unfinished.length > 0;
     if (isStalled && !(await this.#appender.isServing(WAIT_MS_MAX))) return await this.#pause();
@@ -201,6 +212,7 @@ export class ActiveRelay {
     const isRestored = failure === undefined && this.#outages.delete(name);
     if (isRestored) say(`The outage of ${name} has ended`);
     while (failure !== undefined && !signal.aborted) {
+      this.#failingSinceMs ??= clock.monotonicMs();
       if (!this.#outages.has(name)) say(`Cannot append to ${name}: ${failure.message}; retrying`);
       const backoff = this.#outages.get(name) ?? new Backoff(WEB_RANDOM);
       this.#outages.set(name, backoff);
@@ -214,12 +226,13 @@ export class ActiveRelay {
     batch.isFinished = true;
   }
 
-  /** Writes the outcomes of the finished batches. */
-  async #settle(): Promise<void> {
+  /** Writes the outcomes of the finished batches. @returns the number of appended rows */
+  async #settle(): Promise<number> {
     const finished = [...this.#batches.values()].filter(({ isFinished }) => isFinished);
     const held = finished.flatMap(({ outcomes }) => outcomes.held);
+    const appended = finished.flatMap(({ outcomes }) => outcomes.appended);
     await this.#outbox.retryLockedRows();
-    await this.#outbox.delete(finished.flatMap(({ outcomes }) => outcomes.appended));
+    await this.#outbox.delete(appended);
     await this.#outbox.mark(held, { held: true });
     for (const { to, outcomes, hasHeldRows } of finished) {
       this.#batches.delete(to.name);
@@ -229,10 +242,13 @@ export class ActiveRelay {
       const [failed] = outcomes.newlyFailed;
       if (failed?.error) this.#reportRefusal(failed.id, failed.error);
     }
+    return appended.length;
   }
 
   #reportRefusal(id: string, error: string): void {
-    this.#options.say(`Row ${id} stays in the table, and holds back its key: ${error}`);
+    this.#options.say(
+      `Row ${id} stays in the table, and holds back its key once it is due: ${error}`,
+    );
   }
 }
 

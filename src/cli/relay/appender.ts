@@ -5,6 +5,7 @@ import { layoutOf, type PartitionLayout } from "../../client-core/partition-layo
 import { type Failure, failureOf } from "../client/failure.ts";
 import { withFix } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
+import type { DelayLimits } from "./delay-limits.ts";
 import type { Outbox, Row } from "./outbox.ts";
 import type { Outcomes } from "./outcomes.ts";
 import { bytesOf, recordIdOf, recordsOf } from "./records.ts";
@@ -50,11 +51,18 @@ interface Producer {
 export class Appender {
   readonly #server: ServerConnection;
   readonly #outbox: Outbox;
+  readonly #delays: DelayLimits;
   readonly #options: ServerConnection["callOptions"];
   readonly #layouts = new Map<string, PartitionLayout>();
   readonly #producers = new Map<string, Producer>();
 
-  constructor(server: ServerConnection, outbox: Outbox, options: ServerConnection["callOptions"]) {
+  constructor(
+    server: ServerConnection,
+    outbox: Outbox,
+    delays: DelayLimits,
+    options: ServerConnection["callOptions"],
+  ) {
+    this.#delays = delays;
     this.#server = server;
     this.#outbox = outbox;
     this.#options = options;
@@ -138,6 +146,12 @@ export class Appender {
     } catch (thrown) {
       const failure = failureOf(thrown);
       if (failure.mayBeDone || !ROW_REASONS.includes(failure.reason)) throw thrown;
+      const distant = this.#delays.learn(rows, failure);
+      if (distant.size > 0) {
+        for (const row of distant) outcomes.hold(row, null);
+        const others = rows.filter((row) => !distant.has(row));
+        return await this.#send(to, producer, others, outcomes);
+      }
       if (rows.length === 1) return outcomes.refuse(first, refusalOf(failure));
       const half = rows.length >> 1;
       await this.#send(to, producer, rows.slice(0, half), outcomes);

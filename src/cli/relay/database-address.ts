@@ -1,11 +1,17 @@
-/* Reads a PostgreSQL URL and the PG* variables as libpq does. No message quotes the URL, which may contain a password. */
+/*
+ * Reads a connection string and the PG* variables as libpq does, and translates the parameters of other drivers. A parameter
+ * that selects a server or asks for a check is enforced or refused. No message quotes a value, which may be a password.
+ */
 import { readFile } from "node:fs/promises";
-import type { ConnectionOptions } from "node:tls";
-import { CommandError, UsageError } from "../errors.ts";
+import { isIP } from "node:net";
+import type { ConnectionOptions, SecureVersion } from "node:tls";
+import { CommandError } from "../errors.ts";
+import { type ConnectionString, invalid, readConnectionString } from "./connection-string.ts";
 
-/** The supported parameters of a URL, and the variables that provide their defaults. */
+/** The supported parameters, and the variables that provide their defaults. */
 const VARIABLES = {
   host: "PGHOST",
+  hostaddr: "PGHOSTADDR",
   port: "PGPORT",
   dbname: "PGDATABASE",
   user: "PGUSER",
@@ -13,17 +19,41 @@ const VARIABLES = {
   options: "PGOPTIONS",
   application_name: "PGAPPNAME",
   connect_timeout: "PGCONNECT_TIMEOUT",
+  target_session_attrs: "PGTARGETSESSIONATTRS",
   channel_binding: "PGCHANNELBINDING",
+  gssencmode: "PGGSSENCMODE",
   sslmode: "PGSSLMODE",
   sslrootcert: "PGSSLROOTCERT",
   sslcert: "PGSSLCERT",
   sslkey: "PGSSLKEY",
+  sslpassword: "",
+  sslcertmode: "PGSSLCERTMODE",
+  sslnegotiation: "PGSSLNEGOTIATION",
+  ssl_min_protocol_version: "PGSSLMINPROTOCOLVERSION",
+  ssl_max_protocol_version: "PGSSLMAXPROTOCOLVERSION",
+  sslsni: "PGSSLSNI",
 } as const;
 
-/** Ignoring one of these would select another server, or omit a check that the user has asked for. */
+/** A parameter that is not set is empty. `host`, `hostaddr` and `port` can be lists. */
+export type DatabaseAddress = Readonly<Record<keyof typeof VARIABLES, string>>;
+
+const TLS_VERSIONS = ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
+
+/** The values that the relay can honor. It always needs a server that accepts writes. */
+const CHOICES: Partial<Record<keyof DatabaseAddress, readonly string[]>> = {
+  target_session_attrs: ["any", "read-write", "primary"],
+  channel_binding: ["disable", "prefer", "require"],
+  gssencmode: ["disable", "prefer"],
+  sslmode: ["disable", "allow", "prefer", "require", "verify-ca", "verify-full"],
+  sslcertmode: ["allow"],
+  sslnegotiation: ["postgres", "direct"],
+  ssl_min_protocol_version: TLS_VERSIONS,
+  ssl_max_protocol_version: TLS_VERSIONS.slice(2),
+  sslsni: ["1"],
+};
+
 const UNSUPPORTED_VARIABLES = [
   "PGSERVICE",
-  "PGHOSTADDR",
   "PGSSLCRL",
   "PGSSLCRLDIR",
   "PGREQUIREAUTH",
@@ -31,93 +61,185 @@ const UNSUPPORTED_VARIABLES = [
   "PGREQUIRESSL",
 ];
 
-const SSL_MODES = ["disable", "prefer", "require", "verify-ca", "verify-full"];
+/** JDBC's names. */
+const ALIASES = new Map(
+  Object.entries({
+    ApplicationName: "application_name",
+    channelBinding: "channel_binding",
+    connectTimeout: "connect_timeout",
+    gssEncMode: "gssencmode",
+    loginTimeout: "connect_timeout",
+    sslNegotiation: "sslnegotiation",
+  }),
+);
 
-/** A parameter that is not set is empty. */
-export type DatabaseAddress = Readonly<Record<keyof typeof VARIABLES, string>>;
+/** These tune the pool, the caches or the timeouts of another driver. */
+const IRRELEVANT =
+  /^(connection_limit|(pool|socket|tcp_user)_timeout|max_(idle_)?connection_lifetime|(prepared_)?statement_cache_size|pgbouncer|supa|uselibpqcompat|keepalives(_idle|_interval|_count)?|client_encoding|fallback_application_name|load_balance_hosts|sslcompression|loadBalanceHosts|prepareThreshold|reWriteBatchedInserts|socketTimeout|stringtype|tcpKeepAlive)$/;
+
+/** The names that are quoted even after a password, of which another name could be a part. */
+const WELL_KNOWN = /^(ssl|gss|krb|require|service|passfile|socketFactory|cloudSql|oauth_|scram_)/;
+
+/** The modes that can connect without TLS. */
+const OPTIONAL_TLS = ["disable", "allow", "prefer"];
 
 /** @throws {UsageError} */
 export function readDatabaseAddress(
-  url: string,
+  text: string,
   env: Readonly<Record<string, string | undefined>>,
 ): DatabaseAddress {
-  const given = parametersOf(url);
+  const given = nameParameters(readConnectionString(text));
   const entries = Object.entries(VARIABLES).map(([name, variable]) => [
     name,
-    given[name] || env[variable] || "",
+    given.get(name) || env[variable] || "",
   ]);
   const address = Object.fromEntries(entries) as Record<keyof DatabaseAddress, string>;
-  address.host ||= "localhost";
+  address.host ||= address.hostaddr || "localhost";
   address.port ||= "5432";
   address.sslmode ||= address.sslrootcert === "system" ? "verify-full" : "prefer";
+  // Prisma names one schema, and JDBC a search path.
+  const schema = given.get("schema");
+  const path = schema ? `"${schema.replaceAll('"', '""')}"` : given.get("currentSchema");
+  if (path) address.options += ` -c search_path=${path.replace(/[\\\s]/g, "\\$&")}`;
   const unsupported = UNSUPPORTED_VARIABLES.find((name) => env[name]);
-  const problem = unsupported ? `${unsupported} is not supported` : problemOf(address);
+  const problem = unsupported
+    ? `${unsupported} is not supported`
+    : (problemOf(address) ?? tlsProblemOf(address));
   if (problem !== undefined) throw invalid(problem);
   return address;
 }
 
+/** One address for each host, in the order in which to try them. */
+export function hostsOf(address: DatabaseAddress): DatabaseAddress[] {
+  const [ports, numeric] = [address.port.split(","), address.hostaddr.split(",")];
+  return address.host.split(",").map((host, at) => ({
+    ...address,
+    host: host || "localhost",
+    hostaddr: numeric[at] ?? "",
+    port: ports[ports.length === 1 ? 0 : at] || "5432",
+  }));
+}
+
+/** @returns the parameters under libpq's names, and the schema */
+function nameParameters({ dialect, parameters }: ConnectionString): Map<string, string> {
+  const given = new Map(parameters.map(([name, value]) => [ALIASES.get(name) ?? name, value]));
+  const take = (name: string, ...choices: string[]) => {
+    const value = given.get(name);
+    given.delete(name);
+    if (value === undefined || choices.length === 0 || choices.includes(value)) return value;
+    throw invalid(`${name} must be one of ${choices.join(", ")}`);
+  };
+  take("targetServerType", "any", "primary", "master", "preferPrimary");
+  // SQLAlchemy repeats host=HOST:PORT.
+  const hosts = parameters.filter(
+    ([name, value]) => name === "host" && /^[^/:,]+:\d+$/.test(value),
+  );
+  if (dialect === "sqlalchemy" && hosts.length > 0) {
+    given.set("host", hosts.map(([, value]) => value.split(":")[0]).join());
+    given.set("port", hosts.map(([, value]) => value.split(":")[1]).join());
+  }
+  // pg8000 names the socket instead of its directory.
+  const socket = take("unix_sock");
+  if (socket !== undefined) {
+    const [, directory = socket, port = ""] = /^(.*)\/\.s\.PGSQL\.(\d+)$/.exec(socket) ?? [];
+    given.set("host", directory).set("port", port);
+  }
+  // For JDBC, ssl=true includes the verification of the server. asyncpg has the mode in this parameter.
+  const modes = CHOICES.sslmode ?? [];
+  const ssl = take("ssl", "true", "false", "1", "0", ...modes);
+  const isStrict = take("sslaccept", "strict", "accept_invalid_certs") === "strict";
+  let mode = given.get("sslmode")?.replace("no-verify", "require");
+  if (ssl === "true" || ssl === "1") {
+    if (mode && OPTIONAL_TLS.includes(mode)) throw invalid(`ssl contradicts sslmode=${mode}`);
+    mode ||= dialect === "jdbc" ? "verify-full" : "require";
+  } else if (ssl !== undefined && modes.includes(ssl)) {
+    if (mode && mode !== ssl) throw invalid("ssl contradicts sslmode");
+    mode = ssl;
+  }
+  if (isStrict && mode === "disable") throw invalid("sslaccept contradicts sslmode=disable");
+  given.set("sslmode", isStrict ? "verify-full" : (mode ?? ""));
+  for (const name of given.keys()) {
+    if (Object.hasOwn(VARIABLES, name) || IRRELEVANT.test(name)) continue;
+    if (name === "schema" || name === "currentSchema") continue;
+    throw invalid(`${describeParameter(name, parameters)} is not supported`);
+  }
+  return given;
+}
+
+function describeParameter(name: string, parameters: ConnectionString["parameters"]): string {
+  const names = parameters.map(([one]) => one);
+  const before = names[names.indexOf(name) - 1] ?? "";
+  const isSafe = WELL_KNOWN.test(name) || !before.endsWith("password");
+  if (isSafe && /^\w{1,40}$/.test(name)) return `the parameter ${name}`;
+  return before.endsWith("password") ? "the parameter after the password" : "a parameter's name";
+}
+
 function problemOf(address: DatabaseAddress): string | undefined {
-  const { host, port, sslmode, sslrootcert } = address;
   // Errors quote these values.
   for (const [name, value] of Object.entries(address)) {
-    if (name === "password" || !/password\s*=|\w\w:\/\//i.test(value)) continue;
+    if (name.endsWith("password") || !/password\s*=|\w\w:\/\//i.test(value)) continue;
     return `${name} contains a password or a URL. In a URL, put ? before the first parameter, and & before the others`;
   }
-  if (/^[^/].*@/s.test(host)) return "the @ before the host must not be percent-encoded";
-  if (host.includes(",")) return "specify only one host";
-  if (!/^[1-9]\d*$/.test(port) || Number(port) > 65_535) return "the port is invalid";
+  for (const [name, choices] of Object.entries(CHOICES)) {
+    const value = address[name as keyof DatabaseAddress];
+    if (value && !choices.includes(value)) return `${name} must be one of ${choices.join(", ")}`;
+  }
+  const hosts = hostsOf(address);
+  const countOf = (list: string) => list.split(",").length;
+  if (![1, hosts.length].includes(countOf(address.port))) return "specify one port for each host";
+  if (address.hostaddr && countOf(address.hostaddr) !== hosts.length) {
+    return "specify one hostaddr for each host";
+  }
+  for (const { host, hostaddr, port } of hosts) {
+    if (/^[^/].*@/s.test(host)) return "the @ before the host must not be percent-encoded";
+    if (hostaddr && !isIP(hostaddr)) return "hostaddr must be an IP address";
+    if (!/^[1-9]\d*$/.test(port) || Number(port) > 65_535) return "the port is invalid";
+  }
   if (!/^\d{0,6}$/.test(address.connect_timeout)) return "connect_timeout must be in seconds";
-  if (!SSL_MODES.includes(sslmode)) return `sslmode must be one of ${SSL_MODES.join(", ")}`;
+  return undefined;
+}
+
+function tlsProblemOf(address: DatabaseAddress): string | undefined {
+  const { sslmode, sslrootcert, sslcert, sslkey } = address;
   if (sslmode === "verify-ca" && sslrootcert === "") return "sslmode=verify-ca needs sslrootcert";
   if (sslrootcert === "system" && sslmode !== "verify-full") {
     return "sslrootcert=system needs sslmode=verify-full";
   }
-  if (["", "disable", "prefer"].includes(address.channel_binding)) return undefined;
-  return "channel_binding must be disable or prefer. To verify the server, use sslmode=verify-full";
-}
-
-function parametersOf(url: string): Record<string, string | undefined> {
-  const malformed = invalid(
-    "expected postgres://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded",
-  );
-  // A later @ means that a password has a delimiter in it. Its parts must not become a host or a database, which are logged.
-  const match = /^postgres(?:ql)?:\/\/(?:([^:/?]*)(?::([^/?]*))?@)?([^@#]*)$/.exec(url);
-  if (match === null) throw malformed;
-  const [, user, password, rest = ""] = match;
-  // Unlike libpq, URL does not accept a user without a host.
-  if (!URL.canParse(`postgres://${rest}`)) throw malformed;
-  const { hostname, port, pathname, search } = new URL(`postgres://${rest}`);
-  const query = [...new URLSearchParams(search.replaceAll("+", "%2B"))];
-  if (query.some(([name]) => !Object.hasOwn(VARIABLES, name))) {
-    throw invalid(`the URL may only have the parameters ${Object.keys(VARIABLES).join(", ")}`);
+  if (address.sslnegotiation === "direct" && OPTIONAL_TLS.includes(sslmode)) {
+    return "sslnegotiation=direct needs sslmode=require or stronger";
   }
-  const host = hostname.replace(/^\[|\]$/g, "");
-  const parts = Object.entries({ user, password, host, port, dbname: pathname.slice(1) });
-  try {
-    const decoded = parts.map(([name, text = ""]) => [name, decodeURIComponent(text)]);
-    return Object.fromEntries([...decoded, ...query]);
-  } catch {
-    throw malformed;
+  if (sslmode === "disable") {
+    return address.channel_binding === "require" ? "channel_binding=require needs TLS" : undefined;
   }
+  // Prisma has the certificate of the CA in sslcert.
+  if (sslcert && !sslkey)
+    return "sslcert needs sslkey. The certificate of a CA belongs in sslrootcert";
+  return sslkey && !sslcert ? "sslkey needs sslcert" : undefined;
 }
 
-function invalid(problem: string): UsageError {
-  return new UsageError(`Cannot use the PostgreSQL connection settings: ${problem}`);
-}
-
-/** Reads the files for one connection, so that a renewed certificate needs no restart. @throws {CommandError} */
+/**
+ * Reads the files for one connection, so that a renewed certificate needs no restart.
+ * @param address with one host
+ * @throws {CommandError}
+ */
 export async function readTlsOptions(address: DatabaseAddress): Promise<ConnectionOptions | false> {
-  const { host, sslmode, sslrootcert, sslcert, sslkey } = address;
-  if (sslmode === "disable" || host.startsWith("/")) return false;
+  const { host, hostaddr, sslmode, sslrootcert, sslcert, sslkey, sslpassword } = address;
+  if (sslmode === "disable" || (hostaddr || host).startsWith("/")) return false;
   const read = (name: keyof DatabaseAddress) =>
     readFile(address[name], "utf8").catch((error: Error) => {
       throw new CommandError(`${name} cannot be read: ${error.message}`);
     });
+  const maxVersion = address.ssl_max_protocol_version as SecureVersion | "";
   return {
+    host,
+    ...(!isIP(host) && { servername: host }),
     rejectUnauthorized: sslmode === "verify-full" || sslrootcert !== "",
     ...(sslmode !== "verify-full" && { checkServerIdentity: () => undefined }),
     ...(sslrootcert && sslrootcert !== "system" && { ca: await read("sslrootcert") }),
-    ...(sslcert && { cert: await read("sslcert") }),
-    ...(sslkey && { key: await read("sslkey") }),
+    ...(sslcert && { cert: await read("sslcert"), key: await read("sslkey") }),
+    ...(sslkey && sslpassword && { passphrase: sslpassword }),
+    // The runtimes never use a version before 1.2.
+    ...(address.ssl_min_protocol_version === "TLSv1.3" && { minVersion: "TLSv1.3" }),
+    ...(maxVersion && { maxVersion }),
   };
 }

@@ -1,6 +1,8 @@
 import { createHash } from "node:crypto";
 import { elementAt } from "../../base/errors.ts";
-import { DEFAULT_TABLE, ORDER_KEY, quoteTable } from "./schema.ts";
+import { type Catalog, readCatalog } from "./catalog.ts";
+import { type Difference, differencesOf, hasHeldIndex, repairSql } from "./differences.ts";
+import { IS_DUE, ORDER_KEY } from "./schema.ts";
 import { DatabaseError, type Session } from "./session.ts";
 
 export const PAGE_ROWS = 1_000;
@@ -9,8 +11,16 @@ export const PAGE_BYTES = 2 ** 20;
 /** The default limit of a request. A larger row is never loaded. */
 export const ROW_BYTES_MAX = 8 * 2 ** 20;
 
-export const FIRST_ORDER_KEY = -(2n ** 63n);
-const LAST_ORDER_KEY = 2n ** 63n - 1n;
+const BIGINT_MIN = -(2n ** 63n);
+const BIGINT_MAX = 2n ** 63n - 1n;
+
+/** A place between the held rows, which are sorted by these two. */
+export interface Position {
+  readonly orderKey: bigint;
+  readonly afterId: bigint;
+}
+
+export const FIRST_POSITION: Position = { orderKey: BIGINT_MIN, afterId: BIGINT_MIN };
 
 /** A table that is truncated, restored or created again repeats its `id`s, so a row is identified by both. */
 export interface RowIdentity {
@@ -18,26 +28,31 @@ export interface RowIdentity {
   readonly recordId: string;
 }
 
-/** The key, the value and the headers are null if the row is blocked or too large. */
-export interface Row extends RowIdentity {
+export interface RowTiming {
   readonly topic: string;
+  readonly notBeforeUs: string | null;
+  /** A row that is not due holds back no other. */
+  readonly isDue: boolean;
+}
+
+/** The key, the value and the headers are null if the row is blocked or too large. */
+export interface Row extends RowIdentity, RowTiming {
   readonly key: string | null;
   readonly value: string | Uint8Array | null;
   readonly headers: unknown;
-  readonly notBeforeUs: string | null;
   readonly bytes: number;
   readonly orderKey: string;
-  /** An earlier row of its key is held. */
+  /** An earlier row of its key is held, and is due. */
   readonly isBlocked: boolean;
   readonly error: string | null;
 }
 
 export interface FailedRow extends RowIdentity {
-  /** Null if the row only waits for an earlier one. */
+  /** Null if the row only waits for an earlier one, or for its time. */
   readonly error: string | null;
 }
 
-interface HeldRow {
+interface HeldRow extends RowTiming {
   readonly ctid: string;
   readonly id: string;
   readonly orderKey: string;
@@ -53,48 +68,74 @@ type LockedRow<T> = T & { readonly orderKey: string };
 const IDENTIFIED = `NOT held AND id BETWEEN $1::bigint AND $2::bigint
   AND (id = ANY($3::bigint[]) AND record_id = ANY($4::uuid[])) IS TRUE`;
 
+const TIMING = `coalesce(left(topic, 256), '') AS topic, ${IS_DUE} AS "isDue",
+  round(extract(epoch FROM not_before) * 1000000) AS "notBeforeUs"`;
+
 /** The relay's statements on the table. All methods throw {@link DatabaseError}. */
 export class Outbox {
   /** The same for all relays of this table, also after PostgreSQL has failed over. */
   readonly producerId: string;
   readonly #session: Session;
+  readonly #name: string;
   readonly #table: string;
   readonly #lockKeys: number[];
+  #differences: readonly Difference[] = [];
+  #read = { sql: "", name: "" };
   /** The rows that could not be written because another transaction had locked them. Their keys are not read. */
   readonly #toDelete: LockedRow<RowIdentity>[] = [];
   readonly #toHold: LockedRow<FailedRow>[] = [];
 
-  private constructor(session: Session, table: string, database: string) {
+  private constructor(session: Session, name: string, catalog: Catalog, database: string) {
     const hash = (text: string) => createHash("sha256").update(text).digest();
+    const { table } = catalog;
     this.#session = session;
+    this.#name = name;
     this.#table = table;
     this.#lockKeys = [0, 4].map((at) => hash(table).readUInt32BE(at) >>> 1);
     this.producerId = `proglog-relay-${hash(`${database} ${table}`).toString("hex", 0, 16)}`;
+    this.#adaptTo(catalog);
   }
 
-  /** Checks that rows can be deleted before any is appended. */
+  /** Checks that rows can be read and deleted before any is appended. Other differences are no error. */
   static async open(session: Session, name: string): Promise<Outbox> {
-    const [found] = await session.query<{ table: string; isAllowed: boolean }>(
-      `SELECT format('%s.%I', relnamespace::regnamespace, relname) AS "table",
-         has_table_privilege(oid, 'SELECT') AND has_table_privilege(oid, 'UPDATE')
-           AND has_table_privilege(oid, 'DELETE') AS "isAllowed"
-       FROM pg_class WHERE oid = to_regclass($1)`,
-      [quoteTable(name)],
-    );
-    if (found === undefined) {
-      const flag = name === DEFAULT_TABLE ? "" : ` --table ${name}`;
-      const advice = `Create it with the output of: proglog relay --print-sql${flag}`;
-      throw new DatabaseError(`the table does not exist. ${advice}`, "setup");
+    const catalog = await readCatalog(session, name);
+    const outbox = new Outbox(session, name, catalog, await identifyDatabase(session));
+    try {
+      if (!catalog.isAllowed) throw new DatabaseError("permission denied", "access");
+      await outbox.read([]);
+      await outbox.#delete(["1", "0", "{}", "{}"]);
+      return outbox;
+    } catch (error) {
+      if (!(error instanceof DatabaseError) || error.problem === undefined) throw error;
+      const advice = outbox.advice ?? "Compare the table with: proglog relay --print-sql";
+      throw new DatabaseError(`${error.message}. ${advice}`, error.problem);
     }
-    if (!found.isAllowed) {
-      throw new DatabaseError("the role needs SELECT, UPDATE and DELETE on the table", "access");
-    }
-    const outbox = new Outbox(session, found.table, await identifyDatabase(session));
-    await outbox.read([]).catch(({ message, problem }: DatabaseError) => {
-      const advice = ". Compare the columns and their types with: proglog relay --print-sql";
-      throw new DatabaseError(problem === "setup" ? message + advice : message, problem);
-    });
-    return outbox;
+  }
+
+  /** The number of differences from the expected table. */
+  get differenceCount(): number {
+    return this.#differences.length;
+  }
+
+  /** A sentence, and then lines of SQL. Undefined if the table has no differences. */
+  get advice(): string | undefined {
+    if (this.#differences.length === 0) return undefined;
+    return `To repair the table, run this SQL:\n${repairSql(this.#differences)}`;
+  }
+
+  /** Compares the table again, because a migration may have changed it. */
+  async compare(): Promise<void> {
+    this.#adaptTo(await readCatalog(this.#session, this.#name));
+  }
+
+  #adaptTo(catalog: Catalog): void {
+    const isJson = catalog.columns?.["value"]?.type.startsWith("json") === true;
+    const hasIndex = hasHeldIndex(catalog);
+    this.#differences = differencesOf(catalog, this.#name);
+    this.#read = {
+      sql: readSql(this.#table, isJson, hasIndex),
+      name: `read-${isJson}-${hasIndex}`,
+    };
   }
 
   /** Takes the lock of the active relay, which lasts as long as the session. */
@@ -107,8 +148,19 @@ export class Outbox {
          AND state_change < now() - current_setting('idle_session_timeout')::interval`,
       this.#lockKeys,
     );
-    const sql = "SELECT WHERE pg_try_advisory_lock($1, $2)";
-    return (await this.#session.query(sql, this.#lockKeys)).length > 0;
+    return (await this.#session.query(this.#lockSql)).length > 0;
+  }
+
+  /** Whether another relay of the same role has tried to take the lock within `recentMs`. */
+  async hasStandby(recentMs: number): Promise<boolean> {
+    const sql = `SELECT FROM pg_stat_activity WHERE datname = current_database() AND query = $1
+      AND state_change > now() - $2 * interval '1 ms'`;
+    return (await this.#session.query(sql, [this.#lockSql, recentMs])).length > 0;
+  }
+
+  /** It has no parameters, so that {@link hasStandby} can recognize it. */
+  get #lockSql(): string {
+    return `SELECT WHERE pg_try_advisory_lock(${this.#lockKeys})`;
   }
 
   /** Fails if another relay may have taken over. */
@@ -119,47 +171,22 @@ export class Outbox {
   /** Reads the oldest rows that are not held. There is no cursor, because a lower `id` can commit later. */
   read(exceptIds: readonly string[]): Promise<Row[]> {
     const locked = [...this.#toDelete, ...this.#toHold];
-    // With BETWEEN instead of =, only the index of held rows provides the order.
     return this.#session.query<Row>(
-      `SELECT id, record_id AS "recordId", left(topic, 256) AS topic, error, bytes::float8,
-         order_key AS "orderKey", blocked AS "isBlocked",
-         CASE WHEN loaded THEN key END AS key,
-         CASE WHEN loaded THEN value END AS value,
-         CASE WHEN loaded THEN headers END AS headers,
-         round(extract(epoch FROM not_before) * 1000000) AS "notBeforeUs"
-       FROM (
-         SELECT *, sum(bytes) FILTER (WHERE loaded)
-           OVER (ORDER BY id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS bytes_before
-         FROM (
-           SELECT page.*, first_id IS NOT NULL AS blocked,
-             first_id IS NULL AND bytes <= ${ROW_BYTES_MAX} AS loaded
-           FROM (
-             SELECT id, record_id, topic, key, value, headers, not_before, error,
-               ${ORDER_KEY} AS order_key,
-               coalesce(octet_length(value), 0)::bigint + coalesce(octet_length(key), 0)
-                 + coalesce(octet_length(headers::text), 0) AS bytes
-             FROM ${this.#table}
-             WHERE NOT held AND id NOT IN (SELECT unnest($1::bigint[]))
-               AND ${ORDER_KEY} NOT IN (SELECT unnest($2::bigint[]))
-             ORDER BY id LIMIT ${PAGE_ROWS}
-           ) page LEFT JOIN LATERAL (
-             SELECT id AS first_id FROM ${this.#table}
-             WHERE held AND ${ORDER_KEY} BETWEEN order_key AND order_key
-             ORDER BY ${ORDER_KEY}, id LIMIT 1
-           ) first_held ON first_id < page.id
-         ) checked
-       ) summed
-       WHERE coalesce(bytes_before, 0) < ${PAGE_BYTES} ORDER BY id`,
+      this.#read.sql,
       [[...exceptIds, ...locked.map(({ id }) => id)], locked.map(({ orderKey }) => orderKey)],
-      "read",
+      this.#read.name,
     );
   }
 
   async delete(rows: readonly RowIdentity[]): Promise<void> {
     if (rows.length === 0) return;
-    const sql = `DELETE FROM ${this.#table} WHERE ${this.#unlocked(IDENTIFIED)} RETURNING id`;
-    const deleted = await this.#session.query(sql, parametersOf(rows));
+    const deleted = await this.#delete(parametersOf(rows));
     if (deleted.length < rows.length) await this.#collectLocked(rows, this.#toDelete);
+  }
+
+  #delete(parameters: string[]): Promise<object[]> {
+    const sql = `DELETE FROM ${this.#table} WHERE ${this.#unlocked(IDENTIFIED)} RETURNING id`;
+    return this.#session.query(sql, parameters);
   }
 
   /** Stores the errors. A held row is not read until {@link release} reaches it. */
@@ -207,47 +234,96 @@ export class Outbox {
   }
 
   /**
-   * Looks at `count` held rows from an order key on, and releases those that do not follow a failed row of their key.
-   * @returns the order key at which to continue, or undefined at the end
+   * Looks at `count` held rows, and releases those that do not follow a failed row of their key.
+   * @param isTooEarly selects rows that stay held, because the server would refuse their delay
+   * @returns where to continue, or undefined at the end
    */
-  async release(from: bigint, count: number): Promise<bigint | undefined> {
+  async release(
+    from: Position,
+    count: number,
+    isTooEarly: (row: RowTiming) => boolean,
+  ): Promise<Position | undefined> {
     const rows = await this.#session.query<HeldRow>(
-      `SELECT ctid, id, ${ORDER_KEY} AS "orderKey", error IS NOT NULL AS "hasFailed" FROM ${this.#table}
-       WHERE held AND ${ORDER_KEY} >= $1 ORDER BY "orderKey", id LIMIT $2`,
-      [`${from}`, count],
+      `SELECT ctid, id, ${ORDER_KEY} AS "orderKey", error IS NOT NULL AS "hasFailed", ${TIMING}
+       FROM ${this.#table} WHERE held AND (${ORDER_KEY}, id) > ($1::bigint, $2::bigint)
+       ORDER BY "orderKey", id LIMIT $3`,
+      [`${from.orderKey}`, `${from.afterId}`, count],
     );
     if (rows.length === 0) return undefined;
     const ids: string[] = [];
     let failedKey: string | undefined;
-    for (const { id, orderKey, hasFailed } of rows) {
-      if (orderKey !== failedKey) ids.push(id);
-      if (hasFailed) failedKey = orderKey;
+    for (const row of rows) {
+      if (row.orderKey !== failedKey && !isTooEarly(row)) ids.push(row.id);
+      if (row.hasFailed && row.isDue) failedKey = row.orderKey;
     }
     // An operator may be correcting a row in an open transaction.
     const chosen = "ctid = ANY($1::tid[]) AND (held AND id = ANY($2::bigint[])) IS TRUE";
-    const released = await this.#session.query(
-      `UPDATE ${this.#table} SET held = false WHERE ${this.#unlocked(chosen)} RETURNING id`,
-      [rows.map(({ ctid }) => ctid), ids],
-    );
-    const { orderKey } = elementAt(rows, rows.length - 1);
-    const isStuck = orderKey === failedKey || released.length < ids.length;
-    const next = BigInt(orderKey) + (isStuck ? 1n : 0n);
-    return rows.length < count || next > LAST_ORDER_KEY ? undefined : next;
+    const sql = `UPDATE ${this.#table} SET held = false WHERE ${this.#unlocked(chosen)} RETURNING id`;
+    const released =
+      ids.length === 0 ? [] : await this.#session.query(sql, [rows.map(({ ctid }) => ctid), ids]);
+    if (rows.length < count) return undefined;
+    const last = elementAt(rows, rows.length - 1);
+    const orderKey = BigInt(last.orderKey);
+    if (last.orderKey === failedKey || released.length < ids.length) {
+      return orderKey < BIGINT_MAX ? { orderKey: orderKey + 1n, afterId: BIGINT_MIN } : undefined;
+    }
+    // Starting the key again shows whether a released row has failed. But rows that are not due would be met for ever.
+    const isInside = orderKey === from.orderKey && from.afterId > BIGINT_MIN;
+    const mustAdvance =
+      isInside || rows.some((row) => row.orderKey === last.orderKey && !row.isDue);
+    return { orderKey, afterId: mustAdvance ? BigInt(last.id) : BIGINT_MIN };
   }
 }
 
-/** Returns a text that distinguishes the database from others. @throws if a relay cannot work on this connection */
+/** The statement of {@link Outbox.read}. */
+function readSql(table: string, isJson: boolean, hasIndex: boolean): string {
+  const before = "(ORDER BY id ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING)";
+  const oldest = `SELECT id, record_id, topic, key, value, headers, not_before, error, ${ORDER_KEY} AS order_key
+    FROM ${table} WHERE NOT held AND id NOT IN (SELECT unnest($1::bigint[]))
+      AND ${ORDER_KEY} NOT IN (SELECT unnest($2::bigint[]))
+    ORDER BY id LIMIT ${PAGE_ROWS}`;
+  // Measuring JSON converts it, so the stored sizes first exclude the rows that cannot fit.
+  const fitting = `SELECT * FROM (SELECT *, sum(pg_column_size(value)) OVER ${before} AS stored FROM (${oldest}) oldest)
+    summed WHERE coalesce(stored, 0) < ${PAGE_BYTES}`;
+  const value = isJson ? "value::text" : "value";
+  // Finds the row that blocks each key. With BETWEEN instead of =, only the index of held rows provides the order.
+  const lookUp = `SELECT keys.order_key, first_id FROM (SELECT DISTINCT order_key FROM page) keys, LATERAL (
+    SELECT id AS first_id FROM ${table}
+    WHERE held AND ${ORDER_KEY} BETWEEN keys.order_key AND keys.order_key AND ${IS_DUE}
+    ORDER BY ${ORDER_KEY}, id LIMIT 1) first_held`;
+  // Without that index, one scan serves all keys.
+  const scan = `SELECT ${ORDER_KEY} AS order_key, min(id) AS first_id FROM ${table}
+    WHERE held AND id < (SELECT max(id) FROM page) AND ${IS_DUE}
+      AND (${ORDER_KEY} IN (SELECT order_key FROM page)) IS TRUE GROUP BY 1`;
+  // The planner cannot turn a look-up in an object into a nested loop. OFFSET keeps it from measuring a row twice.
+  return `WITH page AS MATERIALIZED (${isJson ? fitting : oldest})
+    SELECT id, record_id AS "recordId", ${TIMING}, error, bytes::float8,
+      order_key AS "orderKey", blocked AS "isBlocked",
+      CASE WHEN loaded THEN key END AS key,
+      CASE WHEN loaded THEN ${value} END AS value,
+      CASE WHEN loaded THEN headers END AS headers
+    FROM (
+      SELECT *, sum(bytes) FILTER (WHERE loaded) OVER ${before} AS bytes_before
+      FROM (
+        SELECT *, NOT blocked AND bytes <= ${ROW_BYTES_MAX} AS loaded
+        FROM (
+          SELECT *, coalesce(octet_length(${value}), 0)::bigint + coalesce(octet_length(key), 0)
+              + coalesce(octet_length(headers::text), 0) AS bytes,
+            ((SELECT jsonb_object_agg(order_key, first_id) FROM (${hasIndex ? lookUp : scan}) blockers)
+              ->> order_key::text)::bigint < id IS TRUE AS blocked
+          FROM page OFFSET 0
+        ) measured
+      ) checked
+    ) summed
+    WHERE coalesce(bytes_before, 0) < ${PAGE_BYTES} ORDER BY id`;
+}
+
+/** Returns a text that distinguishes the database from others. @throws if a relay cannot work in it */
 async function identifyDatabase(session: Session): Promise<string> {
   const [found = {}] = await session.query<Record<string, unknown>>(
-    `SELECT current_database() AS name, current_setting('transaction_read_only') AS read_only,
-       current_setting('enable_sort') AS sort, current_setting('server_encoding') AS encoding,
+    `SELECT current_database() AS name, current_setting('server_encoding') AS encoding,
        has_function_privilege('pg_control_system()', 'EXECUTE') AS has_system`,
   );
-  if (found["read_only"] === "on") throw new DatabaseError("the database is read-only");
-  if (found["sort"] === "on") {
-    const message = "a pooler has dropped the session's settings. Connect directly to PostgreSQL";
-    throw new DatabaseError(message, "setup");
-  }
   // One row with invalid UTF-8 would make every read fail.
   if (found["encoding"] === "SQL_ASCII") {
     throw new DatabaseError("the encoding SQL_ASCII is not supported. Use UTF8", "setup");

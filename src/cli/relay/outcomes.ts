@@ -23,16 +23,16 @@ export class Outcomes {
     this.hasRefusedAgain ||= row.error !== null;
   }
 
-  /** Only the first held row of a key gets the error. */
-  hold(row: Row, error: string): void {
+  /** A row behind a held one gets no error. @param error null if the row only waits for its time */
+  hold(row: Row, error: string | null): void {
     if (this.holdIfBlocked(row)) return;
     const failed = { id: row.id, recordId: row.recordId, error };
     this.held.push(failed);
-    if (row.error === null) this.newlyFailed.push(failed);
-    this.#heldKeys.add(row.orderKey);
+    if (row.error === null && error !== null) this.newlyFailed.push(failed);
+    if (row.isDue) this.#heldKeys.add(row.orderKey);
   }
 
-  /** Holds the row if an earlier row of its key is held. */
+  /** Holds the row if an earlier row of its key is held, and is due. */
   holdIfBlocked({ id, recordId, isBlocked, orderKey }: Row): boolean {
     if (!isBlocked && !this.#heldKeys.has(orderKey)) return false;
     this.held.push({ id, recordId, error: null });

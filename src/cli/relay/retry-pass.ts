@@ -1,5 +1,6 @@
 import type { Clock } from "../../base/environment.ts";
-import { FIRST_ORDER_KEY, type Outbox } from "./outbox.ts";
+import type { DelayLimits } from "./delay-limits.ts";
+import { FIRST_POSITION, type Outbox, type Position } from "./outbox.ts";
 
 /** Between these bounds, the pause after a pass grows with its number of steps, because a retry rewrites its row twice. */
 const PAUSE_MS_MIN = 2_000;
@@ -13,13 +14,15 @@ const FIRST_STEP_ROWS = 8;
 export class RetryPass {
   readonly #outbox: Outbox;
   readonly #clock: Clock;
-  #next: bigint | undefined;
+  readonly #delays: DelayLimits;
+  #next: Position | undefined;
   #stepRows = FIRST_STEP_ROWS;
   #stepCount = 0;
   #dueMs = 0;
   #isRequested = true;
 
-  constructor(outbox: Outbox, clock: Clock) {
+  constructor(outbox: Outbox, clock: Clock, delays: DelayLimits) {
+    this.#delays = delays;
     this.#outbox = outbox;
     this.#clock = clock;
   }
@@ -49,7 +52,9 @@ export class RetryPass {
     const count = Math.min(this.#stepRows, countMax);
     this.#stepRows = 2 * count;
     this.#stepCount += 1;
-    this.#next = await this.#outbox.release(this.#next ?? FIRST_ORDER_KEY, count);
+    this.#next = await this.#outbox.release(this.#next ?? FIRST_POSITION, count, (row) =>
+      this.#delays.isTooEarly(row),
+    );
     const pauseMs = Math.max(PAUSE_MS_PER_STEP * this.#stepCount, PAUSE_MS_MIN);
     this.#dueMs = nowMs + Math.min(pauseMs, PAUSE_MS_MAX);
   }

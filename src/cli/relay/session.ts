@@ -2,7 +2,8 @@ import pg from "pg";
 import { messageOf, platformCode } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
 import { CommandError } from "../errors.ts";
-import { type DatabaseAddress, readTlsOptions } from "./database-address.ts";
+import { type DatabaseAddress, hostsOf, readTlsOptions } from "./database-address.ts";
+import { NAME_BYTES_MAX } from "./schema.ts";
 
 /** A failure of PostgreSQL or of the connection to it. It ends the session. */
 export class DatabaseError extends Error {
@@ -16,10 +17,7 @@ export class DatabaseError extends Error {
   }
 }
 
-/** PostgreSQL truncates longer names. */
-const NAME_BYTES_MAX = 63;
-
-/** These are start-up options, because a pooler would pass the effect of SET on to the application's connections. */
+/** These are start-up options, because a pooler in transaction mode would pass the effect of SET on to the application. */
 const SETTINGS = [
   // An outbox is empty at one moment and huge at the next, so its statistics must not choose the plans.
   "enable_seqscan=off",
@@ -30,6 +28,12 @@ const SETTINGS = [
   "row_security=off",
   "default_transaction_isolation=read\\ committed",
 ];
+
+/** A setting in libpq's `options`. Other words there are for a proxy, such as Neon's `endpoint=ID`. */
+const SETTING = /(?<!\S)(?:-c\s*|--)([^\s=]+)=((?:\\.|[^\s\\])*)/gs;
+
+/** The properties that the driver's types omit. */
+type Driver = pg.Client & { processID: number; connectionParameters: { options: string } };
 
 /** One connection to PostgreSQL. It never reconnects, so a query that succeeds proves that its locks are still held. */
 export class Session {
@@ -44,35 +48,119 @@ export class Session {
     });
   }
 
-  /** @param timeoutMs after this long a silence, each side gives up on the other @throws {DatabaseError} */
+  /**
+   * Connects to the first host that accepts writes.
+   * @param timeoutMs after this long a silence, each side gives up on the other
+   * @throws {DatabaseError}
+   */
   static async open(address: DatabaseAddress, timeoutMs: number): Promise<Session> {
+    const hosts = hostsOf(address);
+    const errors: DatabaseError[] = [];
+    for (const one of hosts) {
+      try {
+        return await Session.#openAt(one, timeoutMs);
+      } catch (error) {
+        if (!(error instanceof DatabaseError) || hosts.length === 1) throw error;
+        errors.push(new DatabaseError(`${one.host}:${one.port}: ${error.message}`, error.problem));
+      }
+    }
+    const problem = errors.find((error) => error.problem !== undefined)?.problem;
+    throw new DatabaseError(errors.map(({ message }) => message).join("; "), problem);
+  }
+
+  static async #openAt(address: DatabaseAddress, timeoutMs: number): Promise<Session> {
     const timeouts = [`idle_session_timeout=${timeoutMs}`, `statement_timeout=${timeoutMs}`];
-    const options = [...SETTINGS, ...timeouts].map((setting) => `-c ${setting}`);
-    let session: Session | undefined;
+    const own = [...SETTINGS, ...timeouts].map((setting) => `-c ${setting}`);
+    const options = [address.options, ...own].join(" ");
+    const connectPlainly = () =>
+      Session.#connect({ ...address, options: options.replace(SETTING, "").trim() }, timeoutMs);
+    const session = await Session.#connect({ ...address, options }, timeoutMs).catch((error) => {
+      if (!/unsupported startup parameter/.test(messageOf(error))) throw error;
+      return connectPlainly();
+    });
     try {
+      const [found] = await session.query<{ pid: number; hasSettings: boolean }>(
+        `SELECT pg_backend_pid() AS pid, current_setting('enable_sort') = 'off' AS "hasSettings"`,
+      );
+      const { processID } = session.#client as Driver;
+      if (!found?.hasSettings || found.pid !== processID) {
+        await session.#checkSessionMode(await connectPlainly());
+      }
+      if (!found?.hasSettings) await session.#applySettings(options);
+      const readOnly = "SELECT WHERE current_setting('transaction_read_only')::boolean";
+      if ((await session.query(readOnly)).length === 0) return session;
+      throw new DatabaseError("the database is read-only");
+    } catch (error) {
+      session.close();
+      throw error;
+    }
+  }
+
+  /** @param address with one host */
+  static async #connect(address: DatabaseAddress, timeoutMs: number): Promise<Session> {
+    let session: Session | undefined;
+    const needsBinding = address.channel_binding === "require";
+    try {
+      const ssl = await readTlsOptions(address);
       session = new Session({
-        host: address.host,
+        host: address.hostaddr || address.host,
         port: Number(address.port),
         database: address.dbname,
         user: address.user,
         password: address.password,
         application_name: address.application_name || "proglog relay",
-        options: [address.options, ...options].join(" "),
-        ssl: await readTlsOptions(address),
+        ssl,
+        sslnegotiation: ssl && address.sslnegotiation === "direct" ? "direct" : "postgres",
         enableChannelBinding: address.channel_binding !== "disable",
         connectionTimeoutMillis: Number(address.connect_timeout) * 1_000 || timeoutMs,
         query_timeout: timeoutMs,
       });
-      await session.#client.connect();
+      const client = session.#client;
+      // In the configuration, an empty text would be replaced by PGOPTIONS.
+      (client as Driver).connectionParameters.options = address.options;
+      await (needsBinding ? connectWithBinding(client) : client.connect());
       return session;
     } catch (thrown) {
       session?.close();
-      if (address.sslmode === "prefer" && messageOf(thrown).includes("does not support SSL")) {
-        return await Session.open({ ...address, sslmode: "disable" }, timeoutMs);
+      const mayBePlain = ["allow", "prefer"].includes(address.sslmode);
+      if (mayBePlain && messageOf(thrown).includes("does not support SSL")) {
+        return await Session.#connect({ ...address, sslmode: "disable" }, timeoutMs);
       }
       if (thrown instanceof pg.DatabaseError) thrown.message = hideUser(thrown.message, address);
       throw toDatabaseError(thrown);
     }
+  }
+
+  /** Behind a pooler, two clients must each keep a process of their own, however their queries alternate. Closes `other`. */
+  async #checkSessionMode(other: Session): Promise<void> {
+    const pids = new Map<number | undefined, Session>();
+    try {
+      for (const turn of "aabbababaabbabab") {
+        const session = turn === "a" ? this : other;
+        const [found] = await session.query<{ pid: number }>("SELECT pg_backend_pid() AS pid");
+        const owner = pids.get(found?.pid) ?? session;
+        pids.set(found?.pid, session);
+        if (owner === session && pids.size === new Set(pids.values()).size) continue;
+        throw new DatabaseError(
+          "the pooler is in transaction mode, in which the relay cannot keep its lock. Use session mode, or connect directly",
+          "setup",
+        );
+      }
+    } finally {
+      other.close();
+    }
+  }
+
+  /** Sets the start-up options that a pooler has refused or dropped. */
+  async #applySettings(options: string): Promise<void> {
+    const settings = [...options.matchAll(SETTING)];
+    await this.query(
+      "SELECT set_config(name, value, false) FROM unnest($1::text[], $2::text[]) s (name, value)",
+      [
+        settings.map(([, name = ""]) => name.replaceAll("-", "_")),
+        settings.map(([, , value = ""]) => value.replace(/\\(.)/gs, "$1")),
+      ],
+    );
   }
 
   /** @param name prepares the statement under this name @throws {DatabaseError} */
@@ -95,6 +183,34 @@ export class Session {
   }
 }
 
+/** The driver uses channel binding if the server offers it, but does not insist on it. */
+async function connectWithBinding(client: pg.Client): Promise<void> {
+  const { connection } = client;
+  const refusal = new DatabaseError(
+    "channel_binding=require needs TLS and SCRAM authentication, which the server did not offer",
+    "access",
+  );
+  let state: "waiting" | "refused" | "bound" = "waiting";
+  // These listeners precede those of the driver, which then cannot send the password.
+  const refuse = () => {
+    state = "refused";
+    connection.stream.destroy();
+  };
+  connection.on("authenticationCleartextPassword", refuse);
+  connection.on("authenticationMD5Password", refuse);
+  connection.on("authenticationSASL", ({ mechanisms }: { mechanisms: string[] }) => {
+    if (!mechanisms.includes("SCRAM-SHA-256-PLUS")) refuse();
+  });
+  // The driver fails unless this message has the server's signature.
+  connection.on("authenticationSASLFinal", () => {
+    if (state === "waiting") state = "bound";
+  });
+  await client.connect().catch((error: unknown) => {
+    throw state === "refused" ? refusal : error;
+  });
+  if ((state as string) !== "bound") throw refusal;
+}
+
 /** PostgreSQL quotes the user that it refuses, which contains the password if a URL was mistyped. */
 function hideUser(message: string, { user }: DatabaseAddress): string {
   if (user === "") return message;
@@ -106,16 +222,22 @@ function hideUser(message: string, { user }: DatabaseAddress): string {
 }
 
 function toDatabaseError(thrown: unknown): DatabaseError {
+  if (thrown instanceof DatabaseError) return thrown;
   const code = platformCode(thrown) ?? "";
   // The error for a host with several addresses has no message.
   const message = messageOf(thrown) || code;
   if (message.includes("client password must be")) {
     return new DatabaseError("a password is required. Set PGPASSWORD", "access");
   }
-  if (/^28|^42501|CERT|SIGNATURE/.test(code) || message.includes("does not support SSL")) {
+  // PgBouncer has one SQLSTATE for all errors, including an outage of the database.
+  const refusal = /does not support SSL|authentication failed|SSL required|no such user/;
+  if (/^28|^42501|CERT|SIGNATURE|PROTOCOL_VERSION/.test(code) || refusal.test(message)) {
     return new DatabaseError(message, "access");
   }
-  // The SQLSTATEs of an unknown database, an unknown column or setting, and a pooler's refusal of the options.
-  const isSetup = thrown instanceof CommandError || /^3D|^42|^08P01/.test(code);
+  // These SQLSTATEs stand for an unknown database, column or setting, and for a table that rejects the relay's statements.
+  const isSetup =
+    thrown instanceof CommandError ||
+    /^(0A|22|23|3D|42|55000|P0001|ERR_OSSL)/.test(code) ||
+    /unsupported startup parameter|no such database/.test(message);
   return new DatabaseError(message, isSetup ? "setup" : undefined);
 }

@@ -16,6 +16,36 @@ test("the URL takes precedence over the variables, which fill in the rest", () =
   assert.throws(() => readDatabaseAddress("postgres://", { PGSSLCRL: "x" }), /not supported/);
 });
 
+test("a parameter that selects a server or asks for a check is never ignored", () => {
+  for (const parameter of [
+    ...[
+      "sslcrl=a",
+      "sslcrldir=a",
+      "require_auth=md5",
+      "requirepeer=a",
+      "requiressl=1",
+      "service=a",
+    ],
+    ...["passfile=a", "gssencmode=require", "sslcertmode=require", "sslsni=0", "krbsrvname=a"],
+    ...["sslcert=ca.pem", "sslkey=a", "sslidentity=a.p12", "sslfactory=a", "socketFactory=a"],
+    ...["target_session_attrs=standby", "targetServerType=secondary", "sslaccept=yes", "ssl=yes"],
+    ...["ssl=true&sslmode=prefer", "sslaccept=strict&sslmode=disable", "sslnegotiation=direct"],
+    ...["ssl_max_protocol_version=TLSv1.1", "hostaddr=db", "port=1,2", "misspelled=1"],
+  ]) {
+    const name = new RegExp(`\\b${parameter.replace(/=.*/, "")}\\b`);
+    assert.throws(() => readDatabaseAddress(`postgres://a:b@db/shop?${parameter}`, {}), name);
+  }
+  assert.throws(
+    () => readDatabaseAddress("postgres://", { PGGSSENCMODE: "require" }),
+    /gssencmode/,
+  );
+  const modeOf = (url: string) => readDatabaseAddress(url, {}).sslmode;
+  assert.equal(modeOf("postgres://db/shop?ssl=true"), "require");
+  assert.equal(modeOf("jdbc:postgresql://db/shop?ssl=true"), "verify-full");
+  assert.equal(modeOf("postgresql+asyncpg://db/shop?ssl=verify-full"), "verify-full");
+  assert.equal(modeOf("postgres://db/shop?sslmode=require&sslaccept=strict"), "verify-full");
+});
+
 test("a wrong command line is refused without quoting the password", async () => {
   const url = "postgres://app:hunter2@127.0.0.1:1/shop";
   for (const args of [
@@ -28,7 +58,8 @@ test("a wrong command line is refused without quoting the password", async () =>
     ["relay", url, `--server=${url}`],
     ["relay", url, "--table", 'a"; DROP TABLE b'],
     ["relay", url, "--timeout", "0s"],
-    ["relay", "user=app password=hunter2"],
+    ["relay", "user=app password=my hunter2"],
+    ["relay", "user=app password=my hunter2=x"],
     ["relay", "postgres://localhost:1/hunter2@127.0.0.1/shop"],
     ["relay", "postgres://localhost:hunter2"],
     ["relay", url.replace("@", "%@")],
@@ -36,7 +67,7 @@ test("a wrong command line is refused without quoting the password", async () =>
     ["relay", `${url}?password=a&hunter2`],
     ["relay", `${url}?sslmode=verify`],
     ["relay", `${url}?sslmode=verify-ca`],
-    ["relay", `${url}?channel_binding=require`],
+    ["relay", `${url}?channel_binding=require&sslmode=disable`],
   ]) {
     const { code, stderr } = await runCli(args);
     assert.equal(code, 2, `${args}: ${stderr}`);

@@ -9,7 +9,7 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
-import { FIRST_ORDER_KEY, Outbox } from "../../../src/cli/relay/outbox.ts";
+import { FIRST_POSITION, Outbox } from "../../../src/cli/relay/outbox.ts";
 import { Session } from "../../../src/cli/relay/session.ts";
 import { PROGLOG } from "../../support/child-process/cli.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
@@ -79,6 +79,14 @@ test("keys, values, headers and times arrive unchanged", async (t) => {
   await insert("''", "'\\x00ff'");
   await untilRows(0);
   assert.deepEqual((await values()).slice(3), ["\xc3\xa9", "\x00\xff"]);
+  await sql("ALTER TABLE proglog_outbox ALTER value TYPE jsonb USING 'null'");
+  await insert("'a'", `'{"n":9007199254740993}'`);
+  await insert("'a'", "to_jsonb(n || repeat('x', 400000))", 4);
+  await untilRows(0);
+  const [object, ...strings] = (await values()).slice(5);
+  assert.equal(object, '{"n": 9007199254740993}');
+  const expected = numbers(4).map((n) => `"${n}${"x".repeat(400_000)}"`);
+  assert.ok(strings.join() === expected.join());
 });
 
 test("a bad row stays with its error, and holds back only its key", async (t) => {
@@ -88,8 +96,6 @@ test("a bad row stays with its error, and holds back only its key", async (t) =>
     [`'${topic}', 'x', '{"a": 1}', NULL`, /values are strings/],
     [`'${topic}', 'x', '[]', NULL`, /JSON object/],
     [`'${topic}', 'x', NULL, 'infinity'`, /too far/],
-    [`'${topic}', 'x', NULL, '9999-01-01'`, /too far|not_before|max-delay/],
-    [`'${topic}', 'x', NULL, now() + '1 year'`, /--max-delay/],
     [`'${topic}', repeat('x', 1100000), NULL, NULL`, /--max-record-bytes/],
     [`'${topic}', repeat('x', 8388600), NULL, NULL`, /limit|larger|at most/],
     [`'${topic}', repeat('x', 20000000), NULL, NULL`, /appends at most/],
@@ -115,6 +121,56 @@ test("a bad row stays with its error, and holds back only its key", async (t) =>
   await untilRows(bad.length - 2);
   assert.deepEqual((await values()).slice(-2), ["corrected", "behind"]);
   assert.equal((await values("missing")).length, 31);
+});
+
+test("rows that are not due hold back nothing, and are appended once max-delay allows it", async (t) => {
+  const { start, sql, topic, insert, untilRows, values } = await setUp(
+    t,
+    "--max-record-bytes 2KiB",
+  );
+  const insertLater = (value: string, time: string, count = 1) =>
+    sql(`INSERT INTO proglog_outbox (topic, key, value, not_before)
+      SELECT '${topic}', 'ann', ${value}, ${time} FROM generate_series(1, ${count}) n`);
+  await insertLater("'reminder'", "now() + '2 years' - n * interval '1 hour'", 3_000);
+  await insertLater("'last day'", "'9999-01-01'");
+  await insertLater("'never'", "'infinity'");
+  await insertLater("repeat('x', 3000)", "now() + '1 day'", 20);
+  await insert("'ann'", "1");
+  const relay = start();
+  await untilRows(0, "not_before IS NULL");
+  await untilRows(3_000, "held AND value = 'reminder' AND error IS NULL");
+  await relay.says(/wait in the table until they are due within its max-delay of 30d/);
+  const { now } = (await sql("SELECT pg_current_xact_id()::text AS now"))[0] ?? {};
+  const rewritten = (where: string) =>
+    sql(`SELECT FROM proglog_outbox WHERE xmin::text::bigint > ${now} AND ${where}`);
+  await insert("'ann'", "2");
+  await untilRows(0, "not_before IS NULL");
+  // A retry pass reaches this row after all reminders.
+  await eventually("a retry", async () => (await rewritten("id = 3022")).length > 0);
+  assert.ok((await rewritten("value = 'reminder'")).length < 1_500);
+
+  await sql("UPDATE proglog_outbox SET not_before = now() + '29 days' WHERE id = 3000");
+  await untilRows(0, "id = 3000");
+  assert.deepEqual(await values(), ["1", "2", "reminder"]);
+  // A refused row that has become due holds back its key.
+  await sql("UPDATE proglog_outbox SET not_before = now() WHERE id = 3022");
+  await insert("'ann'", "3");
+  await insert("'bob'", "4");
+  await untilRows(0, "key = 'bob'");
+  await untilRows(1, "value = '3'");
+  await sql("DELETE FROM proglog_outbox WHERE id = 3022");
+  await untilRows(0, "value = '3'");
+});
+
+test("rows without keys are spread over the partitions", async (t) => {
+  const { start, insert, topic, untilRows, values } = await setUp(t, "--partitions 4");
+  await insert("NULL", "n", 800);
+  start();
+  await untilRows(0);
+  for (const partition of [0, 1, 2, 3]) {
+    const { length } = await values(`${topic}~${partition}`);
+    assert.ok(length > 100 && length < 300, `${length} rows are in partition ${partition}`);
+  }
 });
 
 test("the backlog of a blocked key is written once, and continues in order", async (t) => {
@@ -222,7 +278,7 @@ test("no statement scans the backlog, although the statistics say that the table
     const page = await outbox.read([]);
     await outbox.mark(page, { held: true });
     await outbox.delete(await outbox.read([]));
-    await outbox.release(FIRST_ORDER_KEY, 500);
+    await outbox.release(FIRST_POSITION, 500, () => false);
     const [read] = await session.query<{ count: string }>(
       `SELECT seq_tup_read + idx_tup_fetch AS count FROM pg_stat_xact_user_tables
        WHERE relname = 'proglog_outbox'`,
@@ -286,13 +342,17 @@ test("the relay follows a topic that grows, or is created again with other parti
 });
 
 test("an append that times out is reported as unconfirmed, and is appended once", async (t) => {
-  const { postgres, server, start, insert, untilRows, values } = await setUp(t);
+  const { postgres, server, start, insert, insertSql, untilRows, values } = await setUp(t);
   const proxy = await startProxy(t, server.address);
-  const relay = start([postgres.url(), "--server", proxy.address, "--timeout", "2s"]);
+  const relay = start([postgres.url(), "--server", proxy.address, "--timeout", "1s"]);
   await insert("'a'", "1");
   await untilRows(0);
+  // The relay releases its lock three seconds after it has lost the server.
+  const writer = await postgres.connect();
+  await writer.query(`BEGIN; ${insertSql("'a'", "1 + n", 2_500)}`);
   proxy.hold();
-  await insert("'a'", "1 + n", 2_500);
+  await writer.query("COMMIT");
+  await writer.end();
   await untilRows(1_000, "error LIKE '%unconfirmed%'");
   await untilRows(0, "held");
   await relay.says(/Cannot append to/);
@@ -330,10 +390,11 @@ test("a relay that is cut off from PostgreSQL appends nothing, even with the new
   const { postgres, server, start, sql, insert, untilRows, values } = await setUp(t);
   const toServer = await startProxy(t, server.address);
   const toDatabase = await startProxy(t, `127.0.0.1:${postgres.port}`);
-  toServer.hold();
-  await insert("'a'", "1");
   const url = `postgres://postgres@${toDatabase.address}/postgres`;
   const isolated = start([url, "--server", toServer.address, "--timeout", "8s"]);
+  await isolated.says(/Relaying/);
+  toServer.hold();
+  await insert("'a'", "1");
   await eventually("the request", () => toServer.heldCount() > 0);
   toDatabase.hold();
   await sql("UPDATE proglog_outbox SET record_id = gen_random_uuid()");
