@@ -55,6 +55,18 @@ services:
     volumes:
       - data-2:/var/lib/proglog
 
+  # A relay for a PostgreSQL outbox table. To run it, set DATABASE_URL, and add `--profile relay`.
+  relay:
+    profiles: [relay]
+    build:
+      context: .
+      dockerfile: Containerfile
+    command: [relay]
+    environment:
+      DATABASE_URL: ${DATABASE_URL:-}
+      PROGLOG_SERVER: proglog-0:8400,proglog-1:8400,proglog-2:8400
+    restart: on-failure
+
 volumes:
   data-0:
   data-1:

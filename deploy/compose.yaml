@@ -24,5 +24,17 @@ services:
       - data:/var/lib/proglog
     stop_grace_period: 45s
 
+  # A relay for a PostgreSQL outbox table. To run it, set DATABASE_URL, and add `--profile relay`.
+  relay:
+    profiles: [relay]
+    build:
+      context: .
+      dockerfile: Containerfile
+    command: [relay]
+    environment:
+      DATABASE_URL: ${DATABASE_URL:-}
+      PROGLOG_SERVER: proglog:8400
+    restart: on-failure
+
 volumes:
   data:

@@ -5,7 +5,7 @@ groups:
       # Use a separate job for each cluster. The first half of the expression works with any job name, and for one day
       # after service discovery has dropped the targets. The second half works for as long as the targets are listed.
       - alert: ProglogAllServersDown
-        expr: (count by (job) (last_over_time(proglog_cluster_has_leader[1d])) unless count by (job) (proglog_cluster_has_leader)) or max by (job) (up{job=~".*proglog.*"}) == 0
+        expr: (count by (job) (last_over_time(proglog_cluster_has_leader[1d])) unless count by (job) (proglog_cluster_has_leader)) or max by (job) (up{job=~".*proglog.*", job!~".*proglog-relay.*"}) == 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -282,3 +282,40 @@ groups:
         annotations:
           summary: "Records on {{ $labels.instance }} have append times {{ $value | humanizeDuration }} in the future, so a clock is or was wrong."
           description: "Synchronize the clocks of all servers with NTP. Retention by age is delayed until the clock reaches those times."
+      # Scrape the relays in a job whose name contains `proglog-relay`. A relay that exits at each start has only `up`.
+      - alert: ProglogRelayDown
+        expr: (count by (job, database, table) (last_over_time(proglog_relay_active[1d])) unless count by (job, database, table) (proglog_relay_active == 1)) or (max by (job) (up{job=~".*proglog-relay.*"}) == 0 unless on (job) last_over_time(proglog_relay_active[1d]))
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "No relay of job {{ $labels.job }} is active for the outbox table {{ $labels.table }}."
+          description: "Read the logs of the relays, which name what they cannot reach, or which credentials are refused. The rows wait in the table."
+      - alert: ProglogRelayNotReady
+        expr: max by (job, instance) (proglog_relay_ready or up{job=~".*proglog-relay.*"} == 0) == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The relay {{ $labels.instance }} is down, or cannot append."
+          description: "Read its log. Until it has recovered, it cannot take over from another relay."
+      # The second part serves tables without created_at, and the third a backlog that cannot be counted.
+      - alert: ProglogRelayBehind
+        expr: max by (job, database, table) (proglog_relay_backlog_age_seconds) > 300 or (max by (job, database, table) (min_over_time(proglog_relay_backlog_rows[5m])) > 0 and sum by (job, database, table) (rate(proglog_relay_appended_rows_total[5m])) == 0 unless count by (job, database, table) (proglog_relay_backlog_age_seconds)) or (max by (job, database, table) (proglog_relay_active) == 1 unless count by (job, database, table) (proglog_relay_backlog_rows))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Rows of the outbox table {{ $labels.table }} have waited for more than 5 minutes, or cannot be counted."
+          description: "Read the log of the active relay, and look for rows whose column `error` is set."
+      - alert: ProglogRelayRowsRefused
+        expr: max by (job, database, table) (proglog_relay_refused_rows) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} rows of the outbox table {{ $labels.table }} cannot be appended."
+          description: "Read the column `error` of these rows. Remove the cause, or correct or delete each row, because it holds back its key."
+      - alert: ProglogRelayTableDiffers
+        expr: max by (job, database, table) (proglog_relay_table_differences) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The outbox table {{ $labels.table }} differs from the one that the relay expects."
+          description: "Run the SQL that the relay has printed in its log, and keep your migrations from changing the table."

@@ -12,6 +12,7 @@ const OUT = "test/system/install/kubernetes";
 const KINDS = {
   "service-v1": "io.k8s.api.core.v1.Service",
   "statefulset-apps-v1": "io.k8s.api.apps.v1.StatefulSet",
+  "deployment-apps-v1": "io.k8s.api.apps.v1.Deployment",
   "poddisruptionbudget-policy-v1": "io.k8s.api.policy.v1.PodDisruptionBudget",
 } as const;
 

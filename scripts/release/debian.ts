@@ -13,6 +13,8 @@ import {
 import { dirname, join } from "node:path";
 import { create } from "tar";
 
+const UNITS = ["proglog.service", "proglog-relay.service"];
+
 const CONTROL_FILES: Readonly<Record<string, string>> = {
   conffiles: "/etc/proglog/proglog.toml\n",
   // It starts and restarts nothing: a server may need its configuration first, and the servers of a
@@ -23,13 +25,17 @@ if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 `,
   prerm: `#!/bin/sh
 set -e
-if [ "$1" = remove ] && [ -d /run/systemd/system ]; then systemctl disable --now proglog.service; fi
+if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
+  for unit in ${UNITS.join(" ")}; do systemctl disable --now "$unit"; done
+fi
 `,
   // A package that is not configured is removed without its prerm.
   postrm: `#!/bin/sh
 set -e
 if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
-  if systemctl is-active --quiet proglog.service; then systemctl stop proglog.service; fi
+  for unit in ${UNITS.join(" ")}; do
+    if systemctl is-active --quiet "$unit"; then systemctl stop "$unit"; fi
+  done
   systemctl daemon-reload
 fi
 `,
@@ -38,7 +44,9 @@ fi
 /** Where the files of a release archive go. */
 const PLACES: Readonly<Record<string, string>> = {
   proglog: "usr/bin/proglog",
-  "examples/proglog.service": "usr/lib/systemd/system/proglog.service",
+  ...Object.fromEntries(
+    UNITS.map((unit) => [`examples/${unit}`, `usr/lib/systemd/system/${unit}`]),
+  ),
   "examples/proglog.toml": "etc/proglog/proglog.toml",
   "completions/proglog.bash": "usr/share/bash-completion/completions/proglog",
   "completions/proglog.zsh": "usr/share/zsh/vendor-completions/_proglog",
@@ -71,8 +79,10 @@ export async function writeDeb(
     mkdirSync(dirname(join(root, to)), { recursive: true });
     cpSync(join(unpacked, from), join(root, to), { recursive: true });
   }
-  const unit = join(root, "usr/lib/systemd/system/proglog.service");
-  writeFileSync(unit, readFileSync(unit, "utf8").replace("/usr/local/bin/", "/usr/bin/"));
+  for (const name of UNITS) {
+    const unit = join(root, "usr/lib/systemd/system", name);
+    writeFileSync(unit, readFileSync(unit, "utf8").replace("/usr/local/bin/", "/usr/bin/"));
+  }
   mkdirSync(control);
   const description = `Package: proglog
 Version: ${version}
@@ -86,7 +96,7 @@ Description: Durable, replicated commit log
  proglog stores ordered streams of records in topics, on a single server or a
  replicated cluster. Clients append and read records over gRPC, gRPC-Web,
  Connect or plain HTTP. This package contains the server, the command-line
- client and a systemd unit.
+ client and systemd units.
 `;
   writeFileSync(join(control, "control"), description);
   for (const [name, text] of Object.entries(CONTROL_FILES)) {

@@ -62,7 +62,9 @@ async function writeCompanions(dir: string): Promise<void> {
     writeFileSync(join(dir, "completions", `proglog.${shell}`), text);
   }
   mkdirSync(join(dir, "examples"));
-  copyFileSync("deploy/systemd/proglog.service", join(dir, "examples/proglog.service"));
+  for (const unit of ["proglog.service", "proglog-relay.service"]) {
+    copyFileSync(join("deploy/systemd", unit), join(dir, "examples", unit));
+  }
   copyFileSync("deploy/prometheus/alerts.yml", join(dir, "examples/alerts.yml"));
   copyFileSync("deploy/proglog.toml", join(dir, "examples/proglog.toml"));
   for (const [name, text] of Object.entries(await protoFiles())) {

@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { COMMANDS } from "../../src/cli/main.ts";
+import { RELAY_METRICS } from "../../src/cli/relay/metrics.ts";
 import { METRIC_TABLES } from "../../src/server/server.ts";
 
 const ALERTS = readFileSync("deploy/prometheus/alerts.yml", "utf8");
@@ -15,7 +16,7 @@ const DASHBOARD = readFileSync("deploy/grafana/proglog.json", "utf8");
 
 /** Names and labels as Prometheus has them; of a histogram those of its series. */
 const METRICS = new Map<string, readonly string[]>();
-for (const [name, { kind, labels = [] }] of METRIC_TABLES.flatMap((table) =>
+for (const [name, { kind, labels = [] }] of [...METRIC_TABLES, RELAY_METRICS].flatMap((table) =>
   Object.entries(table),
 )) {
   const known = labels.map((label) => label.replaceAll(".", "_"));
@@ -53,7 +54,10 @@ test("every alert is about metrics that exist, and says what to do", () => {
     assert.match(alert, /^ +summary: ".+\."$/m, alert);
     assert.match(alert, /^ +description: "[A-Z].+\."$/m, alert);
     for (const [, label = ""] of alert.matchAll(/\$labels\.(\w+)/g)) {
-      assert.ok([...TARGET_LABELS, "server_id", "topic", "group", "owner"].includes(label), alert);
+      assert.ok(
+        [...TARGET_LABELS, "server_id", "topic", "group", "owner", "table"].includes(label),
+        alert,
+      );
     }
   }
   const names = new Set(COMMANDS.map(({ words }) => words.join(" ")));
@@ -62,15 +66,17 @@ test("every alert is about metrics that exist, and says what to do", () => {
   }
 });
 
-test("systemd accepts the unit", (t) => {
+test("systemd accepts the units", (t) => {
   const dir = mkdtempSync(join(tmpdir(), "proglog-unit-"));
   t.after(() => rmSync(dir, { recursive: true, force: true }));
-  const unit = readFileSync("deploy/systemd/proglog.service", "utf8");
-  const file = join(dir, "proglog.service");
-  // It must name a program that is there.
-  writeFileSync(file, unit.replace("/usr/local/bin/proglog", process.execPath));
-  const { status, stderr } = spawnSync("systemd-analyze", ["verify", file], { encoding: "utf8" });
-  assert.deepEqual([status, stderr], [0, ""]);
+  for (const name of ["proglog.service", "proglog-relay.service"]) {
+    const unit = readFileSync(`deploy/systemd/${name}`, "utf8");
+    const file = join(dir, name);
+    // It must name a program that is there.
+    writeFileSync(file, unit.replace("/usr/local/bin/proglog", process.execPath));
+    const { status, stderr } = spawnSync("systemd-analyze", ["verify", file], { encoding: "utf8" });
+    assert.deepEqual([status, stderr], [0, ""]);
+  }
 });
 
 test("every panel of the dashboard is about metrics that exist", () => {

@@ -70,3 +70,21 @@ podAnnotations: {}
 # Whether to schedule the servers on different Kubernetes nodes, so that a node failure affects only one server. One of
 # preferred, required or none.
 antiAffinity: preferred
+
+# Relays for a PostgreSQL outbox table. See docs/guides/postgresql.md. Port 8410 of each pod serves its metrics.
+relay:
+  # The name of a Secret with the relay's variables: DATABASE_URL, and PROGLOG_TOKEN if the servers need one. If this is
+  # empty, no relay runs.
+  secretName: ""
+  # The name of a Secret with a client certificate in tls.crt and tls.key. It is required if tls.clientAuth is `require`.
+  tlsSecretName: ""
+  # One is active, and the others stand by.
+  replicas: 2
+  # For example, --table=shop.outbox.
+  extraArgs: []
+  # Use these for the CA of the database.
+  extraVolumes: []
+  extraVolumeMounts: []
+  podAnnotations: {}
+  # If this is empty, each relay requests 100m and 256Mi, and has a memory limit of 512Mi.
+  resources: {}

@@ -35,4 +35,5 @@ test("promtool finds nothing to say about /metrics", async (t: TestContext) => {
 test("every alert fires when all is wrong, and none when all is well", () => {
   check(["check", "rules", "deploy/prometheus/alerts.yml"]);
   check(["test", "rules", "test/system/clients/prometheus/alerts.yml"]);
+  check(["test", "rules", "test/system/clients/prometheus/relay-alerts.yml"]);
 });

@@ -1,6 +1,6 @@
 // @tiers ci
 // @runtimes node
-// @needs helm kubeconform root ip curl
+// @needs helm kubeconform root ip curl postgres
 // @schedule own-process
 
 import assert from "node:assert/strict";
@@ -8,11 +8,14 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
+import { createTableSql } from "../../../src/cli/relay/schema.ts";
+import { Postgres } from "../../support/postgres.ts";
 import { outside } from "./first-record.ts";
 
 const CHART = "deploy/helm/proglog";
 const IMAGE = "image.repository=example.com/proglog";
 const SECRETS = "tls.secretName=certificates,clusterSecretName=cluster";
+const RELAY = "relay.secretName=outbox,relay.tlsSecretName=client";
 const PROGRAM = resolve("dist/proglog");
 const DOMAIN = "log-proglog.default.svc.cluster.local";
 
@@ -27,13 +30,19 @@ test("what the chart makes is valid for Kubernetes", () => {
   const variants = [
     [],
     [SECRETS, "antiAffinity=required,storage.className=fast,resources.requests.memory=1Gi"],
+    ["relay.secretName=outbox"],
+    [
+      RELAY,
+      SECRETS,
+      "relay.extraVolumes[0].name=a,relay.podAnnotations.a=b,relay.extraArgs[0]=--table=a",
+    ],
     [
       "replicas=1,antiAffinity=none,nodeSelector.disk=ssd,podAnnotations.a=b,imagePullSecrets[0].name=x",
     ],
   ];
   for (const values of variants) {
     // One server has no majority to keep, and so no hook.
-    const count = values[0]?.startsWith("replicas=1") ? 4 : 5;
+    const count = values[0]?.startsWith("replicas=1") ? 4 : values[0]?.startsWith("relay.") ? 6 : 5;
     const { stdout, status } = spawnSync(
       "kubeconform",
       ["-strict", "-summary", "-schema-location", schemas],
@@ -66,6 +75,7 @@ test("values become settings, and wrong ones are refused with their names", () =
     [`${IMAGE},replicas=0`, /replicas/],
     [`${IMAGE},replica=3`, /replica/],
     [`${IMAGE},tls.secretName=a,tls.clientAuth=request`, /requires clusterSecretName/],
+    [`${IMAGE},tls.secretName=a,relay.secretName=b`, /requires relay.tlsSecretName/],
   ] as const) {
     const refused = spawnSync("helm", ["template", CHART, "--set", set], { encoding: "utf8" });
     assert.notEqual(refused.status, 0);
@@ -132,9 +142,19 @@ test("a server takes the arguments of every variant", (t) => {
 
 const ISOLATED = ["--mount", "--net", "--pid", "--fork", "--kill-child"] as const;
 
-test("the servers of the chart become a cluster with mutual TLS, and their probes answer", (t) => {
+test("the servers of the chart become a cluster with mutual TLS, its relay appends, and their probes answer", async (t) => {
   const dir = outside(t);
   writeSecrets(dir);
+  const postgres = await Postgres.start("fsync=off");
+  t.after(() => postgres.close());
+  await postgres.query(`${createTableSql("proglog_outbox")}
+    INSERT INTO proglog_outbox (topic, value) VALUES ('default', 'hello')`);
+  const deployment = render(SECRETS, RELAY)
+    .split("---")
+    .find((part) => part.includes("kind: Deployment"));
+  const relay = argumentsOf(dir, 0, deployment ?? "")
+    .join(" ")
+    .replace(/\/(ca|client)\//g, "/tls/");
   const pods = [0, 1, 2, 3];
   const names = pods.map((pod) => `127.0.0.${pod + 1} log-proglog-${pod}.${DOMAIN}\n`);
   writeFileSync(join(dir, "hosts"), names.join(""));
@@ -147,7 +167,8 @@ for address in ${pods.map((pod) => `127.0.0.${pod + 1}`).join(" ")}; do
 done
 export PROGLOG_SERVER=https://log-proglog-3.${DOMAIN}:8400
 tls="--tls-ca ${dir}/tls/ca.crt --client-cert ${dir}/tls/tls.crt --client-key ${dir}/tls/tls.key"
-echo hello | "$PROGLOG" produce default $tls 2>/dev/null
+PGHOST=${postgres.dir} PGPORT=${postgres.port} PGUSER=postgres "$PROGLOG" relay ${relay} &
+until "$PROGLOG" health 127.0.0.1:8410 >/dev/null 2>&1; do sleep 0.5; done
 "$PROGLOG" consume default --follow -n 1 $tls
 "$PROGLOG" cluster servers -o json $tls | grep -c log-proglog-
 `;

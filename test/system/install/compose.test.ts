@@ -1,11 +1,13 @@
 // @tiers release
 // @runtimes node
-// @needs root ip kcat docker-compose
+// @needs root ip kcat docker-compose postgres
 // @schedule real-timers
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { createTableSql } from "../../../src/cli/relay/schema.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
+import { Postgres } from "../../support/postgres.ts";
 import { ComposeProject, PROGLOG } from "./compose/project.ts";
 
 // Goal: with the Compose files as they are shipped, clients work on the host and in containers, although neither can
@@ -127,3 +129,19 @@ test("three servers serve the host and the containers through a failover", async
   for (const side of [outside, inside])
     await eventually("the addresses", succeeds(side.checkAddresses));
 });
+
+for (const file of ["deploy/compose.yaml", "deploy/compose.cluster.yaml"]) {
+  test(`the relay of ${file} passes the image's health check, and moves a row`, async (t) => {
+    const postgres = await Postgres.start("fsync=off");
+    t.after(() => postgres.close());
+    await postgres.query(`${createTableSql("proglog_outbox")}
+      INSERT INTO proglog_outbox (topic, value) VALUES ('default', 'mail')`);
+    // A Unix socket is reachable from every network namespace.
+    const DATABASE_URL = `postgres://postgres@/postgres?host=${postgres.dir}&port=${postgres.port}`;
+    const project = new ComposeProject(t, file, { COMPOSE_PROFILES: "relay", DATABASE_URL });
+    await project.up();
+    assert.equal(await project.run("relay", [PROGLOG, "health"]), "active\n");
+    const consume = [PROGLOG, "consume", "default", "--follow", "-n", "1"];
+    assert.equal(await project.run("relay", consume), "mail\n");
+  });
+}

@@ -24,7 +24,7 @@ esac
 
 async function makePackage(dir: string): Promise<string> {
   const unpacked = join(dir, "unpacked");
-  cpSync("deploy/systemd/proglog.service", join(unpacked, "examples/proglog.service"));
+  cpSync("deploy/systemd", join(unpacked, "examples"), { recursive: true });
   cpSync("deploy/proglog.toml", join(unpacked, "examples/proglog.toml"));
   const shells = ["bash", "zsh", "fish"].map((shell) => `completions/proglog.${shell}`);
   for (const name of ["NOTICE", "LICENSE", "LICENSES.txt", "api/buf.yaml", ...shells]) {
@@ -66,7 +66,7 @@ test("the server runs through an upgrade, and ends with its package", async (t) 
   const removed = dpkg("--remove", "proglog");
   assert.match(
     removed,
-    /^disable --now proglog.service\n(.*\n)*daemon-reload\nthe server is stopped$/,
+    /^disable --now proglog.service\ndisable --now proglog-relay.service\n(.*\n)*daemon-reload\nthe server is stopped$/,
   );
   // As after an upgrade that was given up at a question about the configuration.
   dpkg("--install", file);

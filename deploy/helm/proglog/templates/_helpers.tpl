@@ -41,7 +41,6 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{/* The spec of a pod that runs commands against the servers, without its containers. */}}
 {{- define "proglog.clientPod" -}}
-restartPolicy: Never
 automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:

@@ -18,6 +18,7 @@ metadata:
     helm.sh/hook: {{ ternary "pre-upgrade,pre-rollback" "pre-rollback" .Release.IsUpgrade }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
+  restartPolicy: Never
   {{- include "proglog.clientPod" . | nindent 2 }}
   containers:
     {{- range $server := until (min $count $last | int) }}

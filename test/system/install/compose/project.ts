@@ -25,8 +25,8 @@ exec "$@"`;
 interface Service {
   readonly command: readonly string[] | null;
   readonly environment: Readonly<Record<string, string>>;
-  readonly ports: readonly Readonly<Record<"host_ip" | "published" | "target", string>>[];
-  readonly volumes: readonly Readonly<Record<"source" | "target", string>>[];
+  readonly ports?: readonly Readonly<Record<"host_ip" | "published" | "target", string>>[];
+  readonly volumes?: readonly Readonly<Record<"source" | "target", string>>[];
 }
 
 export interface Running {
@@ -46,8 +46,10 @@ export class ComposeProject {
   readonly #children: ChildProcess[] = [];
   readonly #containers = new Map<string, Running>();
 
-  constructor(t: TestContext, file: string) {
-    const config = execFileSync("docker-compose", ["-f", file, "config", "--format", "json"]);
+  constructor(t: TestContext, file: string, variables: Record<string, string> = {}) {
+    const config = execFileSync("docker-compose", ["-f", file, "config", "--format", "json"], {
+      env: { ...process.env, ...variables },
+    });
     this.#services = JSON.parse(`${config}`).services;
     this.#network = ClusterNetwork.make();
     t.after(async () => {
@@ -64,7 +66,7 @@ export class ComposeProject {
     this.#network.add("outside");
     this.#network.part(["outside"], names);
     const ports = Object.entries(this.#services).flatMap(([name, service]) =>
-      service.ports.map((port) => ({
+      (service.ports ?? []).map((port) => ({
         published: `${port.host_ip}:${port.published}`,
         socket: join(this.#dir, `${port.published}.sock`),
         target: `${this.#network.addressOf(name)}:${port.target}`,
@@ -125,7 +127,7 @@ export class ComposeProject {
 
   #invocation(place: string, command: readonly string[]) {
     const service = this.#services[place];
-    const { source = "", target = "" } = service?.volumes[0] ?? {};
+    const { source = "", target = "" } = service?.volumes?.[0] ?? {};
     const volume = join(this.#dir, source);
     mkdirSync(volume, { recursive: true });
     // `ip netns exec` also creates a mount namespace.

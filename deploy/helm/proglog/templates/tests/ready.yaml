@@ -7,6 +7,7 @@ metadata:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
+  restartPolicy: Never
   {{- include "proglog.clientPod" . | nindent 2 }}
   containers:
     {{- range $server := until (include "proglog.founders" . | int) }}
