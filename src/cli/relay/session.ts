@@ -230,7 +230,8 @@ function toDatabaseError(thrown: unknown): DatabaseError {
     return new DatabaseError("a password is required. Set PGPASSWORD", "access");
   }
   // PgBouncer has one SQLSTATE for all errors, including an outage of the database.
-  const refusal = /does not support SSL|authentication failed|SSL required|no such user/;
+  const refusal =
+    /does not support SSL|authentication failed|SSL required|no such user|alert protocol version/;
   if (/^28|^42501|CERT|SIGNATURE|PROTOCOL_VERSION/.test(code) || refusal.test(message)) {
     return new DatabaseError(message, "access");
   }
