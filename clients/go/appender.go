@@ -124,7 +124,8 @@ type appender struct {
 	queues         map[int]*partitionQueue
 	runningQueues  int
 	// turn is the partition that takes the records without a key.
-	turn int
+	turn       int
+	turnLength turnLength
 	// memoryBytes covers all entries that have not finished.
 	memoryBytes int
 	// freed, if not nil, is closed when memoryBytes decreases or the appender is closed.
@@ -327,6 +328,11 @@ func (a *appender) place(e *entry) (int, *Error) {
 	if partition := partitionOf(e.key(), e.options.GetId(), layout.count); partition != anyPartition {
 		return partition, nil
 	}
+	if a.turnLength.left <= 0 {
+		a.turn++
+		a.turnLength.begin(layout.count, time.Now())
+	}
+	a.turnLength.countRecord()
 	for range layout.count {
 		if a.turn %= layout.count; a.queues[a.turn].isHealthy() {
 			break

@@ -3,13 +3,40 @@ package proglog
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 	"strconv"
+	"time"
 )
 
 const (
 	partitionsMax = 1024
 	anyPartition  = -1
+	// A turn takes this part of the recent records, which count half after each second.
+	turnPart = 1.0 / 64
+	// In a topic with more partitions, a turn lasts for a whole batch, because each partition in use costs a producer.
+	spreadPartitionsMax = 32
 )
+
+// turnLength decides how many records without a key one partition takes before the next one has its turn. A queue's
+// limits are divided among its partitions, so every bulk must be spread evenly. Turns therefore begin with single
+// records, and grow with the rate of appends, so that a fast producer still sends large batches.
+type turnLength struct {
+	left, recent float64
+	at           time.Time
+}
+
+func (t *turnLength) begin(partitionCount int, now time.Time) {
+	t.recent, t.at = t.recent*math.Exp2(-now.Sub(t.at).Seconds()), now
+	t.left = t.recent * turnPart
+	if partitionCount > spreadPartitionsMax {
+		t.left = math.Inf(1)
+	}
+}
+
+func (t *turnLength) countRecord() {
+	t.recent++
+	t.left--
+}
 
 // layout describes the partitions of a topic. A topic that is not partitioned has the count 1 and no ID.
 type layout struct {

@@ -94,7 +94,7 @@ func (q *partitionQueue) take() (round []*batch) {
 		a.returned, q.waiting = append(a.returned, q.waiting...), nil
 	}
 	if a.turn == q.partition {
-		a.turn++
+		a.turnLength.left = 0
 	}
 	now, count := time.Now(), 0
 	var last *batch

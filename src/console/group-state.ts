@@ -117,6 +117,7 @@ export function healthOf(group: Group): Status | undefined {
   if (isMost("retrying", ...BLOCKED)) return { text: "retrying", tone: "caution" };
   if (status.blockingAsideRecords) return { text: "keys blocked", tone: "caution" };
   if (group.activity?.overdueSchedules) return { text: "schedule overdue", tone: "caution" };
+  if (status.partitionsAtShare > 0) return { text: "at a partition's limit", tone: "" };
   if (status.reachedLimit === ReachedLimit.RATE) return { text: "at rate limit", tone: "" };
   if (status.reachedLimit === ReachedLimit.CONCURRENCY)
     return { text: "at concurrency limit", tone: "" };

@@ -14,6 +14,20 @@ test("consume without --follow waits for the records that a rate holds back", as
   }
 });
 
+test("produce spreads few jobs without keys evenly, and the status tells a share from the limit", async () => {
+  await run("queue create spread g --partitions 4 --max-rate 4 --rate-period 1h");
+  const heldUp = async () =>
+    /^held up by +(.*)$/m.exec((await run("queue get spread g")).stdout)?.[1];
+  await run("produce spread --partition 1", 0, "a\nb\n");
+  await run("consume spread --group g --count 1");
+  assert.equal(await heldUp(), "the share of max-rate in 1 of 4 partitions");
+  await run("produce spread", 0, "job\n".repeat(8));
+  const { stdout } = await run(["consume", "spread", "--format", "%p"]);
+  assert.equal([...stdout].sort().join(""), "0011112233");
+  await run("consume spread --group g --count 3");
+  assert.equal(await heldUp(), "max-rate");
+});
+
 test("queue create changes no limit, and its warning has the command that does", async () => {
   const create = "queue create kept g --max-concurrency 3 --max-rate 5 --rate-period 1m";
   await run("queue create kept g");

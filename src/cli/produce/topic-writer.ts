@@ -3,7 +3,7 @@ import { elementAt } from "../../base/errors.ts";
 import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import { nextTurn } from "../../client-core/append/partition-chooser.ts";
+import { nextTurn, TurnLength } from "../../client-core/append/partition-chooser.ts";
 import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchEncoder, type RecordFrame } from "../../client-core/records.ts";
 import type { Failure } from "../client/failure.ts";
@@ -132,7 +132,8 @@ export class TopicWriter {
   readonly #room = new Wakeup();
   #inFlightBytes = 0;
   /** The index in `spread` of the partition whose turn it is. */
-  #turn = 0;
+  #turn = -1;
+  readonly #turnLength = new TurnLength();
   #cancelPause: (() => void) | undefined;
   /** The input has paused for {@link PAUSE_MS}. */
   #isIdle = false;
@@ -221,7 +222,7 @@ export class TopicWriter {
 
   /** @throws {WrongPartitionError} */
   #partitionOf({ key, options }: InputRecord): number {
-    const { layout, partition, spread } = this.#options;
+    const { clock, layout, partition, spread } = this.#options;
     const ofKey = key.length === 0 ? undefined : partitionOfKey(key, layout.partitionCount);
     if (partition !== undefined) {
       if (!layout.isByKey || (ofKey ?? partition) === partition) return partition;
@@ -232,6 +233,13 @@ export class TopicWriter {
     }
     if (ofKey !== undefined) return ofKey;
     if (options?.id) return partitionOfId(options.id, layout.partitionCount);
+    if (this.#turnLength.isOver) {
+      const stateOf = (at: number) =>
+        this.#retrying.has(elementAt(spread, at)) ? "failing" : "idle";
+      this.#turn = nextTurn(this.#turn, spread.length, stateOf);
+      this.#turnLength.begin(layout.partitionCount, clock.monotonicMs());
+    }
+    this.#turnLength.countRecord();
     return elementAt(spread, this.#turn);
   }
 
@@ -275,11 +283,7 @@ export class TopicWriter {
     this.#busy.add(queue);
     // `onFailed` reports the error.
     queue.writer.send(batch).catch(() => {});
-    const { spread } = this.#options;
-    if (queue.partition !== spread[this.#turn]) return;
-    const stateOf = (at: number) =>
-      this.#retrying.has(elementAt(spread, at)) ? "failing" : "idle";
-    this.#turn = nextTurn(this.#turn, spread.length, stateOf);
+    if (queue.partition === this.#options.spread[this.#turn]) this.#turnLength.end();
   }
 
   #queueOf(partition: number): PartitionQueue {

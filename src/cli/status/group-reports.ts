@@ -142,8 +142,10 @@ export function printWait({ activity }: Group): string {
   return activity?.waitMs === undefined ? "unknown" : printRoughly(Number(activity.waitMs));
 }
 
-export function printHoldUp({ status, effectiveSettings, incomplete }: Group): string {
+export function printHoldUp({ status, effectiveSettings, incomplete, partitions }: Group): string {
   const holdUp = status && holdUpOf(status, effectiveSettings?.paused);
+  if (status?.partitionsAtShare && holdUp === LIMITS[status.reachedLimit])
+    return `the share of ${holdUp} in ${status.partitionsAtShare} of ${partitions.length} partitions`;
   return holdUp === undefined || (holdUp === NOTHING && incomplete) ? "unknown" : holdUp;
 }
 

@@ -9,11 +9,50 @@ import {
   type SenderState,
 } from "./record-router.ts";
 
+/** A turn takes this part of the recent records, which count half after each half-life. */
+const TURN_PART = 1 / 64;
+const HALF_LIFE_MS = 1_000;
+
+/** In a topic with more partitions, a turn lasts for a whole batch, because each partition in use costs a producer. */
+const SPREAD_PARTITIONS_MAX = 32;
+
+/**
+ * Decides how many records without a key one partition takes before the next one has its turn. A queue's limits are
+ * divided among its partitions (ADR 27), so every bulk must be spread evenly. Turns therefore begin with single records, and
+ * grow with the rate of appends, so that a fast producer still sends large batches.
+ */
+export class TurnLength {
+  #recentCount = 0;
+  #atMs = 0;
+  #leftCount = 0;
+
+  get isOver(): boolean {
+    return this.#leftCount <= 0;
+  }
+
+  begin(partitionCount: number, nowMs: number): void {
+    this.#recentCount /= 2 ** (Math.max(0, nowMs - this.#atMs) / HALF_LIFE_MS);
+    this.#atMs = nowMs;
+    const isSpread = partitionCount <= SPREAD_PARTITIONS_MAX;
+    this.#leftCount = isSpread ? this.#recentCount * TURN_PART : Number.POSITIVE_INFINITY;
+  }
+
+  countRecord(): void {
+    this.#recentCount += 1;
+    this.#leftCount -= 1;
+  }
+
+  end(): void {
+    this.#leftCount = 0;
+  }
+}
+
 /** Chooses the queues of a router's records, and moves records away from failing partitions. It does no I/O. */
 export class PartitionChooser<R extends RoutedRecord, S extends SenderState> {
   readonly #router: RecordRouter<R, S>;
   /** The partition that took the last records without a key. */
   #turn: number;
+  readonly #length = new TurnLength();
 
   /** @param random makes clients begin with different partitions */
   constructor(router: RecordRouter<R, S>, random: number) {
@@ -35,13 +74,15 @@ export class PartitionChooser<R extends RoutedRecord, S extends SenderState> {
       avoided.add(queue);
       return "failing";
     };
-    // A turn lasts for one batch.
+    // A turn lasts for one batch at most.
     let [recordsLeft, bytesLeft] = [0, 0];
     const inTurn = ({ bytes }: R) => {
-      if (recordsLeft === 0 || bytesLeft < bytes.length) {
+      if (recordsLeft === 0 || bytesLeft < bytes.length || this.#length.isOver) {
+        this.#length.begin(layout.partitionCount, nowMs);
         this.#turn = nextTurn(this.#turn, layout.partitionCount, stateOf);
         [recordsLeft, bytesLeft] = [BATCH_RECORDS_MAX, BATCH_BYTES_MAX];
       }
+      this.#length.countRecord();
       recordsLeft -= 1;
       bytesLeft -= bytes.length;
       return this.#turn;

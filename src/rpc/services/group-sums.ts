@@ -55,14 +55,33 @@ export function sumGroup(
   const incomplete = groups.length < outcomes.length;
   const statuses = groups.flatMap(({ status }) => status ?? []);
   const activity = incomplete ? undefined : groups.map((one) => one.activity).reduce(addActivity);
+  const status = sumStatus(statuses, incomplete);
+  status.partitionsAtShare = countAtShare(
+    status,
+    statuses,
+    first.effectiveSettings?.maxConcurrency,
+  );
   return {
     ...first,
     topic,
-    status: sumStatus(statuses, incomplete),
+    status,
     activity,
     partitions,
     incomplete,
   };
+}
+
+/** See `GroupStatus.partitions_at_share` in group_service.proto. */
+function countAtShare(
+  { reachedLimit, inFlightRecords }: GroupStatus,
+  statuses: readonly GroupStatus[],
+  concurrencyMax = 0,
+): number {
+  const isShared = (limit: ReachedLimit) =>
+    limit === ReachedLimit.CONCURRENCY || limit === ReachedLimit.RATE;
+  if (!isShared(reachedLimit) || statuses.every((one) => isShared(one.reachedLimit))) return 0;
+  if (reachedLimit === ReachedLimit.CONCURRENCY && inFlightRecords >= concurrencyMax) return 0;
+  return statuses.filter((one) => one.reachedLimit === reachedLimit).length;
 }
 
 function addActivity(left?: GroupActivity, right?: GroupActivity): GroupActivity | undefined {

@@ -295,6 +295,7 @@ function decodeProgress(status: unknown): GroupProgress {
     isSeeking: field("moving") === true,
     isFailed: field("failed") === true,
     reachedLimit: limit === UNSPECIFIED ? undefined : `${LIMITS[limit] ?? limit}`,
+    ...(count("partitionsAtShare") > 0 && { partitionsAtShare: count("partitionsAtShare") }),
     blockingOffset: optional("blockingOffset"),
   };
 }

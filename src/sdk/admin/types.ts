@@ -187,6 +187,8 @@ export interface GroupProgress {
     | "maxRate"
     | (string & {})
     | undefined;
+  /** If the group stays below `maxConcurrency` or `maxRate`, how many partitions have reached their share of it. */
+  readonly partitionsAtShare?: number;
   /** The offset of the record that keeps the group at that limit. */
   readonly blockingOffset: number | undefined;
 }

@@ -793,6 +793,7 @@ type GroupStatus struct {
 	OvertakenRecords      uint64                 `protobuf:"varint,10,opt,name=overtaken_records,json=overtakenRecords,proto3" json:"overtaken_records,omitempty"`
 	Moving                bool                   `protobuf:"varint,11,opt,name=moving,proto3" json:"moving,omitempty"`
 	ReachedLimit          ReachedLimit           `protobuf:"varint,12,opt,name=reached_limit,json=reachedLimit,proto3,enum=proglog_go.ReachedLimit" json:"reached_limit,omitempty"`
+	PartitionsAtShare     uint32                 `protobuf:"varint,40,opt,name=partitions_at_share,json=partitionsAtShare,proto3" json:"partitions_at_share,omitempty"`
 	BlockingOffset        *uint64                `protobuf:"varint,13,opt,name=blocking_offset,json=blockingOffset,proto3,oneof" json:"blocking_offset,omitempty"`
 	BlockingJob           string                 `protobuf:"bytes,19,opt,name=blocking_job,json=blockingJob,proto3" json:"blocking_job,omitempty"`
 	BlockedRecords        *uint64                `protobuf:"varint,14,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
@@ -918,6 +919,13 @@ func (x *GroupStatus) GetReachedLimit() ReachedLimit {
 		return x.ReachedLimit
 	}
 	return ReachedLimit_REACHED_LIMIT_UNSPECIFIED
+}
+
+func (x *GroupStatus) GetPartitionsAtShare() uint32 {
+	if x != nil {
+		return x.PartitionsAtShare
+	}
+	return 0
 }
 
 func (x *GroupStatus) GetBlockingOffset() uint64 {
@@ -6147,7 +6155,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\a_pausedB\x0f\n" +
 	"\r_max_expiriesB\x12\n" +
 	"\x10_max_concurrencyB\v\n" +
-	"\t_max_rate\"\x89\b\n" +
+	"\t_max_rate\"\xb9\b\n" +
 	"\vGroupStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vlag_records\x18\x02 \x01(\x04R\n" +
@@ -6163,7 +6171,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x11overtaken_records\x18\n" +
 	" \x01(\x04R\x10overtakenRecords\x12\x16\n" +
 	"\x06moving\x18\v \x01(\bR\x06moving\x12=\n" +
-	"\rreached_limit\x18\f \x01(\x0e2\x18.proglog_go.ReachedLimitR\freachedLimit\x12,\n" +
+	"\rreached_limit\x18\f \x01(\x0e2\x18.proglog_go.ReachedLimitR\freachedLimit\x12.\n" +
+	"\x13partitions_at_share\x18( \x01(\rR\x11partitionsAtShare\x12,\n" +
 	"\x0fblocking_offset\x18\r \x01(\x04H\x01R\x0eblockingOffset\x88\x01\x01\x12!\n" +
 	"\fblocking_job\x18\x13 \x01(\tR\vblockingJob\x12,\n" +
 	"\x0fblocked_records\x18\x0e \x01(\x04H\x02R\x0eblockedRecords\x88\x01\x01\x12\x16\n" +

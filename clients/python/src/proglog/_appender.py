@@ -12,6 +12,7 @@ the inbox until every old queue has returned its records.
 from __future__ import annotations
 
 import asyncio
+import math
 import random
 from bisect import bisect_right
 from collections import deque
@@ -42,6 +43,11 @@ _DEADLINE_SPREAD = 0.1
 _SLOW_SECONDS = 1.0
 _AVOID_SECONDS = 5.0
 _UNSEEN_MAX = 100_000
+# A turn takes this part of the recent records, which count half after each second.
+_TURN_PART = 1 / 64
+# In a topic with more partitions, a turn lasts for a whole batch, because each partition in use
+# costs a producer.
+_SPREAD_PARTITIONS_MAX = 32
 
 
 class Appender:
@@ -66,6 +72,7 @@ class Appender:
         self._queues: dict[int, _PartitionQueue] = {}
         self._producers: dict[str, Producer] = {}
         self._turn = random.randrange(2**30)
+        self._recent_count, self._recent_at = 0.0, monotonic()
         self._returned: list[Append] = []
         self._pending: dict[int, Append] = {}
         self._router: asyncio.Task[None] | None = None
@@ -245,7 +252,7 @@ class Appender:
 
     def _dispatch(self, layout: Layout, appends: Sequence[Append], is_fresh: bool) -> bool:
         """Return False, and take no record, if the layout has to be found again."""
-        spread: int | None = None
+        turn_left = 0.0
         by_partition: dict[int, list[Append]] = {}
         if layout.count == 1 and not any(one.partition for one in appends):
             by_partition[0], appends = list(appends), ()
@@ -261,7 +268,11 @@ class Appender:
                 continue
             append.is_movable = partition is None
             if partition is None:
-                partition = spread = self._next(layout) if spread is None else spread
+                if turn_left <= 0:
+                    turn_left = self._begin_turn(layout)
+                turn_left -= 1
+                self._recent_count += 1
+                partition = self._turn
             by_partition.setdefault(partition, []).append(append)
         for partition, records in by_partition.items():
             queue = self._queues.get(partition)
@@ -277,14 +288,23 @@ class Appender:
                 queue.add(records)
         return True
 
-    def _next(self, layout: Layout) -> int:
-        """Take the partitions in turn, except those that do not work."""
+    def _begin_turn(self, layout: Layout) -> float:
+        """Select the next partition that works, and return how many records without a key it takes.
+
+        A queue's limits are divided among its partitions, so every bulk must be spread evenly.
+        Turns therefore begin with single records, and grow with the rate of appends, so that a fast
+        producer still sends large batches.
+        """
         for _ in range(layout.count + 1):
             self._turn = (self._turn + 1) % layout.count
             queue = self._queues.get(self._turn)
             if queue is None or queue.is_healthy:
                 break
-        return self._turn
+        now = monotonic()
+        self._recent_count *= 0.5 ** (now - self._recent_at)
+        self._recent_at = now
+        is_spread = layout.count <= _SPREAD_PARTITIONS_MAX
+        return self._recent_count * _TURN_PART if is_spread else math.inf
 
 
 def _partition_of(layout: Layout, append: Append) -> int | None:

@@ -228,6 +228,7 @@ function decodeProgress(status) {
         isSeeking: field("moving") === true,
         isFailed: field("failed") === true,
         reachedLimit: limit === UNSPECIFIED ? undefined : `${LIMITS[limit] ?? limit}`,
+        ...(count("partitionsAtShare") > 0 && { partitionsAtShare: count("partitionsAtShare") }),
         blockingOffset: optional("blockingOffset"),
     };
 }

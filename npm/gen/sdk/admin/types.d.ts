@@ -168,6 +168,8 @@ export interface GroupProgress {
     readonly isFailed: boolean;
     /** The setting whose limit keeps the group from delivering new records, if any. */
     readonly reachedLimit: "maxOpenRecords" | "maxDeadLetters" | "maxBlockedKeys" | "maxConcurrency" | "maxRate" | (string & {}) | undefined;
+    /** If the group stays below `maxConcurrency` or `maxRate`, how many partitions have reached their share of it. */
+    readonly partitionsAtShare?: number;
     /** The offset of the record that keeps the group at that limit. */
     readonly blockingOffset: number | undefined;
 }

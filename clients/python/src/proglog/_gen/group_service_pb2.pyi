@@ -186,7 +186,7 @@ class GroupSettings(_message.Message):
     def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_concurrency: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
-    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "blocking_offset", "blocking_job", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts")
+    __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "partitions_at_share", "blocking_offset", "blocking_job", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts")
     POSITION_FIELD_NUMBER: _ClassVar[int]
     LAG_RECORDS_FIELD_NUMBER: _ClassVar[int]
     OLDEST_OPEN_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -199,6 +199,7 @@ class GroupStatus(_message.Message):
     OVERTAKEN_RECORDS_FIELD_NUMBER: _ClassVar[int]
     MOVING_FIELD_NUMBER: _ClassVar[int]
     REACHED_LIMIT_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_AT_SHARE_FIELD_NUMBER: _ClassVar[int]
     BLOCKING_OFFSET_FIELD_NUMBER: _ClassVar[int]
     BLOCKING_JOB_FIELD_NUMBER: _ClassVar[int]
     BLOCKED_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -220,6 +221,7 @@ class GroupStatus(_message.Message):
     overtaken_records: int
     moving: bool
     reached_limit: ReachedLimit
+    partitions_at_share: int
     blocking_offset: int
     blocking_job: str
     blocked_records: int
@@ -229,7 +231,7 @@ class GroupStatus(_message.Message):
     blocking_aside_records: int
     discarded_aside_records: int
     job_counts: JobCounts
-    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., blocking_offset: _Optional[int] = ..., blocking_job: _Optional[str] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ..., blocking_aside_records: _Optional[int] = ..., discarded_aside_records: _Optional[int] = ..., job_counts: _Optional[_Union[JobCounts, _Mapping]] = ...) -> None: ...
+    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., partitions_at_share: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_job: _Optional[str] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ..., blocking_aside_records: _Optional[int] = ..., discarded_aside_records: _Optional[int] = ..., job_counts: _Optional[_Union[JobCounts, _Mapping]] = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "settings", "include_partitions")

@@ -201,6 +201,43 @@ export const PARTITIONS: readonly Scenario[] = [
       ok: { partition },
     })),
   },
+  ...["appendAll", "appendEach"].map(
+    (op): Scenario => ({
+      name: `one ${op} of records without a key reaches every partition`,
+      topic: { partitions: COUNT },
+      steps: [
+        { op, records: numbered("job", 30) },
+        ...[0, 1, 2].map((partition) => ({
+          op: "read",
+          partition,
+          events: { not: { atMost: 4 } },
+        })),
+      ],
+    }),
+  ),
+  ...[{}, { concurrency: 4, rateLimit: { records: 1, periodMs: 50 } }].map(
+    (options): Scenario => ({
+      name: `a busy partition starves no other in a worker with ${JSON.stringify(options)}`,
+      topic: { partitions: COUNT },
+      group: {},
+      steps: [
+        { given: numbered("backlog", 1_000).map((one) => ({ ...one, key: "a" })) },
+        { op: "work", ...options, start: "worker" },
+        { next: "worker" },
+        { given: [{ key: APART ?? "", value: "other" }] },
+        {
+          repeat: [
+            { pauseMs: 60 },
+            { reply: "worker" },
+            { next: "worker", event: { record: { value: "other" } } },
+          ],
+        },
+        { seen: "worker", events: { atMost: 100 } },
+        { serve: ["worker"] },
+        { cancel: "worker" },
+      ],
+    }),
+  ),
   {
     name: "a partition that stays unavailable refuses appends before they fill the buffer",
     topic: { partitions: COUNT },
