@@ -54,7 +54,7 @@ type QueueOptions struct {
 	// MaxConcurrency is how many jobs may run at once, and MaxRate how many may start in any RatePeriod, in all workers
 	// together. They are divided among the partitions. By default, there is no limit.
 	MaxConcurrency, MaxRate int
-	// RatePeriod is from one second, which is the default, to one hour.
+	// RatePeriod is from one second, which is the default, to one day.
 	RatePeriod time.Duration
 }
 

@@ -155,7 +155,7 @@ type GroupSettings struct {
 	MaxConcurrency *int
 	// MaxRate is how many jobs may start in any RatePeriod, in all workers together. Zero means no limit.
 	MaxRate *int
-	// RatePeriod is from one second, which is the default, to one hour.
+	// RatePeriod is from one second, which is the default, to one day.
 	RatePeriod *time.Duration
 	// Order is OrderPerKey by default. It cannot be changed later.
 	Order Order

@@ -109,6 +109,7 @@ export const FEATURES = {
   groupQuotas: [20, "The group settings `max-concurrency`, `max-rate` and `rate-period`."],
   permanentFailures: [20, "A permanent failure counts among the attempts of its dead letter."],
   runningCancellation: [21, "Running jobs can be canceled."],
+  longRatePeriod: [21, "`rate-period` can exceed an hour."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

@@ -439,10 +439,10 @@ export const GROUP_SETTINGS = {
     field: "rate_period",
     kind: "duration",
     min: 1_000,
-    max: 3_600_000,
+    max: DAY_MS,
     fallback: 1_000,
     level: 20,
-    help: "Period to which --max-rate applies. The jobs are spread evenly over it.",
+    help: "Period to which --max-rate applies, up to a day. The jobs are spread evenly over it.",
     hint: "Period to which the maximum rate applies.",
   },
 } as const satisfies SettingDefinitions;

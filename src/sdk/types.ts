@@ -659,7 +659,7 @@ export interface QueueOptions {
   readonly maxConcurrency?: number;
   /** How many jobs may start in any `ratePeriod`, in all workers together. It is divided likewise, and 0 means no limit. */
   readonly maxRate?: number;
-  /** From one second, which is the default, to one hour. */
+  /** From one second, which is the default, to one day. */
   readonly ratePeriod?: Duration;
   /** The number of partitions of a new topic. Defaults to 1. */
   readonly partitions?: number;

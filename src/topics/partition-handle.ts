@@ -188,7 +188,7 @@ export class PartitionHandle implements Partition {
       layout: () => ({
         index: this.partition?.index ?? 0,
         partitionCount: this.partition?.topic.partitionCount ?? 1,
-        growthTimeUs: this.#entry.generations?.at(-1)?.createTimeUs,
+        generations: this.#entry.generations,
       }),
       logger: options.logger,
       deadLetterMemory: options.deadLetterMemory,

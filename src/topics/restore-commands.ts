@@ -124,7 +124,7 @@ function merged(end: RestoreEnd): PartitionData {
     delays.trim(startOffset);
   }
   const compaction = restoredCompaction(end, isNewer, delays.waiting.oldestOffset);
-  archived.groups.restored(topicsBefore, nextOffset, idBase);
+  archived.groups.restored(topicsBefore, nextOffset, idBase, clockUs);
   archived.groups.trim(startOffset);
 
   return {

@@ -6,7 +6,7 @@ import {
   type SettingDefinition,
   TOPIC_SETTINGS,
 } from "../base/setting-definitions.ts";
-import { printSetting } from "../base/units.ts";
+import { HOUR_MS, printSetting } from "../base/units.ts";
 import {
   isKafkaConfigName,
   KAFKA_CONFIG_NAMES,
@@ -240,7 +240,13 @@ export function levelOfGroupSettings(
   cleared: readonly GroupSettingName[] = [],
 ): number {
   const given = GROUP_SETTING_TABLE.names.filter((name) => settings[name] !== undefined);
-  return Math.max(LEVELS.keys, ...[...given, ...cleared].map(levelOfGroupSetting));
+  const level = hasLongRatePeriod(settings) ? LEVELS.longRatePeriod : LEVELS.keys;
+  return Math.max(level, ...[...given, ...cleared].map(levelOfGroupSetting));
+}
+
+/** Such a period needs `GroupState.lastRunUs`, which older versions do not keep. */
+export function hasLongRatePeriod({ ratePeriodMs = 0 }: GroupSettings): boolean {
+  return ratePeriodMs > HOUR_MS;
 }
 
 /** The settings of a group that need feature level 18 or higher. */

@@ -798,8 +798,8 @@ export interface PartitionGroups {
   neededBytes(group: string): number;
   /** Whether any record is leased to a member. */
   holdsAny(group: string, member: string): boolean;
-  /** The records that are leased to a member. */
-  heldBy(group: string, member: string, only?: "unordered"): readonly HeldRecords[];
+  /** The records that are leased to a member. Another one may work on those that are shareable at the same time. */
+  heldBy(group: string, member: string, only?: "shareable"): readonly HeldRecords[];
   /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */
   isReady(group: string): boolean;
   /**

@@ -1,10 +1,17 @@
 // @runtimes bun
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { appendFileSync, readFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { connect } from "../../src/sdk/index.ts";
+import { eventually } from "../support/eventually.ts";
 import { sharedServer } from "./support/shared-server.ts";
 
-const { run, file } = sharedServer();
+const { run, file, address } = sharedServer();
 
 test("consume without --follow waits for the records that a rate holds back", async () => {
   for (const count of [1, 2]) {
@@ -52,3 +59,47 @@ test("a rate holds records back after a restore too, and the status says so", as
   await run(["restore", archive, "saved"]);
   assert.match((await run("group get saved g")).stdout, /^held up by +max-rate$/m);
 });
+
+for (const kind of ["exec", "post", "batches", "transactions"])
+  test(`a worker with ${kind} keeps the queue's concurrency`, async (t) => {
+    await run(`queue create ${kind} g --partitions 2 --max-concurrency 2`);
+    await run(`produce ${kind}`, 0, "job\n".repeat(8));
+    const marks = file(kind, "");
+    const work = async () => {
+      appendFileSync(marks, "+");
+      await setTimeout(30);
+      appendFileSync(marks, "-");
+    };
+    const consume = ["consume", kind, "--group", "g", "--concurrency", "8", `--${kind}`];
+    if (kind === "exec")
+      await run([...consume, `printf + >> '${marks}'; sleep 0.03; printf - >> '${marks}'`]);
+    else if (kind === "post") {
+      const service = createServer((_, response) => work().then(() => response.end()));
+      await once(service.listen(0, "127.0.0.1"), "listening");
+      t.after(() => service.close().closeAllConnections());
+      await run([...consume, `http://127.0.0.1:${(service.address() as AddressInfo).port}`]);
+    } else {
+      const log = connect(`http://${address()}`);
+      t.after(() => log.close());
+      const output = await log.createTopic(`${kind}-output`);
+      const running = log
+        .topic(kind)
+        .group("g")
+        .runBatches(
+          async (jobs, { transaction }) => {
+            await Promise.all(jobs.map(work));
+            if (kind === "transactions") transaction.append(output, "done");
+          },
+          { concurrency: 8 },
+        );
+      await eventually("all jobs have run", () => readFileSync(marks).length === 16);
+      await log.close();
+      await running;
+    }
+    let runningCount = 0;
+    const counts = Array.from(readFileSync(marks, "utf8"), (mark) => {
+      runningCount += mark === "+" ? 1 : -1;
+      return runningCount;
+    });
+    assert.ok(counts.length === 16 && Math.max(...counts) <= 2, `${counts}`);
+  });

@@ -115,7 +115,7 @@ export class Dispatcher implements WaitingReader {
     this.#isolation = new Isolation(parsePartitionName(groups.topic)?.partition, () =>
       groups.otherStates(name),
     );
-    this.quota = new Quota(groups, ledSinceMs);
+    this.quota = new Quota(groups, name, ledSinceMs);
     this.readiness = new Readiness(groups, name, this.#isolation, this.quota);
     this.#gathering = new Gathering(groups.clock, groups.appends);
     this.#scanner = new Scanner(groups, this.#ahead);
@@ -395,8 +395,9 @@ export class Dispatcher implements WaitingReader {
     // Records in memory are scanned without a wait, so that the delivery can still share the entry of an append.
     const reading = this.#scanner.scan({ picker, laneAt, runs, mayDefer });
     if (reading !== undefined) {
+      const { settings } = state;
       await reading;
-      if (this.#isStale(picker, state)) {
+      if (settings !== state.settings || this.#isStale(picker, state)) {
         this.#index.clear();
         return true;
       }
@@ -489,11 +490,12 @@ export class Dispatcher implements WaitingReader {
   }
 
   /**
-   * Whether the consumer group was moved, trimmed or deleted during a read, or a poll has left. Records for a poll that
-   * has left would stay in flight until their lease ends.
+   * Whether the consumer group was moved, trimmed, limited or deleted during a read, or a poll has left. Records for a poll
+   * that has left would stay in flight until their lease ends.
    */
   #isStale(picker: Picker<Poll>, state: GroupState): boolean {
     if (picker.isStale || !this.#groups.isCurrent(this.#name, state)) return true;
+    if (this.#groups.isLimitChanging(this.#name)) return true;
     return picker.waiting.some((poll) => !this.polls.has(poll));
   }
 

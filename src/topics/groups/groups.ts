@@ -22,6 +22,7 @@ import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
+  hasLongRatePeriod,
   levelOfGroupSetting,
   OLD_ASIDE_MAX,
   QUEUE_SETTING_NAMES,
@@ -214,6 +215,8 @@ export class GroupsHandle implements PartitionGroups {
         `retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`,
       );
     }
+    if (hasLongRatePeriod(settings))
+      needLevel(this.#led.hasLevel, LEVELS.longRatePeriod, "set a rate_period above one hour");
     checkDivisible(settings, this.#led.layout().partitionCount);
     if ((settings.asideMax ?? 0) > OLD_ASIDE_MAX.max) {
       needLevel(
@@ -465,10 +468,11 @@ export class GroupsHandle implements PartitionGroups {
     return (this.#led.group(group).state.members.get(member)?.inFlight ?? 0) > 0;
   }
 
-  heldBy(group: string, member: string, only?: "unordered"): readonly HeldRecords[] {
+  heldBy(group: string, member: string, only?: "shareable"): readonly HeldRecords[] {
     const { state } = this.#led.group(group);
     const held = state.heldBy(member);
     if (only === undefined) return held;
+    if (state.settings.concurrencyMax > 0) return [];
     return held.flatMap(({ deliveryId, offsets: all }) => {
       const offsets = all.filter((offset) => state.recordAt(offset, deliveryId)?.lane === 0);
       return offsets.length > 0 ? { deliveryId, offsets } : [];

@@ -2,6 +2,7 @@ import { type RecordSpans, spansOf } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { type ErrorMetadata, type InvariantError, ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS } from "../../base/features.ts";
+import type { Generations } from "../../base/generations.ts";
 import type { Reason } from "../../base/reasons.ts";
 import type { Replica } from "../../raft/replica.ts";
 import type { ProposedCommand } from "../commands.ts";
@@ -31,8 +32,7 @@ export type OtherPartitions = () => readonly GroupTable[];
 export interface Layout {
   readonly index: number;
   readonly partitionCount: number;
-  /** When partitions were last added. */
-  readonly growthTimeUs: number | undefined;
+  readonly generations: Generations;
 }
 
 /** Gives the leader's code access to the consumer groups of one topic: their state, their clock, and Raft. */
@@ -96,6 +96,17 @@ export class LedGroups {
       if (command?.kind === "delete-group" && command.group === name) return false;
     }
     return this.table.get(name)?.state === state;
+  }
+
+  /** Whether a delivery that is proposed now would follow a change of the consumer group's concurrency or rate. */
+  isLimitChanging(name: string): boolean {
+    for (const proposed of this.#raft.unapplied) {
+      const command = proposed.kind === "group" ? proposed.command : undefined;
+      if (command?.kind !== "update-group" || command.group !== name) continue;
+      const { concurrencyMax, rateMax, ratePeriodMs } = command.changes;
+      if (concurrencyMax || rateMax || ratePeriodMs) return true;
+    }
+    return false;
   }
 
   /** Returns the states of one consumer group in the {@link OtherPartitions}. */

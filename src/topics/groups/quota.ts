@@ -8,12 +8,13 @@
  *     responses   enforces the rate. It delays responses that a slow commit or a retried call has brought too close together.
  *
  * In one period, `responses` yields fewer than 1 + (BURST + RESPONSE_SPEED) * share tokens, so at most `share` jobs start.
- * The remaining 2% allow for responses that take different times to arrive. A new leader starts with empty buckets, and
- * therefore never has more tokens than its predecessor had left.
+ * The remaining 2% allow for responses that take different times to arrive. New buckets are empty at a time after
+ * which no job has started, so a new leader never has more tokens than its predecessor would have.
  */
 import { ProglogError } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
+import { DAY_MS } from "../../base/units.ts";
 import type { GroupSettings } from "../settings.ts";
 import type { QuotaLimit, Received } from "../topics.ts";
 import type { LedGroups } from "./led-groups.ts";
@@ -50,7 +51,8 @@ export function checkDivisible(settings: GroupSettings, partitionCount: number):
   const name = indivisibleLimit(settings, partitionCount);
   if (name === undefined) return;
   const { field } = GROUP_SETTINGS[name];
-  const advice = name === "rateMax" ? " with a longer rate_period" : "";
+  const canLengthen = name === "rateMax" && (settings.ratePeriodMs ?? 0) < DAY_MS;
+  const advice = canLengthen ? " with a longer rate_period (up to a day)" : "";
   throw new ProglogError(
     "SETTING_INVALID",
     `Cannot set ${field} to ${settings[name]}: it is divided among the topic's ${partitionCount} partitions. ` +
@@ -70,17 +72,20 @@ interface Buckets {
 
 export class Quota {
   readonly #groups: LedGroups;
+  readonly #name: string;
   readonly #ledSinceMs: number;
   #buckets: Buckets | undefined;
 
   /** @param ledSinceMs when this server became the leader, by the monotonic clock */
-  constructor(groups: LedGroups, ledSinceMs: number) {
+  constructor(groups: LedGroups, name: string, ledSinceMs: number) {
+    this.#name = name;
     this.#ledSinceMs = ledSinceMs;
     this.#groups = groups;
   }
 
   /** Returns how many records may be delivered now. No delivery may be in flight. */
   room(state: GroupState): number {
+    if (this.#groups.isLimitChanging(this.#name)) return 0;
     const rate = this.#rateOf(state);
     const tokens = rate?.picks.tokens(rate.ofPicks, rate.nowMs) ?? Number.POSITIVE_INFINITY;
     return Math.max(0, Math.min(this.#freeSlots(state), Math.floor(tokens)));
@@ -88,6 +93,7 @@ export class Quota {
 
   /** Returns the time until there is room. It is infinite if a running job must end first. */
   waitMs(state: GroupState): number {
+    if (this.#groups.isLimitChanging(this.#name)) return CATCH_UP_MS;
     if (this.#freeSlots(state) <= 0) return Number.POSITIVE_INFINITY;
     const rate = this.#rateOf(state);
     return rate?.picks.waitMs(rate.ofPicks, rate.nowMs) ?? 0;
@@ -172,22 +178,41 @@ export class Quota {
     };
   }
 
-  #bucketsOf({ revision, settings }: GroupState, nowMs: number): Buckets {
-    const { partitionCount, growthTimeUs } = this.#groups.layout();
-    const periodMs = settings.ratePeriodMs;
+  #bucketsOf(state: GroupState, nowMs: number): Buckets {
+    const { partitionCount } = this.#groups.layout();
+    const periodMs = state.settings.ratePeriodMs;
     const old = this.#buckets;
     if (old?.partitionCount === partitionCount && old.periodMs === periodMs) return old;
-    // The previous leader may still send the responses that it has delayed.
-    let emptyMs = old === undefined ? this.#ledSinceMs + CATCH_UP_MS : nowMs;
-    // A consumer group that has never delivered a record starts with full buckets.
-    if (old === undefined && revision === 0) emptyMs = nowMs - 2 * periodMs;
-    if (growthTimeUs !== undefined) {
-      // No period may have starts under both the old and the new shares.
-      const ageMs = Math.max(0, this.#groups.clock.wallUs() - growthTimeUs) / 1_000;
-      emptyMs = Math.max(emptyMs, nowMs - ageMs + periodMs);
-    }
+    const emptyMs = Math.max(this.#lastStartMs(state, nowMs), this.#growthEndMs(state, nowMs));
     const [picks, responses] = [new TokenBucket(emptyMs), new TokenBucket(emptyMs)];
     this.#buckets = { partitionCount, periodMs, picks, responses, last: {} };
     return this.#buckets;
+  }
+
+  /** Returns a time after which the rate has let no job start. */
+  #lastStartMs({ inFlight, lastRunUs, revision, settings }: GroupState, nowMs: number): number {
+    // A consumer group that has never delivered a record starts with full buckets.
+    if (revision === 0) return nowMs - 2 * settings.ratePeriodMs;
+    const old = this.#buckets;
+    if (old !== undefined) return Math.min(nowMs, Math.max(old.picks.usedMs, old.responses.usedMs));
+    // The previous leader may still send the responses that it has delayed.
+    const ledMs = this.#ledSinceMs + CATCH_UP_MS;
+    if (lastRunUs === undefined || inFlight > 0) return ledMs;
+    return Math.min(ledMs, nowMs - this.#ageMs(lastRunUs));
+  }
+
+  /**
+   * Returns when buckets may begin to fill after the topic has grown. Each earlier partition may have been one job ahead of its
+   * share, which is harmless only while its bucket lasts. A period has room for one such job, so the others are made up for.
+   */
+  #growthEndMs({ settings: { rateMax, ratePeriodMs } }: GroupState, nowMs: number): number {
+    const [earlier, present] = this.#groups.layout().generations?.slice(-2) ?? [];
+    if (earlier === undefined || present === undefined) return Number.NEGATIVE_INFINITY;
+    const part = Math.min(1, (earlier.partitionCount - 1) / (RESPONSE_SPEED * rateMax));
+    return nowMs - this.#ageMs(present.createTimeUs) + part * ratePeriodMs;
+  }
+
+  #ageMs(timeUs: number): number {
+    return Math.max(0, this.#groups.clock.wallUs() - timeUs) / 1_000;
   }
 }

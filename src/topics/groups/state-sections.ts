@@ -8,7 +8,7 @@ import { LEVELS } from "../../base/features.ts";
 import { writeParts } from "../../base/parts-writer.ts";
 
 /** The index is the section's tag. Tags are never changed or reused. */
-const NAMES = ["suspects", "deadLetters", "countedLeases", "jobs"] as const;
+const NAMES = ["suspects", "deadLetters", "countedLeases", "jobs", "lastRun"] as const;
 
 /** A section with nothing to store is undefined. */
 export type Sections = { [Name in (typeof NAMES)[number]]?: Section | undefined };
@@ -18,6 +18,7 @@ const SECTION_LEVELS: Readonly<Record<keyof Sections, number>> = {
   deadLetters: LEVELS.queues,
   countedLeases: LEVELS.queues,
   jobs: LEVELS.queues,
+  lastRun: LEVELS.longRatePeriod,
 };
 
 /** A large section is saved in parts, which are not copied. */

@@ -1,5 +1,5 @@
 import type { JobLedger } from "../jobs/ledger.ts";
-import type { EffectiveGroupSettings } from "../settings.ts";
+import { type EffectiveGroupSettings, hasLongRatePeriod } from "../settings.ts";
 import type { Outcomes } from "./activity.ts";
 import type { DeliverCommand, SettleCommand } from "./commands.ts";
 import type { PackedBytes, PackedLetters } from "./dead-letters/packed-letters.ts";
@@ -187,6 +187,14 @@ export class GroupState {
     return this.#data.nowMs;
   }
 
+  /**
+   * Unless records are in flight, none has been since this time, by the leaders' wall clocks. It tells a new leader how much of
+   * the rate is left (`quota.ts`), and is kept only for a long period.
+   */
+  get lastRunUs(): number | undefined {
+    return this.#data.lastRunUs;
+  }
+
   /** How many postponed records are exempt from `openMax`. */
   get exemptMax(): number {
     return this.#data.exemptMax;
@@ -298,6 +306,13 @@ export class GroupState {
   /** Updates the indexes for the delays that have ended. It must be called before each command. */
   endDelays(): void {
     this.#data.endDelays();
+  }
+
+  /** Updates {@link lastRunUs}. It must be called before and after each command. */
+  noteTime(timeUs: number, mayHaveRun = this.inFlight > 0): void {
+    const data = this.#data;
+    if (!hasLongRatePeriod(data.settings)) data.lastRunUs = undefined;
+    else if (mayHaveRun || data.lastRunUs === undefined) data.lastRunUs = timeUs;
   }
 
   /** Takes back the records whose leases have expired. It must be called before each command. */

@@ -174,12 +174,14 @@ export class GroupTable {
       : undefined;
     this.#counters.sharerCount = Math.max(1, this.#groups.size * (command.partitionCount ?? 1));
     for (const group of this.#timed) {
+      group.state.noteTime(clockUs);
       group.state.endDelays();
       if (group.state.soonestLeaseEndMs > this.#counters.nowMs) continue;
       group.state.endLeases();
       this.#changed(group);
     }
     const outcome = this.#apply(command, clockUs);
+    if (command.kind !== "tick") this.#groups.get(command.group)?.state.noteTime(clockUs);
     this.limits.update(this.#groups);
     return outcome;
   }
@@ -334,8 +336,9 @@ export class GroupTable {
    * @param nextOffset the topic's end. A consumer group beyond it continues there. In a state of version 1, which has no
    * canceled jobs, it restarts at its oldest unfinished record instead.
    * @param idBase see `id-base.ts`; undefined below feature level 8
+   * @param clockUs the time of the restore, until which the lost topic may have run jobs
    */
-  restored(topicsBefore: number, nextOffset: number, idBase?: number): void {
+  restored(topicsBefore: number, nextOffset: number, idBase?: number, clockUs = 0): void {
     if (this.isUnused) return;
     const counters = this.#counters;
     if (idBase === undefined) counters.lastDeliveryId += IDS_LOST_MAX;
@@ -352,7 +355,10 @@ export class GroupTable {
         : GroupState.create(settings, Math.min(oldestOpenOf(group.state), nextOffset), counters);
       this.#groups.set(name, { ...group, state });
     }
-    for (const { state } of this.#groups.values()) state.jobs.restored(nextOffset);
+    for (const { state } of this.#groups.values()) {
+      state.jobs.restored(nextOffset);
+      state.noteTime(clockUs, true);
+    }
     this.#reset();
   }
 

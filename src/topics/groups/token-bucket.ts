@@ -15,6 +15,11 @@ export class TokenBucket {
     this.#atMs = emptyMs;
   }
 
+  /** When the bucket was last used, or else began to fill. */
+  get usedMs(): number {
+    return this.#atMs;
+  }
+
   tokens({ perMs, capacity }: Refill, nowMs: number): number {
     return Math.min(capacity, this.#tokens + (nowMs - this.#atMs) * perMs);
   }

@@ -7,6 +7,7 @@ import { ShareRequest } from "../../../src/kafka/shares/share-request.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
 import { alter, createTopic, describe } from "../support/admin.ts";
 import { batchOf, produce } from "../support/batches.ts";
+import { commit, joinAlone } from "../support/groups.ts";
 import { startKafka } from "../support/server.ts";
 import { GROUP_RESOURCE, ShareMember } from "../support/shares.ts";
 
@@ -73,6 +74,35 @@ test("failures in share groups", async (t) => {
     await update({ maxRate: 10, ratePeriod: "1s" });
     assert.deepEqual(await first.fetch({}, LONG_WAIT), ["2#1"]);
   });
+
+  await t.test(
+    "a lost session frees no slot, because its consumer may still be working",
+    async () => {
+      await fill("slots", [null, null]);
+      const settings = { maxConcurrency: 1, lease: "3600s", retryDelay: "0s" };
+      await call("GroupService/CreateGroup", { topic: "slots", group: "slots", settings });
+      assert.deepEqual(await (await start("slots")).member.fetch(), ["0#1"]);
+      assert.deepEqual(await (await start("slots")).member.fetch(), []);
+    },
+  );
+
+  await t.test(
+    "a classic group with the same name neither takes jobs nor frees slots",
+    async () => {
+      await fill("classic", [null, null, null]);
+      const group = { topic: "classic", group: "classic" };
+      const settings = { maxConcurrency: 1, lease: "3600s" };
+      await call("GroupService/CreateGroup", { ...group, settings });
+      const receive = () => call("GroupService/Receive", { ...group, member: "native" });
+      assert.match(JSON.stringify(await receive()), /"attempt":1/);
+      const before = await call("GroupService/GetGroup", group);
+      const client = await connect();
+      const member = await joinAlone(client, "classic", ["classic"]);
+      assert.equal(await commit(client, member, "classic", 2), 0);
+      assert.match(JSON.stringify(await receive()), /"records":\[\]/);
+      assert.deepEqual(await call("GroupService/GetGroup", group), before);
+    },
+  );
 
   await t.test("a pause and the changes of single jobs apply to share consumers", async () => {
     await fill("changed", ["a", "a", "a", "a", "a"]);

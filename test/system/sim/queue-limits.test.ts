@@ -135,6 +135,48 @@ test("limits are divided again when partitions are added, and never leave one wi
     assert.equal(workers.runningMax, 4);
   }));
 
+test("a daily rate continues after a failover and after partitions are added", () =>
+  simulated(4, 3, async (world) => {
+    const { admin, log } = world;
+    await log.createTopic("jobs", { partitions: 2, partitioning: "client" });
+    // Each of three partitions starts a job every 15 seconds.
+    await admin.createGroup("jobs", "g", { maxRate: 18_000, ratePeriod: "1d", paused: true });
+    await admin.addPartitions("jobs", 3);
+    await admin.updateGroup("jobs", "g", { paused: false });
+    await fill(world, PARTITIONS, 90);
+    const workers = new Workers(world);
+    await world.sleep(25_000);
+    assert.equal(workers.startsMs.length, 3);
+    killLeader(world, PARTITIONS[0]);
+    await world.sleep(30_000);
+    assert.equal(workers.startsMs.length, 9);
+    await workers.stop();
+  }));
+
+test("workers with one slot each reach a concurrency that is not divided evenly", () =>
+  simulated(5, 1, async (world) => {
+    const { cluster, log } = world;
+    const queue = await log.createQueue("jobs", "g", { partitions: 4, maxConcurrency: 7 });
+    await queue.appendAll(Array.from({ length: 100 }, () => "job"));
+    const stop = new AbortController();
+    let runningCount = 0;
+    const counts: number[] = [];
+    const handle = async () => {
+      runningCount += 1;
+      await world.sleep(700);
+      runningCount -= 1;
+    };
+    const runs = Array.from({ length: 8 }, (_, at) => {
+      const worker = cluster.addHost(`worker-${at}`).connect(cluster.administratorToken);
+      return worker.topic("jobs").group("g").run(handle, { signal: stop.signal });
+    });
+    while (counts.length < 50) await world.sleep(100).then(() => counts.push(runningCount));
+    stop.abort();
+    await Promise.all(runs);
+    assert.equal(Math.max(...counts), 7);
+    assert.ok(counts.filter((count) => count === 7).length >= 45, `${counts}`);
+  }));
+
 for (const limit of [{ maxRate: 40 }, { maxConcurrency: 4 }])
   test(`a tenant that only postpones its jobs leaves the others most of ${JSON.stringify(limit)}`, () =>
     simulated(3, 1, async (world) => {

@@ -4,25 +4,35 @@ import type { GroupSettings } from "../../../src/topics/settings.ts";
 import type { Received } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
-import { startNode } from "../../support/simulated/node.ts";
+import { type Life, startNode } from "../../support/simulated/node.ts";
 
 const CALL = { group: "g", member: "m", sequence: 0 };
 
-export type Queue = Awaited<ReturnType<typeof startQueue>>;
+export type Queue = ReturnType<typeof queueOf>;
 
 /** Starts a simulated server with the topic `t` and its consumer group `g`. */
 export async function startQueue(t: TestContext, settings: GroupSettings = {}) {
   const life = await startNode();
-  t.after(() => stop(life));
   await life.node.topics.create("t", {});
+  await life.node.topics.topic("t").groups.create("g", 0, settings);
+  return queueOf(t, life);
+}
+
+export async function restartQueue(t: TestContext, { life }: Queue): Promise<Queue> {
+  await stop(life);
+  return queueOf(t, await startNode({ fs: life.fs, clock: life.clock }));
+}
+
+function queueOf(t: TestContext, life: Life) {
+  t.after(() => stop(life));
   const topic = life.node.topics.topic("t");
   const { groups } = topic;
-  await groups.create("g", 0, settings);
   const poll = async (waitMs: number, recordsMax = 10) => {
     const call = { ...CALL, settlements: [], recordsMax, bytesMax: 100_000, waitMs };
     return (await groups.receive(call, new AbortSource(), new AbortController().signal)).received;
   };
   return {
+    life,
     groups,
     clock: life.clock,
     poll,

@@ -143,7 +143,7 @@ class Log(Handle):
             max_concurrency: How many jobs may run at once, in all workers together. Like
                 `max_rate`, it is divided among the partitions. By default, there is no limit.
             max_rate: How many jobs may start in any `rate_period`, in all workers together.
-            rate_period: From one second, which is the default, to one hour.
+            rate_period: From one second, which is the default, to one day.
         """
         queue: Topic[B] = Topic(self._root, topic, value_type)
         plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)

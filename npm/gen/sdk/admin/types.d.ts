@@ -34,7 +34,7 @@ export interface GroupSettings {
     readonly maxConcurrency?: number;
     /** How many jobs may start in any `ratePeriod`, in all workers together. Defaults to 0, which means no limit. */
     readonly maxRate?: number;
-    /** From 1 second, which is the default, to 1 hour. */
+    /** From 1 second, which is the default, to 1 day. */
     readonly ratePeriod?: Duration;
 }
 /** Settings as the server reports them, with durations in milliseconds and sizes in bytes. */

@@ -33,14 +33,15 @@ export class ShareLease {
 
   /**
    * Returns the unordered records of this delivery and of earlier ones, because their session has ended. The others stay
-   * until their lease ends: the client may still be working on them, and no two members may work on one key. It never rejects.
+   * until their lease ends: the client may still be working on them, and no two members may work on one key. So do all
+   * records under a limit on concurrency, whose slots would be used twice. It never rejects.
    */
   abandon(): Promise<void> {
-    const lost = this.#held("unordered").filter(({ deliveryId }) => deliveryId <= this.#deliveryId);
+    const lost = this.#held("shareable").filter(({ deliveryId }) => deliveryId <= this.#deliveryId);
     return this.#settle(lost, SESSION_LOST);
   }
 
-  #held(only?: "unordered"): readonly HeldRecords[] {
+  #held(only?: "shareable"): readonly HeldRecords[] {
     try {
       return this.#groups.heldBy(this.#holder.group, this.#holder.member, only);
     } catch (thrown) {

@@ -83,6 +83,7 @@ export class GroupData {
   tokenHolder = "";
   /** The target of a seek that waits until nothing is in flight, or -1. */
   moveTo = -1;
+  lastRunUs: number | undefined;
   /** The waiting records and the dead letters, by offset. Records in flight are in their deliveries. */
   readonly kept = new Map<number, OpenRecord>();
   /** A cached list of ones for `Delivered.attempts`. Most deliveries have the same size, and only first attempts. */

@@ -1,6 +1,6 @@
 /* Converts between the data of a consumer group and what `state-format.ts` stores. */
 
-import { ByteReader } from "../../../base/bytes.ts";
+import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
 import type { EffectiveGroupSettings } from "../../settings.ts";
 import { readCounted } from "../leases.ts";
 import { Members } from "../members.ts";
@@ -30,6 +30,8 @@ export function save(data: GroupData): SavedState {
     sections: {
       jobs: data.jobs.save(),
       suspects: data.suspects.save(),
+      lastRun:
+        data.lastRunUs === undefined ? undefined : new ByteWriter().varint(data.lastRunUs).finish(),
       countedLeases: data.leases.saveCounted(),
       deadLetters: data.packed.isUnused ? undefined : data.packed.encode(),
     },
@@ -51,6 +53,8 @@ export function restore(
   data.tokenHolder = saved.tokenHolder;
   data.moveTo = saved.moveTo;
   const { suspects, countedLeases, deadLetters, jobs } = saved.sections ?? {};
+  const lastRun = saved.sections?.lastRun;
+  data.lastRunUs = lastRun && new ByteReader(bytesOf(lastRun)).varint();
   data.jobs.load(jobs && bytesOf(jobs));
   data.suspects.restore(suspects && bytesOf(suspects), saved.records);
   const counted = readCounted(countedLeases && bytesOf(countedLeases));
