@@ -29,9 +29,10 @@ export class TokenBucket {
     return Math.max(0, Math.ceil((1 - this.tokens(refill, nowMs)) / refill.perMs));
   }
 
-  /** Whether the bucket has run out at its last use, and has not filled up since. */
+  /** Whether the bucket is not full, and has lacked a whole token during the last second. */
   isDepleted(refill: Refill, nowMs: number): boolean {
-    return this.#tokens < 1 && this.tokens(refill, nowMs) < refill.capacity;
+    const earlierMs = Math.max(this.#atMs, nowMs - 1_000);
+    return this.tokens(refill, earlierMs) < 1 && this.tokens(refill, nowMs) < refill.capacity;
   }
 
   /** A negative count returns tokens. */

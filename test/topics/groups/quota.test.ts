@@ -63,6 +63,16 @@ test("after a change of the period, the interval counts from the last job", asyn
   assert.equal(await runAll(queue), 0);
 });
 
+test("a long period is not reported as reached while a job could start", async (t) => {
+  const { append, clock, groups, receive } = await startQueue(t, { rateMax: 1_000 });
+  await append("ab");
+  await receive();
+  await groups.update("g", { rateMax: 10_000, ratePeriodMs: DAY_MS }, []);
+  assert.equal((await groups.get("g")).status.reachedQuota, "rateMax");
+  await clock.advance(11_000);
+  assert.equal((await groups.get("g")).status.reachedQuota, undefined);
+});
+
 test("a restored group counts its period from the restore, and needs feature level 21", () => {
   const table = new GroupTable();
   const create = { group: "g", topicsBefore: 0, offset: 0, settings: DAILY, hasQueueRules: true };
