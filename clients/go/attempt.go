@@ -42,6 +42,8 @@ func (o outcome) forAll(count int) []outcome {
 // isOfHandler is false for a record that the worker itself releases.
 func (o outcome) isOfHandler() bool { return o.kind != pb.Outcome_OUTCOME_RELEASED || o.delay != nil }
 
+func (o outcome) isDone() bool { return o.kind == pb.Outcome_OUTCOME_DONE }
+
 var released = outcome{kind: pb.Outcome_OUTCOME_RELEASED}
 
 // outcomeOf interprets the result of a handler for one record.
@@ -106,10 +108,11 @@ func (c *handlerContext) Err() error {
 
 // interruption returns why the result of the handler does not count, or nil.
 func (c *handlerContext) interruption() error {
-	if cause := context.Cause(c.Context); cause != ErrLeaseLost || c.isWatched.Load() {
-		return cause
+	cause := context.Cause(c.Context)
+	if _, isCanceled := cause.(*JobCanceledError); (isCanceled || cause == ErrLeaseLost) && !c.isWatched.Load() {
+		return nil
 	}
-	return nil
+	return cause
 }
 
 // attempt runs the handler in a goroutine of its own, so that it can be abandoned, and so that neither a panic nor

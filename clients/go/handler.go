@@ -39,10 +39,27 @@ func (d Delivery) IdempotencyKey() string {
 // delay, and dead-lettered after the last attempt. See also [RetryAfter], [DeadLetter] and [UnknownJob].
 //
 // ctx has the values of the context of [Group.Run], but does not end with it. If it ends, the handler should stop,
-// and its result is ignored. The [context.Cause] is [ErrTimeLimit], [ErrClosed] at the deadline of a shutdown,
-// or [ErrLeaseLost] when another member may have received the record, for example after a long network outage.
-// In that last case, the result of a handler that has never checked ctx is still sent, and the server decides.
+// and its result is ignored. The [context.Cause] is [ErrTimeLimit], [ErrClosed] at the deadline of a shutdown, a
+// [JobCanceledError], or [ErrLeaseLost] when another member may have received the record, as after a long network outage.
+// In the last two cases, the result of a handler that has never checked ctx is still sent, and the server decides.
 type Handler func(ctx context.Context, delivery Delivery) error
+
+// JobCanceledError is the [context.Cause] of a handler's context if somebody has canceled its job with
+// [JobHandle.IncludingRunning]. The other jobs of a batch are delivered again, without using an attempt.
+type JobCanceledError struct {
+	// Jobs has the [JobIdentity] of each canceled job.
+	Jobs []JobID
+}
+
+func (e *JobCanceledError) Error() string {
+	return fmt.Sprintf("proglog: the jobs %v were canceled", e.Jobs)
+}
+
+// isCanceled reports whether ctx has ended because a job was canceled.
+func isCanceled(ctx context.Context) bool {
+	_, ok := context.Cause(ctx).(*JobCanceledError)
+	return ok
+}
 
 type retryAfter time.Duration
 

@@ -119,6 +119,7 @@ type JobHandle struct {
 	offset     uint64
 	appendTime int64
 	allGroups  bool
+	running    bool
 	err        *Error
 }
 
@@ -148,6 +149,14 @@ func (j *JobHandle) ForAllGroups() *JobHandle {
 	return &all
 }
 
+// IncludingRunning returns a handle whose Cancel also cancels a running job: the context of its handler ends with a
+// [JobCanceledError], and Cancel waits until the job has ended. It needs feature level 21.
+func (j *JobHandle) IncludingRunning() *JobHandle {
+	including := *j
+	including.running = true
+	return &including
+}
+
 // Status returns the present state of the job.
 func (j *JobHandle) Status(ctx context.Context) (JobStatus, error) {
 	return j.get(ctx, j.partition.client.retrier(false), 0)
@@ -174,10 +183,13 @@ func (j *JobHandle) get(ctx context.Context, retries *retrier, wait time.Duratio
 // Cancel returns true if the job is canceled, and false if it is running, done or unknown.
 func (j *JobHandle) Cancel(ctx context.Context) (bool, error) {
 	request := &pb.CancelJobRequest{
-		Group: j.group, Offset: &j.offset, AppendTimeUnixUs: j.appendTime, AllGroups: j.allGroups,
+		Group: j.group, Offset: &j.offset, AppendTimeUnixUs: j.appendTime, AllGroups: j.allGroups, IncludeRunning: j.running,
 	}
 	c := newCall("GroupService/CancelJob", request, &pb.CancelJobResponse{})
 	status, err := j.send(ctx, j.partition.client.retrier(false), c, &request.Topic)
+	if j.running && status.State == JobRunning {
+		status, err = j.Wait(ctx)
+	}
 	return status.State == JobCanceled, err
 }
 

@@ -3,6 +3,7 @@ package proglog
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -46,6 +47,10 @@ type lease struct {
 	done         []*pb.ReceivedRecord
 	committedEnd uint64
 	tally        tally
+	// canceled has the offsets whose jobs somebody has canceled. The lease is not renewed until they are settled.
+	canceled map[uint64]bool
+	// interrupt ends the context of the handler, and the work on the lease.
+	interrupt context.CancelCauseFunc
 	// progress tells keep that a divided batch may have outcomes to report.
 	progress       chan struct{}
 	maxAttempts    int
@@ -120,15 +125,18 @@ func (m *member) receiveOnce(count int, wait time.Duration) (*lease, *Error) {
 	m.unanswered, m.waiting = nil, nil
 	m.worker.isAnswered.Store(true)
 	m.noteLost(response.LostCount)
+	m.noteCanceled(response.CanceledOffsets)
 	if len(response.Records) == 0 {
 		return nil, nil
 	}
-	return &lease{
+	l := &lease{
 		id: response.DeliveryId, records: response.Records, end: c.sent.Add(response.LeaseEndsAfter.AsDuration()),
 		maxAttempts: int(response.GetMaxAttempts()), isTotal: response.FencingScope != "",
 		source: cmp.Or(response.OriginalName, m.topic), topicID: response.TopicId, progress: make(chan struct{}, 1),
 		decodeGrace: response.DecodeGrace.AsDuration(), asideBlocksKey: response.AsideBlocksKey,
-	}, nil
+	}
+	l.addCanceled(response.CanceledOffsets)
+	return l, nil
 }
 
 func (m *member) noteLost(count uint32) {
@@ -231,7 +239,8 @@ func (m *member) keep(ctx context.Context, l *lease, size *deliverySize, lose fu
 			due.Reset(max(min(time.Until(l.end).Abs()/4, time.Second), renewDelayMin))
 			continue
 		}
-		if response.LostCount > 0 {
+		m.noteCanceled(response.CanceledOffsets)
+		if response.LostCount > 0 && !slices.Contains(response.CanceledOffsets, open[0]) {
 			lose()
 			return
 		}

@@ -17,6 +17,9 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 	if time.Until(l.end) <= 0 {
 		lose(ErrLeaseLost)
 	}
+	l.interrupt = lose
+	w.leases.Store(l, m)
+	defer w.leases.Delete(l)
 	var keeper sync.WaitGroup
 	keeper.Go(func() { m.keep(keeping, l, size, func() { lose(ErrLeaseLost) }) })
 	defer lose(nil)
@@ -36,11 +39,12 @@ func (m *member) work(l *lease, size *deliverySize, before func()) {
 		count := min(max(w.batchSize, 1), len(l.rest))
 		l.batch, l.rest = l.rest[:count], l.rest[count:]
 		w.permits.spend(count)
+		m.interruptIfCanceled(l)
 		if m.finishBatch(leased, handling, l); len(l.batch) > 0 {
 			break
 		}
 	}
-	if leased.Err() == nil || len(l.batch) == 0 {
+	if leased.Err() == nil || len(l.batch) == 0 || isCanceled(leased) {
 		m.settle(l, l.batch, released)
 		m.release(l)
 	} else if context.Cause(leased) == ErrLeaseLost {
@@ -70,6 +74,10 @@ func (m *member) finishBatch(leased, handling context.Context, l *lease) {
 		// The worker itself gives up if a commit finds the lease lost, for example. Other outcomes are sent however late
 		// they are, because only the server knows whether they still count.
 		if !slices.ContainsFunc(results, outcome.isOfHandler) {
+			return
+		}
+		// The server would not count the failure of a canceled job, so it is not logged as one.
+		if isCanceled(leased) && !slices.ContainsFunc(results, outcome.isDone) {
 			return
 		}
 		if at := slices.IndexFunc(results, func(one outcome) bool { return one.isShared }); at >= 0 {

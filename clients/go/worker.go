@@ -77,6 +77,8 @@ type worker struct {
 	isAnswered  atomic.Bool
 	// stops holds the names of the partitions in which the group has stopped at its limit of dead letters.
 	stops sync.Map
+	// leases maps each lease that is being worked on to its member.
+	leases sync.Map
 
 	mu  sync.Mutex
 	err *Error

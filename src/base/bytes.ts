@@ -20,7 +20,7 @@ const UTF8_DECODER = /* @__PURE__ */ new TextDecoder("utf-8", { fatal: true, ign
 /** `text` in UTF-8. @throws UnfitValueError for half a surrogate pair, which has none */
 export function encodeText(text: string): Uint8Array {
   if (text.isWellFormed()) return UTF8_ENCODER.encode(text);
-  throw new UnfitValueError("Cannot encode a string that contains an unpaired surrogate");
+  throw new UnfitValueError("Cannot encode a string with a lone surrogate");
 }
 
 /** The one empty array; do not write to it (there is nothing to write to). */

@@ -1,7 +1,7 @@
 /*
  * The client libraries and the CLI name the members of a consumer group `HOST.PID.RANDOM`, optionally followed by `-N`, so
- * that operators can tell which process holds or has failed a record. The server uses this only to count workers, and to
- * isolate the suspects of a crash.
+ * that operators can tell which process holds or has failed a record. The server uses this only to count workers, to
+ * isolate the suspects of a crash, and to tell a worker of a cancellation.
  */
 
 /** The end of a long host name is kept, because that is where the names of containers differ. */
@@ -26,10 +26,15 @@ export function processOfMember(name: string): MemberProcess | undefined {
   return host === undefined ? undefined : { host, pid: Number(pid) };
 }
 
+/** Returns what the names of one worker's members have in common. A process may run several workers. */
+export function stemOfMember(name: string): string {
+  return name.replace(/([0-9a-f]{16})(?:-\d+)+$/, "$1");
+}
+
 /** Names the worker to which a member belongs: `HOST[PID]` if that is known. */
 export function workerOfMember(name: string): string {
   const found = processOfMember(name);
-  return found ? `${found.host}[${found.pid}]` : name.replace(/([0-9a-f]{16})(?:-\d+)+$/, "$1");
+  return found ? `${found.host}[${found.pid}]` : stemOfMember(name);
 }
 
 export function countWorkers(members: readonly { readonly name: string }[]): number {

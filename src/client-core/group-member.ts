@@ -52,21 +52,20 @@ interface CallOptions {
   readonly onSend?: () => void;
 }
 
+/** What the responses of Receive and Settle have in common. */
+interface Settled {
+  readonly leaseEndsAfter?: Duration | undefined;
+  readonly lostCount: number;
+  readonly canceledOffsets?: readonly bigint[];
+}
+
 /** The calls of GroupService that a member makes. Generated clients have them. */
 export interface GroupCalls<R extends Delivered> {
   receive(
     request: ReceiveCall,
     options: CallOptions,
-  ): Promise<{
-    readonly records: readonly R[];
-    readonly deliveryId: bigint;
-    readonly leaseEndsAfter?: Duration | undefined;
-    readonly lostCount: number;
-  }>;
-  settle(
-    request: SettleCall,
-    options: CallOptions,
-  ): Promise<{ readonly leaseEndsAfter?: Duration | undefined; readonly lostCount: number }>;
+  ): Promise<Settled & { readonly records: readonly R[]; readonly deliveryId: bigint }>;
+  settle(request: SettleCall, options: CallOptions): Promise<Settled>;
 }
 
 /** A lease is renewed after a quarter of its remaining time, so that it outlasts a restart, but not more often than this. */
@@ -86,6 +85,10 @@ export interface Delivery<R extends Delivered> {
   leaseEndMs: number;
   /** Of a record that is not settled yet: its lease is renewed, and with it that of the others. */
   openOffset: bigint;
+  /** The records whose jobs somebody has canceled. The lease is not renewed until they are settled. */
+  readonly canceled: Set<bigint>;
+  /** Is called whenever the server reports one of them. */
+  onCanceled?: (() => void) | undefined;
 }
 
 export interface GroupMemberOptions<R extends Delivered> {
@@ -108,6 +111,8 @@ export interface GroupMemberOptions<R extends Delivered> {
   readonly waitsForServer?: boolean;
   /** Shared by the members of a worker, so that all of them outlast an outage once one has had a response. */
   readonly contact?: { wasAnswered: boolean };
+  /** The deliveries of the worker in this partition. The server reports a cancellation to any of its members. */
+  readonly leased?: Set<Delivery<R>>;
   /** Selects the failures of the first call that are retried all the same. */
   readonly mayBeFailover?: (failure: CallFailure) => boolean;
   readonly signal: AbortSignal;
@@ -174,7 +179,7 @@ export type GroupMember<R extends Delivered> = ReturnType<typeof groupMember<R>>
 
 /** One member of a group: receives records, and says what became of them. Not for several loops at once. */
 export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>) {
-  const { groups, clock, topic, group, answerMs, signal, stops } = options;
+  const { groups, clock, topic, group, answerMs, signal, stops, leased = new Set() } = options;
   /** Never used again, so that a new process does not get what an old one had. */
   const member = options.member ?? newMemberName(options.owner);
   let receives = 0n;
@@ -190,6 +195,16 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     settles += 1n;
     return groups.settle({ topic, group, member, sequence: settles, settlements }, { timeoutMs });
   };
+  const noteCanceled = (offsets: readonly bigint[], deliveries: Iterable<Delivery<R>>) => {
+    if (offsets.length === 0) return;
+    for (const delivery of deliveries) {
+      const own = offsets.filter((one) =>
+        delivery.records.some(({ record }) => record?.offset === one),
+      );
+      for (const offset of own) delivery.canceled.add(offset);
+      if (own.length > 0) delivery.onCanceled?.();
+    }
+  };
   /** @returns false when others have the records already */
   const renew = async (delivery: Delivery<R>, isLate: boolean) => {
     const { id: deliveryId, openOffset } = delivery;
@@ -197,9 +212,15 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     const leftMs = isLate ? answerMs : Math.max(1, delivery.leaseEndMs - sentMs);
     const renewal = { deliveryId, offsets: [openOffset], outcome: OUTCOME.renewed };
     try {
-      const { leaseEndsAfter, lostCount } = await sendSettlements([renewal], leftMs);
+      const {
+        leaseEndsAfter,
+        lostCount,
+        canceledOffsets = [],
+      } = await sendSettlements([renewal], leftMs);
+      noteCanceled(canceledOffsets, leased);
       // If the work has moved on to another record, this member may have settled that one itself.
-      if (lostCount > 0) return delivery.openOffset !== openOffset;
+      if (lostCount > 0 && !canceledOffsets.includes(openOffset))
+        return delivery.openOffset !== openOffset;
       delivery.leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
     } catch {
       // It is tried again as long as the work lasts.
@@ -236,11 +257,15 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     );
     unanswered = undefined;
     waiting = [];
-    const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
+    const { records, deliveryId: id, leaseEndsAfter, lostCount, canceledOffsets = [] } = answer;
     if (lostCount > 0) options.onTaken?.(lostCount);
+    noteCanceled(canceledOffsets, leased);
     if (records.length === 0) return undefined;
     const openOffset = records[0]?.record?.offset ?? 0n;
-    return { id, records, openOffset, leaseEndMs: sentMs + lengthOf(leaseEndsAfter) };
+    const leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
+    const delivery = { id, records, openOffset, leaseEndMs, canceled: new Set<bigint>() };
+    noteCanceled(canceledOffsets, [delivery]);
+    return delivery;
   };
   return {
     /** The topic or partition. */
@@ -330,10 +355,11 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
     /**
      * Does `work` and renews the lease meanwhile. The signal is aborted when the lease has ended all the same: others
      * may have the records then, so the work should stop. If it continues, so do the renewals, until the server refuses one.
+     * The work may abort the signal itself, which does not end the renewals.
      */
     async whileLeased<T>(
       delivery: Delivery<R>,
-      work: (leaseEnded: AbortSignal) => Promise<T>,
+      work: (leaseEnded: AbortSignal, abort: (reason?: Error) => void) => Promise<T>,
     ): Promise<T> {
       const ended = new AbortController();
       let isOver = false;
@@ -350,9 +376,11 @@ export function groupMember<R extends Delivered>(options: GroupMemberOptions<R>)
         });
       };
       renewInTime();
+      leased.add(delivery);
       try {
-        return await work(ended.signal);
+        return await work(ended.signal, (reason) => ended.abort(reason));
       } finally {
+        leased.delete(delivery);
         isOver = true;
         cancel();
       }

@@ -85,6 +85,7 @@ interface Partition<R extends Delivered> {
   readonly name: string;
   /** The members that are not in use. */
   readonly idle: GroupMember<R>[];
+  readonly leased: Set<Delivery<R>>;
   memberCount: number;
   /** The number of its calls of Receive that are in flight, and that have given up their slots. */
   receiving: number;
@@ -403,6 +404,7 @@ class Scheduler<R extends Delivered> {
     const own = {
       signal: this.#signal,
       topic: partition.name,
+      leased: partition.leased,
       member: `${this.#id}-${partition.memberCount}`,
     };
     const { onLost, onResumed, ...options } = this.#options;
@@ -426,6 +428,7 @@ function newPartition<R extends Delivered>(name: string): Partition<R> {
   return {
     name,
     idle: [],
+    leased: new Set(),
     memberCount: 0,
     receiving: 0,
     stalled: 0,

@@ -153,6 +153,7 @@ function JobCard(props: { readonly topic: string; readonly group: string; readon
             allGroups: job.state === JobState.DELAYED,
           }}
           isWaiting={state.isWaiting === true}
+          isRunning={error === undefined && job.state === JobState.RUNNING && !job.cancelRequested}
           onChange={refresh}
         />
       </div>
@@ -178,14 +179,16 @@ function JobCard(props: { readonly topic: string; readonly group: string; readon
 function JobActions(props: {
   readonly request: { topic: string; group: string; offset: bigint; allGroups: boolean };
   readonly isWaiting: boolean;
+  readonly isRunning: boolean;
   readonly onChange: () => void;
 }) {
-  const { request, isWaiting, onChange } = props;
-  const [open, setOpen] = useState<"cancel" | "reschedule">();
+  const { request, isWaiting, isRunning, onChange } = props;
+  const [open, setOpen] = useState<"cancel" | "stop" | "reschedule">();
   const close = () => setOpen(undefined);
   const cancel = async () => {
-    const { job } = await groups.cancelJob(request).finally(onChange);
-    if (job?.state === JobState.CANCELED) return;
+    const includeRunning = open === "stop";
+    const { job } = await groups.cancelJob({ ...request, includeRunning }).finally(onChange);
+    if (job?.state === JobState.CANCELED || (includeRunning && job?.cancelRequested)) return;
     throw new RangeError(`The job was not canceled, because it is ${stateOf(job).text}.`);
   };
   const reschedule = async (fields: FormData) => {
@@ -204,6 +207,24 @@ function JobActions(props: {
       <button type="button" class="danger" disabled={!isWaiting} onClick={() => setOpen("cancel")}>
         Cancel…
       </button>
+      {isRunning && (
+        <button type="button" class="danger" onClick={() => setOpen("stop")}>
+          Stop…
+        </button>
+      )}
+      {open === "stop" && (
+        <Confirmation
+          title="Stop this job?"
+          action="Stop the job"
+          onConfirm={cancel}
+          onClose={close}
+        >
+          <p>
+            Its worker is asked to stop, and the job is canceled unless it finishes first. What it
+            has done so far is not undone.
+          </p>
+        </Confirmation>
+      )}
       {open === "cancel" && (
         <Confirmation
           title="Cancel this job?"

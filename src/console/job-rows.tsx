@@ -154,6 +154,7 @@ function BlockedLink({ topic, job }: { readonly topic: string; readonly job: Job
 
 function summaryOf(job: Job): string {
   const { state, member = "", attempts = 0, blockedRecords, blocksKey } = job;
+  if (job.cancelRequested) return `stopping · ${visible(workerOf(member))}`;
   if (state === JobState.RUNNING) return `attempt ${attempts + 1} · ${visible(workerOf(member))}`;
   return [
     blockedRecords !== undefined && `blocks ${countOf(Number(blockedRecords), "job")}`,

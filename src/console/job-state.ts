@@ -54,7 +54,16 @@ const CAUSES: Readonly<Partial<Record<UnknownCause, string>>> = {
   [UnknownCause.UNCOMMITTED]: "The record's transaction is still open.",
 };
 
-export function stateOf(job: Partial<Pick<Job, "state" | "unknownCause">> = {}): StateView {
+const STOPPING: StateView = {
+  text: "stopping",
+  tone: "caution",
+  meaning: "Its worker was asked to stop. The job is canceled unless it finishes first.",
+};
+
+export function stateOf(
+  job: Partial<Pick<Job, "state" | "unknownCause" | "cancelRequested">> = {},
+): StateView {
+  if (job.cancelRequested) return STOPPING;
   const { state = JobState.UNKNOWN, unknownCause = UnknownCause.UNSPECIFIED } = job;
   return STATES[state] ?? { text: "unknown", tone: "", meaning: CAUSES[unknownCause] ?? "" };
 }

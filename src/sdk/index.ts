@@ -8,7 +8,7 @@ import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
-export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
+export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export type * from "./jobs/types.ts";
 export { LogError } from "./log-error.ts";

@@ -14,7 +14,7 @@ import { isReachable } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
 import type { ConnectOptions, Log } from "./types.ts";
 
-export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
+export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";

@@ -274,9 +274,9 @@ export interface Delivery {
    */
   readonly idempotencyKey: string;
   /**
-   * Aborted when the lease on the record is lost, for example after a long network outage, and after `handlerTimeout` or
-   * `shutdownTimeout`. Stop processing the record, because another member may now receive it. The result of a handler that
-   * has accessed an aborted signal does not count.
+   * Aborted when the lease on the record is lost, for example after a long network outage, after `handlerTimeout` or
+   * `shutdownTimeout`, and with a `JobCanceledError` when the job is canceled. Stop processing the record, because another
+   * member may now receive it. The result of a handler that has accessed an aborted signal does not count.
    */
   readonly signal: AbortSignal;
   /**

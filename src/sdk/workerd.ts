@@ -21,7 +21,7 @@ import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import { watchHealth } from "./transport/health-checks.ts";
 import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 
-export { PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
+export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";

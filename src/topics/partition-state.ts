@@ -418,7 +418,7 @@ export class PartitionState {
           change.isEarly &&
           (change.to !== data.nextOffset || change.to !== removableEndOf(data));
         if (!isLate) return this.#changeGroups(change, clock, clockUs);
-        data.groups.apply({ ...change, kind: "tick" }, clock, clockUs, data.staged);
+        data.groups.apply({ ...change, kind: "tick" }, clock, clockUs, data.staged, data.ids);
         return { kind: "delivered", delivered: undefined };
       }
       case "compact":
@@ -465,7 +465,7 @@ export class PartitionState {
       change.kind === "deliver" && (!data.delays.isUnused || aborted.rangeCount > 0);
     const state = isSkipping ? data.groups.get(change.group)?.state : undefined;
     const from = state?.position ?? 0;
-    const outcome = data.groups.apply(change, clock, clockUs, data.staged);
+    const outcome = data.groups.apply(change, clock, clockUs, data.staged, data.ids);
     state?.passed.skipped(data.delays.originals.countBetween(from, state.position));
     state?.passed.skipped(aborted.countBetween(from, state.position));
     if (effects && outcome.kind === "job-changed" && outcome.isChanged) this.#jobChanged(effects);

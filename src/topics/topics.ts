@@ -689,6 +689,8 @@ export interface SettleResult {
   /** Some of those that came too late, and how many there were. */
   readonly lost: readonly number[];
   readonly lostCount: number;
+  /** See `SettleResponse.canceled_offsets`. It is absent if there are none. */
+  readonly canceled?: readonly number[];
   /** Of leases that were renewed, counted from the call. */
   readonly leaseEndsAfterMs: number | undefined;
 }
@@ -802,6 +804,9 @@ export interface PartitionGroups {
   heldBy(group: string, member: string, only?: "shareable"): readonly HeldRecords[];
   /** Whether a call of {@link receive} may get records now, or would report that the consumer group has stopped. */
   isReady(group: string): boolean;
+
+  /** Whether a Receive of the member's worker would report a cancellation. {@link whenReady} also waits for this. */
+  hasCancellationFor(group: string, member: string): boolean;
   /**
    * Calls `listener` once, when {@link isReady} may have become true or may throw, but never during this call.
    * @returns a function that ends the wait

@@ -1,10 +1,12 @@
 // @runtimes bun
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { eventually } from "../support/eventually.ts";
 import { sharedServer } from "./support/shared-server.ts";
 
-const { run } = sharedServer();
+const { run, file } = sharedServer();
 
 test("a job is inspected, canceled, retried and awaited", async () => {
   await run("topic create mail");
@@ -23,6 +25,23 @@ test("a job is inspected, canceled, retried and awaited", async () => {
   await run("job cancel mail g 2 --yes", 4);
   await run("job get mail g 3", 3);
   assert.match((await run("job get mail g 0-2-1", 3)).stderr, /appended later/);
+});
+
+test("canceling a running job ends its command, and its key continues", async () => {
+  await run("queue create exports g --lease 1h");
+  await run("produce exports --key ann -m 600 -m 0");
+  const pids = file("pids", "");
+  const worker = "consume exports --group g --follow --concurrency 2 --count 2 --exec".split(" ");
+  const working = run([...worker, `echo $$ >> ${pids}; exec sleep $(cat)`]);
+  const pid = await eventually(
+    "the command runs",
+    () => Number(readFileSync(pids, "utf8")) || undefined,
+  );
+  assert.match((await run("job cancel exports g 0 --yes", 4)).stderr, /add --include-running/);
+  await run("job cancel exports g 0 --include-running --yes");
+  assert.throws(() => process.kill(pid, 0), { code: "ESRCH" });
+  assert.match((await working).stderr, /stopped the command because the job was canceled/);
+  assert.match((await run("job cancel exports g 1 --include-running --yes", 4)).stderr, /is done/);
 });
 
 test("a job of a partitioned topic needs its partition", async () => {

@@ -250,6 +250,22 @@ for (const partitions of [1, 2]) {
   });
 }
 
+test("canceling a running job ends its request, without a failure", async () => {
+  await fill("stopped", values("endless"), "--lease 1h");
+  const { url, requests } = await receiver(() => {});
+  const working = run(`consume stopped --group g --post ${url} --follow --concurrency 2 --count 2`);
+  const { response } = await eventually("the request arrives", () => requests[0]);
+  const closed = once(response, "close");
+  await run("job cancel stopped g 0 --include-running --yes");
+  await closed;
+  await run("job add stopped next");
+  (await eventually("the next request arrives", () => requests[1])).response.end();
+  assert.match(
+    (await working).stderr,
+    /Job 0-0: stopped the request because the job was canceled$/m,
+  );
+});
+
 test("a receiver that never responds fails the record, and an endless body does not", async () => {
   await fill("slow", values("silent", "endless"));
   const { url } = await receiver(({ body, response }) => body === "endless" && response.write("."));

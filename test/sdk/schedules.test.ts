@@ -132,6 +132,29 @@ test("coalesced occurrences do not pile up in a paused queue, and an idle group 
     await Promise.all([stop(), working]);
   }));
 
+test("a canceled occurrence holds back a coalesced one until it has ended, and is not appended again", () =>
+  simulate({ servers: 1 }, async (sim) => {
+    const { admin, topic, start, until, appended } = await begin(sim);
+    await admin.updateGroup("jobs", "workers", { lease: "1h" });
+    const [group, worker] = [topic.group("workers"), new AbortController()];
+    const working = group.run(
+      async (_, { signal }) => {
+        await until(3.5);
+        signal.throwIfAborted();
+      },
+      { concurrency: 2, signal: worker.signal },
+    );
+    const stop = start([1, 2, 3], true);
+    await until(1.5);
+    const canceling = group.job("0-0").cancel({ includeRunning: true });
+    await until(3.4);
+    assert.deepEqual(await appended(), [1]);
+    await until(5);
+    assert.deepEqual([await canceling, await appended()], [true, [1, 3]]);
+    worker.abort();
+    await Promise.all([stop(), working]);
+  }));
+
 test("the wait for a job outlasts an outage, and ends with its signal", () =>
   simulate({ servers: 1 }, async (sim) => {
     const topic = await sim.connect({ timeoutMs: 2_000 }).createQueue("jobs", "workers");

@@ -357,8 +357,16 @@ async def work(topic: Any, request: Json) -> None:
             wait = record.lease_lost.wait
             await resolve(wait() if IS_SYNC else asyncio.to_thread(wait))
         if reply.get("awaitsCancel"):
-            await resolve(record.canceled.wait() if IS_SYNC else asyncio.Event().wait())
-            raise RuntimeError("canceled")
+            try:
+                await resolve(record.canceled.wait() if IS_SYNC else asyncio.Event().wait())
+            except asyncio.CancelledError:
+                if not reply.get("reportsCancel"):
+                    raise
+            if not reply.get("reportsCancel"):
+                raise RuntimeError("canceled")
+            reason = record.cancel_reason
+            jobs = isinstance(reason, proglog.JobCanceledError) and reason.jobs
+            reply = await ask(request, {"canceledJobs": jobs}, record.transaction)
         if "retryAfterMs" in reply:
             record.retry_after(seconds(reply, "retryAfterMs"))
         for index in reply.get("failAt", []):
@@ -457,7 +465,9 @@ async def control(topic: Any, request: Json) -> Any:
         case "waitForJob":
             return from_status(await resolve(job.wait()))
         case "cancelJob":
-            return {"isInTime": await resolve(job.cancel(all_groups=all_groups))}
+            is_running = request.get("includeRunning", False)
+            canceling = job.cancel(all_groups=all_groups, include_running=is_running)
+            return {"isInTime": await resolve(canceling)}
         case "rescheduleJob":
             at = request.get("notBeforeMs")
             due = {"delay": 0} if at is None else {"not_before": EPOCH + at * MILLISECOND}

@@ -142,7 +142,7 @@ def test_a_handler_begins_even_if_its_time_limit_has_passed() -> None:
         record = testing.delivery("work")
         attempt = Attempt([record], False, record._staging)
         call = OnLoop(len, [], Context(), lambda: False).start(attempt)
-        attempt.cancel()
+        attempt.cancel_task()
         assert await call == 1
 
     asyncio.run(main())

@@ -231,7 +231,7 @@ def test_a_lease_is_renewed_after_a_quarter(monkeypatch: pytest.MonkeyPatch) -> 
         LogError("lost", "unavailable"),
         group_service_pb2.SettleResponse(lost_count=1),
     ]
-    member = Member(Mock(attempt=AsyncMock(side_effect=responses)), "t", "g", "m", set())
+    member = Member(Mock(attempt=AsyncMock(side_effect=responses)), "t", "g", "m", set(), set())
     lease = asyncio.run(member.receive(1, 0))
     assert lease is not None
     asyncio.run(member._renew(lease))

@@ -19,7 +19,7 @@ const UTF8_DECODER = /* @__PURE__ */ new TextDecoder("utf-8", { fatal: true, ign
 export function encodeText(text) {
     if (text.isWellFormed())
         return UTF8_ENCODER.encode(text);
-    throw new UnfitValueError("Cannot encode a string that contains an unpaired surrogate");
+    throw new UnfitValueError("Cannot encode a string with a lone surrogate");
 }
 /** The one empty array; do not write to it (there is nothing to write to). */
 export const EMPTY_BYTES = new Uint8Array(0);

@@ -1,8 +1,8 @@
 // Generated from src/base/member-names.ts by "npm run generate". Do not edit.
 /*
  * The client libraries and the CLI name the members of a consumer group `HOST.PID.RANDOM`, optionally followed by `-N`, so
- * that operators can tell which process holds or has failed a record. The server uses this only to count workers, and to
- * isolate the suspects of a crash.
+ * that operators can tell which process holds or has failed a record. The server uses this only to count workers, to
+ * isolate the suspects of a crash, and to tell a worker of a cancellation.
  */
 /** The end of a long host name is kept, because that is where the names of containers differ. */
 const HOST_LENGTH_MAX = 32;
@@ -17,10 +17,14 @@ export function processOfMember(name) {
     const [, host, pid] = MEMBER_NAME.exec(name) ?? [];
     return host === undefined ? undefined : { host, pid: Number(pid) };
 }
+/** Returns what the names of one worker's members have in common. A process may run several workers. */
+export function stemOfMember(name) {
+    return name.replace(/([0-9a-f]{16})(?:-\d+)+$/, "$1");
+}
 /** Names the worker to which a member belongs: `HOST[PID]` if that is known. */
 export function workerOfMember(name) {
     const found = processOfMember(name);
-    return found ? `${found.host}[${found.pid}]` : name.replace(/([0-9a-f]{16})(?:-\d+)+$/, "$1");
+    return found ? `${found.host}[${found.pid}]` : stemOfMember(name);
 }
 export function countWorkers(members) {
     return new Set(members.map(({ name }) => workerOfMember(name))).size;

@@ -70,7 +70,7 @@ export function newMemberName(owner) {
 }
 /** One member of a group: receives records, and says what became of them. Not for several loops at once. */
 export function groupMember(options) {
-    const { groups, clock, topic, group, answerMs, signal, stops } = options;
+    const { groups, clock, topic, group, answerMs, signal, stops, leased = new Set() } = options;
     /** Never used again, so that a new process does not get what an old one had. */
     const member = options.member ?? newMemberName(options.owner);
     let receives = 0n;
@@ -85,6 +85,17 @@ export function groupMember(options) {
         settles += 1n;
         return groups.settle({ topic, group, member, sequence: settles, settlements }, { timeoutMs });
     };
+    const noteCanceled = (offsets, deliveries) => {
+        if (offsets.length === 0)
+            return;
+        for (const delivery of deliveries) {
+            const own = offsets.filter((one) => delivery.records.some(({ record }) => record?.offset === one));
+            for (const offset of own)
+                delivery.canceled.add(offset);
+            if (own.length > 0)
+                delivery.onCanceled?.();
+        }
+    };
     /** @returns false when others have the records already */
     const renew = async (delivery, isLate) => {
         const { id: deliveryId, openOffset } = delivery;
@@ -92,9 +103,10 @@ export function groupMember(options) {
         const leftMs = isLate ? answerMs : Math.max(1, delivery.leaseEndMs - sentMs);
         const renewal = { deliveryId, offsets: [openOffset], outcome: OUTCOME.renewed };
         try {
-            const { leaseEndsAfter, lostCount } = await sendSettlements([renewal], leftMs);
+            const { leaseEndsAfter, lostCount, canceledOffsets = [], } = await sendSettlements([renewal], leftMs);
+            noteCanceled(canceledOffsets, leased);
             // If the work has moved on to another record, this member may have settled that one itself.
-            if (lostCount > 0)
+            if (lostCount > 0 && !canceledOffsets.includes(openOffset))
                 return delivery.openOffset !== openOffset;
             delivery.leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
         }
@@ -133,13 +145,17 @@ export function groupMember(options) {
         const [answer, sentMs] = await repeat((onSend, isOutage) => groups.receive(isOutage ? { ...request, wait: toDuration(0) } : request, { ...call, onSend }));
         unanswered = undefined;
         waiting = [];
-        const { records, deliveryId: id, leaseEndsAfter, lostCount } = answer;
+        const { records, deliveryId: id, leaseEndsAfter, lostCount, canceledOffsets = [] } = answer;
         if (lostCount > 0)
             options.onTaken?.(lostCount);
+        noteCanceled(canceledOffsets, leased);
         if (records.length === 0)
             return undefined;
         const openOffset = records[0]?.record?.offset ?? 0n;
-        return { id, records, openOffset, leaseEndMs: sentMs + lengthOf(leaseEndsAfter) };
+        const leaseEndMs = sentMs + lengthOf(leaseEndsAfter);
+        const delivery = { id, records, openOffset, leaseEndMs, canceled: new Set() };
+        noteCanceled(canceledOffsets, [delivery]);
+        return delivery;
     };
     return {
         /** The topic or partition. */
@@ -236,6 +252,7 @@ export function groupMember(options) {
         /**
          * Does `work` and renews the lease meanwhile. The signal is aborted when the lease has ended all the same: others
          * may have the records then, so the work should stop. If it continues, so do the renewals, until the server refuses one.
+         * The work may abort the signal itself, which does not end the renewals.
          */
         async whileLeased(delivery, work) {
             const ended = new AbortController();
@@ -256,10 +273,12 @@ export function groupMember(options) {
                 });
             };
             renewInTime();
+            leased.add(delivery);
             try {
-                return await work(ended.signal);
+                return await work(ended.signal, (reason) => ended.abort(reason));
             }
             finally {
+                leased.delete(delivery);
                 isOver = true;
                 cancel();
             }

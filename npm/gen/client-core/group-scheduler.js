@@ -346,6 +346,7 @@ class Scheduler {
         const own = {
             signal: this.#signal,
             topic: partition.name,
+            leased: partition.leased,
             member: `${this.#id}-${partition.memberCount}`,
         };
         const { onLost, onResumed, ...options } = this.#options;
@@ -368,6 +369,7 @@ function newPartition(name) {
     return {
         name,
         idle: [],
+        leased: new Set(),
         memberCount: 0,
         receiving: 0,
         stalled: 0,

@@ -4,7 +4,7 @@
  * package loads `node.ts`, which has the same exports.
  */
 import type { ConnectOptions, Log } from "./types.js";
-export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
+export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { jobId, jobIdentity } from "./jobs/job-id.js";
 export type * from "./jobs/types.js";
 export { LogError } from "./log-error.js";

@@ -6,7 +6,7 @@
 import { Connected } from "./connected.js";
 import { readOptions } from "./options.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
-export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
+export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";

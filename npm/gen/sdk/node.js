@@ -12,7 +12,7 @@ import { Http2Routes } from "./transport/http2-routes.js";
 import { LeaderCalls } from "./transport/leader-calls.js";
 import { isReachable } from "./transport/node-network.js";
 import { thisProcess } from "./transport/node-process.js";
-export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
+export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";

@@ -17,7 +17,7 @@ import { followCalls } from "./read/follow.js";
 import { run } from "./transactions/run.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { watchHealth } from "./transport/health-checks.js";
-export { PermanentError, UnknownJobError } from "./groups/handler-errors.js";
+export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";

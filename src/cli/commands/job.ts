@@ -2,6 +2,7 @@ import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import { printJobId } from "../../base/job-identity.ts";
+import { workerOfMember } from "../../base/member-names.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { type Job, JobSchema, JobState } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
@@ -102,13 +103,7 @@ export const JOB_COMMANDS: readonly Command[] = [
     async call(server, input, context) {
       const request = await readJob(server, input);
       let job = await jobOf(server.groups.getJob(request));
-      const pollMs = Math.min(
-        Math.ceil(server.callOptions.timeoutMs / 2) || POLL_MS_MAX,
-        POLL_MS_MAX,
-      );
-      while (input.has("wait") && !job.ended) {
-        job = await jobOf(server.groups.getJob({ ...request, wait: durationFromMs(pollMs) }));
-      }
+      if (input.has("wait")) job = await untilEnded(server, request, job);
       if (job.blockingOffset !== undefined && !job.blockingJob && !context.isJson) {
         // An older server names the blocking job by the offset of its delivery, which differs if it was delayed.
         const blocking = { ...request, offset: job.blockingOffset, appendTimeUnixUs: 0n };
@@ -123,23 +118,43 @@ export const JOB_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["job", "cancel"],
-    summary: "Cancel a job that is neither running nor finished.",
+    summary: "Cancel a job that has not finished.",
     examples: {
       "proglog job cancel orders mailer 0-17": "Cancel the job, after confirmation.",
-      "proglog job cancel orders mailer 0-17 --yes": "Cancel it without confirmation.",
+      "proglog job cancel orders mailer 0-17 --include-running --yes":
+        "Also stop it if it is running, without confirmation.",
     },
     arguments: JOB_ARGUMENTS,
-    flags: [ALL_GROUPS_FLAG, ...JOB_FLAGS, YES_FLAG],
+    flags: [
+      flag(
+        "--include-running",
+        "If the job is running, ask its worker to stop, and wait until it has ended.",
+      ),
+      ALL_GROUPS_FLAG,
+      ...JOB_FLAGS,
+      YES_FLAG,
+    ],
     details: [
       `If it is too late, the command exits with code ${EXIT.refused}. The record stays in the topic, and its ID can be used again.`,
     ],
     async call(server, input, context) {
-      const request = { ...(await readJob(server, input)), allGroups: input.has("all-groups") };
+      const request = await readJob(server, input);
       const what = nameOf(request);
       await context.confirm(`Cancel ${what}`, input.has("yes"));
-      const job = await jobOf(server.groups.cancelJob(request));
+      const includeRunning = input.has("include-running");
+      const canceling = server.groups.cancelJob({
+        ...request,
+        allGroups: input.has("all-groups"),
+        includeRunning,
+      });
+      let job = await jobOf(canceling.catch(namingRunningVersion));
+      if (includeRunning && job.cancelRequested) {
+        context.say(`Waiting for ${workerOfMember(job.member)} to stop the job`);
+        job = await untilEnded(server, request, job);
+      }
       if (job.state === JobState.CANCELED) return report(context, job, `Canceled ${what}`);
-      throw new CommandError(`Cannot cancel ${what}: its state is ${printJobState(job)}`, {
+      const hint = job.state === JobState.RUNNING ? ". To stop it, add --include-running" : "";
+      throw new CommandError(`Cannot cancel ${what}: its state is ${printJobState(job)}${hint}`, {
         exitCode: EXIT.refused,
       });
     },
@@ -221,6 +236,18 @@ async function reschedule(
   report(context, job, `Rescheduled ${what}. Its state is ${printJobState(job)}`);
 }
 
+async function untilEnded(
+  server: ServerConnection,
+  request: Awaited<ReturnType<typeof readJob>>,
+  last: Job,
+): Promise<Job> {
+  const pollMs = Math.min(Math.ceil(server.callOptions.timeoutMs / 2) || POLL_MS_MAX, POLL_MS_MAX);
+  let job = last;
+  while (!job.ended)
+    job = await jobOf(server.groups.getJob({ ...request, wait: durationFromMs(pollMs) }));
+  return job;
+}
+
 function nameOf({ topic, offset }: { readonly topic: string; readonly offset: bigint }): string {
   return `job ${printJobId(parsePartitionName(topic)?.partition, offset)} of topic ${topicOfName(topic)}`;
 }
@@ -255,6 +282,13 @@ async function jobOf(call: Promise<{ readonly job?: Job | undefined }>): Promise
 function report(context: CommandContext, job: Job, message: string): void {
   context.say(message);
   context.print(protoJson(JobSchema, job));
+}
+
+function namingRunningVersion(cause: unknown): never {
+  if (failureOf(cause).reason !== "FIELD_UNKNOWN") throw cause;
+  throw new CommandError("Cannot use --include-running: the server needs version 0.18.0 or later", {
+    cause,
+  });
 }
 
 function namingVersion(cause: unknown): never {

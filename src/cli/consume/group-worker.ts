@@ -45,6 +45,8 @@ const PAUSE_CHECK_MS = 10_000;
 /** Without `--follow`, how long a worker waits before it asks again for records that a group's limits hold back. */
 const LIMIT_WAIT_MS = 100;
 
+const NOT_STARTED: JobFailure = { reason: "not started" };
+
 /** The records that a member holds. */
 interface Lease {
   readonly member: GroupMember<ReceivedRecord>;
@@ -282,10 +284,12 @@ class GroupWorker {
       idempotencyKey: idempotencyKeyOf(this.#originalNames.get(address) || address, record),
       say: (notice) => this.#context.say(`${place}: ${notice}`),
     };
+    const isCanceled = () => delivery.canceled.has(message.offset);
     const { failure, settings, wasLeased } = await member.whileLeased(
       delivery,
-      async (leaseEnded) => {
-        const failure = await this.#attempt(job, handling, leaseEnded);
+      async (leaseEnded, abort) => {
+        delivery.onCanceled = abort;
+        const failure = isCanceled() ? NOT_STARTED : await this.#attempt(job, handling, leaseEnded);
         const settings = failure && (await this.#settingsOf(address));
         return { failure, settings, wasLeased: !leaseEnded.aborted };
       },
@@ -296,7 +300,11 @@ class GroupWorker {
       this.#context.say(`${place}, attempt ${attempt}: ${text}`);
     };
     const offsets = [message.offset];
-    if (!wasLeased) {
+    if (isCanceled()) {
+      if (failure !== undefined)
+        job.say(`stopped the ${handling.handler.noun} because the job was canceled`);
+      member.settle(delivery, offsets, failure === undefined ? Outcome.DONE : Outcome.RELEASED);
+    } else if (!wasLeased) {
       report(
         `stopped the ${handling.handler.noun} because the lease expired; another member may receive the record`,
       );

@@ -72,8 +72,9 @@ export const BLOCKING_COLUMNS: Columns<Job> = {
   REASON: FAILURE_COLUMNS.REASON,
 };
 
-export function printJobState({ state, unknownCause }: Job): string {
+export function printJobState({ state, unknownCause, cancelRequested }: Job): string {
   const name = wordsOf(JobState, state);
+  if (cancelRequested) return `${name} (being canceled)`;
   return state === JobState.UNKNOWN ? `${name} (${wordsOf(UnknownCause, unknownCause)})` : name;
 }
 

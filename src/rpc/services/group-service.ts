@@ -159,9 +159,10 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
         sequence: Number(message.sequence),
         settlements: message.settlements.map(toSettlement),
       }),
-      ({ lost, lostCount, leaseEndsAfterMs }) => ({
+      ({ lost, lostCount, canceled = [], leaseEndsAfterMs }) => ({
         lostOffsets: lost.map(BigInt),
         lostCount,
+        canceledOffsets: canceled.map(BigInt),
         ...(leaseEndsAfterMs !== undefined && { leaseEndsAfter: toDuration(leaseEndsAfterMs) }),
       }),
     ),

@@ -59,7 +59,11 @@ export const JOB_METHODS: Readonly<Record<string, Method>> = {
   cancelJob: messages(
     method.cancelJob,
     CANCEL_JOB,
-    (message) => ({ ...toJobRequest(message), isForAllGroups: message.allGroups }),
+    (message) => ({
+      ...toJobRequest(message),
+      isForAllGroups: message.allGroups,
+      includesRunning: message.includeRunning,
+    }),
     toResponse,
   ),
 
@@ -133,6 +137,7 @@ function toJobMessage(job: Job) {
     failTimeUnixUs: ifSet(job.failTimeUs),
     dueTimeUnixUs: ifSet(job.dueTimeUs),
     leaseEndTimeUnixUs: ifSet(job.leaseEndTimeUs),
+    cancelRequested: job.isCancelRequested === true,
     blockingOffset: ifSet(job.blockingOffset),
     ...(blockingState && { blockingState: STATES[blockingState] }),
     blockedRecords: ifSet(job.blockedRecords),

@@ -141,6 +141,7 @@ export function encodeReceiveResponse(
       }),
       lostOffsets: settled.lost.map(BigInt),
       lostCount: settled.lostCount,
+      canceledOffsets: settled.canceled?.map(BigInt) ?? [],
       allSettled,
       maxAttempts: delivered === undefined ? 0 : attemptsMax,
       ...(delivered !== undefined &&

@@ -21,6 +21,7 @@ import type {
 import { addData, NOT_JSON } from "../values/schema.ts";
 import { Failures } from "./failures.ts";
 import type { GroupRecord } from "./group-calls.ts";
+import { JobCanceledError } from "./handler-errors.ts";
 import { BlockedKeys, COMMITTED, DONE, failure, RELEASED, type Result } from "./results.ts";
 import type { RunSettings } from "./run-options.ts";
 
@@ -32,7 +33,12 @@ const GRACE_MS = 1_000;
 
 /** The delivery to which the records of an attempt belong. */
 export interface Lease extends Pick<Settlement, "name" | "deliveryId" | "earlierOffsets"> {
+  /** Is aborted when the lease has ended, or when a job of the current batch was canceled. */
   readonly ended: AbortSignal;
+}
+
+export function isCanceled({ ended }: Lease): boolean {
+  return ended.reason instanceof JobCanceledError;
 }
 
 /** One call of the handler. */
@@ -86,13 +92,15 @@ export class Attempts {
 
   /**
    * Passes records to one call of the handler. Never rejects.
-   * @returns the result of each record, or undefined if the end of the lease may have aborted the handler
+   * @returns the result of each record, or undefined if `Lease.ended` may have aborted the handler
    */
   async attempt(records: readonly GroupRecord[], lease: Lease): Promise<Result[] | undefined> {
     const { handlerMs, shutdownMs } = this.settings;
     const { results, used, isComplete } = await ((handlerMs ?? shutdownMs) === undefined
       ? this.#run(records, lease.ended)
       : this.#runInTime(records, lease.ended));
+    // The server would not count the failure of a canceled job, so it is not logged as one.
+    if (isCanceled(lease) && !(isComplete && results.includes(DONE))) return undefined;
     // The outcome of a complete run is sent however late it is, because only the server knows whether it still counts.
     if (lease.ended.aborted && !isComplete) {
       for (const one of records) this.failures.log("warn", one, "has lost its lease");
@@ -175,7 +183,7 @@ export class Attempts {
     const { handlerMs } = this.settings;
     const canceled = new AbortController();
     const abandoned = deferred<Run>();
-    const cleanups = [onAbort(leaseEnded, () => canceled.abort())];
+    const cleanups = [onAbort(leaseEnded, () => canceled.abort(leaseEnded.reason))];
     let imposed: Result[] | undefined;
     const abandon = () => {
       this.failures.log(
@@ -212,10 +220,14 @@ export class Attempts {
     const { log, schema, sender } = this.call;
     const results: Result[] = [];
     const jobs: (Job & WithTransaction)[] = [];
-    let isComplete = true;
+    // The handler gets a signal of its own, which the cancellation of a later job of the delivery does not abort.
+    let watched: AbortController | undefined;
+    let unlink = () => {};
     const watch = () => {
-      isComplete = false;
-      return signal;
+      if (watched) return watched.signal;
+      watched = new AbortController();
+      unlink = onAbort(signal, () => watched?.abort(signal.reason));
+      return watched.signal;
     };
     const transaction = new Staging(log, watch);
     const places: number[] = [];
@@ -274,6 +286,8 @@ export class Attempts {
       transaction.end();
       fill(results, places, failure(thrown, places.length));
     }
+    unlink();
+    const isComplete = watched === undefined;
     if (!transaction.isUsed) return { results, isComplete };
     return { results, isComplete, used: { staging: transaction, places } };
   }

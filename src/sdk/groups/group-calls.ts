@@ -38,6 +38,7 @@ import {
   RECEIVE_REQUEST_MAX_RECORDS_TAG,
   RECEIVE_REQUEST_WAIT_TAG,
   RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG,
+  RECEIVE_RESPONSE_CANCELED_OFFSETS_TAG,
   RECEIVE_RESPONSE_DECODE_GRACE_TAG,
   RECEIVE_RESPONSE_DELIVERY_ID_TAG,
   RECEIVE_RESPONSE_FENCING_SCOPE_TAG,
@@ -54,6 +55,7 @@ import {
   SETTLE_REQUEST_SEQUENCE_TAG,
   SETTLE_REQUEST_SETTLEMENTS_TAG,
   SETTLE_REQUEST_TOPIC_TAG,
+  SETTLE_RESPONSE_CANCELED_OFFSETS_TAG,
   SETTLE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   SETTLE_RESPONSE_LOST_COUNT_TAG,
   SETTLEMENT_DELAY_TAG,
@@ -80,6 +82,7 @@ interface ResponseTags {
   readonly topicId?: number;
   readonly lease: number;
   readonly lostCount: number;
+  readonly canceled: number;
 }
 
 const RECEIVED: ResponseTags = {
@@ -93,10 +96,12 @@ const RECEIVED: ResponseTags = {
   topicId: RECEIVE_RESPONSE_TOPIC_ID_TAG,
   lease: RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   lostCount: RECEIVE_RESPONSE_LOST_COUNT_TAG,
+  canceled: RECEIVE_RESPONSE_CANCELED_OFFSETS_TAG,
 };
 const SETTLED: ResponseTags = {
   lease: SETTLE_RESPONSE_LEASE_ENDS_AFTER_TAG,
   lostCount: SETTLE_RESPONSE_LOST_COUNT_TAG,
+  canceled: SETTLE_RESPONSE_CANCELED_OFFSETS_TAG,
 };
 
 /** What a response says about the group. */
@@ -180,12 +185,17 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
   };
 }
 
+function decodePacked(packed: Uint8Array): number[] {
+  const numbers: number[] = [];
+  for (const reader = new ByteReader(packed); reader.remaining > 0; ) numbers.push(reader.varint());
+  return numbers;
+}
+
 function decodeReady(answer: Uint8Array) {
-  const readyPartitions: number[] = [];
-  for (const packed of contentsOf(answer, FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG)) {
-    const reader = new ByteReader(packed);
-    while (reader.remaining > 0) readyPartitions.push(reader.varint());
-  }
+  const readyPartitions = contentsOf(
+    answer,
+    FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
+  ).flatMap(decodePacked);
   const textIn = (message: Uint8Array, tag: number) =>
     new TextDecoder().decode(contentsOf(message, tag)[0]);
   const unavailable = contentsOf(answer, FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG);
@@ -239,6 +249,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
   let deliveryId = 0n;
   let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
   let lostCount = 0;
+  const canceledOffsets: bigint[] = [];
   const rules: GroupRules = {
     attemptsMax: 0,
     decodeGraceMs: 0,
@@ -254,6 +265,8 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
     else if (field.tag === tags.deliveryId) deliveryId = int64At(answer, field);
     else if (field.tag === tags.lease) leaseEndsAfter = decodeDuration(content());
     else if (field.tag === tags.lostCount) lostCount = field.safeInteger();
+    else if (field.tag === tags.canceled)
+      canceledOffsets.push(...decodePacked(content()).map(BigInt));
     else if (field.tag === tags.attemptsMax) rules.attemptsMax = field.safeInteger();
     else if (field.tag === tags.topicId) rules.topicId = field.safeInteger();
     else if (field.tag === tags.fencingScope) rules.hasTotalOrder = true;
@@ -263,7 +276,7 @@ function decodeAnswer(answer: Uint8Array, tags: ResponseTags, topic: string) {
     else if (field.tag === tags.originalName) name = new TextDecoder().decode(content());
   }
   const records = messages.map((message) => decodeRecord(message, name, partition, rules));
-  return { records, deliveryId, leaseEndsAfter, lostCount };
+  return { records, deliveryId, leaseEndsAfter, lostCount, canceledOffsets };
 }
 
 function decodeRecord(

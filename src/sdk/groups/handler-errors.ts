@@ -26,6 +26,21 @@ export class UnknownJobError extends Error {
   }
 }
 
+/**
+ * The reason of a handler's signal if somebody has canceled its job with `includeRunning`. The other jobs of a batch are
+ * delivered again, without using an attempt.
+ */
+export class JobCanceledError extends Error {
+  override readonly name: string = "JobCanceledError";
+  /** The `jobIdentity` of each canceled job. */
+  readonly jobs: readonly string[];
+
+  constructor(jobs: readonly string[]) {
+    super(`Job ${jobs.join(", ")} was canceled`);
+    this.jobs = jobs;
+  }
+}
+
 /** Never throws, although a proxy may. @internal */
 export function hasMark(thrown: unknown, mark: symbol): boolean {
   try {

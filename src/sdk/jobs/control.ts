@@ -11,7 +11,7 @@ import type { LogError } from "../log-error.ts";
 import type { Session, TopicCall } from "../session.ts";
 import { jobId, placeOf } from "./job-id.ts";
 import type {
-  JobChangeOptions,
+  CancelOptions,
   JobOptions,
   JobRef,
   JobState,
@@ -51,7 +51,18 @@ export function status(call: TopicCall<JobOptions>, group: string, job: JobRef) 
   return send(call, "GetJob", job, { group });
 }
 
-export async function wait(call: TopicCall<JobOptions>, group: string, job: JobRef) {
+export function wait(call: TopicCall<JobOptions>, group: string, job: JobRef) {
+  // The first call fails if no server responds, so that a wrong address is noticed.
+  return untilEnded(call, group, job, () => status(call, group, job));
+}
+
+/** Polls until the job has ended. It retries every call but `first`. */
+async function untilEnded(
+  call: TopicCall<JobOptions>,
+  group: string,
+  job: JobRef,
+  first?: () => Promise<JobStatus>,
+): Promise<JobStatus> {
   const { log, options, signal } = call;
   const polls = pollsOfClient.get(log) ?? new Semaphore(POLLS_MAX);
   pollsOfClient.set(log, polls);
@@ -68,9 +79,8 @@ export async function wait(call: TopicCall<JobOptions>, group: string, job: JobR
     const waitMs = Math.min(polls.hasWaiting ? CROWDED_POLL_MS : POLL_MS, log.timeoutMs / 2);
     return send(call, "GetJob", job, { group, wait: encodeDuration(waitMs, "wait") });
   };
-  // The first call fails if no server responds, so that a wrong address is noticed.
-  let latest = await inTurn(() => status(call, group, job));
-  while (!latest.isEnded) {
+  let latest = first && (await inTurn(first));
+  while (!latest?.isEnded) {
     try {
       latest = await inTurn(poll);
     } catch (error) {
@@ -81,10 +91,15 @@ export async function wait(call: TopicCall<JobOptions>, group: string, job: JobR
   return latest;
 }
 
-export async function cancel(call: TopicCall<JobChangeOptions>, group: string, job: JobRef) {
-  checkKnown(call.options, { signal: 1, allGroups: 1 });
+export async function cancel(call: TopicCall<CancelOptions>, group: string, job: JobRef) {
+  checkKnown(call.options, { signal: 1, allGroups: 1, includeRunning: 1 });
   const allGroups = toFlag(call.options.allGroups ?? false, "allGroups");
-  return (await send(call, "CancelJob", job, { group, allGroups })).state === "canceled";
+  // Older servers refuse the field even if it is false.
+  const includeRunning =
+    toFlag(call.options.includeRunning ?? false, "includeRunning") || undefined;
+  const { state } = await send(call, "CancelJob", job, { group, allGroups, includeRunning });
+  const isStopping = includeRunning && state === "running";
+  return (isStopping ? (await untilEnded(call, group, job)).state : state) === "canceled";
 }
 
 export function reschedule(call: TopicCall<RescheduleOptions>, group: string, job: JobRef) {

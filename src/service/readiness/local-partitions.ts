@@ -62,7 +62,8 @@ export async function watchLocalPartitions(
         // One partition is enough to list the worker, so a call stores its name only once.
         if (member !== undefined)
           groups.noteCaller(group, partition === partitions[0] ? member : "");
-        if (groups.isReady(group)) ready.push(partition);
+        if (groups.isReady(group) || groups.hasCancellationFor(group, query.member))
+          ready.push(partition);
       } catch (thrown) {
         const error = server.errors.toProglogError(thrown, method, undefined, { topic });
         const route = node.view.routePartition({ topic }, "leader");

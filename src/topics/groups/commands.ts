@@ -12,7 +12,7 @@ import {
   writeU32,
   writeVarint,
 } from "../../base/bytes.ts";
-import { type Decoded, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
+import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
 import { LEVELS } from "../../base/features.ts";
 import { JOB_CHANGE, type JobChange } from "../jobs/commands.ts";
 import {
@@ -32,6 +32,8 @@ const KIND_CREATE_ABOVE = 10;
 const KIND_CHANGE_JOB = 16;
 /** The kind of `change-job` with `isMemoryFull`. */
 const KIND_CHANGE_JOB_WHEN_FULL = 17;
+/** The kind of `change-job` with `includesRunning`. */
+const KIND_CANCEL_RUNNING = 18;
 /** Precedes a `create-group` or `update-group` that may oversubscribe the topic. */
 const KIND_OVERSUBSCRIBE = 32;
 /** Precedes a command with `storesFailures`. */
@@ -259,6 +261,7 @@ function levelOfFields(change: GroupChange): number {
     case "deliver":
       return change.recipients.some(({ countsExpiry }) => countsExpiry) ? LEVELS.queues : 0;
     case "change-job":
+      if (change.includesRunning) return LEVELS.runningCancellation;
       return change.isMemoryFull ? LEVELS.budgets : 0;
     default:
       return 0;
@@ -289,6 +292,7 @@ function levelOfFields(change: GroupChange): number {
  *     14 unpack [group][count]. Since feature level 18
  *     16 job    [group][see JOB_CHANGE]. Since feature level 18
  *     17        as 16, without increasing the number of deferred changes. Since feature level 19
+ *     18 cancel [as 17 u8], then as 16. It also cancels a running job. Since feature level 21
  *     32        a command of kind 10 or 2, which may oversubscribe the topic. Since feature level 9
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
  *     34        [partitions], then as 33. The rules of feature level 18 apply from this command on
@@ -302,8 +306,10 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
     writer.u8(KIND_QUEUE_RULES).varint(command.partitionCount ?? 1);
   else if (command.storesFailures === true) writer.u8(KIND_STORE_FAILURES);
   if (command.kind === "change-job") {
-    const kind = command.isMemoryFull ? KIND_CHANGE_JOB_WHEN_FULL : KIND_CHANGE_JOB;
-    JOB_CHANGE.write(writer.u8(kind).text(command.group), command);
+    const { includesRunning, isMemoryFull = false } = command;
+    if (includesRunning) FLAG.write(writer.u8(KIND_CANCEL_RUNNING), isMemoryFull);
+    else writer.u8(isMemoryFull ? KIND_CHANGE_JOB_WHEN_FULL : KIND_CHANGE_JOB);
+    JOB_CHANGE.write(writer.text(command.group), command);
     return;
   }
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
@@ -382,16 +388,17 @@ function readChange(reader: ByteReader, number: number): GroupChange {
   throw new MalformedBytesError(`The command ${command.kind} cannot oversubscribe a topic`);
 }
 
+function readJobChange(reader: ByteReader, isMemoryFull: boolean) {
+  const change = { kind: "change-job", group: reader.text(), ...JOB_CHANGE.read(reader) } as const;
+  return isMemoryFull ? { ...change, isMemoryFull } : change;
+}
+
 function readOfKind(reader: ByteReader, number: number): GroupCommand {
   if (number === KIND_CREATE_ABOVE) return readCreateAbove(reader);
-  if (number === KIND_CHANGE_JOB || number === KIND_CHANGE_JOB_WHEN_FULL) {
-    const change = {
-      kind: "change-job",
-      group: reader.text(),
-      ...JOB_CHANGE.read(reader),
-    } as const;
-    return number === KIND_CHANGE_JOB ? change : { ...change, isMemoryFull: true };
-  }
+  if (number === KIND_CHANGE_JOB) return readJobChange(reader, false);
+  if (number === KIND_CHANGE_JOB_WHEN_FULL) return readJobChange(reader, true);
+  if (number === KIND_CANCEL_RUNNING)
+    return { ...readJobChange(reader, FLAG.read(reader)), includesRunning: true };
   const kind = KINDS[number];
   if (kind === undefined) {
     throw new NewerFormatError(`A consumer group command has the unknown kind ${number}`);

@@ -31,6 +31,7 @@ import { parsePartitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import type { Received, RecordRun, WaitingReader } from "../topics.ts";
 import { RecentCallers } from "./activity.ts";
+import { CancelNotices } from "./cancel-notices.ts";
 import type { GroupCommand } from "./commands.ts";
 import { planPacking } from "./dead-letters/planner.ts";
 import type { DeadLetterReporter } from "./dead-letters/reporter.ts";
@@ -79,6 +80,7 @@ export class Dispatcher implements WaitingReader {
   readonly polls: PollQueue;
   readonly callers: RecentCallers;
   readonly settling = new PendingSettlements();
+  readonly notices = new CancelNotices();
   readonly responder: Responder;
   readonly readiness: Readiness;
   readonly quota: Quota;

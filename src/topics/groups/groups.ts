@@ -3,7 +3,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { hasReason, type ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
-import { countWorkers } from "../../base/member-names.ts";
+import { countWorkers, stemOfMember } from "../../base/member-names.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
 import { Serial } from "../../base/serial.ts";
 import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
@@ -42,11 +42,13 @@ import type {
   StoredRecord,
 } from "../topics.ts";
 import { type GroupActivity, LIVE_MS } from "./activity.ts";
+import { CANCELED_LISTED_MAX } from "./cancel-notices.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED_PERMANENTLY,
   OUTCOME_POSTPONED,
   OUTCOME_RELEASED,
+  OUTCOME_RENEWED,
   OUTCOME_SET_ASIDE,
   type Settlement,
 } from "./commands.ts";
@@ -95,6 +97,21 @@ function toLogged(settlement: Settlement, hasLevel: HasLevel): Settlement {
   }
   if (reason === "" || hasLevel(LEVELS.jobs)) return settlement;
   return { ...settlement, reason: shortReason(reason, SHORT_REASON_BYTES_MAX) };
+}
+
+/** Returns the records of the renewed deliveries whose cancellation was requested. */
+function canceledIn(state: GroupState | undefined, settlements: readonly Settlement[]): number[] {
+  if (!state?.cancelRequests.size) return [];
+  return state.cancelRequests.offsetsIn(
+    settlements.filter(({ outcome }) => outcome === OUTCOME_RENEWED),
+  );
+}
+
+/** Adds the records that the response reports as canceled. */
+function withCanceled(result: SettleResult, offsets: readonly number[]): SettleResult {
+  if (offsets.length === 0) return result;
+  const all = [...new Set([...(result.canceled ?? []), ...offsets])].slice(0, CANCELED_LISTED_MAX);
+  return { ...result, canceled: all.sort((left, right) => left - right) };
 }
 
 function toFailed({ offset, attempts, reason }: Readonly<OpenRecord>): AsideRecord {
@@ -319,18 +336,18 @@ export class GroupsHandle implements PartitionGroups {
       const received = this.#isRepeated(call)
         ? await this.#dispatcherOf(group).readAgain(call, state)
         : NOTHING_RECEIVED;
-      return this.#toResult(settled, received, startMs);
+      return this.#toResult(call, settled, received, startMs);
     }
     const polling = this.#poll(call, startMs, settling, caller, draining);
-    if (settling === undefined) return this.#toResult(NOTHING_LOST, await polling, startMs);
+    if (settling === undefined) return this.#toResult(call, NOTHING_LOST, await polling, startMs);
     const [settled, polled] = await Promise.allSettled([settling.result, polling]);
     if (settled.status === "rejected") throw settled.reason;
     if (polled.status === "rejected") {
       // If the leader has changed, the settlements still count. The member gets their result, and calls again.
       if (!hasReason(polled.reason, "NOT_LEADER")) throw polled.reason;
-      return this.#toResult(settled.value, NOTHING_RECEIVED, startMs);
+      return this.#toResult(call, settled.value, NOTHING_RECEIVED, startMs);
     }
-    return this.#toResult(settled.value, polled.value, startMs);
+    return this.#toResult(call, settled.value, polled.value, startMs);
   }
 
   /** Whether the call retries one that got records. @throws CALL_SUPERSEDED if a later call of the member got records */
@@ -354,10 +371,17 @@ export class GroupsHandle implements PartitionGroups {
     return { begin, result };
   }
 
-  #toResult(settled: SettleResult, received: Received, startMs: number): ReceiveResult {
+  #toResult(
+    { group, member }: MemberCall,
+    settled: SettleResult,
+    received: Received,
+    startMs: number,
+  ): ReceiveResult {
     const { delivered } = received;
     const endsAfterMs = delivered && this.#endsAfterMs(delivered.leaseEndMs, startMs);
-    return { settled, received, leaseEndsAfterMs: endsAfterMs };
+    const state = this.#led.table.get(group)?.state;
+    const noticed = (state && this.#dispatchers.get(group)?.notices.take(state, member)) ?? [];
+    return { settled: withCanceled(settled, noticed), received, leaseEndsAfterMs: endsAfterMs };
   }
 
   /** Returns the time from `startMs`, by the monotonic clock, to `leaseEndMs`, by the groups' clock. */
@@ -423,7 +447,7 @@ export class GroupsHandle implements PartitionGroups {
         },
       });
       const wait = () => {
-        poll.endBy(startMs + waitMs);
+        poll.endBy(this.hasCancellationFor(group, member) ? startMs : startMs + waitMs);
         dispatcher.notify();
       };
       if (settling === undefined) wait();
@@ -449,6 +473,23 @@ export class GroupsHandle implements PartitionGroups {
     for (const dispatcher of this.#dispatchers.values()) {
       for (const poll of dispatcher.polls) dispatcher.giveUp(poll);
     }
+  }
+
+  /** Tells the worker that holds a record of the request to cancel it, if that worker waits for more records. */
+  tellOfCancellation(group: string, offset: number): void {
+    const { state } = this.#led.group(group);
+    const dispatcher = this.#dispatcherOf(group);
+    const stem = dispatcher.notices.add(state, offset);
+    for (const poll of dispatcher.polls)
+      if (stemOfMember(poll.member) === stem) dispatcher.giveUp(poll);
+    dispatcher.readiness.wakeAll();
+  }
+
+  hasCancellationFor(group: string, member: string): boolean {
+    const state = this.#led.table.get(group)?.state;
+    return (
+      state !== undefined && this.#dispatchers.get(group)?.notices.hasFor(state, member) === true
+    );
   }
 
   hasNothingFor(call: ReceiveCall): boolean {
@@ -519,7 +560,8 @@ export class GroupsHandle implements PartitionGroups {
     const { lost, lostCount, leaseEndMs } = settled;
     const endsAfterMs =
       leaseEndMs === undefined ? undefined : this.#endsAfterMs(leaseEndMs, startMs);
-    return { lost, lostCount, leaseEndsAfterMs: endsAfterMs };
+    const canceled = canceledIn(this.#led.table.get(group)?.state, settlements);
+    return withCanceled({ lost, lostCount, leaseEndsAfterMs: endsAfterMs }, canceled);
   }
 
   /** Runs `commit`, which proposes a transaction that settles records of the consumer group, after all earlier settlements. */

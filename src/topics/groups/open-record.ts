@@ -19,6 +19,7 @@
  *
  * ASIDE is a dead letter. A late settlement can still finish or set aside a record that has come back, unless it was
  * delivered again or an earlier record of its lane is open. A seek or a trim also finishes records that are not in flight.
+ * A record in flight whose cancellation was requested is finished instead of coming back (`cancel-requests.ts`).
  */
 import type { Lane } from "./lane.ts";
 

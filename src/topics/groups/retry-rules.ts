@@ -23,6 +23,8 @@ export interface Return {
 
 export const LEASE_EXPIRY: Return = { cause: "expired", delayMs: 0, reason: "The lease ended" };
 
+export const RELEASE: Return = { cause: "released", delayMs: 0, reason: "" };
+
 export interface RetryDecision extends Pick<OpenRecord, "attempts" | "isPostponed" | "isOverdue"> {
   readonly isDeadLetter: boolean;
   readonly delayMs: number;

@@ -8,7 +8,14 @@ import { LEVELS } from "../../base/features.ts";
 import { writeParts } from "../../base/parts-writer.ts";
 
 /** The index is the section's tag. Tags are never changed or reused. */
-const NAMES = ["suspects", "deadLetters", "countedLeases", "jobs", "lastRun"] as const;
+const NAMES = [
+  "suspects",
+  "deadLetters",
+  "countedLeases",
+  "jobs",
+  "lastRun",
+  "cancelRequests",
+] as const;
 
 /** A section with nothing to store is undefined. */
 export type Sections = { [Name in (typeof NAMES)[number]]?: Section | undefined };
@@ -19,6 +26,7 @@ const SECTION_LEVELS: Readonly<Record<keyof Sections, number>> = {
   countedLeases: LEVELS.queues,
   jobs: LEVELS.queues,
   lastRun: LEVELS.longRatePeriod,
+  cancelRequests: LEVELS.runningCancellation,
 };
 
 /** A large section is saved in parts, which are not copied. */

@@ -1,6 +1,7 @@
 import type { JobLedger } from "../jobs/ledger.ts";
 import { type EffectiveGroupSettings, hasLongRatePeriod } from "../settings.ts";
 import type { Outcomes } from "./activity.ts";
+import type { CancelRequests } from "./cancel-requests.ts";
 import type { DeliverCommand, SettleCommand } from "./commands.ts";
 import type { PackedBytes, PackedLetters } from "./dead-letters/packed-letters.ts";
 import { packLetters, unpackLetters } from "./dead-letters/packing.ts";
@@ -18,7 +19,7 @@ import {
   heldBy,
   resume,
 } from "./state/deliveries.ts";
-import { cancel, postpone, release } from "./state/interventions.ts";
+import { cancel, postpone, release, requestCancel } from "./state/interventions.ts";
 import { moveIfIdle, trim } from "./state/positions.ts";
 import { endLeases } from "./state/returns.ts";
 import { restore, save } from "./state/saving.ts";
@@ -85,6 +86,10 @@ export class GroupState {
 
   get suspects(): Pick<Suspects, "of" | "has" | "isRestricted" | "waiting" | "deliveries"> {
     return this.#data.suspects;
+  }
+
+  get cancelRequests(): Pick<CancelRequests, "size" | "has" | "offsetsIn"> {
+    return this.#data.cancelRequests;
   }
 
   get timers(): Pick<RetryTimers, "due"> {
@@ -378,6 +383,11 @@ export class GroupState {
   /** Cancels a record that is kept, or is in flight with this delivery. A follower waits with a deferred cancellation. */
   cancel(offset: number, deliveryId: number): void {
     cancel(this.#data, offset, deliveryId);
+  }
+
+  /** Requests the cancellation of a record in flight: see `cancel-requests.ts`. */
+  requestCancel(record: Readonly<OpenRecord>, forgetsIdAt: number): void {
+    requestCancel(this.#data, record, forgetsIdAt);
   }
 
   /** Sets the delay of a record that waits, or is in flight with this delivery. It keeps its attempts and its reason. */

@@ -79,10 +79,11 @@ export class GroupTable {
     return this.#groups.size === 0;
   }
 
-  /** The number of deferred changes of jobs in all consumer groups. */
+  /** The number of deferred changes of jobs in all consumer groups. A request to cancel a running job may become one. */
   get deferredCount(): number {
     let count = 0;
-    for (const { state } of this.#groups.values()) count += state.jobs.deferred.size;
+    for (const { state } of this.#groups.values())
+      count += state.jobs.deferred.size + state.cancelRequests.size;
     return count;
   }
 
@@ -161,8 +162,10 @@ export class GroupTable {
     clock: LeaderClock,
     clockUs: number,
     holds?: GroupCounters["holds"],
+    ids?: GroupCounters["ids"],
   ): GroupOutcome {
     this.#counters.holds = holds;
+    this.#counters.ids = ids;
     this.#counters.nowMs = this.nowMs(clock);
     this.#clock = clock;
     if (command.hasQueueRules && !this.#counters.hasQueueRules) {

@@ -15,7 +15,7 @@ import { isCanceled, isUndelivered, isUnfinished } from "./progress.ts";
 
 export interface JobChanged {
   readonly kind: "job-changed";
-  /** It is false if the job was running, canceled or finished. */
+  /** It is false if the job was running, canceled or finished, and also if its cancellation was only requested. */
   readonly isChanged: boolean;
 }
 
@@ -35,14 +35,17 @@ interface AllGroups {
 
 export function changeJob(
   state: GroupState,
-  { group, offset, lane, dueMs, isMemoryFull }: JobChange & { readonly group: string },
+  change: JobChange & { readonly group: string },
   clockUs: number,
   groups: AllGroups,
 ): JobChanged | Refusal {
+  const { group, offset, lane, dueMs, isMemoryFull, includesRunning, effects } = change;
   const { jobs } = state;
   const record = state.recordAt(offset);
   const isWaiting = record ? record.status !== IN_FLIGHT : isUndelivered(state, offset, lane);
-  if (!isWaiting || isCanceled(state, offset) || !jobs.isStarted) {
+  const isRequest =
+    includesRunning === true && record?.status === IN_FLIGHT && !state.cancelRequests.has(record);
+  if (!(isWaiting || isRequest) || isCanceled(state, offset) || !jobs.isStarted) {
     return { kind: "job-changed", isChanged: false };
   }
   const isLater = dueMs !== undefined && delayOf(dueMs, clockUs) > 0;
@@ -68,6 +71,10 @@ export function changeJob(
   }
 
   jobs.wasChanged = true;
+  if (isRequest) {
+    state.requestCancel(record, effects.forgetsIdAt ?? offset);
+    return { kind: "job-changed", isChanged: false };
+  }
   const isDead = record?.status === ASIDE;
   if (isDead) state.release([offset], dueMs !== undefined);
   if (state.isKept(offset)) carryOut(state, offset, dueMs, clockUs);

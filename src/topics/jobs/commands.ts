@@ -23,6 +23,8 @@ export const JOB_CHANGE = struct({
 export type JobChange = Decoded<typeof JOB_CHANGE> & {
   /** The leader has no memory for more deferred changes, so their number must not grow. It needs feature level 19. */
   readonly isMemoryFull?: boolean;
+  /** If the job is running, its cancellation is requested: see `cancel-requests.ts`. It needs feature level 21. */
+  readonly includesRunning?: boolean;
 };
 
 /** Outcomes depend on this number, so it never changes. */

@@ -25,6 +25,7 @@ export interface Job extends Partial<Failure> {
   readonly attempts?: number;
   readonly dueTimeUs?: number | undefined;
   readonly leaseEndTimeUs?: number;
+  readonly isCancelRequested?: boolean;
   readonly blockingOffset?: number;
   readonly blockingState?: BlockingState;
   readonly blockedRecords?: number | undefined;
@@ -52,11 +53,15 @@ export interface JobAddress {
   readonly appendTimeUs?: number;
 }
 
-export interface CancelCall extends JobAddress {
+export interface ChangeCall extends JobAddress {
   readonly isForAllGroups?: boolean;
 }
 
-export interface RescheduleCall extends CancelCall {
+export interface CancelCall extends ChangeCall {
+  readonly includesRunning?: boolean;
+}
+
+export interface RescheduleCall extends ChangeCall {
   readonly delayMs?: number | undefined;
   readonly notBeforeUs?: number | undefined;
   readonly requestId?: string;

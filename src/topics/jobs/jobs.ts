@@ -23,9 +23,10 @@ import type { GroupState } from "../groups/state.ts";
 import type { PartitionJobs, StoredRecord } from "../topics.ts";
 import { listBlocking } from "./blocking.ts";
 import { cancelDelayedJobs, skipJobs } from "./bulk-cancellation.ts";
-import type { JobEffects } from "./commands.ts";
+import type { JobChange } from "./commands.ts";
 import type {
   CancelCall,
+  ChangeCall,
   Job,
   JobAddress,
   JobCaller,
@@ -101,17 +102,30 @@ export class JobsHandle implements PartitionJobs {
   }
 
   async cancel(call: CancelCall, caller: JobCaller): Promise<Job> {
+    const { includesRunning = false } = call;
+    if (includesRunning)
+      needLevel(this.#led.hasLevel, LEVELS.runningCancellation, "cancel a running job");
     for (;;) {
       const found = await this.#find(call, caller);
-      const { offset, originalOffset, state } = found.job;
+      const { offset, originalOffset, state, isCancelRequested } = found.job;
       const effects = { forgetsIdAt: originalOffset ?? offset, requestHash: undefined };
       if (state === "canceled") {
         this.#checkScope(call, found.place);
         // A SkipAside or CancelDelayed that was interrupted, or served by an older version, has left the ID in use.
         await this.#delays.forgetId(effects.forgetsIdAt);
       }
-      if (UNCHANGEABLE.includes(state)) return found.job;
-      const isChanged = await this.#change(call, found, undefined, effects);
+      if (includesRunning && isCancelRequested) {
+        this.#checkScope(call, found.place);
+        this.#groups.tellOfCancellation(call.group, offset);
+        return found.job;
+      }
+      const isRequest = includesRunning && state === "running";
+      if (UNCHANGEABLE.includes(state) && !isRequest) return found.job;
+      const isChanged = await this.#change(call, found, {
+        dueMs: undefined,
+        effects,
+        includesRunning,
+      });
       if (isChanged) return { offset, originalOffset, state: "canceled" };
     }
   }
@@ -139,7 +153,7 @@ export class JobsHandle implements PartitionJobs {
         throw led.refusal("JOB_NOT_WAITING", { ...metadata, state: job.state });
       }
       this.#checkTime(found, dueMs);
-      if (!(await this.#change(call, found, dueMs, effects))) continue;
+      if (!(await this.#change(call, found, { dueMs, effects }))) continue;
       // Nothing may fail after the change, so a job that was released at once is described as it was then.
       return jobAt(led, state, place) ?? { ...job, dueTimeUs: dueMs * 1_000 };
     }
@@ -147,10 +161,9 @@ export class JobsHandle implements PartitionJobs {
 
   /** @returns false if the job must be located again */
   async #change(
-    call: CancelCall,
+    call: ChangeCall,
     { place, state }: FoundJob,
-    dueMs: number | undefined,
-    effects: JobEffects,
+    change: Pick<JobChange, "dueMs" | "effects" | "includesRunning">,
   ): Promise<boolean> {
     const led = this.#led;
     const { group } = call;
@@ -158,9 +171,9 @@ export class JobsHandle implements PartitionJobs {
     // A group that replaces this one may have another order, and therefore other lanes.
     if (!led.isCurrent(group, state)) throw led.refusal("GROUP_NOT_FOUND", { group });
     this.#checkScope(call, place);
-    if (kind === "delayed") return await this.#delays.change(offset, dueMs, effects);
+    if (kind === "delayed") return await this.#delays.change(offset, change.dueMs, change.effects);
     const isMemoryFull = !this.#admitChange();
-    return await this.#groups.changeJob(group, { offset, lane, dueMs, effects, isMemoryFull });
+    return await this.#groups.changeJob(group, { ...change, offset, lane, isMemoryFull });
   }
 
   #identify({ offset, originalOffset }: JobPlace): string {
@@ -172,7 +185,7 @@ export class JobsHandle implements PartitionJobs {
   }
 
   /** A delayed job changes for all consumer groups, and a due job for one. The caller must have asked for exactly that. */
-  #checkScope({ group, offset, isForAllGroups }: CancelCall, place: JobPlace): void {
+  #checkScope({ group, offset, isForAllGroups }: ChangeCall, place: JobPlace): void {
     const led = this.#led;
     const { kind } = place;
     if (kind === "canceled" || [...led.table.all()].length === 1) return;

@@ -40,7 +40,14 @@ export function openJob(groups: LedGroups, state: GroupState, record: Readonly<O
   const { offset, attempts, readyMs, within } = record;
   if (record.status === IN_FLIGHT) {
     const { member = "", endsMs = 0 } = state.leaseOf(record.deliveryId) ?? {};
-    return { offset, attempts, state: "running", member, leaseEndTimeUs: timeOf(groups, endsMs) };
+    const job: Job = {
+      offset,
+      attempts,
+      state: "running",
+      member,
+      leaseEndTimeUs: timeOf(groups, endsMs),
+    };
+    return state.cancelRequests.has(record) ? { ...job, isCancelRequested: true } : job;
   }
   const own = blockingStateOf(record, groups.nowMs);
   if (own === undefined) {

@@ -236,7 +236,7 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
   DeleteKafkaOffsets: existingKafkaGroup,
   RetryAside: ({ isPartitioned }) => (isPartitioned ? { offsets: [] } : {}),
   GetJob: () => ({ offset: 0n }),
-  CancelJob: newJob,
+  CancelJob: async (scene) => ({ ...(await newJob(scene)), includeRunning: true }),
   RescheduleJob: newJob,
   CancelDelayed: async ({ cluster, name: topic }) => {
     const recordOptions = [{ due: { case: "delay", value: { seconds: 3_600n } } as const }];

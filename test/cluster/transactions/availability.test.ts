@@ -4,10 +4,12 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import type { CallKind } from "../../../src/cluster/transactions/messages.ts";
 import { PartitionCalls } from "../../../src/cluster/transactions/partition-calls.ts";
+import { OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
 import { append, drain, jobsOf, receive } from "../../topics/delays/jobs.ts";
+import { CALLER } from "../../topics/jobs/queue.ts";
 import { commit } from "./native-commit.ts";
 import { startProducer } from "./test-producer.ts";
 
@@ -96,6 +98,39 @@ test("a delegated transaction settles a job after its lease, if it was not deliv
   assert.deepEqual(await cluster.run(drain(jobs, "g")), []);
   assert.deepEqual(await cluster.run(readAll(other.node, "orders")), ["a"]);
 });
+
+for (const [moment, state, outputs] of [
+  ["append", "canceled", []],
+  ["hold", "done", ["a"]],
+] as const) {
+  test(`a job whose cancellation is requested after the ${moment} of its transaction is ${state}`, async (t) => {
+    const { cluster, jobs, other, step } = await begin(t, 3_600_000);
+    const cancel = () => jobs.jobs.cancel({ group: "g", offset: 0, includesRunning: true }, CALLER);
+    const { call } = PartitionCalls.prototype;
+    let isRequested = false;
+    async function intercept(this: PartitionCalls, ...values: Parameters<typeof call>) {
+      const response = await call.apply(this, values);
+      if (values[1] !== moment || isRequested) return response;
+      isRequested = (await cancel()).isCancelRequested === true;
+      const settlements = jobs.groups
+        .heldBy("g", "m")
+        .map((held) => ({ ...held, outcome: OUTCOME_RELEASED, delayMs: undefined, reason: "" }));
+      await jobs.groups.settle({ group: "g", member: "m", sequence: 0, settlements });
+      return response;
+    }
+    t.mock.method(PartitionCalls.prototype, "call", intercept);
+    const reason = await cluster.run(
+      step("a").then(
+        () => undefined,
+        (error) => error.reason,
+      ),
+    );
+    assert.deepEqual([isRequested, reason], [true, state === "done" ? undefined : "LEASE_LOST"]);
+    await cluster.clock.advance(5_000);
+    assert.equal((await cluster.run(cancel())).state, state);
+    assert.deepEqual(await cluster.run(readAll(other.node, "orders")), outputs);
+  });
+}
 
 test("the input decides, and records have no options, while an older server may be a member", async (t) => {
   const { cluster, home, step } = await begin(t);

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { KAFKA_CODES } from "../../../src/base/kafka-errors.ts";
 import { SHARE_FETCH } from "../../../src/kafka/gen/messages.ts";
 import { ShareRequest } from "../../../src/kafka/shares/share-request.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
@@ -124,6 +125,29 @@ test("failures in share groups", async (t) => {
     await call("GroupService/RescheduleJob", { ...group, offset: 4, delay: "0s" });
     assert.deepEqual(await member.fetch({}, LONG_WAIT), ["4#1"]);
   });
+
+  await t.test(
+    "a share consumer cannot renew a running job that was canceled, or retry it",
+    async () => {
+      await fill("stopped", ["a", "b", "a"]);
+      const { member } = await start("stopped");
+      const job = { topic: "stopped", group: "stopped", offset: 0 };
+      assert.deepEqual(await member.fetch(), ["0#1", "1#1"]);
+      await call("GroupService/CancelJob", { ...job, includeRunning: true });
+      for (const offset of [0, 1])
+        assert.equal(
+          await member.acknowledge({ [offset]: "renew" }),
+          KAFKA_CODES.INVALID_RECORD_STATE,
+        );
+      assert.equal(await member.acknowledge({ 0: "release", 1: "accept" }), 0);
+      assert.deepEqual(await member.fetch({}, LONG_WAIT), ["2#1"]);
+      assert.match(JSON.stringify(await call("GroupService/GetJob", job)), /JOB_STATE_CANCELED/);
+      assert.match(
+        JSON.stringify(await call("GroupService/GetJob", { ...job, offset: 1 })),
+        /JOB_STATE_DONE/,
+      );
+    },
+  );
 
   await t.test("a group of an earlier version blocks, until it is told to continue", async () => {
     await fill("old", ["a", "a"]);

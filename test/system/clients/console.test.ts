@@ -1031,6 +1031,19 @@ describe("the console", () => {
     await button("Cancel…").click();
     await dialogButton("Cancel the job").click();
     await badge("canceled").waitFor();
+    const { offset } = await log.topic(member.topic).append("export");
+    const running = await groups.receive({ ...member, wait: { seconds: 30n } });
+    await find(`0:${offset}`);
+    await button("Stop…").click();
+    await dialogButton("Stop the job").click();
+    await badge("stopping").waitFor();
+    const failure = {
+      deliveryId: running.deliveryId,
+      offsets: [BigInt(offset)],
+      outcome: Outcome.FAILED,
+    };
+    await groups.settle({ ...member, settlements: [failure] });
+    await badge("canceled").waitFor();
     await find("1:999");
     await page.getByRole("alert").getByText(/999/).waitFor();
   });

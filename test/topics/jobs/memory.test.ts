@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DEFERRED_BYTES } from "../../../src/topics/jobs/ledger.ts";
 import { startNode } from "../../support/simulated/node.ts";
+import { settle } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";
 
 const FULL = { reason: "JOB_CHANGES_FULL", message: /--memory-limit allows only 3 / };
@@ -22,5 +23,21 @@ test("without memory, only the changes of jobs that need more of it are refused"
   await queue.clock.advance(1_000);
   assert.equal(await queue.cancel(3), "canceled");
   assert.deepEqual(await queue.drain(), ["2", "4"]);
+  await queue.stop();
+});
+
+test("the requests to cancel running jobs count against the same memory until the jobs end", async () => {
+  const queue = new Queue(
+    await startNode({ settings: { clientStateBytesMax: 12 * DEFERRED_BYTES } }),
+  );
+  await queue.life.node.topics.create("t", {});
+  await queue.topic.groups.create("g", 0, {});
+  for (let at = 0; at < 4; at += 1) await queue.append("", `${at}`);
+  const [first] = [await queue.receive(1), await queue.receive()];
+  for (const offset of [0, 1, 2, 2]) await queue.cancelRunning(offset);
+  await assert.rejects(queue.cancelRunning(3), FULL);
+  await settle(queue.topic, "g", first);
+  await queue.clock.advance(1_000);
+  assert.equal((await queue.cancelRunning(3)).isCancelRequested, true);
   await queue.stop();
 });

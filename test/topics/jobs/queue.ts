@@ -60,6 +60,10 @@ export class Queue {
     return (await this.topic.jobs.cancel({ group: "g", offset, isForAllGroups }, CALLER)).state;
   }
 
+  cancelRunning(offset: number) {
+    return this.topic.jobs.cancel({ group: "g", offset, includesRunning: true }, CALLER);
+  }
+
   reschedule(offset: number, call: Partial<RescheduleCall> = {}) {
     return this.topic.jobs.reschedule({ group: "g", offset, ...call }, CALLER);
   }

@@ -24,6 +24,8 @@ interface Known {
   /** The offset with which a member has received it. */
   received?: number;
   dueUs: number;
+  /** Its cancellation was requested while it was running. */
+  isStopping?: true;
 }
 
 const WAITING = ["delayed", "queued", "blocked", "retrying"];
@@ -83,7 +85,7 @@ for (const seed of seedsFromEnv(6)) {
       const failed = new Set<string>();
       const settlements = own.map((job) => {
         const [lane, offset] = [laneOf(job), job.received ?? 0];
-        job.state = "waiting";
+        job.state = job.isStopping ? "canceled" : "waiting";
         const settlement = { deliveryId, offsets: [offset], delayMs: upTo(2_000), reason: "No" };
         if (failed.has(lane)) return { ...settlement, outcome: OUTCOME_RELEASED };
         const outcome = (mayFail && [OUTCOME_FAILED, OUTCOME_SET_ASIDE][upTo(5)]) || OUTCOME_DONE;
@@ -92,7 +94,7 @@ for (const seed of seedsFromEnv(6)) {
           lastDone.set(lane, offset);
           job.state = "done";
         } else failed.add(lane);
-        if (outcome === OUTCOME_SET_ASIDE) job.state = "dead-letter";
+        if (outcome === OUTCOME_SET_ASIDE && !job.isStopping) job.state = "dead-letter";
         return { ...settlement, outcome };
       });
       const call = { group: "g", member, sequence: 0, settlements };
@@ -137,6 +139,10 @@ for (const seed of seedsFromEnv(6)) {
       else if (choice < 30) {
         const { key, id } = elementAt(jobs, upTo(jobs.length - 1));
         await append(key, id);
+      } else if (choice < 34 && held.has(member)) {
+        const own = held.get(member)?.jobs ?? [];
+        const running = Object.assign(elementAt(own, upTo(own.length - 1)), { isStopping: true });
+        assert((await queue.cancelRunning(anyOffset(running))).isCancelRequested);
       } else if (choice < 45) (await change(job, delayMs))();
       else if (choice < 80 && held.has(member)) await settle(member, true);
       else if (choice < 65) (await receive(member))();

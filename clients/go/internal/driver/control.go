@@ -11,15 +11,18 @@ import (
 
 // controlFields has the fields of a request that concern schedules and single jobs.
 type controlFields struct {
-	Job                 proglog.JobID
-	AllGroups, Coalesce bool
-	NotBeforeMs         *int64
-	AfterMs             []int64
+	Job                                 proglog.JobID
+	AllGroups, Coalesce, IncludeRunning bool
+	NotBeforeMs                         *int64
+	AfterMs                             []int64
 }
 
 func (r *request) control(ctx context.Context, topic *proglog.Topic) (object, error) {
 	group := topic.Group(r.Group)
 	job := group.Job(r.Job)
+	if r.IncludeRunning {
+		job = job.IncludingRunning()
+	}
 	if r.AllGroups {
 		job = job.ForAllGroups()
 	}

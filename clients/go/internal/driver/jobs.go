@@ -15,18 +15,18 @@ import (
 
 // jobFields has the fields of a request that concern job queues.
 type jobFields struct {
-	Name, Cron, TimeZone, Value, Context, Cause      string
-	RetryForMs, HandlerTimeoutMs, ShutdownMs, Offset int64
-	Partitions, MaxConcurrency, MaxRate              int
-	BatchSize                                        *int
-	IsTyped, IsPermanent, IsUnknown, AwaitsCancel    bool
-	AfterDeadLetter                                  proglog.AfterDeadLetter
-	LeaseMs, RetentionMs, RatePeriodMs               int64
-	DecodeGraceMs                                    *int64
-	Middleware                                       []string
-	FailAt                                           []int
-	Data                                             typedValue
-	RateLimit                                        struct {
+	Name, Cron, TimeZone, Value, Context, Cause                  string
+	RetryForMs, HandlerTimeoutMs, ShutdownMs, Offset             int64
+	Partitions, MaxConcurrency, MaxRate                          int
+	BatchSize                                                    *int
+	IsTyped, IsPermanent, IsUnknown, AwaitsCancel, ReportsCancel bool
+	AfterDeadLetter                                              proglog.AfterDeadLetter
+	LeaseMs, RetentionMs, RatePeriodMs                           int64
+	DecodeGraceMs                                                *int64
+	Middleware                                                   []string
+	FailAt                                                       []int
+	Data                                                         typedValue
+	RateLimit                                                    struct {
 		Records  int
 		PeriodMs int64
 	}

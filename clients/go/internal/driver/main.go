@@ -111,6 +111,9 @@ func (r *request) ask(ctx context.Context, tx *proglog.Tx, event object) (*reque
 	}
 	if reply.AwaitsCancel {
 		<-ctx.Done()
+		if cause, ok := errors.AsType[*proglog.JobCanceledError](context.Cause(ctx)); ok && reply.ReportsCancel {
+			return r.ask(ctx, tx, object{"canceledJobs": cause.Jobs})
+		}
 		return nil, ctx.Err()
 	}
 	time.Sleep(time.Duration(reply.BlockMs) * time.Millisecond)

@@ -2975,6 +2975,7 @@ type ReceiveResponse struct {
 	OriginalName          string                 `protobuf:"bytes,12,opt,name=original_name,json=originalName,proto3" json:"original_name,omitempty"`
 	DecodeGrace           *durationpb.Duration   `protobuf:"bytes,13,opt,name=decode_grace,json=decodeGrace,proto3" json:"decode_grace,omitempty"`
 	AsideBlocksKey        bool                   `protobuf:"varint,14,opt,name=aside_blocks_key,json=asideBlocksKey,proto3" json:"aside_blocks_key,omitempty"`
+	CanceledOffsets       []uint64               `protobuf:"varint,15,rep,packed,name=canceled_offsets,json=canceledOffsets,proto3" json:"canceled_offsets,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -3107,6 +3108,13 @@ func (x *ReceiveResponse) GetAsideBlocksKey() bool {
 	return false
 }
 
+func (x *ReceiveResponse) GetCanceledOffsets() []uint64 {
+	if x != nil {
+		return x.CanceledOffsets
+	}
+	return nil
+}
+
 type SettleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -3192,12 +3200,13 @@ func (x *SettleRequest) GetTopicId() uint64 {
 }
 
 type SettleResponse struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	LeaseEndsAfter *durationpb.Duration   `protobuf:"bytes,1,opt,name=lease_ends_after,json=leaseEndsAfter,proto3" json:"lease_ends_after,omitempty"`
-	LostOffsets    []uint64               `protobuf:"varint,2,rep,packed,name=lost_offsets,json=lostOffsets,proto3" json:"lost_offsets,omitempty"`
-	LostCount      uint32                 `protobuf:"varint,3,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	LeaseEndsAfter  *durationpb.Duration   `protobuf:"bytes,1,opt,name=lease_ends_after,json=leaseEndsAfter,proto3" json:"lease_ends_after,omitempty"`
+	LostOffsets     []uint64               `protobuf:"varint,2,rep,packed,name=lost_offsets,json=lostOffsets,proto3" json:"lost_offsets,omitempty"`
+	LostCount       uint32                 `protobuf:"varint,3,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
+	CanceledOffsets []uint64               `protobuf:"varint,4,rep,packed,name=canceled_offsets,json=canceledOffsets,proto3" json:"canceled_offsets,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SettleResponse) Reset() {
@@ -3249,6 +3258,13 @@ func (x *SettleResponse) GetLostCount() uint32 {
 		return x.LostCount
 	}
 	return 0
+}
+
+func (x *SettleResponse) GetCanceledOffsets() []uint64 {
+	if x != nil {
+		return x.CanceledOffsets
+	}
+	return nil
 }
 
 type FindReadyPartitionsRequest struct {
@@ -5129,6 +5145,7 @@ type Job struct {
 	BlockedRecords     *uint64                `protobuf:"varint,16,opt,name=blocked_records,json=blockedRecords,proto3,oneof" json:"blocked_records,omitempty"`
 	Identity           string                 `protobuf:"bytes,17,opt,name=identity,proto3" json:"identity,omitempty"`
 	BlockingJob        string                 `protobuf:"bytes,18,opt,name=blocking_job,json=blockingJob,proto3" json:"blocking_job,omitempty"`
+	CancelRequested    bool                   `protobuf:"varint,19,opt,name=cancel_requested,json=cancelRequested,proto3" json:"cancel_requested,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -5287,6 +5304,13 @@ func (x *Job) GetBlockingJob() string {
 		return x.BlockingJob
 	}
 	return ""
+}
+
+func (x *Job) GetCancelRequested() bool {
+	if x != nil {
+		return x.CancelRequested
+	}
+	return false
 }
 
 type JobCounts struct {
@@ -5525,6 +5549,7 @@ type CancelJobRequest struct {
 	AppendTimeUnixUs int64                  `protobuf:"varint,4,opt,name=append_time_unix_us,json=appendTimeUnixUs,proto3" json:"append_time_unix_us,omitempty"`
 	TopicId          uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	AllGroups        bool                   `protobuf:"varint,7,opt,name=all_groups,json=allGroups,proto3" json:"all_groups,omitempty"`
+	IncludeRunning   bool                   `protobuf:"varint,8,opt,name=include_running,json=includeRunning,proto3" json:"include_running,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -5597,6 +5622,13 @@ func (x *CancelJobRequest) GetTopicId() uint64 {
 func (x *CancelJobRequest) GetAllGroups() bool {
 	if x != nil {
 		return x.AllGroups
+	}
+	return false
+}
+
+func (x *CancelJobRequest) GetIncludeRunning() bool {
+	if x != nil {
+		return x.IncludeRunning
 	}
 	return false
 }
@@ -6357,7 +6389,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\"^\n" +
 	"\x0eReceivedRecord\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\x12\x18\n" +
-	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xf9\x04\n" +
+	"\aattempt\x18\x02 \x01(\rR\aattempt\"\xa4\x05\n" +
 	"\x0fReceiveResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ReceivedRecordR\arecords\x12\x1f\n" +
 	"\vdelivery_id\x18\x02 \x01(\x04R\n" +
@@ -6376,19 +6408,21 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\fmax_attempts\x18\v \x01(\rR\vmaxAttempts\x12#\n" +
 	"\roriginal_name\x18\f \x01(\tR\foriginalName\x12<\n" +
 	"\fdecode_grace\x18\r \x01(\v2\x19.google.protobuf.DurationR\vdecodeGrace\x12(\n" +
-	"\x10aside_blocks_key\x18\x0e \x01(\bR\x0easideBlocksKey\"\xc4\x01\n" +
+	"\x10aside_blocks_key\x18\x0e \x01(\bR\x0easideBlocksKey\x12)\n" +
+	"\x10canceled_offsets\x18\x0f \x03(\x04R\x0fcanceledOffsets\"\xc4\x01\n" +
 	"\rSettleRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x16\n" +
 	"\x06member\x18\x03 \x01(\tR\x06member\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x128\n" +
 	"\vsettlements\x18\x05 \x03(\v2\x16.proglog_go.SettlementR\vsettlements\x12\x19\n" +
-	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"\x97\x01\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"\xc2\x01\n" +
 	"\x0eSettleResponse\x12C\n" +
 	"\x10lease_ends_after\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x0eleaseEndsAfter\x12!\n" +
 	"\flost_offsets\x18\x02 \x03(\x04R\vlostOffsets\x12\x1d\n" +
 	"\n" +
-	"lost_count\x18\x03 \x01(\rR\tlostCount\"\xca\x01\n" +
+	"lost_count\x18\x03 \x01(\rR\tlostCount\x12)\n" +
+	"\x10canceled_offsets\x18\x04 \x03(\x04R\x0fcanceledOffsets\"\xca\x01\n" +
 	"\x1aFindReadyPartitionsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1e\n" +
@@ -6547,7 +6581,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\aoffsets\x18\x03 \x03(\x04R\aoffsets\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\"-\n" +
 	"\x15CancelDelayedResponse\x12\x14\n" +
-	"\x05count\x18\x01 \x01(\rR\x05count\"\xee\x06\n" +
+	"\x05count\x18\x01 \x01(\rR\x05count\"\x99\a\n" +
 	"\x03Job\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x16\n" +
@@ -6567,7 +6601,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x0eblocking_state\x18\x0f \x01(\x0e2\x14.proglog_go.JobStateR\rblockingState\x12,\n" +
 	"\x0fblocked_records\x18\x10 \x01(\x04H\x06R\x0eblockedRecords\x88\x01\x01\x12\x1a\n" +
 	"\bidentity\x18\x11 \x01(\tR\bidentity\x12!\n" +
-	"\fblocking_job\x18\x12 \x01(\tR\vblockingJobB\f\n" +
+	"\fblocking_job\x18\x12 \x01(\tR\vblockingJob\x12)\n" +
+	"\x10cancel_requested\x18\x13 \x01(\bR\x0fcancelRequestedB\f\n" +
 	"\n" +
 	"_partitionB\x14\n" +
 	"\x12_fail_time_unix_usB\x13\n" +
@@ -6594,7 +6629,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04waitB\t\n" +
 	"\a_offset\"3\n" +
 	"\x0eGetJobResponse\x12!\n" +
-	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xcf\x01\n" +
+	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xf8\x01\n" +
 	"\x10CancelJobRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
@@ -6602,7 +6637,8 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x13append_time_unix_us\x18\x04 \x01(\x03R\x10appendTimeUnixUs\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1d\n" +
 	"\n" +
-	"all_groups\x18\a \x01(\bR\tallGroupsB\t\n" +
+	"all_groups\x18\a \x01(\bR\tallGroups\x12'\n" +
+	"\x0finclude_running\x18\b \x01(\bR\x0eincludeRunningB\t\n" +
 	"\a_offset\"6\n" +
 	"\x11CancelJobResponse\x12!\n" +
 	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xdb\x02\n" +

@@ -2,7 +2,7 @@
 
 from ._admin import GroupInfo, GroupSettings, PartitionInfo, TopicInfo, TopicSettings
 from ._connections import TLS
-from ._delivery import Delivery, PermanentError, UnknownJobError
+from ._delivery import Delivery, JobCanceledError, PermanentError, UnknownJobError
 from ._errors import LogError
 from ._job import Job, JobState, JobStatus, job_id, job_identity
 from ._middleware import Middleware
@@ -25,6 +25,7 @@ __all__ = [
     "GroupInfo",
     "GroupSettings",
     "Job",
+    "JobCanceledError",
     "JobState",
     "JobStatus",
     "Log",

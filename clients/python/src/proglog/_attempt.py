@@ -74,8 +74,22 @@ class Attempt:
         self._records = records
         self._has_total_order = has_total_order
         self._withheld: dict[Delivery, Outcome] = {}
-        self.cancel: Callable[[], object] = lambda: None
+        self.cancel_task: Callable[[], object] = lambda: None
         """Cancels the handler's task, if it has one."""
+        self.is_task_canceled = False
+
+    def cancel(self, reason: Exception) -> None:
+        """Tell the handler to stop. It keeps the first reason."""
+        for record in self._records:
+            record._cancel_reason = record._cancel_reason or reason
+        # The records share the event.
+        self._records[0]._canceled.set()
+        self.cancel_task()
+
+    @property
+    def may_be_cut_short(self) -> bool:
+        """Whether `cancel` can have made the handler return with its work unfinished."""
+        return self.is_task_canceled or any(one._is_cancel_watched for one in self._records)
 
     def decode(self) -> list[Delivery]:
         """Return the records for the handler. This runs the program's validators."""
@@ -199,11 +213,12 @@ class OnLoop:
                 )
 
         def cancel() -> None:
-            if attempt in self._tasks:
+            if attempt in self._tasks and not self._tasks[attempt].done():
+                attempt.is_task_canceled = True
                 # If the loop was busy, the task has not begun, and would not call the handler.
                 self._loop.call_soon(self._tasks[attempt].cancel)
 
-        attempt.cancel = lambda: self._post(cancel)
+        attempt.cancel_task = lambda: self._post(cancel)
         if not self._post(begin):
             done.set_exception(Interrupted())
         return wrap(done)

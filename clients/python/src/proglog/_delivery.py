@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 
 from ._arguments import Duration, to_seconds
 from ._gen.record_pb2 import ConsumedRecord
@@ -26,25 +27,42 @@ class UnknownJobError(Exception):
     """
 
 
+class JobCanceledError(Exception):
+    """The `cancel_reason` of a handler if somebody has canceled its job with `include_running`.
+
+    The other jobs of a batch are delivered again, without using an attempt.
+
+    Attributes:
+        jobs: The `job_identity` of each canceled job.
+    """
+
+    def __init__(self, jobs: Sequence[str]) -> None:
+        super().__init__(jobs)
+        self.jobs = tuple(jobs)
+
+    def __str__(self) -> str:
+        return f"Job {', '.join(self.jobs)} was canceled"
+
+
 class Delivery(Record[V]):
     """A record that a consumer group has delivered. For a test, use `proglog.testing.delivery`.
 
     Attributes:
         attempt: The number of this attempt to process the record, starting at 1.
         is_last_attempt: True if a failure of this attempt makes the record a dead letter.
-        canceled: Set at the handler's time limit, and at the deadline of a shutdown. The handler's
-            result no longer counts then.
         retry_seconds, dead_reason, error: The argument of `retry_after`, `dead_letter` or `fail`,
             whichever was called last. The other two are None.
     """
 
     __slots__ = (
+        "_cancel_reason",
+        "_canceled",
+        "_is_cancel_watched",
         "_is_lease_watched",
         "_lease_lost",
         "_name",
         "_staging",
         "attempt",
-        "canceled",
         "dead_reason",
         "error",
         "group",
@@ -72,10 +90,36 @@ class Delivery(Record[V]):
         self.is_last_attempt = 0 < max_attempts <= attempt
         self._lease_lost = lease_lost
         self._is_lease_watched = False
-        self.canceled = canceled or threading.Event()
+        self._canceled = canceled or threading.Event()
+        self._cancel_reason: Exception | None = None
+        self._is_cancel_watched = False
         self.retry_seconds: float | None = None
         self.dead_reason: str | None = None
         self.error: Exception | None = None
+
+    @property
+    def canceled(self) -> threading.Event:
+        """Set at the time limit, at the deadline of a shutdown, and when the job is canceled.
+
+        The handler's result no longer counts then. If the job is canceled, a handler that has not
+        been interrupted, and has accessed neither this nor `cancel_reason`, can still finish it.
+        """
+        self._is_cancel_watched = True
+        return self._canceled
+
+    @canceled.setter
+    def canceled(self, event: threading.Event) -> None:
+        self._canceled = event
+
+    @property
+    def cancel_reason(self) -> Exception | None:
+        """Why `canceled` is set, such as a `JobCanceledError` or a `TimeoutError`."""
+        self._is_cancel_watched = True
+        return self._cancel_reason
+
+    @cancel_reason.setter
+    def cancel_reason(self, reason: Exception | None) -> None:
+        self._cancel_reason = reason
 
     @property
     def lease_lost(self) -> threading.Event:

@@ -3,6 +3,9 @@
 A record that is not done releases only the later records of its key. A batch that fails as a whole
 is divided within its lease: each such failure halves the size of the following calls, and two
 successes in a row double it. So only a job that fails alone uses an attempt.
+
+The cancellation of a job cancels the handler of its batch, and ends the work. All unsettled records
+are then released: the server cancels that job, and delivers the others again.
 """
 
 from __future__ import annotations
@@ -13,6 +16,7 @@ from collections.abc import Awaitable, Callable
 from time import monotonic
 
 from ._attempt import RELEASED, Outcomes
+from ._delivery import JobCanceledError
 from ._delivery_size import SLOW_SECONDS, DeliverySize, Tally
 from ._failure_log import FailureLog
 from ._gen import group_service_pb2 as pb
@@ -44,6 +48,7 @@ class DeliveryWork:
         began_at = monotonic()
         self._permits.keep(len(self._rest))
         timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, self._on_slow, size)
+        self._lease.on_canceled = self._on_canceled
         try:
             while self._rest and not self._must_end():
                 count = self._permits.spend(min(len(self._rest), size.batch_size or 1))
@@ -56,13 +61,28 @@ class DeliveryWork:
             await self._failures.flush()
         finally:
             timer.cancel()
+            self._lease.on_canceled = None
             self._permits.keep(0)
             await self._flushes.wait()
             self._member.drop_committed(self._lease)
             size.adapt(self._tally, monotonic() - began_at)
 
     def _must_end(self) -> bool:
-        return self._is_stopping() or self._lease.lost.is_set()
+        return self._is_stopping() or self._lease.lost.is_set() or bool(self._canceled_offsets())
+
+    def _canceled_offsets(self) -> list[int]:
+        """Return those of the current batch."""
+        if not (canceled := self._lease.canceled):
+            return []
+        return [one.record.offset for one in self._batch if one.record.offset in canceled]
+
+    def _on_canceled(self) -> None:
+        jobs = [self._member.describe(self._lease, one)[0] for one in self._canceled_offsets()]
+        if jobs and self._lease.interrupt:
+            self._lease.interrupt(JobCanceledError(jobs))
+        # If the job's outcome could not be sent, it keeps the lease from being renewed.
+        if self._is_slow:
+            self._flushes.start(self._flush())
 
     def _on_slow(self, size: DeliverySize) -> None:
         """From now on, outcomes do not wait for the next Receive."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import re
 import uuid
+from collections.abc import Coroutine
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal, TypeAlias, cast
+from typing import Any, Literal, TypeAlias, TypeVar, cast
 
 from ._arguments import (
     Duration,
@@ -24,6 +25,8 @@ from ._handles import GroupHandle, Handle
 from ._partitions import call_partition
 from ._tasks import Stopped, until_true, wait_for_end
 from ._waiting import Place, time_in
+
+T = TypeVar("T")
 
 # It is below the time in which a server must answer an ordinary call.
 _POLL_SECONDS = 5
@@ -151,8 +154,9 @@ class _JobCalls(Handle):
         seconds = None if timeout is None else to_seconds(timeout, "timeout")
         # The first call fails if no server responds, so that a wrong address is noticed.
         status = await self._call("GetJob")
-        if status.is_ended:
-            return status
+        return status if status.is_ended else await self._until_ended(seconds)
+
+    async def _until_ended(self, seconds: float | None) -> JobStatus:
         try:
             return await until_true(lambda: self._client.is_closing, self._poll_for(seconds))
         except Stopped:
@@ -175,8 +179,14 @@ class _JobCalls(Handle):
                     raise
                 await asyncio.sleep(_OUTAGE_PAUSE_SECONDS)
 
-    async def _cancel(self, all_groups: bool) -> bool:
-        status = await self._call("CancelJob", all_groups=to_flag(all_groups, "all_groups"))
+    async def _cancel(self, all_groups: bool, include_running: bool) -> bool:
+        status = await self._call(
+            "CancelJob",
+            all_groups=to_flag(all_groups, "all_groups"),
+            include_running=to_flag(include_running, "include_running"),
+        )
+        if include_running and status.state == "running":
+            status = await self._until_ended(None)
         return status.state == "canceled"
 
     async def _reschedule(
@@ -204,20 +214,26 @@ class Job(_JobCalls):
 
         Check `state`, because it also returns for a dead letter.
         """
-        waiting = self._client.call(self._wait(timeout))
+        return self._until_done(self._wait(timeout))
+
+    def _until_done(self, work: Coroutine[Any, Any, T]) -> T:
+        waiting = self._client.call(work)
         try:
             wait_for_end(waiting)
             return waiting.result()
         finally:
             waiting.cancel()
 
-    def cancel(self, *, all_groups: bool = False) -> bool:
+    def cancel(self, *, all_groups: bool = False, include_running: bool = False) -> bool:
         """Return True if the job is canceled, and False if it is running, done or unknown.
+
+        With `include_running`, which needs feature level 21, the handler of a running job is
+        canceled with a `JobCanceledError`, and the call waits until the job has ended.
 
         A delayed job can only be changed for all groups, so with several it needs `all_groups`.
         Once the job is due, that option fails with JOB_NOT_DELAYED.
         """
-        return self._client.call(self._cancel(all_groups)).result()
+        return self._until_done(self._cancel(all_groups, include_running))
 
     def reschedule(
         self,
@@ -243,9 +259,9 @@ class AsyncJob(_JobCalls):
         """Wait until the job has ended, also as a dead letter, or raise TimeoutError."""
         return await self._client.call_async(self._wait(timeout))
 
-    async def cancel(self, *, all_groups: bool = False) -> bool:
+    async def cancel(self, *, all_groups: bool = False, include_running: bool = False) -> bool:
         """Return True if the job is canceled, and False if it is running, done or unknown."""
-        return await self._client.call_async(self._cancel(all_groups))
+        return await self._client.call_async(self._cancel(all_groups, include_running))
 
     async def reschedule(
         self,

@@ -12,7 +12,7 @@ import re
 import secrets
 import socket
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import TypeVar
@@ -38,7 +38,7 @@ _LATE_RENEW_SECONDS = 1.0
 _STOPPED_POLL_SECONDS = 1
 
 
-@dataclass
+@dataclass(eq=False)
 class Lease:
     """The records of one delivery."""
 
@@ -61,6 +61,18 @@ class Lease:
     committed_offset: int = -1
     """The last offset whose commit has begun, and the last one that has been committed."""
     lost: threading.Event = field(default_factory=threading.Event)
+    canceled: set[int] = field(default_factory=set)
+    """The offsets of canceled jobs. The lease is not renewed until they are settled."""
+    on_canceled: Callable[[], None] | None = None
+    """Is called whenever the server reports one of them."""
+    interrupt: Callable[[Exception], None] | None = None
+    """Tells the handler in progress that a job of its batch was canceled."""
+
+    def note_canceled(self, offsets: Sequence[int]) -> None:
+        if offsets and (own := {one.record.offset for one in self.records} & set(offsets)):
+            self.canceled |= own
+            if self.on_canceled:
+                self.on_canceled()
 
 
 def new_worker_id() -> str:
@@ -101,10 +113,19 @@ class Member:
     """The server recognizes a retry by its sequence number, so a name is never used again."""
 
     def __init__(
-        self, transport: Transport, topic: str, group: str, name: str, stops: set[str]
+        self,
+        transport: Transport,
+        topic: str,
+        group: str,
+        name: str,
+        stops: set[str],
+        leases: set[Lease],
     ) -> None:
-        """The members of a worker share `stops`: the partitions in which the group has stopped."""
-        self._transport, self._stops = transport, stops
+        """The members of a worker share `stops`: the partitions in which the group has stopped.
+
+        Those of one partition share `leases`, because any of them may learn of a cancellation.
+        """
+        self._transport, self._stops, self._leases = transport, stops, leases
         self.topic, self.group, self._name = topic, group, name
         self._receive_count = 0
         self._settle_count = 0
@@ -159,11 +180,12 @@ class Member:
         )
         self._unanswered = None
         self._report_late(response.lost_count)
+        self._note_canceled(response.canceled_offsets)
         if not response.records:
             return None
         ends_at = sent_at + response.lease_ends_after.ToNanoseconds() / 1e9
         first = response.records[0].record.offset
-        return Lease(
+        lease = Lease(
             response.delivery_id,
             response.records,
             ends_at,
@@ -175,6 +197,12 @@ class Member:
             response.decode_grace.ToNanoseconds() / 1e9,
             response.aside_blocks_key,
         )
+        lease.note_canceled(response.canceled_offsets)
+        return lease
+
+    def _note_canceled(self, offsets: Sequence[int]) -> None:
+        for lease in self._leases if offsets else ():
+            lease.note_canceled(offsets)
 
     def settle(
         self,
@@ -269,9 +297,11 @@ class Member:
         if monotonic() >= lease.ends_at:
             lease.lost.set()
         task = asyncio.create_task(self._renew(lease))
+        self._leases.add(lease)
         try:
             yield
         finally:
+            self._leases.discard(lease)
             task.cancel()
 
     async def _renew(self, lease: Lease) -> None:
@@ -293,7 +323,8 @@ class Member:
                 )
             except LogError:
                 continue
-            if response.lost_count:
+            self._note_canceled(response.canceled_offsets)
+            if response.lost_count and renewal.offsets[0] not in response.canceled_offsets:
                 # A commit may have settled the record. Its response shows if the lease was lost.
                 if renewal.offsets[0] <= lease.committing_offset:
                     continue

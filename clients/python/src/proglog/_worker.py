@@ -30,7 +30,7 @@ from ._arguments import (
 )
 from ._attempt import RELEASED, Attempt, Interrupted, Outcomes, failure
 from ._committer import Committer
-from ._delivery import Delivery
+from ._delivery import Delivery, JobCanceledError
 from ._delivery_size import DeliverySize
 from ._delivery_work import DeliveryWork
 from ._errors import LogError
@@ -129,6 +129,7 @@ class Worker:
         self._failure: Exception | None = None
         self._id = new_worker_id()
         self._members: list[Member] = []
+        self._leases: defaultdict[str, set[Lease]] = defaultdict(set)
         self._is_partitioned = False
         # The member whose Receive waits for records of the whole topic.
         self._waiter: Member | None = None
@@ -247,7 +248,9 @@ class Worker:
 
     def _new_member(self, name: str) -> Member:
         member_id = f"{self._id}-{len(self._members)}"
-        member = Member(self._transport, name, self._group, member_id, self._stops)
+        member = Member(
+            self._transport, name, self._group, member_id, self._stops, self._leases[name]
+        )
         self._members.append(member)
         return member
 
@@ -263,8 +266,11 @@ class Worker:
                 Delivery(one.record, partition, one.attempt, *shared) for one in received
             ]
             attempt = Attempt(typed(records, self._codec), lease.has_total_order, staging)
-            error = await self._call(attempt, canceled)
+            error = await self._call(attempt, lease)
             staging.is_ended = True
+            is_job_canceled = isinstance(records[0]._cancel_reason, JobCanceledError)
+            if is_job_canceled and (error is not None or attempt.may_be_cut_short):
+                return attempt.outcomes(RELEASED)
             if lease.lost.is_set() and any(one._is_lease_watched for one in records):
                 # The handler may have returned with its work unfinished.
                 return attempt.outcomes(RELEASED)
@@ -280,7 +286,7 @@ class Worker:
         work = DeliveryWork(member, lease, permits, self._failures, process, self.is_stopping)
         await work.run(self._size)
 
-    async def _call(self, attempt: Attempt, canceled: threading.Event) -> BaseException | None:
+    async def _call(self, attempt: Attempt, lease: Lease) -> BaseException | None:
         """Call the handler, and return the error that applies to all its records."""
         loop, call = asyncio.get_running_loop(), self._handle(attempt)
         cause: Exception | None = None
@@ -289,9 +295,14 @@ class Worker:
             nonlocal cause
             if cause is None and not call.done():
                 cause = error
-                canceled.set()
-                attempt.cancel()
+                attempt.cancel(error)
                 loop.call_later(_GRACE_SECONDS, abandon)
+
+        def interrupt(reason: Exception) -> None:
+            # The handler is not abandoned, because its job keeps its key until it has stopped.
+            lease.interrupt = None
+            if cause is None and not call.done():
+                attempt.cancel(reason)
 
         def abandon() -> None:
             if not call.done():
@@ -305,9 +316,11 @@ class Worker:
             late = TimeoutError(f"The handler exceeded its time limit of {limit:g} s")
             timer = loop.call_later(limit, cancel, late)
         self._cancels.add(cancel)
+        lease.interrupt = interrupt
         with contextlib.suppress(Exception):
             await call
         self._cancels.remove(cancel)
+        lease.interrupt = None
         if timer is not None:
             timer.cancel()
         if (error := call.exception() if cause is None else cause) is not None:

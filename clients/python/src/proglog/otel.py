@@ -56,7 +56,7 @@ class Tracing(Middleware):
             attributes["proglog.jobs"] = [identity_of(one) for one in records]
         with self._span("process", SpanKind.CONSUMER, first.topic, records, attributes) as span:
             yield
-            if first.canceled.is_set() or any(one.error or one.dead_reason for one in records):
+            if first._canceled.is_set() or any(one.error or one.dead_reason for one in records):
                 span.set_status(StatusCode.ERROR)
 
     @contextlib.contextmanager

@@ -10,11 +10,15 @@ import { conflictBackoff, isConflict } from "../transactions/commit.js";
 import { Staging } from "../transactions/staging.js";
 import { addData, NOT_JSON } from "../values/schema.js";
 import { Failures } from "./failures.js";
+import { JobCanceledError } from "./handler-errors.js";
 import { BlockedKeys, COMMITTED, DONE, failure, RELEASED } from "./results.js";
 /** The server refuses a longer delay, and with it the member's whole call. */
 const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
 /** A canceled handler has this long to end. Then the worker continues without it. */
 const GRACE_MS = 1_000;
+export function isCanceled({ ended }) {
+    return ended.reason instanceof JobCanceledError;
+}
 /** Reads the argument of `retryAfter`. @throws {TypeError} */
 export function toRetryDelayMs(delay) {
     const delayMs = Math.ceil(toMs(delay, "the delay"));
@@ -50,13 +54,16 @@ export class Attempts {
     }
     /**
      * Passes records to one call of the handler. Never rejects.
-     * @returns the result of each record, or undefined if the end of the lease may have aborted the handler
+     * @returns the result of each record, or undefined if `Lease.ended` may have aborted the handler
      */
     async attempt(records, lease) {
         const { handlerMs, shutdownMs } = this.settings;
         const { results, used, isComplete } = await ((handlerMs ?? shutdownMs) === undefined
             ? this.#run(records, lease.ended)
             : this.#runInTime(records, lease.ended));
+        // The server would not count the failure of a canceled job, so it is not logged as one.
+        if (isCanceled(lease) && !(isComplete && results.includes(DONE)))
+            return undefined;
         // The outcome of a complete run is sent however late it is, because only the server knows whether it still counts.
         if (lease.ended.aborted && !isComplete) {
             for (const one of records)
@@ -142,7 +149,7 @@ export class Attempts {
         const { handlerMs } = this.settings;
         const canceled = new AbortController();
         const abandoned = deferred();
-        const cleanups = [onAbort(leaseEnded, () => canceled.abort())];
+        const cleanups = [onAbort(leaseEnded, () => canceled.abort(leaseEnded.reason))];
         let imposed;
         const abandon = () => {
             this.failures.log("warn", records[0], "was canceled, but its handler still runs");
@@ -176,10 +183,15 @@ export class Attempts {
         const { log, schema, sender } = this.call;
         const results = [];
         const jobs = [];
-        let isComplete = true;
+        // The handler gets a signal of its own, which the cancellation of a later job of the delivery does not abort.
+        let watched;
+        let unlink = () => { };
         const watch = () => {
-            isComplete = false;
-            return signal;
+            if (watched)
+                return watched.signal;
+            watched = new AbortController();
+            unlink = onAbort(signal, () => watched?.abort(signal.reason));
+            return watched.signal;
         };
         const transaction = new Staging(log, watch);
         const places = [];
@@ -237,6 +249,8 @@ export class Attempts {
             transaction.end();
             fill(results, places, failure(thrown, places.length));
         }
+        unlink();
+        const isComplete = watched === undefined;
         if (!transaction.isUsed)
             return { results, isComplete };
         return { results, isComplete, used: { staging: transaction, places } };

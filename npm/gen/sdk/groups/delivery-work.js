@@ -5,12 +5,18 @@
  * A record that is not done releases only the later records of its key. A batch that fails as a whole is divided within
  * its lease: each such failure halves the size of the following calls, and two successes in a row double it. So only a job
  * that fails alone uses an attempt, and if all n jobs fail, the handler is called at most n + ceil(log2 n) times.
+ *
+ * The cancellation of a job aborts the handler of its batch, and ends the work. All unsettled records are then released:
+ * the server cancels that job, and delivers the others again.
  */
 import { SLOW_MS } from "../../client-core/delivery-size.js";
 import { OUTCOME } from "../../client-core/group-member.js";
+import { jobIdentity } from "../jobs/job-id.js";
+import { isCanceled } from "./attempts.js";
+import { JobCanceledError } from "./handler-errors.js";
 import { BlockedKeys, COMMITTED, DONE, RELEASED } from "./results.js";
 export function work(worker, member, delivery) {
-    return member.whileLeased(delivery, (ended) => new Work(worker, member, delivery, ended).run());
+    return member.whileLeased(delivery, (ended, abort) => new Work(worker, member, delivery, ended).run(abort));
 }
 class Work {
     #worker;
@@ -34,7 +40,7 @@ class Work {
         const earlierOffsets = this.#earlierOffsets;
         this.#lease = { name: member.topic, deliveryId: delivery.id, earlierOffsets, ended };
     }
-    async run() {
+    async run(abort) {
         const { attempts, size, stopping } = this.#worker;
         const { clock } = attempts.call.log.calls;
         const { batchSize = 1, limit } = attempts.settings;
@@ -45,6 +51,17 @@ class Work {
             this.#release(this.#rest.splice(0));
             this.#flushed = this.#member.flush();
         });
+        const abortIfCanceled = () => {
+            const { canceled } = this.#delivery;
+            const jobs = canceled.size > 0 ? this.#batch.filter(({ record }) => canceled.has(record.offset)) : [];
+            if (jobs.length > 0)
+                abort(new JobCanceledError(jobs.map(({ received }) => jobIdentity(received))));
+        };
+        this.#delivery.onCanceled = () => {
+            abortIfCanceled();
+            // If the job's outcome could not be sent, it keeps the lease from being renewed.
+            this.#flushed &&= this.#flushed.then(() => this.#member.flush());
+        };
         try {
             // A handler that computes holds up the timer.
             while (this.#rest[0] && !stopping.aborted && clock.monotonicMs() - startMs <= SLOW_MS) {
@@ -52,14 +69,16 @@ class Work {
                 this.#batch = this.#rest.splice(0, limit?.take(this.#member, wanted) ?? wanted);
                 if (this.#rest.length === 0)
                     limit?.cancel(this.#member);
+                abortIfCanceled();
                 if (this.#batch.length === 0 || !(await this.#finishBatch()))
                     break;
             }
-            if (!this.#lease.ended.aborted)
+            if (!this.#lease.ended.aborted || isCanceled(this.#lease))
                 this.#release([...this.#batch, ...this.#rest]);
         }
         finally {
             cancel();
+            this.#delivery.onCanceled = undefined;
             await this.#flushed;
         }
         size.adapt(this.#tally, clock.monotonicMs() - startMs);

@@ -18,10 +18,12 @@ const RECEIVED = {
     topicId: /* RECEIVE_RESPONSE_TOPIC_ID_TAG */ 0x48,
     lease: /* RECEIVE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x1a,
     lostCount: /* RECEIVE_RESPONSE_LOST_COUNT_TAG */ 0x38,
+    canceled: /* RECEIVE_RESPONSE_CANCELED_OFFSETS_TAG */ 0x7a,
 };
 const SETTLED = {
     lease: /* SETTLE_RESPONSE_LEASE_ENDS_AFTER_TAG */ 0x0a,
     lostCount: /* SETTLE_RESPONSE_LOST_COUNT_TAG */ 0x18,
+    canceled: /* SETTLE_RESPONSE_CANCELED_OFFSETS_TAG */ 0x22,
 };
 /**
  * Each call in flight takes a connection, and Bun has 256 for a whole process. The limit applies to each partition, so that
@@ -84,13 +86,14 @@ export function groupCalls(calls) {
         },
     };
 }
+function decodePacked(packed) {
+    const numbers = [];
+    for (const reader = new ByteReader(packed); reader.remaining > 0;)
+        numbers.push(reader.varint());
+    return numbers;
+}
 function decodeReady(answer) {
-    const readyPartitions = [];
-    for (const packed of contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG */ 0x0a)) {
-        const reader = new ByteReader(packed);
-        while (reader.remaining > 0)
-            readyPartitions.push(reader.varint());
-    }
+    const readyPartitions = contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG */ 0x0a).flatMap(decodePacked);
     const textIn = (message, tag) => new TextDecoder().decode(contentsOf(message, tag)[0]);
     const unavailable = contentsOf(answer, /* FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG */ 0x12);
     const unavailablePartitions = unavailable.map((message) => ({
@@ -135,6 +138,7 @@ function decodeAnswer(answer, tags, topic) {
     let deliveryId = 0n;
     let leaseEndsAfter = decodeDuration(EMPTY_BYTES);
     let lostCount = 0;
+    const canceledOffsets = [];
     const rules = {
         attemptsMax: 0,
         decodeGraceMs: 0,
@@ -154,6 +158,8 @@ function decodeAnswer(answer, tags, topic) {
             leaseEndsAfter = decodeDuration(content());
         else if (field.tag === tags.lostCount)
             lostCount = field.safeInteger();
+        else if (field.tag === tags.canceled)
+            canceledOffsets.push(...decodePacked(content()).map(BigInt));
         else if (field.tag === tags.attemptsMax)
             rules.attemptsMax = field.safeInteger();
         else if (field.tag === tags.topicId)
@@ -168,7 +174,7 @@ function decodeAnswer(answer, tags, topic) {
             name = new TextDecoder().decode(content());
     }
     const records = messages.map((message) => decodeRecord(message, name, partition, rules));
-    return { records, deliveryId, leaseEndsAfter, lostCount };
+    return { records, deliveryId, leaseEndsAfter, lostCount, canceledOffsets };
 }
 function decodeRecord(message, topic, partition, rules) {
     const record = new ConsumedRecord();

@@ -10,3 +10,13 @@ export declare class PermanentError extends Error {
 export declare class UnknownJobError extends Error {
     readonly name: string;
 }
+/**
+ * The reason of a handler's signal if somebody has canceled its job with `includeRunning`. The other jobs of a batch are
+ * delivered again, without using an attempt.
+ */
+export declare class JobCanceledError extends Error {
+    readonly name: string;
+    /** The `jobIdentity` of each canceled job. */
+    readonly jobs: readonly string[];
+    constructor(jobs: readonly string[]);
+}

@@ -22,6 +22,19 @@ export class UnknownJobError extends Error {
         return true;
     }
 }
+/**
+ * The reason of a handler's signal if somebody has canceled its job with `includeRunning`. The other jobs of a batch are
+ * delivered again, without using an attempt.
+ */
+export class JobCanceledError extends Error {
+    name = "JobCanceledError";
+    /** The `jobIdentity` of each canceled job. */
+    jobs;
+    constructor(jobs) {
+        super(`Job ${jobs.join(", ")} was canceled`);
+        this.jobs = jobs;
+    }
+}
 /** Never throws, although a proxy may. @internal */
 export function hasMark(thrown, mark) {
     try {

@@ -31,7 +31,12 @@ export function status(call, group, job) {
     checkKnown(call.options, { signal: 1 });
     return send(call, "GetJob", job, { group });
 }
-export async function wait(call, group, job) {
+export function wait(call, group, job) {
+    // The first call fails if no server responds, so that a wrong address is noticed.
+    return untilEnded(call, group, job, () => status(call, group, job));
+}
+/** Polls until the job has ended. It retries every call but `first`. */
+async function untilEnded(call, group, job, first) {
     const { log, options, signal } = call;
     const polls = pollsOfClient.get(log) ?? new Semaphore(POLLS_MAX);
     pollsOfClient.set(log, polls);
@@ -49,9 +54,8 @@ export async function wait(call, group, job) {
         const waitMs = Math.min(polls.hasWaiting ? CROWDED_POLL_MS : POLL_MS, log.timeoutMs / 2);
         return send(call, "GetJob", job, { group, wait: encodeDuration(waitMs, "wait") });
     };
-    // The first call fails if no server responds, so that a wrong address is noticed.
-    let latest = await inTurn(() => status(call, group, job));
-    while (!latest.isEnded) {
+    let latest = first && (await inTurn(first));
+    while (!latest?.isEnded) {
         try {
             latest = await inTurn(poll);
         }
@@ -64,9 +68,13 @@ export async function wait(call, group, job) {
     return latest;
 }
 export async function cancel(call, group, job) {
-    checkKnown(call.options, { signal: 1, allGroups: 1 });
+    checkKnown(call.options, { signal: 1, allGroups: 1, includeRunning: 1 });
     const allGroups = toFlag(call.options.allGroups ?? false, "allGroups");
-    return (await send(call, "CancelJob", job, { group, allGroups })).state === "canceled";
+    // Older servers refuse the field even if it is false.
+    const includeRunning = toFlag(call.options.includeRunning ?? false, "includeRunning") || undefined;
+    const { state } = await send(call, "CancelJob", job, { group, allGroups, includeRunning });
+    const isStopping = includeRunning && state === "running";
+    return (isStopping ? (await untilEnded(call, group, job)).state : state) === "canceled";
 }
 export function reschedule(call, group, job) {
     checkKnown(call.options, { signal: 1, allGroups: 1, delay: 1, notBefore: 1 });

@@ -41,6 +41,13 @@ export interface JobChangeOptions extends JobOptions {
     /** If the topic has several consumer groups, this must be true for a delayed job, and false for one that is due. */
     readonly allGroups?: boolean;
 }
+export interface CancelOptions extends JobChangeOptions {
+    /**
+     * Also cancels a running job: its handler's signal is aborted with a `JobCanceledError`, and the call waits until the job has
+     * ended. It needs feature level 21.
+     */
+    readonly includeRunning?: boolean;
+}
 /** It needs either `delay` or `notBefore`. */
 export interface RescheduleOptions extends JobChangeOptions {
     /** Milliseconds from now, or a text such as `"10m"`. With 0, the job is due at once. */
@@ -56,7 +63,7 @@ export interface JobHandle {
      */
     wait(options?: JobOptions): Promise<JobStatus>;
     /** @returns true if the job is canceled, and false if it is running, done or unknown */
-    cancel(options?: JobChangeOptions): Promise<boolean>;
+    cancel(options?: CancelOptions): Promise<boolean>;
     /** Moves the time of a waiting job, or retries a dead letter. Any other job fails with JOB_NOT_WAITING. */
     reschedule(options: RescheduleOptions): Promise<JobStatus>;
 }

@@ -1,6 +1,7 @@
 import { JobLedger } from "../../jobs/ledger.ts";
 import type { EffectiveGroupSettings } from "../../settings.ts";
 import { Outcomes } from "../activity.ts";
+import { CancelRequests } from "../cancel-requests.ts";
 import { firstFrom, type SinglePicks } from "../commands.ts";
 import type { PackedLetters } from "../dead-letters/packed-letters.ts";
 import { type FailureContext, Reasons } from "../failures.ts";
@@ -44,6 +45,8 @@ export interface GroupCounters {
   sharerCount?: number;
   /** Tells which records stay in flight until a transaction ends (ADR 75). It is set like `failures`. */
   holds?: { isHeld(offset: number, deliveryId: number): boolean } | undefined;
+  /** Makes the topic forget the ID of a running record that ends as canceled. It is set like `failures`. */
+  ids?: { forgetAt(offset: number): void } | undefined;
 }
 
 export const NO_SINGLES: SinglePicks = { lanes: [], offsets: [] };
@@ -72,6 +75,7 @@ export class GroupData {
   readonly leases: Leases;
   readonly lanes = new Lanes((record) => this.isParked(record));
   readonly suspects = new Suspects();
+  readonly cancelRequests = new CancelRequests();
   readonly timers = new RetryTimers();
   readonly reasons = new Reasons();
   /** It is not replicated, so no command may depend on it. */

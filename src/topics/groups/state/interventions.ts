@@ -2,7 +2,7 @@
 
 import { ASIDE, awaitsRetry, isFollower, type OpenRecord, WAITING } from "../open-record.ts";
 import type { GroupData } from "./data.ts";
-import { takeBackBehind } from "./returns.ts";
+import { endAsCanceled, takeBackBehind } from "./returns.ts";
 
 export function release(
   data: GroupData,
@@ -30,17 +30,17 @@ export function release(
 export function cancel(data: GroupData, offset: number, deliveryId: number): void {
   const record = changeable(data, offset, deliveryId);
   if (record === undefined) return;
-  if (!isFollower(record)) {
-    data.finish(record);
-    data.jobs.end(offset, "canceled");
-    return;
-  }
-  // If an earlier follower became a passed record, the lane would continue there and deliver this record again.
-  postpone(data, offset, deliveryId, 0);
-  data.jobs.defer(offset, { lane: record.lane, dueMs: undefined });
-  // It must neither count as retrying nor accept a late settlement.
-  record.attempts = 0;
-  record.deliveryId = 0;
+  if (isFollower(record)) postpone(data, offset, deliveryId, 0);
+  endAsCanceled(data, record);
+}
+
+export function requestCancel(
+  data: GroupData,
+  { offset, deliveryId }: Readonly<OpenRecord>,
+  forgetsIdAt: number,
+): void {
+  const record = changeable(data, offset, deliveryId);
+  if (record !== undefined) data.cancelRequests.add(record, forgetsIdAt);
 }
 
 export function postpone(

@@ -1,10 +1,11 @@
 /* Takes unfinished records back from their members. `retry-rules.ts` decides what becomes of them. */
 
-import { ASIDE, IN_FLIGHT, type OpenRecord, WAITING } from "../open-record.ts";
+import { ASIDE, DONE, IN_FLIGHT, isFollower, type OpenRecord, WAITING } from "../open-record.ts";
 import {
   decideRetry,
   decideSuspectRetry,
   LEASE_EXPIRY,
+  RELEASE,
   type RetryDecision,
 } from "../retry-rules.ts";
 import type { GroupData } from "./data.ts";
@@ -21,14 +22,21 @@ export function endLeases(data: GroupData): void {
       .inFlightOf(id)
       .filter((record) => !data.isInTransaction(record.within?.open[0] ?? record));
     // With one attempt, a record that may have been processed is never delivered again.
-    const areSuspects = data.hasQueueRules && !countsExpiry && data.settings.attemptsMax > 1;
-    for (const record of records) {
+    const mayRepeat = data.settings.attemptsMax > 1;
+    const areSuspects = data.hasQueueRules && !countsExpiry && mayRepeat;
+    // The member was not allowed to renew this lease, so its expiry says nothing about the other records.
+    const isExcused = mayRepeat && data.cancelRequests.hasAnyIn(id);
+    for (const record of isExcused ? [] : records) {
       if (areSuspects) data.suspects.expired(record);
       else data.suspects.clear(record);
     }
     for (const record of records) {
       // It may have come back already, together with an earlier record of its lane.
-      if (record.status !== IN_FLIGHT) continue;
+      if (record.status !== IN_FLIGHT || cancelIfRequested(data, record)) continue;
+      if (isExcused) {
+        takeBack(data, record, decideRetry(data, record, RELEASE));
+        continue;
+      }
       data.outcomes.expired += 1;
       const decision = areSuspects
         ? decideSuspectRetry(data, record, data.suspects.of(record))
@@ -53,6 +61,41 @@ export function takeBack(data: GroupData, record: OpenRecord, decision: RetryDec
   takeBackBehind(data, record);
 }
 
+/**
+ * Takes back a record in flight as {@link takeBack} does, and cancels it, if that was requested.
+ * @returns false if it was not, and nothing has changed
+ */
+export function cancelIfRequested(data: GroupData, record: OpenRecord): boolean {
+  if (!data.cancelRequests.has(record)) return false;
+  takeBackBehind(data, record);
+  returnCanceled(data, record);
+  return true;
+}
+
+function returnCanceled(data: GroupData, record: OpenRecord): void {
+  data.counters.ids?.forgetAt(data.cancelRequests.take(record) ?? record.offset);
+  data.suspects.clear(record);
+  record.readyMs = 0;
+  if (isFollower(record)) data.setStatus(record, WAITING);
+  endAsCanceled(data, record);
+}
+
+/** Finishes a record, or defers that if it is a follower, which must be waiting. */
+export function endAsCanceled(data: GroupData, record: OpenRecord): void {
+  // Retention may have removed it while it was in flight.
+  if (record.status === DONE) return;
+  if (!isFollower(record)) {
+    data.finish(record);
+    data.jobs.end(record.offset, "canceled");
+    return;
+  }
+  // If an earlier follower became a passed record, the lane would continue there and deliver this record again.
+  data.jobs.defer(record.offset, { lane: record.lane, dueMs: undefined });
+  // It must neither count as retrying nor accept a late settlement.
+  record.attempts = 0;
+  record.deliveryId = 0;
+}
+
 function storeReason(
   data: GroupData,
   record: OpenRecord,
@@ -72,7 +115,8 @@ export function takeBackBehind(data: GroupData, { lane, offset, isPostponed }: O
       data.hasQueueRules && isPostponed && later.status === WAITING && !later.isPostponed;
     if (later.offset <= offset || (later.status !== IN_FLIGHT && !joins)) continue;
     if (!joins) later.readyMs = 0;
-    data.setStatus(later, WAITING, isPostponed);
+    if (data.cancelRequests.has(later)) returnCanceled(data, later);
+    else data.setStatus(later, WAITING, isPostponed);
   }
 }
 

@@ -29,6 +29,7 @@ export function save(data: GroupData): SavedState {
     behind: data.lanes.behind().sort((left, right) => left.lane - right.lane),
     sections: {
       jobs: data.jobs.save(),
+      cancelRequests: data.cancelRequests.save(),
       suspects: data.suspects.save(),
       lastRun:
         data.lastRunUs === undefined ? undefined : new ByteWriter().varint(data.lastRunUs).finish(),
@@ -52,11 +53,12 @@ export function restore(
   data.firstKept = saved.firstKept;
   data.tokenHolder = saved.tokenHolder;
   data.moveTo = saved.moveTo;
-  const { suspects, countedLeases, deadLetters, jobs } = saved.sections ?? {};
+  const { suspects, countedLeases, deadLetters, jobs, cancelRequests } = saved.sections ?? {};
   const lastRun = saved.sections?.lastRun;
   data.lastRunUs = lastRun && new ByteReader(bytesOf(lastRun)).varint();
   data.jobs.load(jobs && bytesOf(jobs));
   data.suspects.restore(suspects && bytesOf(suspects), saved.records);
+  data.cancelRequests.restore(cancelRequests && bytesOf(cancelRequests), saved.records);
   const counted = readCounted(countedLeases && bytesOf(countedLeases));
   const recordsOf = restoreRecords(data, saved.records);
   for (const { id, member, endsMs } of saved.deliveries) {

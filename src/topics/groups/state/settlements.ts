@@ -15,7 +15,7 @@ import { NOTHING_SETTLED, type SettledCall } from "../members.ts";
 import { ASIDE, DONE, IN_FLIGHT } from "../open-record.ts";
 import { decideRetry } from "../retry-rules.ts";
 import { type GroupData, NO_SINGLES } from "./data.ts";
-import { setAside, takeBack } from "./returns.ts";
+import { cancelIfRequested, setAside, takeBack } from "./returns.ts";
 
 /** A response lists at most this many lost offsets, and only counts the others. */
 const LOST_MAX = 100;
@@ -44,14 +44,19 @@ function settleAll(
   settlements: readonly Settlement[],
 ): SettledCall {
   const lost: number[] = [];
+  const { cancelRequests } = data;
+  // Such a record is canceled as soon as an earlier one of its lane comes back. Giving it back afterwards is not late.
+  const canceled =
+    cancelRequests.size > 0 ? new Set(cancelRequests.offsetsIn(settlements)) : undefined;
   for (const settlement of settlements) {
-    if (settlement.outcome === OUTCOME_RENEWED) {
-      data.leases.renew(settlement.deliveryId, data.counters.nowMs + data.settings.leaseMs);
-    }
-    if (settlement.outcome === OUTCOME_DONE) finishAll(data, settlement, lost);
+    const { deliveryId, outcome } = settlement;
+    if (outcome === OUTCOME_RENEWED && !cancelRequests.hasAnyIn(deliveryId))
+      data.leases.renew(deliveryId, data.counters.nowMs + data.settings.leaseMs);
+    if (outcome === OUTCOME_DONE) finishAll(data, settlement, lost);
     else {
       for (const offset of settlement.offsets) {
-        if (!settleOne(data, offset, settlement)) lost.push(offset);
+        if (settleOne(data, offset, settlement)) continue;
+        if (outcome === OUTCOME_RENEWED || !canceled?.has(offset)) lost.push(offset);
       }
     }
   }
@@ -89,6 +94,7 @@ function finishAll(data: GroupData, { deliveryId, offsets }: Settlement, lost: n
       lost.push(offset);
     } else if (record.status === IN_FLIGHT) {
       data.suspects.clear(record);
+      data.cancelRequests.take(record);
       // With this status it no longer counts in its delivery.
       record.status = DONE;
       count += 1;
@@ -119,8 +125,10 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
   const record = data.kept.get(offset) ?? data.leases.recordAt(offset, deliveryId);
   if (record === undefined || record.deliveryId !== deliveryId) return false;
   const isHeld = record.status === IN_FLIGHT;
-  if (outcome === OUTCOME_RENEWED) return isHeld;
+  // A member that does not know cancellations stops its work if a renewal is refused.
+  if (outcome === OUTCOME_RENEWED) return isHeld && !data.cancelRequests.has(record);
   if (data.isInTransaction(record)) return false;
+  if (cancelIfRequested(data, record)) return true;
   const first = record.within?.open[0];
   // While an earlier record of its lane is open, this one must be delivered again after it.
   const isEarly = first !== undefined && first !== record;

@@ -13,6 +13,7 @@ import type { Middleware } from "../../../../src/sdk/middleware-types.ts";
 import {
   addMiddleware,
   connect,
+  JobCanceledError,
   jobId,
   jobIdentity,
   LogError,
@@ -190,6 +191,10 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
     ]);
     if ((reply.awaitsLeaseLoss || reply.awaitsCancel) && !given.signal.aborted)
       await once(given.signal, "abort");
+    if (reply.reportsCancel) {
+      const { reason } = given.signal;
+      return await ask(emit, { canceledJobs: reason instanceof JobCanceledError && reason.jobs });
+    }
     if (reply.awaitsCancel) throw given.signal.reason;
     return reply;
   };
@@ -322,7 +327,9 @@ async function control(log: Log, request: Json): Promise<unknown> {
     case "waitForJob":
       return fromStatus(await job().wait());
     case "cancelJob":
-      return { isInTime: await job().cancel({ allGroups }) };
+      return {
+        isInTime: await job().cancel({ allGroups, includeRunning: request.includeRunning }),
+      };
     case "rescheduleJob": {
       const due = notBeforeMs === undefined ? { delay: 0 } : { notBefore: new Date(notBeforeMs) };
       return fromStatus(await job().reschedule({ ...due, allGroups }));

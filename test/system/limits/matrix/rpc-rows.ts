@@ -495,6 +495,13 @@ const GROUP_ROWS = [
     waits: true,
   }),
   rpc(groups.cancelJob, async (scene) => ({ ...(await withJobs(scene)), offset: 9n })),
+  rpc(
+    groups.cancelJob,
+    async (scene) => ({ ...(await withJobs(scene)), offset: 7n, includeRunning: true }),
+    {
+      variant: "that is running",
+    },
+  ),
   rpc(groups.rescheduleJob, async (scene) => ({ ...(await withJobs(scene)), offset: 10n })),
   rpc(groups.cancelDelayed, async (scene) => ({
     ...(await withWaitingRecords(scene)),

@@ -562,7 +562,7 @@ class ReceivedRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., attempt: _Optional[int] = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
-    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key")
+    __slots__ = ("records", "delivery_id", "lease_ends_after", "fencing_token", "fencing_scope", "lost_offsets", "lost_count", "all_settled", "topic_id", "renewed_lease_ends_after", "max_attempts", "original_name", "decode_grace", "aside_blocks_key", "canceled_offsets")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     DELIVERY_ID_FIELD_NUMBER: _ClassVar[int]
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
@@ -577,6 +577,7 @@ class ReceiveResponse(_message.Message):
     ORIGINAL_NAME_FIELD_NUMBER: _ClassVar[int]
     DECODE_GRACE_FIELD_NUMBER: _ClassVar[int]
     ASIDE_BLOCKS_KEY_FIELD_NUMBER: _ClassVar[int]
+    CANCELED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[ReceivedRecord]
     delivery_id: int
     lease_ends_after: _duration_pb2.Duration
@@ -591,7 +592,8 @@ class ReceiveResponse(_message.Message):
     original_name: str
     decode_grace: _duration_pb2.Duration
     aside_blocks_key: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: bool = ...) -> None: ...
+    canceled_offsets: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: bool = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")
@@ -610,14 +612,16 @@ class SettleRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., topic_id: _Optional[int] = ...) -> None: ...
 
 class SettleResponse(_message.Message):
-    __slots__ = ("lease_ends_after", "lost_offsets", "lost_count")
+    __slots__ = ("lease_ends_after", "lost_offsets", "lost_count", "canceled_offsets")
     LEASE_ENDS_AFTER_FIELD_NUMBER: _ClassVar[int]
     LOST_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     LOST_COUNT_FIELD_NUMBER: _ClassVar[int]
+    CANCELED_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     lease_ends_after: _duration_pb2.Duration
     lost_offsets: _containers.RepeatedScalarFieldContainer[int]
     lost_count: int
-    def __init__(self, lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ...) -> None: ...
+    canceled_offsets: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FindReadyPartitionsRequest(_message.Message):
     __slots__ = ("topic", "group", "partitions", "member", "topic_id", "wait")
@@ -940,7 +944,7 @@ class CancelDelayedResponse(_message.Message):
     def __init__(self, count: _Optional[int] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us", "state", "ended", "unknown_cause", "original_offset", "lease_end_time_unix_us", "blocking_offset", "blocking_state", "blocked_records", "identity", "blocking_job")
+    __slots__ = ("offset", "attempts", "reason", "record", "partition", "fail_time_unix_us", "member", "due_time_unix_us", "state", "ended", "unknown_cause", "original_offset", "lease_end_time_unix_us", "blocking_offset", "blocking_state", "blocked_records", "identity", "blocking_job", "cancel_requested")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
@@ -959,6 +963,7 @@ class Job(_message.Message):
     BLOCKED_RECORDS_FIELD_NUMBER: _ClassVar[int]
     IDENTITY_FIELD_NUMBER: _ClassVar[int]
     BLOCKING_JOB_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_REQUESTED_FIELD_NUMBER: _ClassVar[int]
     offset: int
     attempts: int
     reason: str
@@ -977,7 +982,8 @@ class Job(_message.Message):
     blocked_records: int
     identity: str
     blocking_job: str
-    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., ended: bool = ..., unknown_cause: _Optional[_Union[UnknownCause, str]] = ..., original_offset: _Optional[int] = ..., lease_end_time_unix_us: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_state: _Optional[_Union[JobState, str]] = ..., blocked_records: _Optional[int] = ..., identity: _Optional[str] = ..., blocking_job: _Optional[str] = ...) -> None: ...
+    cancel_requested: bool
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., ended: bool = ..., unknown_cause: _Optional[_Union[UnknownCause, str]] = ..., original_offset: _Optional[int] = ..., lease_end_time_unix_us: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_state: _Optional[_Union[JobState, str]] = ..., blocked_records: _Optional[int] = ..., identity: _Optional[str] = ..., blocking_job: _Optional[str] = ..., cancel_requested: bool = ...) -> None: ...
 
 class JobCounts(_message.Message):
     __slots__ = ("running", "retrying", "blocked_by_dead_letter", "blocked_by_retry", "queued", "blocked_keys", "estimated")
@@ -1022,20 +1028,22 @@ class GetJobResponse(_message.Message):
     def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ...) -> None: ...
 
 class CancelJobRequest(_message.Message):
-    __slots__ = ("topic", "group", "offset", "append_time_unix_us", "topic_id", "all_groups")
+    __slots__ = ("topic", "group", "offset", "append_time_unix_us", "topic_id", "all_groups", "include_running")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     ALL_GROUPS_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RUNNING_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     offset: int
     append_time_unix_us: int
     topic_id: int
     all_groups: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: bool = ...) -> None: ...
+    include_running: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: bool = ..., include_running: bool = ...) -> None: ...
 
 class CancelJobResponse(_message.Message):
     __slots__ = ("job",)

@@ -1,6 +1,7 @@
 import type { Scenario } from "../scenario.ts";
 import { ADMINISTRATION } from "./administration.ts";
 import { APPENDS } from "./appends.ts";
+import { CANCELED_JOBS } from "./canceled-jobs.ts";
 import { CONNECTIONS } from "./connections.ts";
 import { FAILING_JOBS } from "./failing-jobs.ts";
 import { FAILOVERS } from "./failovers.ts";
@@ -25,6 +26,7 @@ export const SCENARIOS: readonly Scenario[] = [
   PARTITIONS,
   SCHEDULES,
   JOB_HANDLES,
+  CANCELED_JOBS,
   GROWTH,
   ADMINISTRATION,
   FAILOVERS,

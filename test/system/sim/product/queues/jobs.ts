@@ -46,6 +46,8 @@ export class Job {
   runCount = 0;
   hasSucceeded = false;
   mayBeCanceled = false;
+  /** A server has confirmed the request to cancel it while it was running. */
+  isStopping = false;
   notBeforeUs = 0;
   /** It was appended to a paused queue, which nobody has resumed yet. */
   isPaused = false;

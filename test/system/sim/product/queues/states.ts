@@ -17,10 +17,12 @@ export const STATE_COUNTS = [
   "job counts checked",
   "job rescheduled",
   "cancellation refused",
+  "running job canceled",
+  "running job done before its cancellation",
 ];
 
 /** What was known of a job when a call began. */
-type Before = Pick<Job, "offset" | "reportedEnd">;
+type Before = Pick<Job, "offset" | "reportedEnd" | "isStopping">;
 
 export class States {
   readonly #world: ActorContext;
@@ -75,6 +77,16 @@ export class States {
     return state;
   }
 
+  async cancelRunning(job: Job): Promise<void> {
+    job.mayBeCanceled = true;
+    const state = await this.#call(job, (identity) =>
+      this.#groups.cancelJob({ ...identity, includeRunning: true }),
+    );
+    if (state === "RUNNING") job.isStopping = true;
+    else if (state !== undefined && state !== "CANCELED" && state !== "DONE")
+      this.#world.report(`After its cancellation, ${job} is ${state}`);
+  }
+
   async reschedule(job: Job, delayMs: number): Promise<void> {
     if (this.#inDoubt.has(job)) return;
     this.#inDoubt.add(job);
@@ -95,7 +107,7 @@ export class States {
     call: (identity: object) => Promise<{ job?: Reported | undefined }>,
   ): Promise<State | undefined> {
     const world = this.#world;
-    const before = { offset: job.offset, reportedEnd: job.reportedEnd };
+    const before = { offset: job.offset, reportedEnd: job.reportedEnd, isStopping: job.isStopping };
     const { value, failure } = await world.attempt(() => call({ ...job.stored, group: GROUP }));
     if (failure?.reason === "OFFSET_OUT_OF_RANGE") world.report(`A server does not know ${job}`);
     if (value?.job === undefined) return undefined;
@@ -105,6 +117,10 @@ export class States {
     const objection = this.#objectionTo(state, value.job, job, before);
     if (objection) world.report(`A server reports ${job} as ${state}, but ${objection}`);
     const end = ENDED.find((one) => one === state);
+    if (job.isStopping && end !== undefined && job.reportedEnd === undefined)
+      world.count(
+        end === "DONE" ? "running job done before its cancellation" : "running job canceled",
+      );
     if (end !== undefined && job.reportedEnd !== "CANCELED") job.reportedEnd = end;
     world.count(`job reported as ${state}`);
     return state;
@@ -114,6 +130,8 @@ export class States {
     const isSkipped = before.reportedEnd === "DEAD_LETTER" && state === "CANCELED";
     if ((before.reportedEnd ?? state) !== state && !isSkipped)
       return `it was ${before.reportedEnd}`;
+    const isStoppingOrOver = reported.cancelRequested || state === "DONE" || state === "CANCELED";
+    if (before.isStopping && !isStoppingOrOver) return "it was being canceled";
     const culprit = Number(/Job (\d+) fails/.exec(reported.reason)?.[1] ?? job.id);
     if (culprit !== job.id) return `with the failure of job ${culprit}`;
     switch (state) {

@@ -67,6 +67,7 @@ export class Worker {
       world.trace(`${name} runs ${job}`);
       this.#jobs.start(job);
       if (world.chance(0.03)) await this.#states.checkRunning(job);
+      else if (job.kind !== "crashing" && world.chance(0.04)) await this.#states.cancelRunning(job);
       else await world.sleep(0, world.chance(0.05) ? 500 : 5);
       if (host.port.isOver) return await never;
       if (job.kind !== "crashing") return this.#outcomeOf(job);
@@ -86,8 +87,11 @@ export class Worker {
     const options = { concurrency: world.integer(1, 4), signal: this.#stop.signal };
     const working =
       this.#style === "single"
-        ? group.run((record) => this.#handle([{ record }], perform), options)
-        : group.runBatches((batch) => this.#handle(batch, perform), { ...options, batchSize: 8 });
+        ? group.run((record, context) => this.#handle([{ record }], context, perform), options)
+        : group.runBatches((batch, context) => this.#handle(batch, context, perform), {
+            ...options,
+            batchSize: 8,
+          });
     await Promise.race([working, crashed.promise]);
     if (!host.port.isOver && !options.signal.aborted) world.report(`${name} has ended by itself`);
     kill();
@@ -104,12 +108,15 @@ export class Worker {
 
   async #handle(
     batch: readonly { record: LogRecord; fail?: (error: unknown) => void }[],
+    context: { readonly signal: AbortSignal },
     perform: Perform,
   ): Promise<void> {
     const failedKeys = new Set<string>();
     for (const { record, fail } of batch) {
       const { key } = this.#jobs.withValue(record.text());
       const error = failedKeys.has(key) ? undefined : await perform(record);
+      // A handler that looks at its signal is treated differently from one that does not.
+      if (this.#world.chance(0.3) && context.signal.aborted) return;
       if (error === undefined) continue;
       if (this.#style !== "selective") {
         if (batch.length > 1) this.#world.count("batch failed as a whole");

@@ -1,0 +1,57 @@
+package proglog
+
+import "slices"
+
+// The cancellation of a job ends the context of its batch, and the work on its lease. All unsettled records are then
+// released: the server cancels that job, and delivers the others again.
+
+// noteCanceled tells the members that hold these records. The server reports them to any member of the worker. No lock
+// may be held.
+func (m *member) noteCanceled(offsets []uint64) {
+	if len(offsets) == 0 {
+		return
+	}
+	for key, value := range m.worker.leases.Range {
+		l, holder := key.(*lease), value.(*member)
+		if holder.topic != m.topic {
+			continue
+		}
+		holder.mu.Lock()
+		if l.addCanceled(offsets) {
+			holder.interruptIfCanceled(l)
+			// If the job's outcome could not be sent, it keeps the lease from being renewed.
+			notify(l.progress)
+		}
+		holder.mu.Unlock()
+	}
+}
+
+// addCanceled reports whether the lease has any of the offsets.
+func (l *lease) addCanceled(offsets []uint64) (hasAny bool) {
+	if len(offsets) == 0 {
+		return false
+	}
+	for _, offset := range offsetsOf(l.records) {
+		if !slices.Contains(offsets, offset) {
+			continue
+		}
+		if l.canceled == nil {
+			l.canceled = map[uint64]bool{}
+		}
+		l.canceled[offset], hasAny = true, true
+	}
+	return hasAny
+}
+
+// interruptIfCanceled checks the current batch. The lock must be held.
+func (m *member) interruptIfCanceled(l *lease) {
+	var jobs []JobID
+	for _, one := range l.batch {
+		if l.canceled[one.Record.GetOffset()] {
+			jobs = append(jobs, m.identityOf(one))
+		}
+	}
+	if len(jobs) > 0 {
+		l.interrupt(&JobCanceledError{Jobs: jobs})
+	}
+}
