@@ -1,18 +1,63 @@
-/** The glue between the AI SDK and proglog: the two routes that the SDK's chat transport calls. */
+/** The glue between the AI SDK and proglog. Each answer is a job, so any copy of the backend can stop it. */
 import * as ai from "ai";
-import type { Topic } from "proglog";
+import type { Log } from "proglog";
 import { resumeStream, writeStream } from "proglog/streams";
 import { model } from "./model.ts";
 
-/** Starts an answer. It is written to the end even if nobody reads the response. */
-export async function ask(chats: Topic, user: string, id: string, messages: ai.UIMessage[]) {
-  const { stream } = ai.streamText({ model, messages: await ai.convertToModelMessages(messages) });
-  const events = ai.toUIMessageStream({ stream }).pipeThrough(new ai.JsonToSseTransformStream());
-  await writeStream(chats, `${user}/answers/${id}`, events);
-  return resume(chats, user, id);
+const START_MS_MAX = 60_000;
+const STOPPED = 'data: {"type":"abort"}\n\ndata: [DONE]\n\n';
+
+/** The key of an answer's job, and of its stream. */
+const keyOf = (user: string, id: string) => `${user}/answers/${id}`;
+
+/** Writes answers, each to its end even if nobody reads it. */
+export function work(log: Log) {
+  return log
+    .topic("prompts")
+    .group("answerers")
+    .run(
+      async (record, { signal }) => {
+        const messages = await ai.convertToModelMessages(record.json() as ai.UIMessage[]);
+        // If the job is canceled, the model stops, and the SDK ends the stream with the event `abort`.
+        const { stream } = ai.streamText({ model, messages, abortSignal: signal });
+        const events = ai
+          .toUIMessageStream({ stream })
+          .pipeThrough(new ai.JsonToSseTransformStream());
+        const { finished } = await writeStream(log.topic("chats"), record.key, events);
+        await finished;
+      },
+      { concurrency: 100 },
+    );
+}
+
+/** Appends the job, and responds once its stream has begun. */
+export async function ask(log: Log, user: string, id: string, messages: ai.UIMessage[]) {
+  const [key, chats] = [keyOf(user, id), log.topic("chats")];
+  // `useChat` has one ID for all answers of a chat, so the key may have an earlier stream.
+  const [earlier] = await chats.latest([key]);
+  // The record ID keeps a page that is reloaded now from asking twice.
+  const from = earlier === undefined ? 0 : earlier.offset + 1;
+  await log.topic("prompts").append({ key, value: messages, id: `${from}` });
+  const signal = AbortSignal.timeout(START_MS_MAX);
+  for await (const _ of chats.read({ key, from, follow: true, signal })) break;
+  return resume(log, user, id);
 }
 
 /** Responds with the answer so far, and then with the rest as it arrives. */
-export function resume(chats: Topic, user: string, id: string) {
-  return resumeStream(chats, `${user}/answers/${id}`, { headers: ai.UI_MESSAGE_STREAM_HEADERS });
+export function resume(log: Log, user: string, id: string) {
+  const headers = ai.UI_MESSAGE_STREAM_HEADERS;
+  return resumeStream(log.topic("chats"), keyOf(user, id), { headers });
+}
+
+/** @returns false if the answer was finished first, or was never asked for */
+export async function stop(log: Log, user: string, id: string): Promise<boolean> {
+  const [key, chats, prompts] = [keyOf(user, id), log.topic("chats"), log.topic("prompts")];
+  const [job] = await prompts.latest([key]);
+  if (!job || !(await prompts.group("answerers").job(job).cancel({ includeRunning: true })))
+    return false;
+  // A job that had not begun has no stream, for which its readers wait.
+  const [last] = await chats.latest([key]);
+  if (`${last === undefined ? 0 : last.offset + 1}` === job.id)
+    await (await writeStream(chats, key, new Blob([STOPPED]).stream())).finished;
+  return true;
 }

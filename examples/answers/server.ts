@@ -6,7 +6,7 @@ import { safeValidateUIMessages } from "ai";
 import { Hono } from "hono";
 import { bodyLimit } from "hono/body-limit";
 import { connect } from "proglog";
-import { ask, resume } from "./chat.ts";
+import { ask, resume, stop, work } from "./chat.ts";
 import { signIn, userOf } from "./issuer.ts";
 
 const {
@@ -15,7 +15,7 @@ const {
   PORT = "8000",
 } = process.env;
 const servers = PROGLOG_SERVERS.split(",");
-const chats = connect(servers, { token: PROGLOG_TOKEN }).topic("chats");
+const log = connect(servers, { token: PROGLOG_TOKEN });
 
 const app = new Hono<{ Variables: { user: string } }>();
 app.use(bodyLimit({ maxSize: 2 ** 20 }));
@@ -41,10 +41,14 @@ app.post("/api/chat", async (c) => {
   if (typeof id !== "string" || !/^[\w-]{1,64}$/.test(id) || !checked.success) {
     return c.text("Expected JSON with an id and messages.", 400);
   }
-  return await ask(chats, c.var.user, id, checked.data);
+  return await ask(log, c.var.user, id, checked.data);
 });
 
-app.get("/api/chat/:id{[\\w-]{1,64}}/stream", (c) => resume(chats, c.var.user, c.req.param("id")));
+app.get("/api/chat/:id{[\\w-]{1,64}}/stream", (c) => resume(log, c.var.user, c.req.param("id")));
+
+app.post("/api/chat/:id{[\\w-]{1,64}}/stop", async (c) =>
+  c.json({ isStopped: await stop(log, c.var.user, c.req.param("id")) }),
+);
 
 // The page loads the client's modules as they are. An application with a bundler does not need this route.
 app.get(
@@ -59,3 +63,4 @@ app.get("/", serveStatic({ root: import.meta.dirname }));
 serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(PORT) }, ({ port }) => {
   console.log(`Open http://localhost:${port}`);
 });
+await work(log);

@@ -1,4 +1,4 @@
-/** Creates the topic and the grants with an administrator's token, and prints a token for server.ts. */
+/** Creates the topic, the queue and the grants with an administrator's token, and prints a token for server.ts. */
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
 
@@ -8,14 +8,23 @@ const admin = createAdmin(log);
 
 await admin.createTopic("chats", { retentionAge: "7d", ifExists: "update" });
 
+// Users cannot reach this topic, so they can neither forge a job nor stop that of another user.
+await log.createQueue("prompts", "answerers", {
+  retryFor: "1m",
+  retention: "1d",
+  afterDeadLetter: "continue",
+});
+
 // Every signed-in user can read and append the keys that begin with their name, and no others.
 await admin.grantAccess("jwt:*", [{ actions: ["read", "append"], topic: "chats", key: "{sub}/*" }]);
 
 const hasToken = (await admin.listTokens()).some(({ name }) => name === "chat-backend");
-const { secret } = hasToken
-  ? await admin.replaceToken("chat-backend")
-  : await admin.createToken("chat-backend", {
-      grants: [{ actions: ["produce", "read"], topic: "chats" }],
-    });
+if (hasToken) await admin.revokeToken("chat-backend");
+const { secret } = await admin.createToken("chat-backend", {
+  grants: [
+    { actions: ["produce", "read"], topic: "chats" },
+    { actions: ["produce", "consume"], topic: "prompts" },
+  ],
+});
 console.log(secret);
 await log.close();

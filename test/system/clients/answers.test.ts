@@ -27,7 +27,8 @@ import {
 } from "./support/chat-routes.ts";
 
 // Goal: examples/answers is fit for end users. Method: the example runs as its README says, on three servers. Two users ask
-// a question in Chromium, and the leader is killed while both answers are unfinished. Then each tries to reach the other's.
+// a question in Chromium, and the leader is killed while both answers are unfinished. Then each tries to reach the other's,
+// and one stops a further answer.
 
 const COUNTED = Array.from({ length: 100 }, (_, at) => at + 1).join(", ");
 const WAIT_MS_MAX = 60_000;
@@ -115,6 +116,29 @@ async function checkChat({ page, name, answer }: ChatUser): Promise<void> {
   assert.deepEqual(messages, [`Who is ${name}?`, answer]);
 }
 
+async function checkStop(origin: string, user: ChatUser, other: ChatUser): Promise<void> {
+  const { page } = user;
+  const stop = async (id: string, { jwt }: ChatUser) => {
+    const init = { method: "POST", headers: { authorization: `Bearer ${jwt}` } };
+    return (await (await fetch(`${origin}/api/chat/${id}/stop`, init)).json()) as unknown;
+  };
+  await page.getByLabel("Question").fill("Stop me.");
+  const asked = page.waitForRequest(`${origin}/api/chat`);
+  await page.getByRole("button", { name: "Ask" }).click();
+  const { id } = (await asked).postDataJSON();
+  const answer = page.locator(".assistant", { hasText: /Stop me.* 3, / });
+  await answer.waitFor();
+  assert.deepEqual(await stop(id, other), { isStopped: false });
+  assert.deepEqual(await stop(user.id, user), { isStopped: false });
+  await page.getByRole("button", { name: "Stop" }).click();
+  for (const isReloaded of [false, true]) {
+    if (isReloaded) await page.reload();
+    await whenReady(page);
+    assert.match((await answer.textContent()) ?? "", /: 1, 2, 3, +\[stopped]$/);
+  }
+  assert.deepEqual(await stop(id, user), { isStopped: true });
+}
+
 test("two users resume their answers through a leader kill, and neither can reach the other's", async (t) => {
   const { cluster, origin, releaseAnswers } = await startExample(t);
   await withChromium(async (browser) => {
@@ -142,6 +166,8 @@ test("two users resume their answers through a leader kill, and neither can reac
       await checkBackend(origin, user, other);
     };
     await Promise.all([check(leader.address, ann, ben), check(follower.address, ben, ann)]);
+
+    await checkStop(origin, ann, ben);
 
     const log = connect(`http://${leader.address}`, { token: leader.adminToken });
     const records = await collect(log.topic("chats").read());
