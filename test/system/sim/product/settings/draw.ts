@@ -75,7 +75,7 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   deadLetterHoldMs: [0, 86_400_000],
   concurrencyMax: [0, 0, 2, 20],
   rateMax: [0, 0, 50],
-  ratePeriodMs: [1_000, 2_000],
+  ratePeriodMs: [1_000, 2_000, DAY_MS],
 };
 
 /** The other configs are only stored, or take effect through a setting above. */
@@ -113,6 +113,8 @@ export function drawTopic(
 
 export function drawGroup(world: ActorContext, topic: TopicValues, old?: GroupValues): GroupValues {
   const values = draw(world, GROUP_SETTINGS, GROUP_CHOICES, old);
+  // A run lasts only for minutes.
+  if (values.ratePeriodMs === DAY_MS && values.rateMax > 0) values.rateMax = DAY_MS / 20;
   const isRefused = topic.partitions > 1 && values.order === ORDER_TOTAL;
   return isRefused ? { ...values, order: ORDER_PER_KEY } : values;
 }
