@@ -17,7 +17,8 @@ import (
 const jobPollTime = 20 * time.Second
 
 // JobID identifies a job within its topic, in a form for a database or a URL. All libraries and the CLI accept it. It
-// may end with a time, with which a recreated topic refuses it. To compare jobs, use [JobIdentity].
+// may end with a time, with which a recreated topic refuses it. Call a JobID method only for that check. Otherwise use
+// [JobIdentity], whose results can be compared.
 type JobID string
 
 // JobRef is a [JobID], the result of an append, a record or an item of a listing.
@@ -25,8 +26,8 @@ type JobRef interface {
 	JobID() JobID
 }
 
-// JobIdentity returns the partition and the offset that the job's append returned, such as "0-17". It is the same for
-// the result of an append, a duplicate of it, the record in a handler and an item of a listing.
+// JobIdentity returns a job's ID, such as "0-17": the partition and the offset that its append returned. It is the same
+// for the result of an append, a duplicate of it, the record in a handler and an item of a listing.
 func JobIdentity(job JobRef) JobID {
 	parts := strings.Split(string(job.JobID()), "-")
 	return JobID(strings.Join(parts[:min(len(parts), 2)], "-"))

@@ -106,6 +106,9 @@ func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, key
 //
 // The keys and the records must belong to one partition. If decide returns an error, nothing is appended and Transact
 // returns that error. Otherwise the result has one element for each record.
+//
+// Use it only if the caller's grant is limited to keys, or the topic forbids transactions. Otherwise use
+// [Client.Transaction].
 func (t *Topic) Transact(
 	ctx context.Context, keys [][]byte, decide func(latest []*StoredRecord) ([]Record, error),
 ) ([]Appended, error) {

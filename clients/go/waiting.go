@@ -45,6 +45,8 @@ func (t *Topic) Delayed(ctx context.Context) iter.Seq2[DelayedInfo, error] {
 
 // CancelDelayed keeps a delayed record from all consumer groups. Reads still return it. The result is false if the
 // record was not waiting, for example because it was already due. The call is not retried after an unknown outcome.
+//
+// Use it only if the topic has no consumer group, or you know none. Otherwise use [JobHandle.Cancel].
 func (t *Topic) CancelDelayed(ctx context.Context, partition int, offset int64) (bool, error) {
 	var response pb.CancelDelayedResponse
 	err := t.changeOne(ctx, partition, offset, func(name string, offsets []uint64) *call {
@@ -69,6 +71,8 @@ func (g *Group) Retrying(ctx context.Context) iter.Seq2[RetryingInfo, error] {
 
 // CancelRetrying marks a record that awaits a retry, or has become a dead letter, as done. The result is false if it
 // was in flight or done. The call is not retried after an unknown outcome.
+//
+// Deprecated: Use [Group.Job] and [JobHandle.Cancel].
 func (g *Group) CancelRetrying(ctx context.Context, partition int, offset int64) (bool, error) {
 	var response pb.SkipAsideResponse
 	err := g.topic.changeOne(ctx, partition, offset, func(name string, offsets []uint64) *call {
@@ -79,6 +83,8 @@ func (g *Group) CancelRetrying(ctx context.Context, partition int, offset int64)
 }
 
 // RetryNow is like [Group.CancelRetrying], but delivers the record without further delay.
+//
+// Deprecated: Use [Group.Job] and [JobHandle.Reschedule] with the zero time.
 func (g *Group) RetryNow(ctx context.Context, partition int, offset int64) (bool, error) {
 	var response pb.RetryAsideResponse
 	err := g.topic.changeOne(ctx, partition, offset, func(name string, offsets []uint64) *call {

@@ -27,7 +27,7 @@ type Group struct {
 	name  string
 }
 
-// Group returns a handle without sending a request.
+// Group returns a handle without sending a request. To create the group, use [Client.CreateQueue].
 func (t *Topic) Group(name string) *Group { return &Group{t, name} }
 
 // Name returns the name of the group.

@@ -1,8 +1,16 @@
 /** The command-line reference: an index, and a page for each family of commands. A shared flag is described once. */
-import type { ArgumentSpec, Command, FlagSpec } from "../../src/cli/command.ts";
+import {
+  type ArgumentSpec,
+  type Command,
+  currentFlags,
+  deprecatedFlags,
+  type FlagSpec,
+  isCurrent,
+  shownName,
+} from "../../src/cli/command.ts";
 import { SETTING_FLAGS } from "../../src/cli/commands/serve.ts";
 import { EXIT_MEANINGS } from "../../src/cli/errors.ts";
-import { flagHelp, flagTitle, usageOf } from "../../src/cli/help.ts";
+import { flagHelp, flagTitle, successorsOf, usageOf } from "../../src/cli/help.ts";
 import { COMMANDS } from "../../src/cli/main.ts";
 import { SERVER_FLAGS } from "../../src/cli/server-connection.ts";
 import { anchorOf, code, lines, page, table, targetOf } from "./markdown.ts";
@@ -51,7 +59,8 @@ const LINKED_FLAGS_MIN = { samePage: 4, otherPage: 10 };
 const SHARED_ARGUMENT_USES_MIN = 4;
 
 function family(name: string, title: string, nouns: readonly string[]): Family {
-  const commands = nouns.flatMap((noun) => COMMANDS.filter(({ words }) => words[0] === noun));
+  const all = nouns.flatMap((noun) => COMMANDS.filter(({ words }) => words[0] === noun));
+  const commands = [...all.filter(isCurrent), ...all.filter((one) => !isCurrent(one))];
   return { path: `docs/reference/cli/${name}.md`, title, commands };
 }
 
@@ -64,7 +73,7 @@ export function cliPages(): Record<string, string> {
 }
 
 function indexPage(): string {
-  const rows = [...Map.groupBy(COMMANDS, familyOf)]
+  const rows = [...Map.groupBy(COMMANDS.filter(isCurrent), familyOf)]
     .toSorted(([a], [b]) => FAMILIES.indexOf(a) - FAMILIES.indexOf(b))
     .map(([{ title, path }, commands]) => [
       `[${title}](${targetOf(INDEX_PAGE, path)})`,
@@ -82,6 +91,15 @@ function indexPage(): string {
     "## Common flags",
     "These flags have the same meaning in every command that lists them as common.",
     definitions([], COMMON_FLAGS),
+    "## Deprecated commands",
+    "These commands keep working, and print no warning. So do the [deprecated flags](alternative-calls.md#deprecated-names).",
+    table(
+      ["Command", "Successor"],
+      COMMANDS.filter((one) => !isCurrent(one)).map((one) => [
+        linkTo(one, INDEX_PAGE),
+        successorsOf(one),
+      ]),
+    ),
     "## Exit codes",
     table(
       ["Code", "Meaning"],
@@ -116,8 +134,12 @@ function commandSection(command: Command, sharedArguments: readonly ArgumentSpec
   const references = [...places].flatMap(([place, flags]) =>
     place === undefined ? [] : `${place}: ${namesOf(flags)}.`,
   );
+  const deprecated = deprecatedFlags(command.flags).map(
+    ([name, successor]) => `${code(`--${name}`)} (use ${code(`--${successor}`)})`,
+  );
   return [
     `## ${nameOf(words)}`,
+    isCurrent(command) ? "" : `**Deprecated.** ${successorsOf(command)}`,
     command.summary,
     command.arguments.length === 0 ? "" : `Usage: ${code(usageOf(command))}`,
     ...aliases.map((alias) => `Alias: ${code(nameOf(words.with(-1, alias)))}`),
@@ -127,6 +149,7 @@ function commandSection(command: Command, sharedArguments: readonly ArgumentSpec
       places.get(undefined) ?? [],
     ),
     ...references,
+    deprecated.length === 0 ? "" : `Deprecated flags: ${deprecated.join(", ")}.`,
     words.at(-1) === "update"
       ? "The defaults of settings do not apply here: a flag that you omit changes nothing."
       : "",
@@ -153,7 +176,9 @@ function examplesOf({ examples }: Command): string {
 
 function ownFlags({ flags }: Command): FlagSpec[] {
   // Compare by identity: a command's own flag can share its name with a setting, as `restore --access` does.
-  return flags.filter((flag) => !SERVER_FLAGS.includes(flag) && !SETTINGS.includes(flag));
+  return currentFlags(flags).filter(
+    (flag) => !SERVER_FLAGS.includes(flag) && !SETTINGS.includes(flag),
+  );
 }
 
 /** A link to the description of a flag, or undefined if the command's own section has to describe it. */
@@ -167,7 +192,7 @@ function describedAt(flag: FlagSpec, command: Command): string | undefined {
     ownFlags(command).filter((own) => has(other, own)).length >=
     LINKED_FLAGS_MIN[familyOf(other) === home ? "samePage" : "otherPage"];
   const first = COMMANDS.slice(0, COMMANDS.indexOf(command)).find(
-    (other) => has(other, flag) && isRelated(other),
+    (other) => isCurrent(other) && has(other, flag) && isRelated(other),
   );
   return first === undefined ? undefined : `As for ${linkTo(first, home.path)}`;
 }
@@ -212,5 +237,5 @@ function nameOf(words: readonly string[]): string {
 }
 
 function namesOf(flags: readonly FlagSpec[]): string {
-  return flags.map(({ name }) => code(`--${name}`)).join(", ");
+  return flags.map((flag) => code(`--${shownName(flag)}`)).join(", ");
 }

@@ -177,7 +177,7 @@ const TABLE = {
   GROUP_NOT_FOUND: {
     code: "not_found",
     when: "The topic has no consumer group with this name.",
-    fix: "Create it with CreateGroup. Receiving from a consumer group does not create it.",
+    fix: "Create it with `proglog queue create` or `createQueue`, whose retries last a day. With CreateGroup, they last 15 seconds by default.",
     metadata: ["topic", "group"],
   },
   GROUP_EXISTS: {

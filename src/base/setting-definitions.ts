@@ -38,8 +38,8 @@ export interface SettingDefinition {
   readonly zeroText?: string;
   /** The CLI's help states no default, and leaves it to the server. */
   readonly hidesFallback?: true;
-  /** A second flag with the usual term, where the released name uses other words. */
-  readonly alias?: string;
+  /** The flag with the usual term, where the field uses other words. The flag named after the field is deprecated. */
+  readonly flag?: string;
   /** The description in the CLI's help. */
   readonly help: string;
   /** The shorter description in the console. */
@@ -51,8 +51,8 @@ export type SettingDefinitions<Name extends string = string> = Readonly<
 >;
 
 /** The name of a setting in the CLI and the console: the field `max_record_bytes` is `max-record-bytes`. */
-export function flagOf({ field }: SettingDefinition): string {
-  return field.replaceAll("_", "-");
+export function flagOf({ field, flag }: SettingDefinition): string {
+  return flag ?? field.replaceAll("_", "-");
 }
 
 const SWITCH = { kind: "switch", min: 0, max: 1 } as const;
@@ -212,7 +212,7 @@ export const TOPIC_SETTINGS = {
     fallback: DAY_MS,
     level: 4,
     hidesFallback: true,
-    alias: "tombstone-retention",
+    flag: "tombstone-retention",
     help: "How long tombstones remain readable after the records that they delete have been removed.",
     hint: "How long tombstones remain readable.",
   },
@@ -331,7 +331,7 @@ export const GROUP_SETTINGS = {
     max: 1_000_000_000,
     fallback: 1_000_000_000,
     isAdvanced: true,
-    alias: "max-dead-letters",
+    flag: "max-dead-letters",
     help: "Maximum number of dead letters (records set aside). The group stops at this limit. If it is not set, only memory limits them.",
     hint: "Maximum number of dead letters. The group stops at this limit.",
   },
@@ -351,7 +351,7 @@ export const GROUP_SETTINGS = {
     field: "continue_past_aside",
     ...SWITCH,
     fallback: 0,
-    alias: "continue-past-dead-letters",
+    flag: "continue-past-dead-letters",
     help: "Continue to deliver a key's later records after one of its records is dead-lettered.",
     hint: "Whether the later jobs of a dead letter's key run, or wait for it.",
   },

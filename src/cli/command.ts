@@ -10,8 +10,13 @@ export interface FlagSpec {
   readonly name: string;
   /** One letter, for `-o`. */
   readonly short?: string;
-  /** Other names of the flag. An alias must mean the same flag in every command. */
-  readonly aliases?: readonly string[];
+  /**
+   * The name that users are shown, which must mean the same flag in every command. `name` is then deprecated, but remains
+   * the flag's key in {@link CommandInput}.
+   */
+  readonly newName?: string;
+  /** Deprecates all names of the flag in favor of this other flag of its command. */
+  readonly successor?: string;
   /** Stands for the value in help; absent for a flag that takes none. */
   readonly placeholder?: string;
   /** A sentence; help shows the first of several. */
@@ -41,6 +46,8 @@ export interface Command {
   readonly words: readonly string[];
   /** Other spellings of the last word. */
   readonly aliases?: readonly string[];
+  /** Deprecates the command in favor of these, such as `job cancel`. It keeps working, and prints no warning. */
+  readonly successors?: readonly string[];
   readonly summary: string;
   /** Two lines for a shell at least, each with what it does. */
   readonly examples: Readonly<Record<string, string>>;
@@ -60,10 +67,31 @@ export interface Command {
 export function flag(
   title: string,
   help: string,
-  more: Pick<FlagSpec, "aliases" | "env" | "fallback" | "isRepeatable" | "type"> = {},
+  more: Pick<FlagSpec, "env" | "fallback" | "isRepeatable" | "type"> = {},
 ): FlagSpec {
   const [, short, name = "", placeholder] = /^(?:-(.), )?--(\S+)(?: (.+))?$/.exec(title) ?? [];
   return { name, help, ...(short && { short }), ...(placeholder && { placeholder }), ...more };
+}
+
+/** The flags that help describes and that completion offers. */
+export function currentFlags(flags: readonly FlagSpec[]): FlagSpec[] {
+  return flags.filter(({ successor }) => successor === undefined);
+}
+
+export function shownName({ name, newName }: FlagSpec): string {
+  return newName ?? name;
+}
+
+/** Each deprecated name of these flags, with the name to use instead. */
+export function deprecatedFlags(flags: readonly FlagSpec[]): [name: string, successor: string][] {
+  return flags.flatMap(({ name, newName, successor }): [string, string][] => {
+    if (successor === undefined) return newName === undefined ? [] : [[name, newName]];
+    return [name, newName ?? []].flat().map((one) => [one, successor]);
+  });
+}
+
+export function isCurrent({ successors }: Command): boolean {
+  return successors === undefined;
 }
 
 export const GLOBAL_FLAGS: readonly FlagSpec[] = [
@@ -88,20 +116,31 @@ type Given = ReadonlyMap<string, readonly string[]>;
 
 export type CommandInput = ReturnType<typeof commandInput>;
 
-/** What the user wrote, checked against the command's flags and arguments. */
-export function commandInput(args: Given, flags: Given) {
+/**
+ * What the user wrote, checked against the command's flags and arguments.
+ * @param newNames of the flags that were given by their new names
+ */
+export function commandInput(
+  args: Given,
+  flags: Given,
+  newNames: ReadonlyMap<string, string> = new Map(),
+) {
+  /** The name by which the user gave the flag, for messages. */
+  const spelling = (flag: string) => newNames.get(flag) ?? flag;
   /** The flag's value; the last one when it was given several times. */
   const value = (flag: string) => flags.get(flag)?.at(-1);
   return {
     args,
     flags,
+    newNames,
+    spelling,
     value,
     values: (flag: string) => flags.get(flag) ?? [],
     has: (flag: string) => flags.has(flag),
     /** The flag's value, read; undefined when it was not given. @throws {UsageError} naming the flag */
     read<T>(flag: string, type: SettingType<T>): T | undefined {
       const text = value(flag);
-      return text === undefined ? undefined : readValue(text, `--${flag}`, type);
+      return text === undefined ? undefined : readValue(text, `--${spelling(flag)}`, type);
     },
     argument: (name: string) => args.get(name)?.[0] ?? "",
     optionalArgument: (name: string) => args.get(name)?.[0],
@@ -116,7 +155,7 @@ export function withFlags(
 ): CommandInput {
   const flags = new Map(input.flags);
   for (const [name, value] of Object.entries(added)) flags.set(name, [value]);
-  return commandInput(input.args, flags);
+  return commandInput(input.args, flags, input.newNames);
 }
 
 /** The value of a flag or an argument. @throws {UsageError} naming it */
@@ -129,24 +168,35 @@ export function readValue<T>(text: string, name: string, type: SettingType<T>): 
   }
 }
 
+/** The flag `--reset` of an update. It also accepts the deprecated names of these settings. */
+export function resetFlag(help: string, settings: readonly FlagSpec[]): FlagSpec {
+  const shown = choice(...settings.map(shownName));
+  const choices = [...new Set(settings.flatMap((one) => [shownName(one), one.name]))];
+  const parse = (text: string) =>
+    choices.find((name) => name === text.trim().toLowerCase()) ?? shown.parse(text);
+  return flag("--reset SETTING", help, { isRepeatable: true, type: { ...shown, choices, parse } });
+}
+
 /**
  * What an update changes: the settings that are given, and those that `--reset` names.
- * @param names of flags that are settings
- * @returns names of flags, and the same for the request's field mask
+ * @returns the names of their flags as the user wrote them, and the paths for the request's field mask
  * @throws {UsageError}
  */
 export function readChanges(
   input: CommandInput,
-  names: readonly string[],
+  settings: readonly FlagSpec[],
 ): { readonly changed: readonly string[]; readonly paths: string[] } {
-  const given = names.filter((setting) => input.has(setting));
-  const reset = input.values("reset");
+  const given = settings.map(({ name }) => name).filter((name) => input.has(name));
+  const reset = input
+    .values("reset")
+    .map((text) => settings.find(({ newName }) => newName === text)?.name ?? text);
   const both = given.find((setting) => reset.includes(setting));
-  if (both !== undefined) throw new UsageError(`Cannot set and reset ${both} at once`);
-  const changed = [...given, ...reset];
+  if (both !== undefined)
+    throw new UsageError(`Cannot set and reset ${input.spelling(both)} at once`);
+  const changed = [...given.map(input.spelling), ...input.values("reset")];
   if (changed.length === 0)
     throw new UsageError("Nothing to change: specify at least one setting, or --reset");
-  return { changed, paths: changed.map((setting) => setting.replaceAll("-", "_")) };
+  return { changed, paths: [...given, ...reset].map((setting) => setting.replaceAll("-", "_")) };
 }
 
 /** `proglog help all` lists every command. */
@@ -185,10 +235,13 @@ export function parseCommandLine(args: readonly string[], commands: readonly Com
   }
   if (command === undefined) throw new UsageError(unknownCommand(words, commands));
   const values = readArguments(command, words.slice(command.words.length));
+  const newNames = options
+    .filter(({ name, rawName }) => rawName.startsWith("--") && rawName !== `--${name}`)
+    .map(({ name, rawName }) => [name, rawName.slice(2)] as const);
   return {
     kind: "run",
     command,
-    input: commandInput(values, readFlags(command, options, commands)),
+    input: commandInput(values, readFlags(command, options, commands), new Map(newNames)),
   };
 }
 
@@ -210,7 +263,7 @@ export function flagsFor(args: readonly string[], commands: readonly Command[]):
   return [...every, ...(command?.flags ?? [])];
 }
 
-/** The words and the flags of a line, which may be wrong. An alias is replaced with the name of its flag. */
+/** The words and the flags of a line, which may be wrong. A flag's `newName` is replaced with its `name`. */
 export function tokensOf(
   args: readonly string[],
   flags: readonly FlagSpec[],
@@ -218,11 +271,11 @@ export function tokensOf(
   const { tokens } = parseArgs({
     args: [...args],
     options: Object.fromEntries(
-      flags.flatMap(({ name, aliases = [], placeholder, short }) => {
+      flags.flatMap(({ name, newName, placeholder, short }) => {
         const type = placeholder === undefined ? "boolean" : "string";
         return [
           [name, { type, ...(short && { short }) }],
-          ...aliases.map((alias) => [alias, { type }]),
+          ...(newName === undefined ? [] : [[newName, { type }]]),
         ];
       }),
     ),
@@ -235,8 +288,8 @@ export function tokensOf(
   const options = tokens
     .filter((token) => token.kind === "option")
     .map((option) => {
-      const aliased = flags.find(({ aliases }) => aliases?.includes(option.name));
-      return { ...option, name: aliased?.name ?? option.name };
+      const renamed = flags.find(({ newName }) => newName === option.name);
+      return { ...option, name: renamed?.name ?? option.name };
     });
   return { words, options };
 }
@@ -289,11 +342,14 @@ function checkKnown(
   const unknown = options.find((option) => !every.some(({ name }) => name === option.name));
   if (unknown === undefined) return;
   const own = command === undefined ? every : [...command.flags, ...GLOBAL_FLAGS];
-  const suggestion = didYouMean(
-    unknown.rawName,
-    own.map(({ name }) => `--${name}`),
+  throw new UsageError(`Unknown flag ${unknown.rawName}${similarFlag(unknown, own)}`);
+}
+
+function similarFlag({ rawName }: OptionToken, flags: readonly FlagSpec[]): string {
+  return didYouMean(
+    rawName,
+    currentFlags(flags).map((one) => `--${shownName(one)}`),
   );
-  throw new UsageError(`Unknown flag ${unknown.rawName}${suggestion}`);
 }
 
 /** Words of `help`: they must begin a command. */
@@ -309,7 +365,7 @@ function unknownCommand(words: readonly string[], commands: readonly Command[]):
   const [noun = "", verb] = words;
   const siblings = commands.filter((command) => command.words[0] === noun);
   const verbs = siblings.flatMap((command) =>
-    command.words.length > 1 ? spellingsOf(command) : [],
+    command.words.length > 1 && isCurrent(command) ? spellingsOf(command) : [],
   );
   if (siblings.length === 0) {
     const firsts = [...new Set(commands.map((command) => command.words[0] ?? ""))];
@@ -317,7 +373,7 @@ function unknownCommand(words: readonly string[], commands: readonly Command[]):
     return `Unknown command "${noun}"${suggestion === "" ? `: ${firsts.join(", ")}` : suggestion}`;
   }
   if (verb === undefined) return `"proglog ${noun}" needs a subcommand: ${verbs.join(", ")}`;
-  const suggestion = commandHint(words, commands) ?? didYouMean(verb, verbs);
+  const suggestion = commandHint(words, commands.filter(isCurrent)) ?? didYouMean(verb, verbs);
   const all = suggestion === "" ? `: ${verbs.join(", ")}` : suggestion;
   return `Unknown command "${noun} ${verb}"${all}`;
 }
@@ -350,10 +406,9 @@ function readFlags(
   for (const option of options) {
     const flag = own.find(({ name }) => name === option.name);
     if (flag === undefined) {
-      const names = own.map(({ name }) => `--${name}`);
       throw new UsageError(
         `"proglog ${command.words.join(" ")}" has no flag ${option.rawName}` +
-          (flagHint(command, option.name, commands) ?? didYouMean(option.rawName, names)),
+          (flagHint(command, option.name, commands.filter(isCurrent)) ?? similarFlag(option, own)),
       );
     }
     const values = flags.get(flag.name) ?? [];
@@ -375,7 +430,7 @@ function flagText(
   if (value === undefined) throw new UsageError(`${rawName} needs a value: ${flag.placeholder}`);
   if (inlineValue === false && /^--?[a-zA-Z]/.test(value)) {
     throw new UsageError(
-      `${rawName} needs a value, but ${value} looks like a flag. To use it as the value, write --${flag.name}=${value}`,
+      `${rawName} needs a value, but ${value} looks like a flag. To use it as the value, write --${shownName(flag)}=${value}`,
     );
   }
   return flag.type === undefined ? value : flag.type.print(readValue(value, rawName, flag.type));

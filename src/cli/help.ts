@@ -1,10 +1,14 @@
 import { apiHelp } from "../base/api-help.ts";
 import {
   type Command,
+  currentFlags,
+  deprecatedFlags,
   type FlagSpec,
   GLOBAL_FLAGS,
   HELP_ALL,
   HELP_API,
+  isCurrent,
+  shownName,
   spellingsOf,
 } from "./command.ts";
 import { EXIT_MEANINGS, UsageError } from "./errors.ts";
@@ -75,13 +79,12 @@ export function usageOf(command: Command): string {
 /** `-o, --output table|json`. */
 export function flagTitle(flag: FlagSpec): string {
   const value = flag.placeholder === undefined ? "" : ` ${flag.placeholder}`;
-  return `${flag.short === undefined ? "" : `-${flag.short}, `}--${flag.name}${value}`;
+  return `${flag.short === undefined ? "" : `-${flag.short}, `}--${shownName(flag)}${value}`;
 }
 
 /** The flag's help with what else the table knows of it. */
 export function flagHelp(flag: FlagSpec): string {
   const notes = [
-    ...(flag.aliases ?? []).map((alias) => `Alias: --${alias}.`),
     flag.isRepeatable === true ? "Repeatable." : "",
     flag.fallback === undefined ? "" : `Default: ${flag.fallback}.`,
     flag.env === undefined ? "" : `Environment: ${flag.env}.`,
@@ -89,12 +92,19 @@ export function flagHelp(flag: FlagSpec): string {
   return [flag.help, ...notes].filter((note) => note !== "").join(" ");
 }
 
+/** Says what to use instead of a deprecated command. */
+export function successorsOf({ successors = [] }: Command): string {
+  return `Use ${successors.map((name) => `\`proglog ${name}\``).join(" or ")}.`;
+}
+
 function commandHelp(command: Command): string {
-  const flags = [...command.flags, ...GLOBAL_FLAGS.slice(0, 1)];
+  const headline = isCurrent(command) ? command.summary : `Deprecated. ${successorsOf(command)}`;
+  const details = [isCurrent(command) ? [] : command.summary, command.details ?? []].flat();
+  const flags = [...currentFlags(command.flags), ...GLOBAL_FLAGS.slice(0, 1)];
   const aliased = (command.aliases ?? []).map((alias) => command.words.with(-1, alias));
   const usages = [command.words, ...aliased].map((words) => usageOf({ ...command, words }));
   return helpPage([
-    `proglog ${command.words.join(" ")}: ${command.summary}`,
+    `proglog ${command.words.join(" ")}: ${headline}`,
     examples(Object.entries(command.examples)),
     ["Usage:", ...usages].join("\n  "),
     definitions(
@@ -105,7 +115,8 @@ function commandHelp(command: Command): string {
       "Flags",
       flags.map((flag) => [flagTitle(flag), flagHelp(flag)]),
     ),
-    ...(command.details ?? []).map((paragraph) => wrap(paragraph).join("\n")),
+    deprecatedFlagList([command]),
+    ...details.map((paragraph) => wrap(paragraph).join("\n")),
   ]);
 }
 
@@ -126,6 +137,8 @@ function allCommands(commands: readonly Command[]): string {
   return helpPage([
     TITLE,
     ...GROUPS.map(([title, nouns]) => commandList(title, nouns.flatMap(commandsOf))),
+    deprecatedCommandList(commands),
+    deprecatedFlagList(commands),
     `${DETAILS}\n${API}`,
     definitions("Exit codes", EXIT_MEANINGS),
   ]);
@@ -137,6 +150,8 @@ function nounHelp([noun]: readonly string[], commands: readonly Command[]): stri
     `proglog ${noun}`,
     examples(firsts),
     commandList("Commands", commands),
+    deprecatedCommandList(commands),
+    deprecatedFlagList(commands),
     DETAILS,
   ]);
 }
@@ -144,13 +159,45 @@ function nounHelp([noun]: readonly string[], commands: readonly Command[]): stri
 function commandList(title: string, commands: readonly Command[]): string {
   return definitions(
     title,
-    commands.map((one) => {
+    commands.filter(isCurrent).map((one) => {
       const aliases = spellingsOf(one)
         .slice(1)
         .map((alias) => ` Alias: ${alias}.`);
       return [usageOf(one).replace(" [flags]", ""), one.summary + aliases.join("")];
     }),
   );
+}
+
+function deprecatedCommandList(commands: readonly Command[]): string {
+  const rows = commands
+    .filter((one) => !isCurrent(one))
+    .flatMap((one) =>
+      spellingsOf(one).map(
+        (last) => [`proglog ${one.words.with(-1, last).join(" ")}`, successorsOf(one)] as const,
+      ),
+    );
+  return definitions("Deprecated commands", rows);
+}
+
+/** A flag's successor can depend on the command, so a list for several commands names them. */
+function deprecatedFlagList(commands: readonly Command[]): string {
+  const uses = commands.flatMap(({ words, flags }) =>
+    deprecatedFlags(flags).map(([name, successor]) => ({ name, successor, words })),
+  );
+  const rows = Array.from(
+    Map.groupBy(uses, ({ name }) => name),
+    ([name, own]) => {
+      const advice = Array.from(
+        Map.groupBy(own, ({ successor }) => successor),
+        ([successor, places]) => {
+          const names = places.map(({ words }) => words.join(" ")).join(", ");
+          return `Use --${successor}${commands.length > 1 ? ` (${names})` : ""}.`;
+        },
+      );
+      return [`--${name}`, advice.join(" ")] as const;
+    },
+  );
+  return definitions("Deprecated flags", rows);
 }
 
 /** Sections that are empty are left out. */

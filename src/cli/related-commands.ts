@@ -50,9 +50,8 @@ export function flagHint(
   flag: string,
   commands: readonly Command[],
 ): string | undefined {
-  // `group skip` and `group retry` select by offsets what the guides select by identity.
-  if (flag === "offsets" && words[0] === "job")
-    return ". Name one job by its identity, such as 0-17";
+  // Some commands select by offsets what `job` selects by ID.
+  if (flag === "offsets" && words[0] === "job") return ". Name one job by its ID, such as 0-17";
   const owner = relatedTo(words, commands).find(({ flags }) =>
     flags.some(({ name }) => name === flag),
   );

@@ -10,7 +10,6 @@ import {
 import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { assert } from "../base/errors.ts";
 import {
-  flagOf,
   GROUP_SETTINGS as GROUP_DEFINITIONS,
   type SettingDefinition,
   type SettingDefinitions,
@@ -90,16 +89,15 @@ function settingFlags<D extends DescMessage>(
     const field = schema.fields.find((one) => one.name === definition.field);
     assert(field !== undefined, "%s has no field %s", schema.typeName, definition.field);
     const value = valueTypeOf(definition, field, limitsOf(definition, field));
-    return { name: flagOf(definition), definition, value, field };
+    return { name: definition.field.replaceAll("_", "-"), definition, value, field };
   });
   return {
-    names: settings.map(({ name }) => name),
     flags: settings.map(
       ({ name, definition, value }): FlagSpec => ({
         name,
         help: definition.help,
         placeholder: value.type.placeholder ?? "",
-        ...(definition.alias !== undefined && { aliases: [definition.alias] }),
+        ...(definition.flag !== undefined && { newName: definition.flag }),
         ...(!definition.hidesFallback && { fallback: printFallback(definition, value) }),
         ...(value.type.choices !== undefined && { type: value.type }),
       }),
@@ -118,7 +116,7 @@ function settingFlags<D extends DescMessage>(
       settings
         .filter(({ field }) => isFieldSet(asked, field))
         .filter(({ field }) => answered === undefined || !isFieldSet(answered, field))
-        .map(({ name }) => name),
+        .map(({ name, definition }) => definition.flag ?? name),
     /** Each setting with its value in force, for people; the defaults are marked. */
     describe: (own: MessageShape<D> | undefined, effective: MessageShape<D> | undefined) =>
       settings.map(({ name, definition, value, field }) => {

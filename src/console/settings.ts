@@ -35,7 +35,6 @@ export function wordsOf(definition: SettingDefinition): readonly [string, string
 }
 
 function nameOf(definition: SettingDefinition): string {
-  if (definition === GROUP_SETTINGS.asideMax) return GROUP_SETTINGS.asideMax.alias;
   return definition === POLICY ? "after-dead-letter" : flagOf(definition);
 }
 

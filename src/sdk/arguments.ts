@@ -20,7 +20,7 @@ export function checkName(name: string, what: string): void {
   }
 }
 
-export const GROUP_SETTINGS_ADVICE = "To configure the group, use createGroup of proglog/admin";
+export const GROUP_SETTINGS_ADVICE = "To configure the group, use createQueue or updateGroup";
 
 /** Checks the arguments of `Topic.group`. @throws {TypeError} */
 export function checkGroup(name: string, extra: unknown): void {

@@ -274,14 +274,33 @@ test("dead letters and tombstones can be named by their usual terms", async () =
   assert.match(listed, /^ *0 +1 /m);
   assert.equal(listed, await run("group", "aside", "aliases", "g"));
 
-  assert.match(await run("help", "group"), /Alias:\s+dead-letters/);
+  assert.match(await run("help", "group"), /^ {2}proglog group dead-letters +Use /m);
   assert.match(
     await run("help", "group", "dead-letters"),
     /proglog group dead-letters TOPIC GROUP/,
   );
-  assert.match(await run("group", "create", "--help"), /Alias:\s+--max-dead-letters/);
-  assert.match(await run("__complete", "group", "dea"), /^dead-letters\t/);
+  assert.match(await run("group", "create", "--help"), /^ {2}--max-dead-letters N/m);
   assert.match(await run("__complete", "group", "create", "--max-d"), /^--max-dead-letters\t/);
+});
+
+test("a setting has both names in --reset, and messages repeat the name that was given", async () => {
+  await fill("renamed", 1);
+  for (const name of ["tombstone-retention", "deletion-retention"]) {
+    for (const [change, value] of [
+      [`--${name}=2h`, "2h"],
+      [`--reset=${name}`, "1d (default)"],
+    ] as const) {
+      const { stderr } = await server.run(["topic", "update", "renamed", change]);
+      assert.equal(stderr, `proglog: Updated topic renamed: ${name}\n`);
+      const described = await run("topic", "get", "renamed");
+      assert.equal(/^deletion-retention +(.+)$/m.exec(described)?.[1], value);
+    }
+    const refused = await server.run(["topic", "update", "renamed", `--${name}=soon`]);
+    assert.match(refused.stderr, new RegExp(`Cannot read --${name}: `));
+    const both = [`--${name}=2h`, "--reset=tombstone-retention"];
+    const { stderr } = await server.run(["topic", "update", "renamed", ...both]);
+    assert.match(stderr, new RegExp(`Cannot set and reset ${name} at once`));
+  }
 });
 
 test("a failed consumer group does not look healthy", async (t) => {

@@ -153,8 +153,8 @@ test("an option without a near name gets advice, also where a function has no op
   });
   assert.deepEqual(warnings, [
     'append ignores the unknown option "priority". Its options are id, delay, notBefore, ifNextOffset, partition, signal.',
-    'run ignores the unknown option "maxAttempts". To configure the group, use createGroup of proglog/admin.',
-    'group ignores the unknown option "lease". To configure the group, use createGroup of proglog/admin.',
+    'run ignores the unknown option "maxAttempts". To configure the group, use createQueue or updateGroup.',
+    'group ignores the unknown option "lease". To configure the group, use createQueue or updateGroup.',
     'listTokens ignores the unknown option "prefix". It has no options.',
     "read ignores a string in place of its options. Pass an object.",
     "append ignores a collection in place of its options. Pass an object.",

@@ -16,7 +16,7 @@ export function checkName(name, what) {
         throw new TypeError(`Cannot use a ${what} without a name`);
     }
 }
-export const GROUP_SETTINGS_ADVICE = "To configure the group, use createGroup of proglog/admin";
+export const GROUP_SETTINGS_ADVICE = "To configure the group, use createQueue or updateGroup";
 /** Checks the arguments of `Topic.group`. @throws {TypeError} */
 export function checkGroup(name, extra) {
     checkName(name, "consumer group");

@@ -285,6 +285,9 @@ export interface RunOptions {
     /**
      * Creates the consumer group at this position if it does not exist yet. An existing group keeps its position. Without
      * this option, `run` fails with `GROUP_NOT_FOUND` if the group does not exist.
+     *
+     * @deprecated Use `log.createQueue`, whose retries last a day. Those of this group last only 15 seconds. For another
+     *   position than the start, use `createGroup` of `proglog/admin`.
      */
     readonly from?: "start" | "end" | number | Date;
     /**
@@ -388,11 +391,14 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
      * the meantime. On a conflict it reads the keys and calls `decide` again, so `decide` should have no side effects.
      * The keys and the records must belong to one partition; otherwise the call fails with `KEYS_SPAN_PARTITIONS`.
      *
+     * Use it only if the caller's grant is limited to keys, or the topic forbids transactions. Otherwise use
+     * `log.transaction`.
+     *
      * @throws {LogError} if the read or the append fails. If `decide` throws, nothing is appended and its error is
      *   rethrown.
      */
     transact(keys: readonly (string | Uint8Array)[], decide: (records: readonly (Read | undefined)[]) => Decision<Written> | Promise<Decision<Written>>, options?: TransactOptions): Promise<AppendedAll>;
-    /** Returns a handle to a consumer group of this topic. To create the group, pass `from` to `run`. */
+    /** Returns a handle to a consumer group of this topic. To create the group, use `log.createQueue`. */
     group(name: string): Group<Read>;
 }
 /** A validator that implements [Standard Schema](https://standardschema.dev), as those of Zod and Valibot do. */

@@ -2,12 +2,15 @@ import {
   type ArgumentSpec,
   type Command,
   commandInput,
+  currentFlags,
   type FlagSpec,
   findCommand,
   flagsFor,
   GLOBAL_FLAGS,
   HELP_ALL,
   HELP_API,
+  isCurrent,
+  shownName,
   spellingsOf,
   tokensOf,
 } from "../command.ts";
@@ -160,10 +163,11 @@ function offerAt(before: readonly string[], typed: string, commands: readonly Co
   const command = findCommand(given, commands);
   if (isValue) {
     const own = command?.flags.find(({ name }) => name === flag.name) ?? flag;
-    return valuesOf(own);
+    return valuesOf(own, every);
   }
   if (command === undefined) {
-    return typed.startsWith("-") ? flagsOf(GLOBAL_FLAGS) : nextWords(given, isHelp, commands);
+    if (typed.startsWith("-")) return flagsOf(GLOBAL_FLAGS);
+    return nextWords(given, isHelp, commands.filter(isCurrent));
   }
   if (typed.startsWith("-") && !before.includes("--")) {
     const used = options.map((option) => option.name);
@@ -177,9 +181,7 @@ function offerAt(before: readonly string[], typed: string, commands: readonly Co
 }
 
 function flagsOf(flags: readonly FlagSpec[]): Offer {
-  return flags.flatMap(({ name, aliases = [], help }) =>
-    [name, ...aliases].map((spelling) => [`--${spelling}`, help] as const),
-  );
+  return currentFlags(flags).map((one) => [`--${shownName(one)}`, one.help]);
 }
 
 /** The commands that go on from `words`, by their next word. */
@@ -202,8 +204,11 @@ function nextWords(words: readonly string[], isHelp: boolean, commands: readonly
   return [...next];
 }
 
-function valuesOf({ type, placeholder = "" }: FlagSpec): Offer {
-  if (type?.choices !== undefined) return type.choices.map((choice) => [choice, ""]);
+function valuesOf({ type, placeholder = "" }: FlagSpec, every: readonly FlagSpec[]): Offer {
+  // The values of --reset are names of flags.
+  const isShown = (choice: string) => !every.some((one) => one.newName && one.name === choice);
+  if (type?.choices !== undefined)
+    return type.choices.filter(isShown).map((choice) => [choice, ""]);
   return /\b(FILE|DIR)\b/.test(placeholder) ? "files" : [];
 }
 

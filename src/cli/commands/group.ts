@@ -7,7 +7,6 @@ import {
   GroupSchema,
   KafkaGroupSchema,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import { choice } from "../../server/setting-types.ts";
 import { GROUP_NAME } from "../../topics/names.ts";
 import { failureOf } from "../client/failure.ts";
 import {
@@ -16,6 +15,7 @@ import {
   flag,
   OUTPUT_FLAG,
   readChanges,
+  resetFlag,
   YES_FLAG,
 } from "../command.ts";
 import { warnIfHeldBack } from "../consume/held-back.ts";
@@ -67,18 +67,17 @@ export const PARTITION_FLAG = flag("--partition N", "Only this partition of a pa
 export const CHANGEABLE_FLAGS = GROUP_SETTINGS.flags
   .filter(({ name }) => name !== "order")
   .map(({ fallback: _, ...flag }) => flag);
-const CHANGEABLE_NAMES = CHANGEABLE_FLAGS.map(({ name }) => name);
 const OFFSET = /^\d{1,16}$/;
 
 export const GROUP_COMMANDS: readonly Command[] = [
   groupCommand({
     words: ["group", "create"],
-    summary: "Create a consumer group, whose members share the records of a topic.",
+    summary: "Create a consumer group, whose retries last only 15 seconds by default.",
     examples: {
-      "proglog group create orders billing":
-        "Start at the oldest retained record, and deliver the records of each key in order.",
-      "proglog group create orders mails --offset end --lease 5m":
-        "Deliver only new records, and give members five minutes to acknowledge them.",
+      "proglog group create orders billing --offset end --retry-for 1d":
+        "Deliver only new records, and retry a failed one for a day.",
+      "proglog group create orders audit --order total --retry-for 1d":
+        "Start at the oldest retained record, and deliver all records in order.",
     },
     arguments: [TOPIC_ARGUMENT, { name: "GROUP", help: "Name of the new consumer group." }],
     flags: [
@@ -92,9 +91,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
       OUTPUT_FLAG,
     ],
     details: [
+      "Use this command only for --offset, --order or --kafka. Otherwise use `proglog queue create`, whose retries last a day.",
       `A consumer group name has ${GROUP_NAME.form}.`,
       "On a partitioned topic, the group spans all partitions. Its --offset must be start, end or a time, and its order cannot be total. If a partition is unavailable, repeat the command to complete the group.",
-      "The default retries last only 15 seconds. For a job queue, use `proglog queue create` or set --retry-for.",
       "To join the group from the command line, run `proglog consume TOPIC --group GROUP`. Applications use GroupService.",
     ],
     async call(server, input, context) {
@@ -191,12 +190,15 @@ export const GROUP_COMMANDS: readonly Command[] = [
     words: ["group", "members"],
     summary: "List a consumer group's live members, with their hosts and processes.",
     examples: {
-      "proglog group members orders billing": "Show how many records each member holds.",
-      "proglog group members orders billing -o json | jq -r .name": "Print only their IDs.",
+      "proglog group members orders billing --kafka":
+        "Show the host and the partitions of each of Kafka's consumers.",
+      "proglog group members orders billing --kafka -o json | jq -r .memberId":
+        "Print only their IDs.",
     },
     arguments: ARGUMENTS,
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
+      "Use this command only for --kafka. Otherwise use `proglog queue workers`.",
       "A member is listed while it holds a lease or waits for records, and for 10 seconds after it has asked for records. The host and the process are part of the ID that the member chooses, so they are unknown for browsers.",
     ],
     call: listMembers,
@@ -213,10 +215,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
     flags: [
       ...CHANGEABLE_FLAGS,
       RETRY_FOR_FLAG,
-      flag("--reset SETTING", "Restore a setting to its default.", {
-        isRepeatable: true,
-        type: choice(...CHANGEABLE_NAMES),
-      }),
+      resetFlag("Restore a setting to its default.", CHANGEABLE_FLAGS),
       OUTPUT_FLAG,
     ],
     call: updateGroup,
@@ -267,6 +266,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
   groupCommand({
     words: ["group", "aside"],
     aliases: ["dead-letters"],
+    successors: ["queue dead-letters"],
     summary: "List a consumer group's dead letters and why they failed.",
     examples: {
       "proglog group aside orders billing":
@@ -289,11 +289,12 @@ export const GROUP_COMMANDS: readonly Command[] = [
   }),
   groupCommand({
     words: ["group", "retry"],
-    summary: "Redeliver a consumer group's dead letters.",
+    summary: "Redeliver a list of dead letters by their offsets.",
     examples: {
-      "proglog group retry orders billing": "Retry all dead letters.",
       "proglog group retry orders billing --offsets 17,42":
         "Retry the dead letters at offsets 17 and 42.",
+      "proglog group retry orders billing --offsets 17,42 --include-retrying":
+        "Also run these records now if they await a retry.",
     },
     arguments: ARGUMENTS,
     flags: [
@@ -301,10 +302,14 @@ export const GROUP_COMMANDS: readonly Command[] = [
       flag("--include-retrying", "Also deliver the records that await a retry now."),
       PARTITION_FLAG,
     ],
+    details: [
+      "Use this command only to retry many selected records in one call. `proglog queue dead-letters -o json` prints their offsets. To retry one job, use `proglog job retry`, and to retry all dead letters, `proglog queue retry`.",
+    ],
     call: retryDeadLetters,
   }),
   groupCommand({
     words: ["group", "skip"],
+    successors: ["job cancel", "queue cancel-dead-letters"],
     summary: "Mark dead letters as done without processing them, which unblocks their keys.",
     examples: {
       "proglog group skip orders billing --offsets 17,42":
@@ -318,6 +323,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
       flag("--all", "Skip all dead letters that the group has now."),
       PARTITION_FLAG,
       YES_FLAG,
+    ],
+    details: [
+      "To cancel many selected dead letters in one call, use `proglog queue cancel --group`.",
     ],
     async call(server, input, context) {
       const offsets = readOffsets(input.values("offsets"));
@@ -375,7 +383,7 @@ export async function updateGroup(
   const retryForMs = readRetryFor(input);
   const has = (name: string) =>
     input.has(name) || (name === "max-attempts" && retryForMs !== undefined);
-  const { changed, paths } = readChanges({ ...input, has }, CHANGEABLE_NAMES);
+  const { changed, paths } = readChanges({ ...input, has }, CHANGEABLE_FLAGS);
   const isDelayChanged = changed.includes("retry-delay");
   if (retryForMs !== undefined) {
     const base = isDelayChanged ? settings : (await getGroup(server, topic, group)).settings;

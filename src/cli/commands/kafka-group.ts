@@ -134,7 +134,7 @@ async function create(call: KafkaCall): Promise<void> {
   const setting = [...GROUP_SETTINGS.flags, RETRY_FOR_FLAG].find(({ name }) => input.has(name));
   if (setting !== undefined)
     throw new UsageError(
-      `Cannot use --${setting.name} with --kafka. ${KAFKA_VARIANTS.update.whyNot}`,
+      `Cannot use --${input.spelling(setting.name)} with --kafka. ${KAFKA_VARIANTS.update.whyNot}`,
     );
   const start = startOf(parseStartPlace(input.value("offset") ?? "start", "--offset"));
   if (await exists(call)) {

@@ -3,7 +3,7 @@ import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { printDuration } from "../../base/units.ts";
 import { AFTER_DEAD_LETTER } from "../../client-core/queue-settings.ts";
 import { choice, duration } from "../../server/setting-types.ts";
-import { type Command, flag, OUTPUT_FLAG, withFlags } from "../command.ts";
+import { type Command, flag, OUTPUT_FLAG, resetFlag, withFlags } from "../command.ts";
 import { UsageError } from "../errors.ts";
 import { RETRY_FOR_FLAG } from "../retries.ts";
 import { serverCommand } from "../server-connection.ts";
@@ -33,11 +33,10 @@ export const QUEUE_UPDATE: Command = serverCommand({
       "--retention DURATION",
       "Remove finished jobs that are older than this, as with `queue create`. It applies to the whole topic, and waits only for the consumer groups that hold retention. 0 keeps all jobs.",
     ),
-    ...CHANGEABLE_FLAGS,
-    flag("--reset SETTING", "Restore a setting to the default of a consumer group.", {
-      isRepeatable: true,
-      type: choice(...CHANGEABLE_FLAGS.map(({ name }) => name)),
-    }),
+    ...CHANGEABLE_FLAGS.map((one) =>
+      one.name === POLICY_SETTING ? { ...one, successor: "after-dead-letter" } : one,
+    ),
+    resetFlag("Restore a setting to the default of a consumer group.", CHANGEABLE_FLAGS),
     OUTPUT_FLAG,
   ],
   async call(server, input, context) {
@@ -45,7 +44,7 @@ export const QUEUE_UPDATE: Command = serverCommand({
     const retentionMs = input.read("retention", duration(TOPIC_SETTINGS.retentionAgeMs));
     if (policy !== undefined && input.has(POLICY_SETTING))
       throw new UsageError(
-        `Cannot use --after-dead-letter with --${POLICY_SETTING}: specify only one`,
+        `Cannot use --after-dead-letter with --${input.spelling(POLICY_SETTING)}: specify only one`,
       );
     const settings: Record<string, string> = {};
     if (policy !== undefined) settings[POLICY_SETTING] = policy === "continue" ? "on" : "off";
@@ -54,7 +53,7 @@ export const QUEUE_UPDATE: Command = serverCommand({
     if (retentionMs && !input.has("holds-retention")) settings["holds-retention"] = "on";
     // The group changes first, so that a shorter retention cannot remove its unfinished jobs.
     await updateGroup(server, withFlags(input, settings), context, (name) =>
-      name === POLICY_SETTING ? "after-dead-letter" : name,
+      name.startsWith("continue-past-") ? "after-dead-letter" : name,
     );
     if (retentionMs === undefined) return;
     const topic = input.argument("TOPIC");

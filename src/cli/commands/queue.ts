@@ -146,6 +146,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
       YES_FLAG,
     ],
     details: [
+      "Use this command only to cancel many selected jobs in one call, or a delayed job of a topic that has no consumer group. Otherwise use `proglog job cancel`.",
       `If one of the jobs is not waiting, for example because it is running, the others are canceled and the command exits with code ${EXIT.notFound}. A canceled record stays in the topic, where readers still see it.`,
     ],
     async call(server, input, context) {

@@ -15,7 +15,6 @@ import {
   TopicSchema,
   type TopicStatus,
 } from "../../gen/proglog/v1/topic_service_pb.ts";
-import { choice } from "../../server/setting-types.ts";
 import { type Failure, failureOf } from "../client/failure.ts";
 import {
   type Command,
@@ -23,6 +22,7 @@ import {
   flag,
   OUTPUT_FLAG,
   readChanges,
+  resetFlag,
   YES_FLAG,
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
@@ -213,16 +213,13 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     arguments: [NAME_ARGUMENT],
     flags: [
       ...TOPIC_SETTINGS.flags,
-      flag("--reset SETTING", "Restore a setting to the server's default.", {
-        isRepeatable: true,
-        type: choice(...TOPIC_SETTINGS.names),
-      }),
+      resetFlag("Restore a setting to the server's default.", TOPIC_SETTINGS.flags),
       OUTPUT_FLAG,
     ],
     async call({ topics }, input, context) {
       const name = input.argument("NAME");
       const settings = TOPIC_SETTINGS.read(input);
-      const { changed, paths } = readChanges(input, TOPIC_SETTINGS.names);
+      const { changed, paths } = readChanges(input, TOPIC_SETTINGS.flags);
       const request = { topic: name, settings, updateMask: { paths } };
       const { topic } = await topics.updateTopic(request);
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));

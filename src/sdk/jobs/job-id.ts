@@ -13,7 +13,7 @@ interface JobPlace {
 }
 
 /**
- * Returns the identity of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
+ * Returns the ID of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
  * It is the same for the result of an append, a duplicate of it, the record in a handler and an item of a listing.
  *
  * @throws {TypeError}
@@ -24,8 +24,9 @@ export function jobIdentity(job: JobRef): string {
 }
 
 /**
- * Returns the identity of a job, followed by a time if one is known. With the time, a topic that was deleted and created
- * again refuses the text instead of selecting another job. To compare jobs, use `jobIdentity`.
+ * Returns the ID of a job, followed by a time if one is known. With the time, a topic that was deleted and created again
+ * refuses the text instead of selecting another job. Use it only for that check. Otherwise use `jobIdentity`, whose results
+ * can be compared.
  *
  * @throws {TypeError}
  */
@@ -52,7 +53,7 @@ export function placeOf(job: JobRef): JobPlace {
     const [partition, offset = 0, timeUs = 0] = numbers;
     return { partition, offset, timeUs };
   }
-  if (job?.offset === undefined) throw invalid(job, "a job", "the result of append, or its jobId");
+  if (job?.offset === undefined) throw invalid(job, "a job", "the result of append, or its ID");
   const { partition, time, isDuplicate } = job;
   const offset = job.originalOffset ?? job.record?.originalOffset ?? job.offset;
   // A result that was stored as JSON has its time as text.

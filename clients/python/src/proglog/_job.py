@@ -61,13 +61,13 @@ class JobStatus:
     """The worker that runs the job, or else the one whose attempt failed last."""
     due_time: datetime | None
     blocked_by: str | None
-    """The identity of the retrying job or the dead letter for which a blocked job waits."""
+    """The ID of the retrying job or the dead letter for which a blocked job waits."""
     unknown_cause: str | None
     """Why the state is "unknown", such as "removed" after retention."""
 
 
 def job_identity(job: Place | str) -> str:
-    """Return the partition and the offset that the job's append returned, such as "0-17".
+    """Return a job's ID, such as "0-17": the partition and the offset that its append returned.
 
     It is the same for the result of an append, a duplicate of it, the record in a handler and an
     item of a listing. All libraries and the CLI accept it.
@@ -77,10 +77,11 @@ def job_identity(job: Place | str) -> str:
 
 
 def job_id(job: Place | str) -> str:
-    """Return the identity of a job, followed by a time if one is known.
+    """Return the ID of a job, followed by a time if one is known.
 
     With the time, a topic that was deleted and created again refuses the text instead of selecting
-    another job. To compare jobs, use `job_identity`.
+    another job. Use it only for that check. Otherwise use `job_identity`, whose results can be
+    compared.
     """
     partition, offset, micros = _locate(job)
     return f"{partition}-{offset}-{micros}" if micros else f"{partition}-{offset}"

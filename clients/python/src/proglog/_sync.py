@@ -392,6 +392,9 @@ class Topic(TopicHandle[V]):
 
         If one of the keys has changed in the meantime, they are read and `decide` is called again,
         so it should have no side effects. If it raises an exception, nothing is appended.
+
+        Use it only if the caller's grant is limited to keys, or the topic forbids transactions.
+        Otherwise use `Log.transaction`.
         """
         check_function(decide, "decide", 1)
         check_synchronous(decide, "decide")
@@ -475,7 +478,11 @@ class Topic(TopicHandle[V]):
         return self._client.call(self._waiting.delayed(limit, partition)).result()
 
     def cancel_delayed(self, job: Place) -> bool:
-        """Cancel a result of `append` or `list_delayed`. Return whether it was still waiting."""
+        """Cancel a result of `append` or `list_delayed`. Return whether it was still waiting.
+
+        Use it only if the topic has no consumer group, or you know none. Otherwise use
+        `group.job(job).cancel()`.
+        """
         return self._client.call(self._waiting.cancel_delayed(job)).result()
 
     def group(self, name: str) -> Group[V]:
@@ -490,7 +497,11 @@ class Topic(TopicHandle[V]):
         if_exists: IfExists = "keep",
         **settings: Unpack[GroupSettings],
     ) -> Group[V]:
-        """Create a consumer group that begins at `start`. One that exists keeps its position."""
+        """Create a consumer group that begins at `start`. One that exists keeps its position.
+
+        Its retries last only 15 seconds, unless you raise `max_attempts`. Use it only to choose
+        `start` or `order`. Otherwise use `Log.create_queue`, whose retries last a day.
+        """
         group = self.group(name)
         self._client.call(group._admin.create(start, if_exists, settings)).result()
         return group

@@ -67,13 +67,11 @@ _REGAIN_SECONDS = 5.0
 _MISSING_SECONDS_MAX = 30.0
 
 
-class WorkerOptions(TypedDict, total=False):
-    """The options of `run` and `run_batches`."""
+class RunOptions(TypedDict, total=False):
+    """The options that are not deprecated."""
 
     concurrency: int
     """How many calls of the handler run at the same time, from 1 (the default) to 1,000."""
-    start: Start | None
-    """Creates the group at this position if it does not exist."""
     stop: threading.Event | asyncio.Event | None
     """Stops the worker when it is set."""
     handler_timeout: Duration | None
@@ -83,6 +81,17 @@ class WorkerOptions(TypedDict, total=False):
     records without using an attempt."""
     rate_limit: tuple[int, Duration] | None
     """This worker begins at most so many records in any period of this length."""
+
+
+class WorkerOptions(RunOptions, total=False):
+    """The options of `run` and `run_batches`."""
+
+    start: Start | None
+    """Creates the group at this position if it does not exist.
+
+    Deprecated: Use `Log.create_queue`, whose retries last a day. Those of this group last only 15
+    seconds. For another position than the start, use `Topic.create_group`.
+    """
 
 
 class Worker:

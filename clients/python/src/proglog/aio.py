@@ -382,7 +382,11 @@ class Topic(TopicHandle[V]):
         *,
         partition: int | None = None,
     ) -> AppendedAll:
-        """Pass the latest records of the keys to `decide`, and append its result atomically."""
+        """Pass the latest records of the keys to `decide`, and append its result atomically.
+
+        Use it only if the caller's grant is limited to keys, or the topic forbids transactions.
+        Otherwise use `Log.transaction`.
+        """
         check_function(decide, "decide", 1)
         checked, partition = to_keys(keys, 1), to_partition(partition)
         timeout = ConflictTimeout(self._client.transport.timeout)
@@ -456,7 +460,11 @@ class Topic(TopicHandle[V]):
         return await self._client.call_async(self._waiting.delayed(limit, partition))
 
     async def cancel_delayed(self, job: Place) -> bool:
-        """Cancel a result of `append` or `list_delayed`. Return whether it was still waiting."""
+        """Cancel a result of `append` or `list_delayed`. Return whether it was still waiting.
+
+        Use it only if the topic has no consumer group, or you know none. Otherwise use
+        `group.job(job).cancel()`.
+        """
         return await self._client.call_async(self._waiting.cancel_delayed(job))
 
     def group(self, name: str) -> Group[V]:
@@ -471,7 +479,11 @@ class Topic(TopicHandle[V]):
         if_exists: IfExists = "keep",
         **settings: Unpack[GroupSettings],
     ) -> Group[V]:
-        """Create a consumer group that begins at `start`. One that exists keeps its position."""
+        """Create a consumer group that begins at `start`. One that exists keeps its position.
+
+        Its retries last only 15 seconds, unless you raise `max_attempts`. Use it only to choose
+        `start` or `order`. Otherwise use `Log.create_queue`, whose retries last a day.
+        """
         group = self.group(name)
         await self._client.call_async(group._admin.create(start, if_exists, settings))
         return group

@@ -280,7 +280,11 @@ export interface Admin {
     trimTopic(name: string, before: Position, options?: {
         readonly partition?: number;
     }): Promise<number>;
-    /** @param options `from` defaults to `"start"` */
+    /**
+     * Creates a consumer group whose retries last only 15 seconds, unless you raise `maxAttempts`. Use it only to choose
+     * `from` or `order`. Otherwise use `log.createQueue`, whose retries last a day.
+     * @param options `from` defaults to `"start"`
+     */
     createGroup(topic: string, group: string, options?: GroupSettings & CreateOptions & {
         readonly from?: Position;
     }): Promise<GroupInfo>;
@@ -307,13 +311,25 @@ export interface Admin {
     skipDeadLetters(topic: string, group: string, offsets: readonly DeadLetterRef[] | "all"): Promise<number>;
     /** Lists the delayed records that are not due, by partition and offset. */
     listDelayed(topic: string, options?: ListOptions): Promise<DelayedJob[]>;
-    /** Cancels a delayed record for all consumer groups. @returns false if it was not waiting, for example because it was due */
+    /**
+     * Cancels a delayed record for all consumer groups. Use it only if the topic has no consumer group, or you know none.
+     * Otherwise use `group.job(job).cancel()`.
+     * @returns false if it was not waiting, for example because it was due
+     */
     cancelDelayed(topic: string, job: DeadLetterRef): Promise<boolean>;
     /** Lists the records that have failed or were postponed, and await their next attempt. */
     listRetrying(topic: string, group: string, options?: ListOptions): Promise<RetryingJob[]>;
-    /** Marks a record that awaits a retry, or a dead letter, as done. @returns false if it is neither, as while a worker has it */
+    /**
+     * Marks a record that awaits a retry, or a dead letter, as done.
+     * @returns false if it is neither, as while a worker has it
+     * @deprecated Use `group.job(job).cancel()`.
+     */
     cancelRetrying(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
-    /** Delivers a record that awaits a retry, or a dead letter, at once. @returns false if it is neither */
+    /**
+     * Delivers a record that awaits a retry, or a dead letter, at once.
+     * @returns false if it is neither
+     * @deprecated Use `group.job(job).reschedule({ delay: 0 })`.
+     */
     retryNow(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
     /** Lists the stored schedules of recurring jobs, by name. */
     listSchedules(topic: string): Promise<ScheduleInfo[]>;

@@ -7,15 +7,16 @@ interface JobPlace {
     readonly timeUs: number;
 }
 /**
- * Returns the identity of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
+ * Returns the ID of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
  * It is the same for the result of an append, a duplicate of it, the record in a handler and an item of a listing.
  *
  * @throws {TypeError}
  */
 export declare function jobIdentity(job: JobRef): string;
 /**
- * Returns the identity of a job, followed by a time if one is known. With the time, a topic that was deleted and created
- * again refuses the text instead of selecting another job. To compare jobs, use `jobIdentity`.
+ * Returns the ID of a job, followed by a time if one is known. With the time, a topic that was deleted and created again
+ * refuses the text instead of selecting another job. Use it only for that check. Otherwise use `jobIdentity`, whose results
+ * can be compared.
  *
  * @throws {TypeError}
  */

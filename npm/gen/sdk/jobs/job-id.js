@@ -4,7 +4,7 @@ import { numberIn } from "../../client-core/wire.js";
 import { invalid, toCount } from "../input.js";
 import { REMAINDER } from "../values/values.js";
 /**
- * Returns the identity of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
+ * Returns the ID of a job within its topic, such as `0-17`: the partition and the offset that its append returned.
  * It is the same for the result of an append, a duplicate of it, the record in a handler and an item of a listing.
  *
  * @throws {TypeError}
@@ -14,8 +14,9 @@ export function jobIdentity(job) {
     return printJobId(partition, offset);
 }
 /**
- * Returns the identity of a job, followed by a time if one is known. With the time, a topic that was deleted and created
- * again refuses the text instead of selecting another job. To compare jobs, use `jobIdentity`.
+ * Returns the ID of a job, followed by a time if one is known. With the time, a topic that was deleted and created again
+ * refuses the text instead of selecting another job. Use it only for that check. Otherwise use `jobIdentity`, whose results
+ * can be compared.
  *
  * @throws {TypeError}
  */
@@ -40,7 +41,7 @@ export function placeOf(job) {
         return { partition, offset, timeUs };
     }
     if (job?.offset === undefined)
-        throw invalid(job, "a job", "the result of append, or its jobId");
+        throw invalid(job, "a job", "the result of append, or its ID");
     const { partition, time, isDuplicate } = job;
     const offset = job.originalOffset ?? job.record?.originalOffset ?? job.offset;
     // A result that was stored as JSON has its time as text.

@@ -29,7 +29,7 @@ export interface JobStatus {
     readonly member: string | undefined;
     /** The job does not run before this time. */
     readonly dueTime: Date | undefined;
-    /** The identity of the job for which a blocked one waits. */
+    /** The ID of the job for which a blocked one waits. */
     readonly blockedBy: string | undefined;
     /** Why the state is `unknown`, such as `removed` after retention. */
     readonly unknownCause: string | undefined;

@@ -4209,7 +4209,9 @@ export const UnknownCauseSchema: GenEnum<UnknownCause> = /*@__PURE__*/
  */
 export const GroupService: GenService<{
   /**
-   * CreateGroup creates a consumer group that begins reading at `start`.
+   * CreateGroup creates a consumer group that begins reading at `start`. Its retries last only
+   * 15 seconds, unless `settings.max_attempts` is raised. `proglog queue create` and the
+   * libraries' `createQueue` raise it, so that they last a day.
    *
    * Errors:
    * - ALREADY_EXISTS (GROUP_EXISTS)
