@@ -31,18 +31,18 @@ export type Language = keyof typeof LANGUAGES;
 
 /**
  * @param dir a directory in the checkout, from which `proglog` can be imported
- * @param servers the URLs of the servers, separated by commas
+ * @param servers the URL of the server, or for TypeScript those of several
  * @returns a function that starts the program, which runs until the test ends
  */
 export async function prepareRecipe(
   t: TestContext,
   language: Language,
   dir: string,
-  servers: string,
+  servers: string | readonly string[],
 ) {
   const [code = ""] = codeBlocks(readFileSync("docs/guides/tenants.md", "utf8"), language);
   const source = join(dir, `tenants.${language}`);
-  writeFileSync(source, code.replace("http://127.0.0.1:8400", servers));
+  writeFileSync(source, code.replace('"http://127.0.0.1:8400"', JSON.stringify(servers)));
   const { command, env } = await LANGUAGES[language](source);
   return (serviceUrl: string, tenants: readonly string[] = []) => {
     const [program = "", ...args] = command;
