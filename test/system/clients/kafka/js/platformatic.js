@@ -128,8 +128,16 @@ async function start(request) {
     const consumer = new Consumer({ ...options, groupId: group });
     const read = async () => {
       const position = { mode: "committed", fallbackMode: "earliest" };
-      for await (const { value } of await consumer.consume({ topics: [topic], ...position }))
-        onValue(value);
+      // By default it commits a record when it has fetched it, and drops it if another fetch then fails.
+      const commits = request.withoutWorkaround ? {} : { autocommit: false };
+      for await (const message of await consumer.consume({
+        topics: [topic],
+        ...position,
+        ...commits,
+      })) {
+        onValue(message.value);
+        await message.commit();
+      }
     };
     try {
       await new Promise((resolve, reject) => {

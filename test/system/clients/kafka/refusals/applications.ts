@@ -1,6 +1,6 @@
 /**
  * Applications that produce and consume, and what they have seen. They have their library's default retries and timeouts.
- * Those of aiokafka and KafkaJS run both with and without the setting that docs/guides/kafka.md advises.
+ * Where docs/guides/kafka.md advises a setting for a consumer, it runs both with and without that setting.
  */
 import assert from "node:assert/strict";
 import { eventually } from "../../../../support/eventually.ts";
@@ -13,8 +13,10 @@ export const PARTITIONS = 3;
 /** Java's producer with Java's share consumer. */
 export const SHARE_LIBRARY = "java-share";
 
-/** The libraries whose consumer can stall without the setting that the guide advises. */
-export const STALLING_LIBRARIES = ["aiokafka", "kafkajs"].map((name) => `${name}${WITH_DEFAULTS}`);
+/** The libraries whose consumer can stall or skip a record without the setting that the guide advises. */
+export const LIBRARIES_WITH_DEFAULTS = ["aiokafka", "kafkajs", "platformatic"].map(
+  (name) => `${name}${WITH_DEFAULTS}`,
+);
 
 export function clientOf(library: string): string {
   return library === SHARE_LIBRARY ? "java" : library.replace(WITH_DEFAULTS, "");

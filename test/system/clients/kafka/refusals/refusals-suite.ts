@@ -16,9 +16,9 @@ import type { Suite, SuiteRun } from "../suite.ts";
 import {
   Applications,
   clientOf,
+  LIBRARIES_WITH_DEFAULTS,
   PARTITIONS,
   SHARE_LIBRARY,
-  STALLING_LIBRARIES,
   STARTS,
 } from "./applications.ts";
 import { FAULTS, type Fault } from "./faults.ts";
@@ -28,10 +28,10 @@ import { isKnownError } from "./known-errors.ts";
 const LIBRARIES = [
   ...CLIENTS.map(({ name }) => name).filter((name) => name !== "kcat"),
   SHARE_LIBRARY,
-  ...STALLING_LIBRARIES,
+  ...LIBRARIES_WITH_DEFAULTS,
 ];
 
-const STALLED_CONSUMER = /^Waited \d+ ms for the consumer of /;
+const MISSING_RECORDS = /^Waited \d+ ms for the consumer of /;
 
 const CHECKS_OF_CI = /^(isolated server|rolling restart): (java|confluent-kafka|franz-go)$/;
 
@@ -89,7 +89,9 @@ async function checkFault(
         );
         assert.deepEqual([...new Set(unknown.map(({ kind, text }) => `${kind}: ${text}`))], []);
       };
-      const knownFailure = STALLING_LIBRARIES.includes(one.library) ? STALLED_CONSUMER : undefined;
+      const knownFailure = LIBRARIES_WITH_DEFAULTS.includes(one.library)
+        ? MISSING_RECORDS
+        : undefined;
       return run.check(name, () => one.awaitProgress().finally(checkErrors), knownFailure);
     });
   } finally {
