@@ -17,7 +17,8 @@ const KEYWORD = /\s*(\w+)\s*=\s*(?:'((?:\\.|[^\\'])*)'|((?:\\.|[^\\'\s])(?:\\.|[
 /** @throws {UsageError} */
 export function readConnectionString(text: string): ConnectionString {
   const keywords = [...text.matchAll(KEYWORD)];
-  if (keywords.length === 0) return readUrl(text);
+  // A URL from a file or a Secret often ends with a line break.
+  if (keywords.length === 0) return readUrl(text.trim());
   if (keywords.map(([all]) => all).join("") !== text) throw malformed();
   const parameters = keywords.map(
     ([, name = "", quoted, bare = ""]) =>

@@ -41,11 +41,11 @@ const TLS_VERSIONS = ["TLSv1", "TLSv1.1", "TLSv1.2", "TLSv1.3"];
 
 /** The values that the relay can honor. It always needs a server that accepts writes. */
 const CHOICES: Partial<Record<keyof DatabaseAddress, readonly string[]>> = {
-  target_session_attrs: ["any", "read-write", "primary"],
+  target_session_attrs: ["any", "read-write", "primary", "prefer-standby"],
   channel_binding: ["disable", "prefer", "require"],
   gssencmode: ["disable", "prefer"],
   sslmode: ["disable", "allow", "prefer", "require", "verify-ca", "verify-full"],
-  sslcertmode: ["allow"],
+  sslcertmode: ["allow", "disable"],
   sslnegotiation: ["postgres", "direct"],
   ssl_min_protocol_version: TLS_VERSIONS,
   ssl_max_protocol_version: TLS_VERSIONS.slice(2),
@@ -61,21 +61,22 @@ const UNSUPPORTED_VARIABLES = [
   "PGREQUIRESSL",
 ];
 
-/** JDBC's names. */
+/** The names of JDBC and of Go's drivers. */
 const ALIASES = new Map(
   Object.entries({
     ApplicationName: "application_name",
     channelBinding: "channel_binding",
     connectTimeout: "connect_timeout",
+    currentSchema: "search_path",
     gssEncMode: "gssencmode",
     loginTimeout: "connect_timeout",
     sslNegotiation: "sslnegotiation",
   }),
 );
 
-/** These tune the pool, the caches or the timeouts of another driver. */
+/** These tune the pool, the caches, the timeouts or the conversions of another driver. */
 const IRRELEVANT =
-  /^(connection_limit|(pool|socket|tcp_user)_timeout|max_(idle_)?connection_lifetime|(prepared_)?statement_cache_size|pgbouncer|supa|uselibpqcompat|keepalives(_idle|_interval|_count)?|client_encoding|fallback_application_name|load_balance_hosts|sslcompression|loadBalanceHosts|prepareThreshold|reWriteBatchedInserts|socketTimeout|stringtype|tcpKeepAlive)$/;
+  /^(connection_limit|(pool|socket|tcp_user)_timeout|max_(idle_)?connection_lifetime|(prepared_)?statement_cache_size|pgbouncer|supa|uselibpqcompat|keepalives(_idle|_interval|_count)?|client_encoding|fallback_application_name|load_balance_hosts|sslcompression|loadBalanceHosts|prepareThreshold|reWriteBatchedInserts|socketTimeout|stringtype|tcpKeepAlive|serverVersion|charset|encoding|pool(_size|_(max|min)_conns)?|default_query_exec_mode|TimeZone|timezone|workaround)$/;
 
 /** The names that are quoted even after a password, of which another name could be a part. */
 const WELL_KNOWN = /^(ssl|gss|krb|require|service|passfile|socketFactory|cloudSql|oauth_|scram_)/;
@@ -97,9 +98,13 @@ export function readDatabaseAddress(
   address.host ||= address.hostaddr || "localhost";
   address.port ||= "5432";
   address.sslmode ||= address.sslrootcert === "system" ? "verify-full" : "prefer";
-  // Prisma names one schema, and JDBC a search path.
+  if (address.sslcertmode === "disable") address.sslcert = address.sslkey = "";
+  for (const name of ["ssl_min_protocol_version", "ssl_max_protocol_version"] as const) {
+    address[name] = address[name].replace(/^tlsv/i, "TLSv");
+  }
+  // Prisma names one schema, and other drivers a search path.
   const schema = given.get("schema");
-  const path = schema ? `"${schema.replaceAll('"', '""')}"` : given.get("currentSchema");
+  const path = schema ? `"${schema.replaceAll('"', '""')}"` : given.get("search_path");
   if (path) address.options += ` -c search_path=${path.replace(/[\\\s]/g, "\\$&")}`;
   const unsupported = UNSUPPORTED_VARIABLES.find((name) => env[name]);
   const problem = unsupported
@@ -160,7 +165,7 @@ function nameParameters({ dialect, parameters }: ConnectionString): Map<string, 
   given.set("sslmode", isStrict ? "verify-full" : (mode ?? ""));
   for (const name of given.keys()) {
     if (Object.hasOwn(VARIABLES, name) || IRRELEVANT.test(name)) continue;
-    if (name === "schema" || name === "currentSchema") continue;
+    if (name === "schema" || name === "search_path") continue;
     throw invalid(`${describeParameter(name, parameters)} is not supported`);
   }
   return given;

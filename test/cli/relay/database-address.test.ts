@@ -16,6 +16,36 @@ test("the URL takes precedence over the variables, which fill in the rest", () =
   assert.throws(() => readDatabaseAddress("postgres://", { PGSSLCRL: "x" }), /not supported/);
 });
 
+test("a URL from a file or an ORM works, and so do the variables that the relay can honor", () => {
+  const url = "postgres://a:b@db/shop";
+  const plain = readDatabaseAddress(url, {});
+  for (const text of [
+    `${url}\n`,
+    `${url}?sslmode=prefer\r\n`,
+    `${url}?serverVersion=16&charset=utf8`,
+    `${url}?pool=5&encoding=unicode`,
+    `${url}?pool_max_conns=10&default_query_exec_mode=exec`,
+    `${url}?workaround=supabase-pooler.vercel`,
+    "host=db user=a password=b dbname=shop TimeZone=Asia/Tokyo",
+  ]) {
+    assert.deepEqual(readDatabaseAddress(text, {}), plain, text);
+  }
+  assert.match(readDatabaseAddress(`${url}?search_path=a,b`, {}).options, /search_path=a,b$/);
+  const address = readDatabaseAddress(`${url}?sslcert=a&sslkey=b`, {
+    PGSSLCERTMODE: "disable",
+    PGSSLMINPROTOCOLVERSION: "tlsv1.3",
+    PGTARGETSESSIONATTRS: "prefer-standby",
+  });
+  assert.deepEqual([address.sslcert, address.ssl_min_protocol_version], ["", "TLSv1.3"]);
+});
+
+test("the relay warns if other variables take the place of DATABASE_URL", async () => {
+  const env = { DATABASE_URL: "postgres://a:hunter2@db/shop", PGHOST: "127.0.0.1", PGPORT: "0" };
+  const { stderr } = await runCli(["relay"], { env });
+  assert.match(stderr, /DATABASE_URL is ignored.*the port is invalid/s);
+  assert.doesNotMatch(stderr, /hunter2/);
+});
+
 test("a parameter that selects a server or asks for a check is never ignored", () => {
   for (const parameter of [
     ...[
