@@ -253,7 +253,8 @@ export class Outbox {
     const ids: string[] = [];
     let failedKey: string | undefined;
     for (const row of rows) {
-      if (row.orderKey !== failedKey && !isTooEarly(row)) ids.push(row.id);
+      // Only another attempt clears an error.
+      if (row.orderKey !== failedKey && (row.hasFailed || !isTooEarly(row))) ids.push(row.id);
       if (row.hasFailed && row.isDue) failedKey = row.orderKey;
     }
     // An operator may be correcting a row in an open transaction.

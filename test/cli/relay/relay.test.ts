@@ -162,6 +162,14 @@ test("rows that are not due hold back nothing, and are appended once max-delay a
   await untilRows(0, "value = '3'");
 });
 
+test("a row that only waits for its time loses the error of an earlier attempt", async (t) => {
+  const { start, sql, topic, untilRows } = await setUp(t);
+  await sql(`INSERT INTO proglog_outbox (topic, key, value, not_before, held, error)
+    SELECT '${topic}', n, n, now() + '1 year', true, 'earlier' FROM generate_series(1, 500) n`);
+  start();
+  await untilRows(500, "held AND error IS NULL");
+});
+
 test("rows without keys are spread over the partitions", async (t) => {
   const { start, insert, topic, untilRows, values } = await setUp(t, "--partitions 4");
   await insert("NULL", "n", 800);
