@@ -198,7 +198,7 @@ export class ActiveRelay {
     return this.#outages.has(to.name) ? attempt : finished;
   }
 
-  /** After a failed attempt, waits until the partition is available again. */
+  /** After a failed attempt, waits until another one may succeed. */
   async #finish(batch: Batch, attempt: Promise<Outage | undefined>): Promise<void> {
     const { clock, say } = this.#options;
     const { name } = batch.to;
@@ -221,6 +221,8 @@ export class ActiveRelay {
       await this.#outbox.mark(rows, { held: false });
       await waitFor(clock, backoff.nextDelayMs(), signal);
       signal.throwIfAborted();
+      // The rows are read again, because an operator may have corrected or deleted them.
+      if (failure.isPermanent) break;
       failure = await this.#appender.append(batch.to, [], batch.outcomes);
     }
     batch.isFinished = true;

@@ -36,6 +36,8 @@ export interface Outage {
   readonly message: string;
   /** The request that failed may have appended its rows. */
   readonly isUnconfirmed: boolean;
+  /** It will not pass by itself, as with a topic that the token does not cover. */
+  readonly isPermanent: boolean;
 }
 
 interface Producer {
@@ -102,7 +104,8 @@ export class Appender {
       if (this.#updateLayout(to, failure) || failure.reason === "PRODUCER_UNKNOWN") return;
       if (failure.reason !== "TOPIC_NOT_FOUND") {
         const isUnconfirmed = producer !== undefined && failure.mayBeDone;
-        return { message: this.#describe(thrown), isUnconfirmed };
+        const isPermanent = !failure.isRetryable;
+        return { message: this.#describe(thrown), isUnconfirmed, isPermanent };
       }
       if (producer === undefined) for (const row of rows) outcomes.hold(row, refusalOf(failure));
       return undefined;

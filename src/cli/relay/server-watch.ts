@@ -1,8 +1,11 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { messageOf } from "../../base/errors.ts";
 import { waitFor } from "../../base/wait.ts";
+import { Action } from "../../gen/proglog/v1/access_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import { type RelayOptions, WAIT_MS_MAX } from "./active-relay.ts";
+
+const APPENDING: readonly Action[] = [Action.APPEND, Action.PRODUCE, Action.ADMIN];
 
 export interface ServerFault {
   readonly message: string;
@@ -12,7 +15,7 @@ export interface ServerFault {
   readonly isRefusal: boolean;
 }
 
-/** Checks regularly that a server accepts the relay's requests, which an idle relay or a standby would not notice otherwise. */
+/** Checks regularly that a server lets the relay append, which an idle relay or a standby would not notice otherwise. */
 export class ServerWatch {
   readonly #options: RelayOptions;
   /** Undefined before the first check has ended, and after one that succeeded. */
@@ -41,7 +44,12 @@ export class ServerWatch {
     const startMs = clock.monotonicMs();
     try {
       if (signal.aborted) return;
-      await server.access.whoAmI({}, { timeoutMs, signal });
+      const { name, grants, unguarded } = await server.access.whoAmI({}, { timeoutMs, signal });
+      const actions = grants.flatMap((grant) => grant.actions);
+      if (!unguarded && !actions.some((action) => APPENDING.includes(action))) {
+        const advice = 'Set PROGLOG_TOKEN to a token with the "append" permission';
+        return this.#fail(`"${name}" may not append to any topic. ${advice}`, true, startMs);
+      }
     } catch (thrown) {
       const { code, reason } = failureOf(thrown);
       // A relay that has used up its rate limit is appending.
@@ -49,12 +57,15 @@ export class ServerWatch {
         const isRefusal = code === Code.Unauthenticated || code === Code.PermissionDenied;
         const named = thrown instanceof ConnectError ? server.naming(thrown) : thrown;
         const message = named instanceof ConnectError ? named.rawMessage : messageOf(named);
-        const sinceMs = this.fault?.isRefusal === isRefusal ? this.fault.sinceMs : startMs;
-        this.fault = { message, sinceMs, isRefusal };
-        return;
+        return this.#fail(message, isRefusal, startMs);
       }
     }
     this.fault = undefined;
     this.reachedMs = clock.monotonicMs();
+  }
+
+  #fail(message: string, isRefusal: boolean, startMs: number): void {
+    const sinceMs = this.fault?.isRefusal === isRefusal ? this.fault.sinceMs : startMs;
+    this.fault = { message, sinceMs, isRefusal };
   }
 }

@@ -166,7 +166,7 @@ test("a relay exits if its password is refused, or its statements are, for longe
 
 // This test is last, because the first token closes the server to anonymous callers.
 test("a relay whose appends all fail leaves the table to its standby, and one with a revoked token exits", async (t) => {
-  const { startProbed, insert, topic, untilRows, run } = await setUp(t);
+  const { startProbed, sql, insert, topic, untilRows, run } = await setUp(t);
   const token = async (name: string, to: string) => ({
     PROGLOG_TOKEN: await run(`token create ${name} --may append --topic ${to}`),
   });
@@ -180,4 +180,31 @@ test("a relay whose appends all fail leaves the table to its standby, and one wi
   await run("token revoke wide");
   await eventually("the exit", () => wide.child.exitCode, { is: 6 });
   await narrow.untilProbe("200 active");
+
+  // A row with a forbidden topic can be corrected or deleted.
+  await run("topic create other");
+  for (const repair of [
+    "UPDATE proglog_outbox SET topic = 'other'",
+    "DELETE FROM proglog_outbox",
+  ]) {
+    await insert("'a'", "2");
+    await narrow.untilProbe("503 all appends fail");
+    await sql(repair);
+    await untilRows(0);
+    await narrow.untilProbe("200 active");
+  }
+  assert.equal(await run("consume other"), "2");
+
+  // A relay that may append nowhere never takes the lock.
+  await narrow.stop();
+  const reader = await run("token create reader --may read --topic *");
+  const unfit = [await startProbed(SHORT), await startProbed(SHORT, { PROGLOG_TOKEN: reader })];
+  for (const relay of unfit) {
+    await eventually("the exit", () => relay.child.exitCode, { is: 6 });
+    const { stderr } = await relay.ended;
+    assert.match(stderr, /may not append to any topic/);
+    assert.doesNotMatch(stderr, /Relaying|Standing by/);
+  }
+  const admin = await run("token create root --may admin");
+  await (await startProbed(SHORT, { PROGLOG_TOKEN: admin })).untilProbe("200 active");
 });
