@@ -691,6 +691,8 @@ export interface SettleResult {
   readonly lostCount: number;
   /** See `SettleResponse.canceled_offsets`. It is absent if there are none. */
   readonly canceled?: readonly number[];
+  /** Because of one of them, a lease continues without being extended. */
+  readonly isRenewalRefused?: boolean;
   /** Of leases that were renewed, counted from the call. */
   readonly leaseEndsAfterMs: number | undefined;
 }

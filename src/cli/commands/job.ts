@@ -153,7 +153,8 @@ export const JOB_COMMANDS: readonly Command[] = [
         job = await untilEnded(server, request, job);
       }
       if (job.state === JobState.CANCELED) return report(context, job, `Canceled ${what}`);
-      const hint = job.state === JobState.RUNNING ? ". To stop it, add --include-running" : "";
+      const canStop = job.state === JobState.RUNNING && !job.cancelRequested;
+      const hint = canStop ? ". To stop it, add --include-running" : "";
       throw new CommandError(`Cannot cancel ${what}: its state is ${printJobState(job)}${hint}`, {
         exitCode: EXIT.refused,
       });

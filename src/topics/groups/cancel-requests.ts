@@ -4,6 +4,7 @@
  *
  * The lease of its delivery is not renewed meanwhile, so a member that ignores the request cannot keep the record. A shorter
  * lease for that record alone would free its lane while the member still relies on the lease that it was promised.
+ * `GroupData.isRenewable` has the one exception.
  */
 import { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { IN_FLIGHT, type OpenRecord } from "./open-record.ts";
@@ -24,8 +25,8 @@ export class CancelRequests {
     return this.#size > 0 && this.#byDelivery.get(deliveryId)?.has(offset) === true;
   }
 
-  hasAnyIn(deliveryId: number): boolean {
-    return this.#byDelivery.has(deliveryId);
+  countIn(deliveryId: number): number {
+    return this.#byDelivery.get(deliveryId)?.size ?? 0;
   }
 
   /** Returns the offsets of the requests in these deliveries, which may be repeated. */

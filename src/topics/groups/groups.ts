@@ -99,14 +99,6 @@ function toLogged(settlement: Settlement, hasLevel: HasLevel): Settlement {
   return { ...settlement, reason: shortReason(reason, SHORT_REASON_BYTES_MAX) };
 }
 
-/** Returns the records of the renewed deliveries whose cancellation was requested. */
-function canceledIn(state: GroupState | undefined, settlements: readonly Settlement[]): number[] {
-  if (!state?.cancelRequests.size) return [];
-  return state.cancelRequests.offsetsIn(
-    settlements.filter(({ outcome }) => outcome === OUTCOME_RENEWED),
-  );
-}
-
 /** Adds the records that the response reports as canceled. */
 function withCanceled(result: SettleResult, offsets: readonly number[]): SettleResult {
   if (offsets.length === 0) return result;
@@ -560,8 +552,12 @@ export class GroupsHandle implements PartitionGroups {
     const { lost, lostCount, leaseEndMs } = settled;
     const endsAfterMs =
       leaseEndMs === undefined ? undefined : this.#endsAfterMs(leaseEndMs, startMs);
-    const canceled = canceledIn(this.#led.table.get(group)?.state, settlements);
-    return withCanceled({ lost, lostCount, leaseEndsAfterMs: endsAfterMs }, canceled);
+    const result = { lost, lostCount, leaseEndsAfterMs: endsAfterMs };
+    const state = this.#led.table.get(group)?.state;
+    if (!state?.cancelRequests.size) return result;
+    const renewals = settlements.filter(({ outcome }) => outcome === OUTCOME_RENEWED);
+    const isRenewalRefused = renewals.some(({ deliveryId }) => !state.isRenewable(deliveryId));
+    return withCanceled({ ...result, isRenewalRefused }, state.cancelRequests.offsetsIn(renewals));
   }
 
   /** Runs `commit`, which proposes a transaction that settles records of the consumer group, after all earlier settlements. */

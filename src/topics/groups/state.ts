@@ -385,6 +385,10 @@ export class GroupState {
     cancel(this.#data, offset, deliveryId);
   }
 
+  isRenewable(deliveryId: number): boolean {
+    return this.#data.isRenewable(deliveryId);
+  }
+
   /** Requests the cancellation of a record in flight: see `cancel-requests.ts`. */
   requestCancel(record: Readonly<OpenRecord>, forgetsIdAt: number): void {
     requestCancel(this.#data, record, forgetsIdAt);

@@ -149,6 +149,18 @@ test("failures in share groups", async (t) => {
     },
   );
 
+  await t.test("with one attempt, it can renew while it holds other jobs", async () => {
+    await fill("once", ["a", "b"]);
+    await server.run(["group", "create", "once", "once", "--max-attempts", "1"]);
+    const { member } = await start("once");
+    assert.deepEqual(await member.fetch(), ["0#1", "1#1"]);
+    const job = { topic: "once", group: "once", offset: 0 };
+    await call("GroupService/CancelJob", { ...job, includeRunning: true });
+    assert.equal(await member.acknowledge({ 0: "renew", 1: "renew" }), 0);
+    assert.equal(await member.acknowledge({ 1: "accept" }), 0);
+    assert.equal(await member.acknowledge({ 0: "renew" }), KAFKA_CODES.INVALID_RECORD_STATE);
+  });
+
   await t.test("a group of an earlier version blocks, until it is told to continue", async () => {
     await fill("old", ["a", "a"]);
     await server.run(["group", "create", "old", "old", "--max-dead-letters", "10000"]);

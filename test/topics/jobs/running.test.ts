@@ -130,6 +130,24 @@ test("a member that ignores the request loses the job with its lease, and no att
   await queue.stop();
 });
 
+test("with one attempt, the lease is renewed until the other jobs are settled", async () => {
+  const queue = await Queue.start({ leaseMs: LEASE_MS, attemptsMax: 1 });
+  for (const key of "ab") await queue.append(key);
+  const running = await queue.receive();
+  await queue.cancelRunning(0);
+  const renew = async () => {
+    await queue.clock.advance(LEASE_MS * 0.6);
+    const { lost, canceled, isRenewalRefused } = await report(queue, running, OUTCOME_RENEWED, 0);
+    return [lost, canceled, isRenewalRefused];
+  };
+  for (let count = 0; count < 3; count += 1) assert.deepEqual(await renew(), [[], [0], false]);
+  await report(queue, running, OUTCOME_DONE, 1);
+  assert.deepEqual(await renew(), [[0], [0], true]);
+  await queue.clock.advance(LEASE_MS * 0.6);
+  assert.deepEqual(await queue.states(0, 1), ["canceled", "done"]);
+  await queue.stop();
+});
+
 test("with one attempt, the other jobs of an expired delivery still do not run twice", async () => {
   const queue = await Queue.start({ leaseMs: LEASE_MS, attemptsMax: 1 });
   for (const key of "ab") await queue.append(key);

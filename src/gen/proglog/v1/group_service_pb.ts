@@ -1999,7 +1999,8 @@ export type SettleResponse = Message<"proglog.v1.SettleResponse"> & {
    * Up to 1,000 records of the renewed deliveries for which CancelJob was called with
    * `include_running`. Stop processing them, and settle them: any outcome but DONE cancels
    * them. Until then, the lease of their delivery continues without being extended, and a
-   * renewal that names one of them also reports it in `lost_offsets`.
+   * renewal that names one of them also reports it in `lost_offsets`. If the group allows
+   * one attempt, renewals succeed as long as the delivery has other records.
    *
    * @generated from field: repeated uint64 canceled_offsets = 4;
    */

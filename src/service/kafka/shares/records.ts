@@ -91,11 +91,11 @@ export const ACKNOWLEDGE = operation(
       settlements.length > 0
         ? await groups.settle({ group, member, sequence: 0, settlements })
         : undefined;
-    if (isComplete && !settled?.lostCount && !settled?.canceled)
+    if (isComplete && !settled?.lostCount && !settled?.isRenewalRefused)
       return groups.settingsOf(group)?.leaseMs;
     // Kafka's protocol cannot say that a lease continues without being renewed.
-    const message = settled?.canceled
-      ? `The lease is not renewed, because the record at offset ${settled.canceled[0]} was canceled`
+    const message = settled?.isRenewalRefused
+      ? `The lease is not renewed, because the record at offset ${settled.canceled?.[0]} was canceled`
       : "The member does not hold all of these records: their lease has expired, or they were acknowledged already";
     throw new KafkaError("INVALID_RECORD_STATE", "FENCED", message);
   },

@@ -194,6 +194,16 @@ export class GroupData {
     return this.counters.holds?.isHeld(offset, deliveryId) === true;
   }
 
+  /**
+   * A request to cancel a record keeps the lease of its delivery from being renewed. With one attempt, that must wait until the
+   * other records are settled, because the expiry would make them dead letters.
+   */
+  isRenewable(deliveryId: number): boolean {
+    const count = this.cancelRequests.countIn(deliveryId);
+    if (count === 0) return true;
+    return this.settings.attemptsMax === 1 && count < (this.leases.get(deliveryId)?.inFlight ?? 0);
+  }
+
   /** Updates the picker's indexes after a change of the record. */
   index(record: OpenRecord): void {
     if (record.within !== undefined) this.lanes.update(record.within);

@@ -25,7 +25,7 @@ export function endLeases(data: GroupData): void {
     const mayRepeat = data.settings.attemptsMax > 1;
     const areSuspects = data.hasQueueRules && !countsExpiry && mayRepeat;
     // The member was not allowed to renew this lease, so its expiry says nothing about the other records.
-    const isExcused = mayRepeat && data.cancelRequests.hasAnyIn(id);
+    const isExcused = mayRepeat && data.cancelRequests.countIn(id) > 0;
     for (const record of isExcused ? [] : records) {
       if (areSuspects) data.suspects.expired(record);
       else data.suspects.clear(record);

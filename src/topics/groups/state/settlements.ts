@@ -50,7 +50,7 @@ function settleAll(
     cancelRequests.size > 0 ? new Set(cancelRequests.offsetsIn(settlements)) : undefined;
   for (const settlement of settlements) {
     const { deliveryId, outcome } = settlement;
-    if (outcome === OUTCOME_RENEWED && !cancelRequests.hasAnyIn(deliveryId))
+    if (outcome === OUTCOME_RENEWED && data.isRenewable(deliveryId))
       data.leases.renew(deliveryId, data.counters.nowMs + data.settings.leaseMs);
     if (outcome === OUTCOME_DONE) finishAll(data, settlement, lost);
     else {
@@ -126,7 +126,8 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
   if (record === undefined || record.deliveryId !== deliveryId) return false;
   const isHeld = record.status === IN_FLIGHT;
   // A member that does not know cancellations stops its work if a renewal is refused.
-  if (outcome === OUTCOME_RENEWED) return isHeld && !data.cancelRequests.has(record);
+  if (outcome === OUTCOME_RENEWED)
+    return isHeld && (!data.cancelRequests.has(record) || data.isRenewable(deliveryId));
   if (data.isInTransaction(record)) return false;
   if (cancelIfRequested(data, record)) return true;
   const first = record.within?.open[0];
