@@ -1,6 +1,7 @@
 import { type Fields, type HttpStream, reply } from "../http/stream.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { isPublic } from "../service/access/rules.ts";
+import { acceptedCompression } from "./calls/response-compression.ts";
 import type { HoldPage } from "./pages.ts";
 
 /**
@@ -76,7 +77,7 @@ async function answer(
   hold: HoldPage,
   cors: Fields | undefined,
 ): Promise<void> {
-  const isZipped = /\bgzip\b/.test(`${stream.headers["accept-encoding"]}`);
+  const isZipped = acceptedCompression(stream.headers, ["gzip"]) !== undefined;
   const { bytes, tag } = await encoded(path, file, isZipped);
   const fields = {
     ...cors,

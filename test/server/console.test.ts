@@ -18,7 +18,7 @@ test("a browser gets the console at /, and everybody else a text", async (t) => 
   );
   const names = [...(await page.text()).matchAll(/(?:src|href)="(console\/[^"]+)"/g)];
   assert.deepEqual(names.map(([, name]) => name).sort(), ["console/app.css", "console/app.js"]);
-  for (const coding of ["gzip", "identity"]) {
+  for (const coding of ["gzip", "identity", "gzip;q=0"]) {
     const script = await get("/console/app.js", { "accept-encoding": coding });
     assert.equal(script.headers.get("content-encoding"), coding === "gzip" ? coding : null);
     assert.equal(await script.text(), FILES["app.js"]);

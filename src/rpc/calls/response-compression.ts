@@ -49,7 +49,7 @@ export class ResponseCompression {
   ): Promise<Uint8Array> | undefined {
     if (body.length < COMPRESSED_BYTES_MIN || "content-encoding" in fields) return undefined;
     fields["vary"] = "vary" in fields ? `${fields["vary"]}, Accept-Encoding` : "Accept-Encoding";
-    const name = acceptedCompression(fieldText(call.headers, "accept-encoding") ?? "");
+    const name = acceptedCompression(call.headers, COMPRESSION_NAMES);
     if (name === undefined || this.#waitingBytes + body.length > WAITING_BYTES_MAX)
       return undefined;
     const isJson = `${fields["content-type"]}`.startsWith("application/json");
@@ -96,16 +96,18 @@ export class ResponseCompression {
   }
 }
 
-/** The compression to which the header gives the highest weight (RFC 9110, section 12.5.3). Ties go to gzip. */
-function acceptedCompression(header: string): CompressionName | undefined {
+/** The offered compression to which `Accept-Encoding` gives the highest weight (RFC 9110, section 12.5.3). Ties go to the first. */
+export function acceptedCompression(
+  headers: HttpHeaders,
+  offered: readonly CompressionName[],
+): CompressionName | undefined {
+  const header = fieldText(headers, "accept-encoding") ?? "";
   const weights = new Map<string, number>();
   for (const item of header.toLowerCase().split(",")) {
     const [name = "", weight = "q=1"] = item.split(";").map((part) => part.trim());
     weights.set(name, weight.startsWith("q=") ? Number(weight.slice(2)) || 0 : 0);
   }
   const weightOf = (name: string) => weights.get(name) ?? weights.get("*") ?? 0;
-  const best = COMPRESSION_NAMES.reduce((one, other) =>
-    weightOf(other) > weightOf(one) ? other : one,
-  );
+  const best = offered.reduce((one, other) => (weightOf(other) > weightOf(one) ? other : one));
   return weightOf(best) > 0 && weightOf(best) >= weightOf("identity") ? best : undefined;
 }
