@@ -634,7 +634,7 @@ async function agesOf(
   nowUs: number,
 ): Promise<GroupAges> {
   const { name, state } = group;
-  const { status } = await handle.groups.get(name);
+  const status = await handle.groups.progressOf(name);
   const { lagRecords, oldestOpenOffset, oldestOpenTimeUs = nowUs } = status;
   const secondsSince = (timeUs: number) => Math.max(0, nowUs - timeUs) / 1e6;
   const oldestOpen = secondsSince(oldestOpenTimeUs);

@@ -34,6 +34,7 @@ import type {
   GroupProgress,
   MemberCall,
   PartitionGroups,
+  QuotaLimit,
   ReceiveCall,
   Received,
   ReceiveResult,
@@ -74,6 +75,8 @@ import { POSTPONED_MS_MIN } from "./retry-rules.ts";
 import type { GroupState, Halt, HeldRecords, Settled } from "./state.ts";
 import type { Group } from "./table.ts";
 import { Ticker } from "./ticker.ts";
+
+type Progress = Omit<GroupProgress, "jobCounts" | "reachedQuota">;
 
 const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: undefined };
 
@@ -262,6 +265,13 @@ export class GroupsHandle implements PartitionGroups {
 
   async get(name: string): Promise<GroupInfo> {
     return await this.#describe(this.#led.group(name));
+  }
+
+  /** Leaves out the figures for which the backlog must be read: the counts of jobs, and the limit that holds them back. */
+  async progressOf(name: string): Promise<Progress> {
+    const group = this.#led.group(name);
+    await this.counterOf(name, group.state).refresh();
+    return await this.#progress(group);
   }
 
   /** Whether this leader has stopped delivering to the consumer group because an invariant is broken. */
@@ -768,15 +778,32 @@ export class GroupsHandle implements PartitionGroups {
       ? await readUpcoming(this.#led, state)
       : undefined;
     await counter.refresh(needsLaneCounts(state, this.#led.nowMs));
+    const lag = lagOf(state, this.#led.replica.state);
+    const jobCounts = countJobs(state, lag, counter, upcoming, this.#led.nowMs);
+    const [progress, reachedQuota] = await Promise.all([
+      this.#progress(group),
+      this.#reachedQuota(group),
+    ]);
+    const status = { ...progress, jobCounts, reachedQuota };
+    return { name, createTimeUs, settings, effectiveSettings: state.settings, status };
+  }
+
+  /** Returns the limit that holds back jobs which could otherwise start. */
+  async #reachedQuota({ name, settings, state }: Group): Promise<QuotaLimit | undefined> {
+    if (!hasQuota(settings) || !this.#led.isLed || !this.#led.isCurrent(name, state))
+      return undefined;
+    const limit = this.#dispatcherOf(name).quota.reachedLimit(state);
+    return limit === undefined || (await waitMsOf(this.#led, state)) === 0 ? undefined : limit;
+  }
+
+  async #progress(group: Group): Promise<Progress> {
+    const { name, state } = group;
     const topic = this.#led.replica.state;
     const oldest = topic.skipHidden(oldestOpenOf(state), "originals");
     const halt = this.haltOf(group);
-    const lag = lagOf(state, topic);
-    const isLimited = hasQuota(settings) && this.#led.isLed && this.#led.isCurrent(name, state);
     const progress = {
       position: state.position,
-      ...lag,
-      jobCounts: countJobs(state, lag, counter, upcoming, this.#led.nowMs),
+      ...lagOf(state, topic),
       delayedRecords: topic.delays.waiting.count,
       oldestOpenOffset: oldest,
       inFlightRecords: state.inFlight,
@@ -790,7 +817,6 @@ export class GroupsHandle implements PartitionGroups {
       heldBackRecords: this.#led.replica.state.heldBackRecords,
       isFailed: this.isFailed(name),
       halt,
-      reachedQuota: isLimited ? this.#dispatcherOf(name).quota.reachedLimit(state) : undefined,
       blockingOffset: blockingOffsetOf(state, halt),
     };
     const hasOpen = oldest < topic.stableOffset || topic.countDeliverable(oldest) > 0;
@@ -798,12 +824,7 @@ export class GroupsHandle implements PartitionGroups {
     const { blockingOffset } = progress;
     const blockingJob =
       blockingOffset === undefined ? undefined : await identityAt(this.#led, blockingOffset);
-    const status: GroupProgress = {
-      ...progress,
-      oldestOpenTimeUs,
-      ...(blockingJob && { blockingJob }),
-    };
-    return { name, createTimeUs, settings, effectiveSettings: state.settings, status };
+    return { ...progress, oldestOpenTimeUs, ...(blockingJob && { blockingJob }) };
   }
 
   /** Returns undefined for a corrupt record, so that the status can still show that it blocks the consumer group. */

@@ -137,7 +137,7 @@ export class Quota {
     });
   }
 
-  /** Returns the limit that holds back jobs which could otherwise start. */
+  /** Returns the limit that has no room for the undelivered jobs. They may be waiting for their keys too. */
   reachedLimit(state: GroupState): QuotaLimit | undefined {
     const { nowMs, replica } = this.#groups;
     const [dueRetry] = state.timers.due(nowMs);

@@ -5,7 +5,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { LEVELS } from "../../../src/base/features.ts";
+import { TopicMetrics } from "../../../src/cluster/status/metrics.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
+import { BacklogMemory } from "../../../src/topics/groups/backlog-memory.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -178,4 +180,15 @@ test("the records behind failed ones leave room for other keys, and keep their o
     done,
     Array.from({ length: 400 }, (_, at) => at),
   );
+});
+
+test("a scrape does not read the backlog behind a retry", async (t) => {
+  const { append, clock, life, receive, settle } = await startQueue(t);
+  await append("a");
+  await settle(await receive(), OUTCOME_RELEASED, 60_000);
+  await append(`b${"a".repeat(500)}`);
+  const reads = t.mock.method(BacklogMemory.prototype, "inTurn");
+  new TopicMetrics(() => life.node, ["t"], 0, clock).read();
+  await clock.advance(20);
+  assert.equal(reads.mock.callCount(), 1, "the first job tells the waiting time");
 });

@@ -7,7 +7,7 @@ import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
 import { levelOfGroups } from "../../../src/topics/groups/levels.ts";
 import { checkDivisible } from "../../../src/topics/groups/quota.ts";
 import { GroupTable, NO_CLOCK } from "../../../src/topics/groups/table.ts";
@@ -71,6 +71,23 @@ test("a long period is not reported as reached while a job could start", async (
   assert.equal((await groups.get("g")).status.reachedQuota, "rateMax");
   await clock.advance(11_000);
   assert.equal((await groups.get("g")).status.reachedQuota, undefined);
+});
+
+test("a limit is not reported as reached while all jobs wait for their keys", async (t) => {
+  for (const [settings, limit] of [
+    [DAILY, "rateMax"],
+    [{ concurrencyMax: 1 }, "concurrencyMax"],
+  ] as const) {
+    const { append, groups, receive, settle } = await startQueue(t, settings);
+    const reached = async () => (await groups.get("g")).status.reachedQuota;
+    await append("aaa");
+    const running = await receive();
+    assert.equal(await reached(), undefined);
+    if (limit === "rateMax") await settle(running, OUTCOME_RELEASED, HOUR_MS);
+    assert.equal(await reached(), undefined);
+    await append("b");
+    assert.equal(await reached(), limit);
+  }
 });
 
 test("a restored group counts its period from the restore, and needs feature level 21", () => {

@@ -238,6 +238,8 @@ class History {
       assert.ok(waitMs >= minMs && waitMs <= maxMs, `${waitMs} ms, expected ${minMs} to ${maxMs}`);
     };
     checkWait(activity.waitMs);
+    if (startable.length === 0 && !model.isPaused)
+      assert.equal(info.status.reachedQuota, undefined);
     assert.equal(activity.workerCount, workers);
     assert.deepEqual({ ...activity.outcomes }, { ...model.outcomes, expired: 0 });
     const { lagRecords, asideRecords, delayedRecords, jobCounts } = info.status;
