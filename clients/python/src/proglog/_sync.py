@@ -329,7 +329,8 @@ class Topic(TopicHandle[V]):
         """Append records in order, taking them as fast as the server can store them.
 
         The call is not atomic: if it fails, the error has `appended_count`. If the iteration
-        raises an exception, the records before it are appended first.
+        raises an exception, the records before it are appended first. A partitioned topic keeps
+        the order only within each key, unless `partition` is given.
         """
         check_iterable(records)
         partition, bulk, offer = to_partition(partition), Bulk(), self._appender.offer

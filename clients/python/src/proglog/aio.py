@@ -329,7 +329,7 @@ class Topic(TopicHandle[V]):
         *,
         partition: int | None = None,
     ) -> AppendedAll:
-        """Append records in order, taking them as fast as the server can store them."""
+        """Append records as fast as the server stores them, in order within each partition."""
         check_iterable(records)
         partition, bulk, offer = to_partition(partition), Bulk(), self._appender.offer
         convert: Callable[[Any], NewRecord] = self.record if self._codec else to_record
