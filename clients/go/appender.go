@@ -330,7 +330,7 @@ func (a *appender) place(e *entry) (int, *Error) {
 	}
 	if a.turnLength.left <= 0 {
 		a.turn++
-		a.turnLength.begin(layout.count, time.Now())
+		a.turnLength.begin(layout, time.Now())
 	}
 	a.turnLength.countRecord()
 	for range layout.count {

@@ -18,17 +18,18 @@ const (
 )
 
 // turnLength decides how many records without a key one partition takes before the next one has its turn. A queue's
-// limits are divided among its partitions, so every bulk must be spread evenly. Turns therefore begin with single
-// records, and grow with the rate of appends, so that a fast producer still sends large batches.
+// limits are divided among its partitions, so every bulk must be spread evenly. Its turns therefore begin with single
+// records, and grow with the rate of appends, so that a fast producer still sends large batches. In other topics,
+// a turn lasts for a batch.
 type turnLength struct {
 	left, recent float64
 	at           time.Time
 }
 
-func (t *turnLength) begin(partitionCount int, now time.Time) {
+func (t *turnLength) begin(l *layout, now time.Time) {
 	t.recent, t.at = t.recent*math.Exp2(-now.Sub(t.at).Seconds()), now
 	t.left = t.recent * turnPart
-	if partitionCount > spreadPartitionsMax {
+	if !l.mayHaveGroups || l.count > spreadPartitionsMax {
 		t.left = math.Inf(1)
 	}
 }
@@ -43,6 +44,8 @@ type layout struct {
 	topicID uint64
 	count   int
 	isByKey bool
+	// mayHaveGroups is true if the topic may be a queue.
+	mayHaveGroups bool
 }
 
 // layoutOf reads the metadata of the error PARTITION_REQUIRED. It returns nil for any other error.
@@ -55,7 +58,7 @@ func layoutOf(err *Error) *layout {
 	if count < 2 || count > partitionsMax {
 		return nil
 	}
-	return &layout{id, count, err.Metadata["partitioning"] != "client"}
+	return &layout{id, count, err.Metadata["partitioning"] != "client", err.Metadata["mayHaveGroups"] != ""}
 }
 
 // hasGrown reports whether a request was refused because partitions have been added since its topic had that ID.

@@ -4,6 +4,8 @@ export interface PartitionLayout {
   readonly partitionCount: number;
   /** The hash of a key determines its partition. Otherwise clients choose. */
   readonly isByKey: boolean;
+  /** The topic may be a queue, whose limits are divided among its partitions. */
+  readonly mayHaveGroups?: true;
 }
 
 /** @param metadata of the error PARTITION_REQUIRED */
@@ -12,5 +14,6 @@ export function layoutOf(metadata: Readonly<Record<string, string>>): PartitionL
     topicId: Number(metadata["topicId"]),
     partitionCount: Number(metadata["partitionCount"]),
     isByKey: metadata["partitioning"] !== "client",
+    ...(metadata["mayHaveGroups"] && { mayHaveGroups: true }),
   };
 }

@@ -3,7 +3,7 @@ import { bytesEqual } from "../base/bytes.ts";
 import { isContainable, ProglogError } from "../base/errors.ts";
 import { LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
-import { countTopics } from "../base/partitions.ts";
+import { countTopics, partitionName } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
 import { withDeadline } from "../base/wait.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
@@ -117,6 +117,17 @@ export class NodeView implements ClusterView {
 
   partitioned(name: string): PartitionedTopic | undefined {
     return this.#node.catalogue.state.partitioned(name);
+  }
+
+  mayHaveGroups({ name, partitionCount }: PartitionedTopic): boolean {
+    const { catalogue, replicas } = this.#node;
+    for (let index = 0; index < partitionCount; index += 1) {
+      const entry = catalogue.state.get(partitionName(name, index));
+      const replica = entry && replicas.get(entry.id);
+      // A follower may not know of a group that was just created.
+      if (replica?.raft.isLeaderReady) return !replica.machine.state.groups.isEmpty;
+    }
+    return true;
   }
 
   createTimeUsOf(topicId: number): number | undefined {

@@ -25,6 +25,7 @@ import {
   mayHaveGrown,
   PartitionRouter,
   toPartition,
+  withGroupHint,
 } from "./routing/partition-router.ts";
 
 /** The memory of a request for one of many partitions, and of its decoded response. */
@@ -228,8 +229,8 @@ export class Service {
       return await this.#routeIn(topic, call, target);
     } catch (thrown) {
       const isKnown = node.view.partitioned(target.topic)?.id === topic?.id;
-      if (isKnown || !mayBeMisrouted(thrown)) throw thrown;
-      return await this.#route(call, target);
+      if (!isKnown && mayBeMisrouted(thrown)) return await this.#route(call, target);
+      throw topic === undefined ? thrown : withGroupHint(thrown, topic, node.view);
     }
   }
 

@@ -65,10 +65,10 @@ for (const count of [4, 80]) {
   });
 }
 
-test("produce spreads records without a key in turn, or by their IDs", async () => {
+test("produce spreads records without a key by batch, or by their IDs", async () => {
   await run("topic create spread --partitions 3");
   await run("produce spread --batch-records 2", "0\n1\n2\n3\n4\n5\n");
-  assert.deepEqual((await valuesOf("spread", 3)).map(String).sort(), ["0,3", "1,4", "2,5"]);
+  assert.deepEqual((await valuesOf("spread", 3)).map(String).sort(), ["0,1", "2,3", "4,5"]);
 
   await run("topic create ids --partitions 3");
   await run("produce ids --id x", "a\nb\nc\nd\n");

@@ -107,7 +107,7 @@ test("appends go to the partition of their key or ID once, also when responses a
   assert.equal((await topic.appendAll(identified)).duplicateCount, 8);
 });
 
-test("records without a key are spread evenly, and close waits for all partitions", async () => {
+test("records without a key are spread by batch, and close waits for all partitions", async () => {
   await create("spread", 3);
   const client = connect(server.address);
   const topic = client.topic("spread");
@@ -115,9 +115,10 @@ test("records without a key are spread evenly, and close waits for all partition
   const used: unknown[] = [];
   for (const _ of range(3)) {
     const [one, other] = await Promise.all([topic.append("a"), topic.append("b")]);
-    used.push(one.partition, other.partition);
+    assert.equal(one.partition, other.partition);
+    used.push(one.partition);
   }
-  assert.deepEqual(used.sort(), [0, 0, 1, 1, 2, 2]);
+  assert.deepEqual(used.sort(), [0, 1, 2]);
   let doneCount = 0;
   for (const record of numbered(10)) void topic.append(record).then(() => (doneCount += 1));
   await client.close();

@@ -70,6 +70,10 @@ export class FakeCluster implements ClusterView {
     return undefined;
   }
 
+  mayHaveGroups(): boolean {
+    return false;
+  }
+
   partitioned(): undefined {
     return undefined;
   }

@@ -5,5 +5,6 @@ export function layoutOf(metadata) {
         topicId: Number(metadata["topicId"]),
         partitionCount: Number(metadata["partitionCount"]),
         isByKey: metadata["partitioning"] !== "client",
+        ...(metadata["mayHaveGroups"] && { mayHaveGroups: true }),
     };
 }

@@ -237,7 +237,7 @@ export class TopicWriter {
       const stateOf = (at: number) =>
         this.#retrying.has(elementAt(spread, at)) ? "failing" : "idle";
       this.#turn = nextTurn(this.#turn, spread.length, stateOf);
-      this.#turnLength.begin(layout.partitionCount, clock.monotonicMs());
+      this.#turnLength.begin(layout, clock.monotonicMs());
     }
     this.#turnLength.countRecord();
     return elementAt(spread, this.#turn);

@@ -98,6 +98,17 @@ export function mayBeMisrouted(thrown: unknown): boolean {
   return reasons.some((reason) => hasReason(thrown, reason));
 }
 
+/** PARTITION_REQUIRED tells a producer the layout. This adds whether it should spread small bulks (ADR 27). */
+export function withGroupHint(
+  thrown: unknown,
+  topic: PartitionedTopic,
+  view: ClusterView,
+): unknown {
+  if (!hasReason(thrown, "PARTITION_REQUIRED") || !view.mayHaveGroups(topic)) return thrown;
+  const metadata = { ...thrown.metadata, mayHaveGroups: "true" };
+  return new ProglogError(thrown.reason, thrown.message, { metadata });
+}
+
 /** Refuses the name of a partition for something that belongs to the whole topic. @throws FIELD_INVALID */
 export function checkWholeTopic(name: string): void {
   const named = parsePartitionName(name);

@@ -8,7 +8,7 @@ import { TurnLength } from "../../../src/client-core/append/partition-chooser.ts
 function turnsOf(length: TurnLength, count: number, partitionCount: number, nowMs = 0): number[] {
   const turns: number[] = [];
   for (let left = count; left > 0; ) {
-    length.begin(partitionCount, nowMs);
+    length.begin({ partitionCount, mayHaveGroups: true }, nowMs);
     const before = left;
     do length.countRecord();
     while (--left > 0 && !length.isOver);

@@ -292,8 +292,8 @@ class Appender:
         """Select the next partition that works, and return how many records without a key it takes.
 
         A queue's limits are divided among its partitions, so every bulk must be spread evenly.
-        Turns therefore begin with single records, and grow with the rate of appends, so that a fast
-        producer still sends large batches.
+        Its turns therefore begin with single records, and grow with the rate of appends, so that a
+        fast producer still sends large batches. In other topics, a turn lasts for a batch.
         """
         for _ in range(layout.count + 1):
             self._turn = (self._turn + 1) % layout.count
@@ -303,7 +303,7 @@ class Appender:
         now = monotonic()
         self._recent_count *= 0.5 ** (now - self._recent_at)
         self._recent_at = now
-        is_spread = layout.count <= _SPREAD_PARTITIONS_MAX
+        is_spread = layout.may_have_groups and layout.count <= _SPREAD_PARTITIONS_MAX
         return self._recent_count * _TURN_PART if is_spread else math.inf
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeVar
 
 from ._errors import LogError
@@ -25,6 +25,7 @@ class Layout:
     topic_id: int = 0
     count: int = 1
     is_by_key: bool = True
+    may_have_groups: bool = field(default=False, compare=False)
 
     @classmethod
     def of(cls, topic: str, error: LogError) -> Layout:
@@ -33,7 +34,8 @@ class Layout:
             raise error
         fields = error.metadata
         is_by_key = fields.get("partitioning") != "client"
-        return cls(topic, int(fields["topicId"]), int(fields["partitionCount"]), is_by_key)
+        topic_id, count = int(fields["topicId"]), int(fields["partitionCount"])
+        return cls(topic, topic_id, count, is_by_key, "mayHaveGroups" in fields)
 
     def name(self, partition: int) -> str:
         return self.topic if self.count == 1 else partition_name(self.topic, partition)

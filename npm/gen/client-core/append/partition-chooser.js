@@ -7,8 +7,8 @@ const HALF_LIFE_MS = 1_000;
 const SPREAD_PARTITIONS_MAX = 32;
 /**
  * Decides how many records without a key one partition takes before the next one has its turn. A queue's limits are
- * divided among its partitions (ADR 27), so every bulk must be spread evenly. Turns therefore begin with single records, and
- * grow with the rate of appends, so that a fast producer still sends large batches.
+ * divided among its partitions (ADR 27), so every bulk must be spread evenly. Its turns therefore begin with single records, and
+ * grow with the rate of appends, so that a fast producer still sends large batches. In other topics, a turn lasts for a batch.
  */
 export class TurnLength {
     #recentCount = 0;
@@ -17,10 +17,10 @@ export class TurnLength {
     get isOver() {
         return this.#leftCount <= 0;
     }
-    begin(partitionCount, nowMs) {
+    begin(layout, nowMs) {
         this.#recentCount /= 2 ** (Math.max(0, nowMs - this.#atMs) / HALF_LIFE_MS);
         this.#atMs = nowMs;
-        const isSpread = partitionCount <= SPREAD_PARTITIONS_MAX;
+        const isSpread = layout.mayHaveGroups && layout.partitionCount <= SPREAD_PARTITIONS_MAX;
         this.#leftCount = isSpread ? this.#recentCount * TURN_PART : Number.POSITIVE_INFINITY;
     }
     countRecord() {
@@ -61,7 +61,7 @@ export class PartitionChooser {
         let [recordsLeft, bytesLeft] = [0, 0];
         const inTurn = ({ bytes }) => {
             if (recordsLeft === 0 || bytesLeft < bytes.length || this.#length.isOver) {
-                this.#length.begin(layout.partitionCount, nowMs);
+                this.#length.begin(layout, nowMs);
                 this.#turn = nextTurn(this.#turn, layout.partitionCount, stateOf);
                 [recordsLeft, bytesLeft] = [BATCH_RECORDS_MAX, BATCH_BYTES_MAX];
             }

@@ -205,6 +205,7 @@ export const PARTITIONS: readonly Scenario[] = [
     (op): Scenario => ({
       name: `one ${op} of records without a key reaches every partition`,
       topic: { partitions: COUNT },
+      group: {},
       steps: [
         { op, records: numbered("job", 30) },
         ...[0, 1, 2].map((partition) => ({
