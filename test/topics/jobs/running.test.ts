@@ -130,6 +130,23 @@ test("a member that ignores the request loses the job with its lease, and no att
   await queue.stop();
 });
 
+test("cancellations in its deliveries do not hide a job that crashes its worker", async () => {
+  const queue = await Queue.start({ leaseMs: LEASE_MS });
+  await queue.append("crashing");
+  for (const key of "ab") {
+    const other = await queue.append(key);
+    assert.deepEqual(await next(queue), ["0 #1", `${other} #1`]);
+    await queue.cancelRunning(other);
+    await queue.clock.advance(2 * LEASE_MS);
+  }
+  for (const attempt of [1, 2, 3]) {
+    assert.deepEqual(await next(queue), [`0 #${attempt}`]);
+    await queue.clock.advance(2 * LEASE_MS);
+  }
+  assert.deepEqual(await queue.states(0, 1, 2), ["dead-letter", "canceled", "canceled"]);
+  await queue.stop();
+});
+
 test("with one attempt, the lease is renewed until the other jobs are settled", async () => {
   const queue = await Queue.start({ leaseMs: LEASE_MS, attemptsMax: 1 });
   for (const key of "ab") await queue.append(key);

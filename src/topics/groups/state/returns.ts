@@ -24,23 +24,25 @@ export function endLeases(data: GroupData): void {
     // With one attempt, a record that may have been processed is never delivered again.
     const mayRepeat = data.settings.attemptsMax > 1;
     const areSuspects = data.hasQueueRules && !countsExpiry && mayRepeat;
-    // The member was not allowed to renew this lease, so its expiry says nothing about the other records.
+    // The member was not allowed to renew this lease, so its expiry costs the other records no attempt.
+    // They still become suspects, because one of them may have crashed the member.
     const isExcused = mayRepeat && data.cancelRequests.countIn(id) > 0;
-    for (const record of isExcused ? [] : records) {
+    for (const record of records) {
       if (areSuspects) data.suspects.expired(record);
       else data.suspects.clear(record);
     }
     for (const record of records) {
       // It may have come back already, together with an earlier record of its lane.
       if (record.status !== IN_FLIGHT || cancelIfRequested(data, record)) continue;
-      if (isExcused) {
-        takeBack(data, record, decideRetry(data, record, RELEASE));
-        continue;
-      }
-      data.outcomes.expired += 1;
       const decision = areSuspects
         ? decideSuspectRetry(data, record, data.suspects.of(record))
         : decideRetry(data, record, LEASE_EXPIRY);
+      if (isExcused) {
+        const { delayMs } = decision;
+        takeBack(data, record, decideRetry(data, record, { ...RELEASE, delayMs }));
+        continue;
+      }
+      data.outcomes.expired += 1;
       takeBack(data, record, decision);
     }
   });
