@@ -38,10 +38,13 @@ export function hasBlockers(group: GroupState, nowMs: number): boolean {
 
 /** Counts the jobs from the position on by lane, except the canceled ones. */
 function countUpcoming(group: GroupState, upcoming: Upcoming | undefined): Map<Lane, number> {
-  const counts = new Map<Lane, number>();
-  for (const { offset, lane } of upcoming?.jobs ?? []) {
-    if (lane !== 0 && offset >= group.position && !isCanceled(group, offset))
-      counts.set(lane, (counts.get(lane) ?? 0) + 1);
+  const counts = new Map(upcoming?.byLane);
+  if (upcoming === undefined || counts.size === 0) return counts;
+  for (const [offset, { lane, dueMs }] of group.jobs.deferred) {
+    if (dueMs !== undefined || offset < group.position || offset >= upcoming.end) continue;
+    const count = counts.get(lane) ?? 0;
+    if (count > 1) counts.set(lane, count - 1);
+    else counts.delete(lane);
   }
   return counts;
 }
@@ -94,7 +97,8 @@ export function countJobs(
   }
   const running = group.inFlight;
   const others = Math.max(0, lagRecords - running - retrying);
-  const blockedMax = Math.min(blockedRecords + (upcoming?.jobs.length ?? 0), others);
+  const upcomingCount = [...byLane.values()].reduce((sum, count) => sum + count, 0);
+  const blockedMax = Math.min(blockedRecords + upcomingCount, others);
   const blockedByDeadLetter = Math.min(blocked["dead-letter"], blockedMax);
   const blockedByRetry = Math.min(blocked.retrying, blockedMax - blockedByDeadLetter);
   return {
@@ -107,6 +111,7 @@ export function countJobs(
     isEstimated:
       (needsLanes && !counter.areLanesCurrent) ||
       group.packed.pendingCount > 0 ||
+      (upcomingCount > 0 && upcoming?.revision !== group.revision) ||
       upcoming?.isComplete === false,
   };
 }

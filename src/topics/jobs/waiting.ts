@@ -15,15 +15,21 @@ import { isCanceled, isUndelivered } from "./progress.ts";
 /** The limits of one scan. */
 const RECORDS_MAX = 10_000;
 const BYTES_MAX = MIB;
-/** A search for the oldest job remembers at most this many lanes for the next one. */
+/** A scan remembers at most this many lanes for the next one. */
 const REMEMBERED_LANES_MAX = 1_000;
 
-/** The first jobs from the position on. */
+/** The jobs from the position to `end`, including canceled ones, at one revision of the state. */
 export interface Upcoming {
-  readonly jobs: readonly { readonly offset: number; readonly lane: Lane }[];
+  readonly revision: number;
+  readonly end: number;
+  /** It has only the lanes that can be blocked without another delivery. */
+  readonly byLane: ReadonlyMap<Lane, number>;
   /** There are no others. */
   readonly isComplete: boolean;
 }
+
+/** As long as the revision is the same, a count continues where the last one has ended. */
+const upcomingOf = new WeakMap<GroupState, Upcoming>();
 
 /** All jobs in [from, end) belong to these lanes. */
 interface Searched {
@@ -69,13 +75,27 @@ async function scan(
 }
 
 export async function readUpcoming(groups: LedGroups, state: GroupState): Promise<Upcoming> {
-  const { stableOffset } = groups.replica.state;
-  const jobs: { offset: number; lane: Lane }[] = [];
-  const end = await scan(groups, state, [state.position, stableOffset], (offset, lane) => {
-    jobs.push({ offset, lane });
+  const { stableOffset, compaction } = groups.replica.state;
+  const { revision, position, lanes } = state;
+  const last = upcomingOf.get(state);
+  const continues = last?.revision === revision && compaction.endOffset <= position;
+  const byLane = new Map(continues ? last.byLane : []);
+  const range = [continues ? last.end : position, stableOffset] as const;
+  const end = await scan(groups, state, range, (_, lane) => {
+    const count = byLane.get(lane);
+    if (count !== undefined) byLane.set(lane, count + 1);
+    else if (lane !== 0 && (lanes.singles.find(lane) >= 0 || lanes.get(lane))) byLane.set(lane, 1);
     return false;
   });
-  return { jobs, isComplete: end >= stableOffset };
+  const upcoming = {
+    revision,
+    end: Math.max(position, Math.min(end, stableOffset)),
+    byLane,
+    isComplete: end >= stableOffset,
+  };
+  if (byLane.size <= REMEMBERED_LANES_MAX) upcomingOf.set(state, upcoming);
+  else upcomingOf.delete(state);
+  return upcoming;
 }
 
 /**

@@ -22,6 +22,7 @@ import type { GroupSettings } from "../../../src/topics/settings.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { integerFrom, makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
+import { settle } from "../delays/jobs.ts";
 import { CALLER, Queue } from "./queue.ts";
 import { type ModelJob, QueueModel } from "./status-model.ts";
 
@@ -362,6 +363,27 @@ test("behind a large backlog of a busy key, the waiting time is unknown until it
   await queue.clock.advance(5_000);
   assert.equal(await waitMsIn(queue), undefined);
   assert.equal(Math.round(((await waitMsIn(queue)) ?? 0) / 1_000), 5);
+  await queue.stop();
+});
+
+test("the count of a large blocked backlog continues with each call, until it is exact", async () => {
+  const queue = await Queue.start();
+  await queue.append("a");
+  await settle(queue.topic, "g", await queue.receive(1), {
+    outcome: OUTCOME_FAILED,
+    delayMs: 600_000,
+  });
+  const records = Array.from({ length: 1_000 }, () => keyed("a", ""));
+  for (let batch = 0; batch < 15; batch += 1) await queue.topic.produce({ records });
+  const counts = async () => {
+    const { queued, blockedByRetry, isEstimated } = (await queue.status()).jobCounts ?? {};
+    return [queued, blockedByRetry, isEstimated];
+  };
+  assert.equal((await counts())[2], true);
+  assert.deepEqual(await counts(), [0, 15_000, false]);
+  await queue.cancel(7);
+  for (const key of "ab") await queue.append(key);
+  assert.deepEqual(await counts(), [1, 15_000, false]);
   await queue.stop();
 });
 
