@@ -61,6 +61,7 @@ const UNITS = [
 ] as const;
 
 function lengthOf(ms: number): string {
+  if (ms === 86_400_000) return "1 day";
   const unit = ms === 0 ? undefined : UNITS.find(([unitMs]) => ms % unitMs === 0);
   return unit === undefined ? `${ms}` : `${number(ms / unit[0])} ${unit[1]}`;
 }

@@ -368,7 +368,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
   maxRate?: number | undefined;
 
   /**
-   * The period of `max_rate`, over which deliveries are spread evenly: 1 s to 24 h. The default
+   * The period of `max_rate`, over which deliveries are spread evenly: 1 s to 1 day. The default
    * is 1 s.
    *
    * @generated from field: google.protobuf.Duration rate_period = 16;
