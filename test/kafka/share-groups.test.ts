@@ -52,7 +52,9 @@ test("share groups", async (t) => {
       const { stdout } = await server.run(["group", "dead-letters", "Jobs", "Jobs"]);
       assert.match(`${stdout}`, /The Kafka consumer rejected the record/);
       await call("GroupService/RetryAside", { topic: "Jobs", group: "Jobs" });
-      assert.deepEqual(await second.fetch({ 1: "accept" }), ["3#1", "4#1"]);
+      // After the retry of offset 1, the first attempts have their turn.
+      assert.deepEqual(await second.fetch({ 1: "accept" }), ["4#1"]);
+      assert.deepEqual(await second.fetch(), ["3#1"]);
     },
   );
 
