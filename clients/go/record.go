@@ -230,7 +230,7 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 			r.NotBefore = time.UnixMicro(us)
 		case name == "original-offset":
 			r.OriginalOffset, _ = strconv.ParseInt(string(header.Value), 10, 64)
-			if us := content.GetOriginalAppendTimeUnixUs(); us > 0 {
+			if us := originalTimeUs(content.ProtoReflect().GetUnknown()); us > 0 {
 				r.originalTime = time.UnixMicro(us)
 			}
 		}
@@ -239,6 +239,24 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 		r.read = &remainder{nullHeaders, isKeyless}
 	}
 	return r
+}
+
+// originalTimeField is the undeclared field in which the copy of a delayed record has the append time of its original.
+const originalTimeField = 8
+
+// originalTimeUs returns the last such time in a record's unknown fields, or 0.
+func originalTimeUs(fields []byte) (us int64) {
+	for {
+		number, kind, size := protowire.ConsumeField(fields)
+		if size < 0 {
+			return us
+		}
+		if number == originalTimeField && kind == protowire.VarintType {
+			value, _ := protowire.ConsumeVarint(fields[protowire.SizeTag(number):])
+			us = int64(value)
+		}
+		fields = fields[size:]
+	}
 }
 
 func checkKeys(keys ...[]byte) *Error {

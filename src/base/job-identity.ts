@@ -1,3 +1,9 @@
+/**
+ * The tag of the append time that the copy of a delayed record gets from its original: field 8, a varint. The protos do not
+ * declare it, because a stored record may have an unknown field of that number and another type, which decoders would then fail on.
+ */
+export const ORIGINAL_TIME_TAG = 8 << 3;
+
 interface Header {
   readonly name: string;
   readonly value: Uint8Array;

@@ -1,5 +1,10 @@
 // Generated from src/base/job-identity.ts by "npm run generate". Do not edit.
 /**
+ * The tag of the append time that the copy of a delayed record gets from its original: field 8, a varint. The protos do not
+ * declare it, because a stored record may have an unknown field of that number and another type, which decoders would then fail on.
+ */
+export const ORIGINAL_TIME_TAG = 8 << 3;
+/**
  * Returns the identity of a job: `PARTITION-OFFSET`, with the offset that its append returned.
  * @param headers those of the job's record. A delayed job is delivered as a copy, whose header has that offset
  */

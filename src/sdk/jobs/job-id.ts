@@ -1,6 +1,5 @@
-import { printJobId } from "../../base/job-identity.ts";
+import { ORIGINAL_TIME_TAG, printJobId } from "../../base/job-identity.ts";
 import { numberIn } from "../../client-core/wire.ts";
-import { RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG } from "../../gen/fields.ts";
 import { invalid, toCount } from "../input.ts";
 import { REMAINDER, type Received } from "../values/values.ts";
 import type { JobRef } from "./types.ts";
@@ -39,9 +38,7 @@ export function jobId(job: JobRef): string {
 function originalTimeOf(job: object): number | undefined {
   const { originalOffset, [REMAINDER]: remainder } = job as Partial<Received>;
   if (originalOffset === undefined || remainder === undefined) return undefined;
-  return (
-    numberIn(remainder.otherFields, RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG) / 1_000 || undefined
-  );
+  return numberIn(remainder.otherFields, ORIGINAL_TIME_TAG) / 1_000 || undefined;
 }
 
 /** @throws {TypeError} */

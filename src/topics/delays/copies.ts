@@ -7,7 +7,7 @@
  *
  *     name   proglog-copy
  *     value  [offset of the original: varint][the original][header proglog-original-offset, in decimal digits]
- *            [field original_append_time_unix_us, unless it would exceed COPY_OVERHEAD_BYTES]
+ *            [field ORIGINAL_TIME_TAG, unless it would exceed COPY_OVERHEAD_BYTES]
  *
  * So it has no key, and neither reads by key nor conditions on keys can find it. What follows the varint is the record
  * that consumer groups deliver. No append can set a header that begins with `proglog-`.
@@ -30,12 +30,8 @@ import {
   type Varint,
   varintSize,
 } from "../../base/bytes.ts";
-import {
-  HEADER_NAME_TAG,
-  HEADER_VALUE_TAG,
-  RECORD_HEADERS_TAG,
-  RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG,
-} from "../../gen/fields.ts";
+import { ORIGINAL_TIME_TAG } from "../../base/job-identity.ts";
+import { HEADER_NAME_TAG, HEADER_VALUE_TAG, RECORD_HEADERS_TAG } from "../../gen/fields.ts";
 import { headerOf } from "../record.ts";
 import { COPY_OVERHEAD_BYTES, NOT_BEFORE_HEADER } from "../server-headers.ts";
 import { DUE_MS_MAX } from "./schedule.ts";
@@ -164,7 +160,6 @@ export function copyOf(original: Uint8Array, offset: number, appendTimeUs?: numb
   copy.u8(RECORD_HEADERS_TAG).varint(headerBytes);
   copy.raw(COPY_PREFIX).varint(valueBytes).varint(offset).raw(original);
   copy.u8(RECORD_HEADERS_TAG).sized(offsetHeader.bytes);
-  if (appendTimeUs !== undefined)
-    copy.u8(RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG).varint(appendTimeUs);
+  if (appendTimeUs !== undefined) copy.u8(ORIGINAL_TIME_TAG).varint(appendTimeUs);
   return copy.bytes;
 }

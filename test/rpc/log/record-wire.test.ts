@@ -196,3 +196,15 @@ test("recordOfValue() encodes as protobuf-es does", () => {
     assert.ok(bytesEqual(valueOfRecord(recordOfValue(value)), value));
   }
 });
+
+test("a field of any number and wire type is either refused, or readable by a decoder", () => {
+  const contents = { 0: [1], 1: Array(8).fill(255), 2: [3, 255, 255, 255], 5: Array(4).fill(255) };
+  for (let number = 1; number <= 15; number += 1) {
+    for (const [wireType, content] of Object.entries(contents)) {
+      const bytes = Uint8Array.of((number << 3) | Number(wireType), ...content);
+      const isAccepted = findRecordFault(bytes, 0, bytes.length) === undefined;
+      assert.ok(isAccepted || RecordSchema.fields.some((field) => field.number === number));
+      if (isAccepted) assert.doesNotThrow(() => fromBinary(RecordSchema, bytes), `field ${number}`);
+    }
+  }
+});

@@ -172,15 +172,14 @@ func (ReadDirection) EnumDescriptor() ([]byte, []int) {
 }
 
 type Record struct {
-	state                    protoimpl.MessageState `protogen:"open.v1"`
-	Key                      []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Value                    []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	Headers                  []*Header              `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
-	ClientTimeUnixUs         *int64                 `protobuf:"varint,4,opt,name=client_time_unix_us,json=clientTimeUnixUs,proto3,oneof" json:"client_time_unix_us,omitempty"`
-	Deletion                 bool                   `protobuf:"varint,5,opt,name=deletion,proto3" json:"deletion,omitempty"`
-	OriginalAppendTimeUnixUs *int64                 `protobuf:"varint,8,opt,name=original_append_time_unix_us,json=originalAppendTimeUnixUs,proto3,oneof" json:"original_append_time_unix_us,omitempty"`
-	unknownFields            protoimpl.UnknownFields
-	sizeCache                protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Key              []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value            []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	Headers          []*Header              `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
+	ClientTimeUnixUs *int64                 `protobuf:"varint,4,opt,name=client_time_unix_us,json=clientTimeUnixUs,proto3,oneof" json:"client_time_unix_us,omitempty"`
+	Deletion         bool                   `protobuf:"varint,5,opt,name=deletion,proto3" json:"deletion,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Record) Reset() {
@@ -246,13 +245,6 @@ func (x *Record) GetDeletion() bool {
 		return x.Deletion
 	}
 	return false
-}
-
-func (x *Record) GetOriginalAppendTimeUnixUs() int64 {
-	if x != nil && x.OriginalAppendTimeUnixUs != nil {
-		return *x.OriginalAppendTimeUnixUs
-	}
-	return 0
 }
 
 type Header struct {
@@ -440,16 +432,14 @@ var File_proglog_go_record_proto protoreflect.FileDescriptor
 const file_proglog_go_record_proto_rawDesc = "" +
 	"\n" +
 	"\x17proglog_go/record.proto\x12\n" +
-	"proglog_go\"\xac\x02\n" +
+	"proglog_go\"\xc6\x01\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12,\n" +
 	"\aheaders\x18\x03 \x03(\v2\x12.proglog_go.HeaderR\aheaders\x122\n" +
 	"\x13client_time_unix_us\x18\x04 \x01(\x03H\x00R\x10clientTimeUnixUs\x88\x01\x01\x12\x1a\n" +
-	"\bdeletion\x18\x05 \x01(\bR\bdeletion\x12C\n" +
-	"\x1coriginal_append_time_unix_us\x18\b \x01(\x03H\x01R\x18originalAppendTimeUnixUs\x88\x01\x01B\x16\n" +
-	"\x14_client_time_unix_usB\x1f\n" +
-	"\x1d_original_append_time_unix_us\"\\\n" +
+	"\bdeletion\x18\x05 \x01(\bR\bdeletionB\x16\n" +
+	"\x14_client_time_unix_us\"\\\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +

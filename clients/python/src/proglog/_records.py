@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
+from google.protobuf.unknown_fields import UnknownFieldSet
+
 from ._arguments import (
     Data,
     Duration,
@@ -23,6 +25,9 @@ from ._values import Codec, V
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
 
 _RESERVED_PREFIX = "proglog-"
+# The number and wire type of the undeclared field in which the copy of a delayed record has the
+# append time of its original.
+_ORIGINAL_TIME_FIELD = (8, 0)
 # Other clients show these among the headers of a record that they read.
 _SERVER_HEADERS = frozenset(
     _RESERVED_PREFIX + name for name in ("id", "not-before", "original-offset", "writer")
@@ -267,8 +272,14 @@ class Record(Generic[V]):
     @property
     def _appended_time(self) -> datetime:
         """The time that the append returned, if it is known, and otherwise `time`."""
-        micros = self._message.record.original_append_time_unix_us
-        return from_micros(micros) if micros and self.original_offset is not None else self.time
+        if self.original_offset is None:
+            return self.time
+        times = [
+            field.data
+            for field in UnknownFieldSet(self._message.record)
+            if (field.field_number, field.wire_type) == _ORIGINAL_TIME_FIELD
+        ]
+        return from_micros(times[-1]) if times else self.time
 
     @property
     def cursor(self) -> str:

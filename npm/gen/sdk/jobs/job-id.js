@@ -1,5 +1,5 @@
 // Generated from src/sdk/jobs/job-id.ts by "npm run generate". Do not edit.
-import { printJobId } from "../../base/job-identity.js";
+import { ORIGINAL_TIME_TAG, printJobId } from "../../base/job-identity.js";
 import { numberIn } from "../../client-core/wire.js";
 import { invalid, toCount } from "../input.js";
 import { REMAINDER } from "../values/values.js";
@@ -29,7 +29,7 @@ function originalTimeOf(job) {
     const { originalOffset, [REMAINDER]: remainder } = job;
     if (originalOffset === undefined || remainder === undefined)
         return undefined;
-    return (numberIn(remainder.otherFields, /* RECORD_ORIGINAL_APPEND_TIME_UNIX_US_TAG */ 0x40) / 1_000 || undefined);
+    return numberIn(remainder.otherFields, ORIGINAL_TIME_TAG) / 1_000 || undefined;
 }
 /** @throws {TypeError} */
 export function placeOf(job) {

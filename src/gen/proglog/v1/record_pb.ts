@@ -34,7 +34,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/record.proto.
  */
 export const file_proglog_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSLhAQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIEikKHG9yaWdpbmFsX2FwcGVuZF90aW1lX3VuaXhfdXMYCCABKANIAYgBAUIWChRfY2xpZW50X3RpbWVfdW5peF91c0IfCh1fb3JpZ2luYWxfYXBwZW5kX3RpbWVfdW5peF91cyJHCgZIZWFkZXISDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoDBIUCgdpc19udWxsGAMgASgISACIAQFCCgoIX2lzX251bGwiYQoOQ29uc3VtZWRSZWNvcmQSDgoGb2Zmc2V0GAEgASgEEhsKE2FwcGVuZF90aW1lX3VuaXhfdXMYAiABKAMSIgoGcmVjb3JkGAMgASgLMhIucHJvZ2xvZy52MS5SZWNvcmQiPgoKTGVhZGVySGludBIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIMCgR0ZXJtGAMgASgEKnwKCkR1cmFiaWxpdHkSGgoWRFVSQUJJTElUWV9VTlNQRUNJRklFRBAAEhkKFURVUkFCSUxJVFlfTk9UX1NZTkNFRBABEhkKFURVUkFCSUxJVFlfU1lOQ0VEX09ORRACEhwKGERVUkFCSUxJVFlfU1lOQ0VEX1FVT1JVTRADKnYKD1JlYWRDb25zaXN0ZW5jeRIgChxSRUFEX0NPTlNJU1RFTkNZX1VOU1BFQ0lGSUVEEAASIQodUkVBRF9DT05TSVNURU5DWV9MSU5FQVJJWkFCTEUQARIeChpSRUFEX0NPTlNJU1RFTkNZX0NPTU1JVFRFRBACKnEKDVJlYWREaXJlY3Rpb24SHgoaUkVBRF9ESVJFQ1RJT05fVU5TUEVDSUZJRUQQABIfChtSRUFEX0RJUkVDVElPTl9PTERFU1RfRklSU1QQARIfChtSRUFEX0RJUkVDVElPTl9ORVdFU1RfRklSU1QQAkICUAFiBnByb3RvMw");
+  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSKVAQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIQhYKFF9jbGllbnRfdGltZV91bml4X3VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCJhCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAQSGwoTYXBwZW5kX3RpbWVfdW5peF91cxgCIAEoAxIiCgZyZWNvcmQYAyABKAsyEi5wcm9nbG9nLnYxLlJlY29yZCI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z");
 
 /**
  * Record is one entry in a topic, as written by its producer.
@@ -43,7 +43,8 @@ export const file_proglog_v1_record: GenFile = /*@__PURE__*/
  * fields. Its size without the client time must not exceed the topic's `max_record_bytes`,
  * minus about 30 bytes that the server adds. Every field may be empty.
  *
- * Planned fields: 6 (encoding of `value`), 7 (schema).
+ * Planned fields: 6 (encoding of `value`), 7 (schema). The copy of a delayed record has the
+ * undeclared field 8: see docs/internals/formats.md.
  *
  * @generated from message proglog.v1.Record
  */
@@ -88,15 +89,6 @@ export type Record = Message<"proglog.v1.Record"> & {
    * @generated from field: bool deletion = 5;
    */
   deletion: boolean;
-
-  /**
-   * The append time of a delayed record, which the server adds to the copy that consumer groups
-   * receive. It has no meaning without the header `proglog-original-offset`. Not set in copies
-   * that were made before 0.18.0.
-   *
-   * @generated from field: optional int64 original_append_time_unix_us = 8;
-   */
-  originalAppendTimeUnixUs?: bigint | undefined;
 };
 
 /**
