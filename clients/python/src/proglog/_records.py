@@ -274,9 +274,10 @@ class Record(Generic[V]):
         """The time that the append returned, if it is known, and otherwise `time`."""
         if self.original_offset is None:
             return self.time
+        unknown = UnknownFieldSet(self._message.record)
         times = [
             field.data
-            for field in UnknownFieldSet(self._message.record)
+            for field in (unknown[at] for at in range(len(unknown)))
             if (field.field_number, field.wire_type) == _ORIGINAL_TIME_FIELD
         ]
         return from_micros(times[-1]) if times else self.time
