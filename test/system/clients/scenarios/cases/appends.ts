@@ -340,6 +340,7 @@ export const APPENDS: readonly Scenario[] = [
   },
   {
     name: "an append whose outcome is unknown is not repeated in a topic that was created again",
+    isTimed: true,
     connect: { direct: false },
     steps: [
       warmUp("first"),
