@@ -140,8 +140,9 @@ for (const file of ["deploy/compose.yaml", "deploy/compose.cluster.yaml"]) {
     const DATABASE_URL = `postgres://postgres@/postgres?host=${postgres.dir}&port=${postgres.port}`;
     const project = new ComposeProject(t, file, { COMPOSE_PROFILES: "relay", DATABASE_URL });
     await project.up();
-    assert.equal(await project.run("relay", [PROGLOG, "health"]), "active\n");
     const consume = [PROGLOG, "consume", "default", "--follow", "-n", "1"];
     assert.equal(await project.run("relay", consume), "mail\n");
+    // The health check also passes just before the relay has the lock.
+    assert.equal(await project.run("relay", [PROGLOG, "health"]), "active\n");
   });
 }
