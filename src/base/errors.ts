@@ -53,14 +53,23 @@ export class ProglogError extends Error {
   }
 }
 
+/** Returns a copy of `error` with more metadata. */
+export function withMetadata(
+  error: ProglogError,
+  added: Readonly<Record<string, string>>,
+  cause: unknown = error.cause,
+): ProglogError {
+  const metadata = { ...error.metadata, ...added };
+  return new ProglogError(error.reason, error.message, { metadata, cause });
+}
+
 /** `error`, with `outcome` in its metadata: whether the write may have been made. */
 export function withOutcome(
   error: ProglogError,
   outcome: "none" | "unknown",
   cause: unknown = error.cause,
 ): ProglogError {
-  const metadata = { ...error.metadata, outcome };
-  return new ProglogError(error.reason, error.message, { metadata, cause });
+  return withMetadata(error, { outcome }, cause);
 }
 
 /** Cuts the middle out of a text that is longer than `charactersMax`, as a quoted request may be. */

@@ -1,4 +1,4 @@
-import { hasReason, ProglogError } from "../../base/errors.ts";
+import { hasReason, ProglogError, withMetadata } from "../../base/errors.ts";
 import { parsePartitionName, partitionName, partitionWithId } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import { topicReplaced } from "../../topics/errors.ts";
@@ -105,8 +105,7 @@ export function withGroupHint(
   view: ClusterView,
 ): unknown {
   if (!hasReason(thrown, "PARTITION_REQUIRED") || !view.mayHaveGroups(topic)) return thrown;
-  const metadata = { ...thrown.metadata, mayHaveGroups: "true" };
-  return new ProglogError(thrown.reason, thrown.message, { metadata });
+  return withMetadata(thrown, { mayHaveGroups: "true" });
 }
 
 /** Refuses the name of a partition for something that belongs to the whole topic. @throws FIELD_INVALID */
