@@ -52,8 +52,16 @@ const KNOWN_ERRORS: Readonly<Record<string, readonly KnownError[]>> = {
   ],
   // Its poll raises when two connections in a row fail while it looks for the coordinator. The next poll continues.
   "kafka-python": [{ text: /^consumer error: (KafkaConnectionError|NodeNotReadyError)/ }],
-  // A new coordinator does not know a member whose first rebalance was unfinished. It reports that, and joins again.
-  "franz-go": [{ text: /^consumer error: unable to join group session: UNKNOWN_MEMBER_ID/ }],
+  // It reports a failed attempt to join a group, and joins again.
+  "franz-go": [
+    // A new coordinator does not know a member whose first rebalance was unfinished.
+    { text: /^consumer error: unable to join group session: UNKNOWN_MEMBER_ID/ },
+    // The other servers name a killed coordinator until they have elected its successor.
+    {
+      text: /^consumer error: unable to join group session: unable to dial: .*connection refused/,
+      faults: ["killed server"],
+    },
+  ],
   aiokafka: [
     // It tries each address once when it starts.
     { text: /: KafkaConnectionError\("Unable to bootstrap/, faults: ["lost majority"] },
