@@ -8,8 +8,9 @@ interface KnownError {
   readonly faults?: readonly string[];
 }
 
+/** A full partition refuses records with KAFKA_STORAGE_ERROR, and commits of offsets with REQUEST_TIMED_OUT. */
 const FULL_DISK: KnownError = {
-  text: /^producer error: .*disk error when trying to access log file/i,
+  text: /^producer error: .*disk error when trying to access log file|^consumer error: .*request timed out/i,
   faults: ["full disks"],
 };
 
@@ -41,6 +42,7 @@ const KNOWN_ERRORS: Readonly<Record<string, readonly KnownError[]>> = {
     { text: /Connection (error|timeout)|Closed connection/ },
     { text: /This server is not the leader/ },
     { text: /^consumer error: .*(not the correct coordinator|Failed to find group coordinator)/ },
+    { text: /^consumer error: The group coordinator is not available/ },
   ],
   platformatic: [
     FULL_DISK,
