@@ -24,9 +24,12 @@ export class Eviction {
     this.#hasTried = false;
   }
 
-  /** Call it at each tick while this replica leads and the disk is full or hangs. */
-  next(tick: number, isHung: boolean, electionTicks: number): "transfer" | "step-down" | "wait" {
-    if (tick < this.#nextTick) return "wait";
+  isDue(tick: number): boolean {
+    return tick >= this.#nextTick;
+  }
+
+  /** Counts an attempt that is due, and returns what it consists of. */
+  attempt(tick: number, isHung: boolean, electionTicks: number): "transfer" | "step-down" {
     if (isHung && this.#hasTried) {
       // A leader that cannot write is worse than no leader for a while.
       this.#hasTried = false;

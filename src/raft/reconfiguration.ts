@@ -183,11 +183,17 @@ export class Reconfiguration {
     const isHung = this.#node.isDiskStalled;
     if (!isHung && !this.#replica.isDiskFull) return;
     const { tick, limits, options } = this.#node;
-    const next = this.#eviction.next(tick, isHung, limits.electionTicks);
-    if (next === "step-down") this.#replica.stepDown();
-    const best = next === "transfer" ? this.#replica.successor : undefined;
+    if (!this.#eviction.isDue(tick)) return;
+    const best = this.#replica.successor;
     // Elections among full disks would use up the journals' reserves, and then leave the partition without a leader.
-    if (best === undefined || this.#node.isFull(this.#replica.partitionId, best)) return;
+    const canTransfer = best !== undefined && !this.#node.isFull(this.#replica.partitionId, best);
+    // No follower counts as active just after a check of the quorum. A pause would end at the same point of a later check.
+    if (!canTransfer && !isHung) return;
+    if (this.#eviction.attempt(tick, isHung, limits.electionTicks) === "step-down") {
+      this.#replica.stepDown();
+      return;
+    }
+    if (!canTransfer) return;
     const fields = { topicId: this.#replica.partitionId, toReplica: best };
     options.logger.warn(
       "The disk is full or unresponsive; transferring leadership to another replica",

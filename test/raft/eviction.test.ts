@@ -6,7 +6,7 @@ test("a leader with a full disk repeats a failed transfer soon, and then less of
   const eviction = new Eviction();
   const attempts = () =>
     Array.from({ length: 35 }, (_, tick) => tick).filter(
-      (tick) => eviction.next(tick, false, 1) === "transfer",
+      (tick) => eviction.isDue(tick) && eviction.attempt(tick, false, 1) === "transfer",
     );
   assert.deepEqual(attempts(), [0, 2, 6, 14, 24, 34]);
   eviction.reset();

@@ -608,6 +608,24 @@ test("a leader whose disk is full hands over; what others have of its entries is
   assertWell(cluster);
 });
 
+test("a leader whose disk is full hands over although its first successor has failed", async () => {
+  // The transfer restarts the checks of the quorum, so it may begin at any distance from a heartbeat.
+  for (const waitMs of [0, 100, 200, 300]) {
+    const cluster = await RaftCluster.started({ count: 5 });
+    const old = leaderOf(cluster);
+    await cluster.run(waitMs);
+    // Of equal followers, the first is chosen.
+    cluster.followers[0]?.crash();
+    old.journal.fill();
+    for (let second = 0; second < 4; second += 1) {
+      quietly(old.propose("refused"));
+      await cluster.run(1000);
+    }
+    assert.notEqual(leaderOf(cluster).id, old.id, `after ${waitMs} ms`);
+    assertWell(cluster);
+  }
+});
+
 test("a leader whose disk hangs steps down, and does not try to lead until it works", async () => {
   const cluster = await RaftCluster.started({ limits: PATIENT });
   const old = leaderOf(cluster);
