@@ -226,9 +226,10 @@ export class FlowControl {
     const excessBytes = waitingBytes + bytes - spareBytes;
     const isOver = waitingCount > 0 && excessBytes > waitingBytesMax;
     if (isOver || (waitingCount >= waitingCountMax && excessBytes >= 0)) {
+      const limit = isOver ? `${waitingBytesMax + spareBytes} bytes` : `${waitingCountMax} calls`;
       throw new ProglogError(
         "RATE_LIMITED",
-        `Cannot accept ${bytes} more bytes: ${waitingCount} calls with ${waitingBytes} bytes are already queued`,
+        `Cannot accept ${bytes} more bytes: ${waitingCount} calls with ${waitingBytes} bytes are already queued, and the limit is ${limit}`,
         { metadata: { waitingCount, waitingBytes } },
       );
     }

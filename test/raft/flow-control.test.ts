@@ -67,11 +67,12 @@ test("beyond the limits of waiting one is refused with what waits", () => {
     () => request(partition, 11),
     (error) => hasReason(error, "RATE_LIMITED") && error.metadata["waitingBytes"] === "50",
   );
+  assert.throws(() => request(partition, 11), { message: /the limit is 60 bytes$/ });
   for (let count = 1; count < LIMITS.waitingCountMax; count += 1) request(partition, 1);
-  assert.throws(
-    () => request(partition, 1),
-    (error) => hasReason(error, "RATE_LIMITED"),
-  );
+  assert.throws(() => request(partition, 1), {
+    reason: "RATE_LIMITED",
+    message: /the limit is 5 calls$/,
+  });
 });
 
 test("nobody overtakes a partition that waits for the common limit", () => {
