@@ -52,6 +52,8 @@ async function measure(cluster: ClusterProcesses, condition: Condition, seconds:
   await lead();
   await condition.begin?.(cluster);
   await lead();
+  // A follower that fell behind in the warm-up must catch up before it can complete a quorum. That time is not measured.
+  await eventually("a commit", () => run("produce", TOPIC, "--key", "probe", "-m", "x"));
 
   const figures = await load(leader.address, seconds);
   const running = cluster.nodes.filter(({ isRunning }) => isRunning);
