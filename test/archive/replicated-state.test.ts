@@ -411,6 +411,29 @@ test("a deletion uploads every partition first, and stopping all servers uploads
     assert.ok(!hasLogged(cluster, name, /^(warn|error) .*archive/), name);
 });
 
+test("a deletion uploads a topic whose leadership moves at the same time", async () => {
+  const store = new MemoryStore();
+  const cluster = await Several.three(1, using(store, NEVER_MS));
+  const get = store.get.bind(store);
+  store.get = (...request) => pause(cluster.clock, 2).then(() => get(...request));
+  // Each round begins the transfer a little later, from before the deletion until after its upload.
+  for (let round = 0; round < 40; round += 1) {
+    const topic = `t${round}`;
+    await cluster.create(topic);
+    await cluster.append(topic, "x", "y");
+    await cluster.clock.advance(200);
+    const { raft, entry } = (await cluster.leads(topic)).node.work.replicas.find(topic);
+    const { topics } = (await cluster.leads("_cluster")).node;
+    const transfer = pause(cluster.clock, round / 2).then(() => raft.transferLeadership());
+    const deletion = pause(cluster.clock, 5).then(() => topics.delete(topic));
+    // A late transfer finds the topic deleted.
+    await cluster.run(Promise.all([deletion, transfer.catch(() => {})]));
+    const head = await cluster.run(headOf(store, clusterIdOf(cluster), entry.id));
+    assert.equal(head?.state?.nextOffset, 2, topic);
+  }
+  await cluster.closeAll();
+});
+
 test("servers that stop at the same time upload everything, and report no loss", async () => {
   const store = new MemoryStore();
   const cluster = await Several.three(1, using(store, NEVER_MS));

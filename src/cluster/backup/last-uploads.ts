@@ -41,12 +41,16 @@ export class LastUploads {
    * Uploads now what this server leads, as far as the time allows.
    * @returns the IDs of the topics that are completely in the cluster's archive
    */
-  flush({ topicIds, timeoutMs }: FlushRequest): Promise<readonly number[]> {
-    const { ledTopics, membership } = this.#parts;
+  async flush({ topicIds, timeoutMs }: FlushRequest): Promise<readonly number[]> {
+    const { session, ledTopics, membership } = this.#parts;
+    const { clock } = session.node;
+    const endMs = clock.monotonicMs() + Math.min(timeoutMs, FLUSH_MS_MAX);
+    await this.#awaitElections(topicIds, Math.min(timeoutMs, FLUSH_MS_MAX));
     const wanted = new Set(topicIds);
     const isAll = wanted.size === 0;
     const topics = ledTopics().filter(({ open }) => isAll || wanted.has(open.entry.id));
-    return this.#upload(topics, isAll && membership.isListWriter, timeoutMs);
+    const leftMs = Math.max(0, endMs - clock.monotonicMs());
+    return await this.#upload(topics, isAll && membership.isListWriter, leftMs);
   }
 
   /**
@@ -95,14 +99,13 @@ export class LastUploads {
   /** Has the leaders of a topic's partitions upload them. */
   async beforeDeletion(entries: readonly CatalogueEntry[], timeoutMs: number): Promise<void> {
     const { session, membership } = this.#parts;
-    const { replicas, logger } = session.node;
+    const { clock, logger } = session.node;
     if (!membership.isArchived || entries.length === 0) return;
-    const places = entries.flatMap((entry) => [...entry.replicas, ...entry.leaving]);
-    const nodeIds = new Set(places.map(({ nodeId }) => nodeId));
-    const topicIds = entries.map(({ id }) => id);
-    const saved = await this.#flushOn([...nodeIds], { topicIds, timeoutMs });
-    const isRestoring = (id: number) => replicas.get(id)?.machine.state.isRestoring;
-    const unsaved = entries.filter(({ id }) => !saved.has(id) && !isRestoring(id));
+    const endMs = clock.monotonicMs() + Math.min(timeoutMs, FLUSH_MS_MAX);
+    let unsaved = await this.#flushPartitions(entries, timeoutMs);
+    // A leader that is replaced during its upload saves nothing, so its successor gets the remaining time.
+    const leftMs = Math.floor(endMs - clock.monotonicMs());
+    if (unsaved.length > 0 && leftMs > 0) unsaved = await this.#flushPartitions(unsaved, leftMs);
     if (unsaved.length === 0) return;
     session.failureCount += unsaved.length;
     logger.warn("Failed to upload a topic to the archive before its deletion", {
@@ -117,6 +120,27 @@ export class LastUploads {
     if (transactions.lastUseUs === 0 || session.failingMs !== undefined) return;
     if (beforeOffset <= Math.max(startOffset, offsets.of(replica))) return;
     await this.flush({ topicIds: [replica.entry.id], timeoutMs: Math.min(timeoutMs, TRIM_MS_MAX) });
+  }
+
+  /** Waits for the elections in which this server is a candidate, because nobody can upload these partitions meanwhile. */
+  async #awaitElections(topicIds: readonly number[], timeoutMs: number): Promise<void> {
+    const { node, caller } = this.#parts.session;
+    const elections = topicIds
+      .flatMap((id) => node.replicas.get(id)?.raft ?? [])
+      .filter(({ role, isLeaderReady }) => role !== "follower" && !isLeaderReady)
+      .map((raft) => raft.readIndex(caller).catch(node.errors.tolerate("attempt")));
+    if (elections.length > 0) await waitFor(node.clock, timeoutMs, Promise.all(elections));
+  }
+
+  /** @returns the partitions that no server has saved */
+  async #flushPartitions(entries: readonly CatalogueEntry[], timeoutMs: number) {
+    const { replicas } = this.#parts.session.node;
+    const places = entries.flatMap((entry) => [...entry.replicas, ...entry.leaving]);
+    const nodeIds = new Set(places.map(({ nodeId }) => nodeId));
+    const topicIds = entries.map(({ id }) => id);
+    const saved = await this.#flushOn([...nodeIds], { topicIds, timeoutMs });
+    const isRestoring = (id: number) => replicas.get(id)?.machine.state.isRestoring;
+    return entries.filter(({ id }) => !saved.has(id) && !isRestoring(id));
   }
 
   /** It precedes the uploads, which make it usable. */
