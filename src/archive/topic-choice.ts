@@ -256,13 +256,24 @@ export class TopicChoice {
     const planner = await this.#plannerOf(topic);
     const { createTimeUs } = topic;
     const recorded = (createTimeUs ?? 0) <= timeUs ? "earlier" : "later";
+    const creation =
+      (await planner?.creationAt(timeUs)) ?? (createTimeUs === undefined ? "unknown" : recorded);
+    const isEarlier = creation === "earlier" || (await this.#hasEarlierPartition(topic, timeUs));
     const evidence: Evidence = {
-      creation:
-        (await planner?.creationAt(timeUs)) ?? (createTimeUs === undefined ? "unknown" : recorded),
+      creation: isEarlier ? "earlier" : creation,
       topicsMadeMax: (await planner?.topicsMadeMax(timeUs)) ?? Number.POSITIVE_INFINITY,
     };
     this.#evidence.set(topic.topicId, evidence);
     return evidence;
+  }
+
+  /** The partitions have different leaders, and the one that was saved last may be that with a clock that is ahead. */
+  async #hasEarlierPartition(topic: WholeTopic, timeUs: number): Promise<boolean> {
+    for (const partition of topic.partitions ?? []) {
+      const planner = partition && (await this.#plannerOf(partition));
+      if ((await planner?.creationAt(timeUs)) === "earlier") return true;
+    }
+    return false;
   }
 
   async #plannerOf(topic: WholeTopic): Promise<RestorePlanner | undefined> {

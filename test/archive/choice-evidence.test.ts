@@ -100,6 +100,17 @@ for (const [what, grownUs, savedUs, partitionCount] of [
     );
   });
 
+test("a topic is not later if any of its partitions was saved by then", async () => {
+  const partition = (at: number, timeUs: number) => ({
+    ...late(2 + at, `t~${at}`),
+    partitionCount: 2,
+    timeUs,
+  });
+  const namesOf = async (...topics: Given[]) => (await choiceOf(topics)).names();
+  assert.deepEqual(await namesOf(partition(0, 100), partition(1, 40)), ["t"]);
+  assert.deepEqual(await namesOf(partition(0, 100), partition(1, 70)), []);
+});
+
 test("a topic that is not partitioned has no partitions", async () => {
   assert.equal((await choiceOf([old(1)])).topicsNamed("t")[0]?.newestPartition, undefined);
 });
