@@ -81,6 +81,7 @@ export class TopicHistory {
   /** When an operator began to delete it. */
   deletingUs = Number.POSITIVE_INFINITY;
   isRestoring = false;
+  isRestored = false;
   /** The offset at which it was created. It is 0 unless the run starts below a boundary. */
   initialOffset = 0;
   /** For a restored topic: its source, and a time up to which the archive is known to have had that topic's state. */

@@ -41,8 +41,6 @@ export class Witness {
   readonly #cluster: Cluster;
   readonly #report: (text: string) => void;
   readonly #watched = new Map<number, Watched>();
-  /** Ids of the topics that were restored. */
-  readonly #restored = new Set<number>();
 
   constructor(cluster: Cluster, report: (text: string) => void) {
     this.#cluster = cluster;
@@ -113,7 +111,7 @@ export class Witness {
       return;
     }
     const moment = momentOf(machine, this.#cluster.clock.wallUs());
-    const isRestored = state.restore !== undefined && !this.#restored.has(topic.id);
+    const isRestored = state.restore !== undefined && !topic.isRestored;
     const hidden = hiddenOf(state, topic.now.nextOffset);
     const written: Entry[] = [];
     const copies: [copy: Entry, originalOffset: number][] = [];
@@ -160,7 +158,7 @@ export class Witness {
       topic.copies.set(copy);
     }
     if (isRestored) {
-      this.#restored.add(topic.id);
+      topic.isRestored = true;
       topic.isRestoring = false;
       topic.moments.splice(0, Number.POSITIVE_INFINITY, moment);
       this.onRestored(topic, records);

@@ -166,7 +166,8 @@ export class Expectation {
   }
 
   #existed(topic: TopicHistory, untilUs: number): boolean {
-    const hasRecord = topic.siblings.some((one) => endAt(one, untilUs) > 0);
+    // Restored records keep their times, which precede their new topic.
+    const hasRecord = topic.siblings.some((one) => !one.isRestored && endAt(one, untilUs) > 0);
     return hasRecord || this.#isBy(topic.createdUs, untilUs);
   }
 
