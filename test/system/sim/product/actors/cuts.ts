@@ -34,7 +34,12 @@ export const CUTS: Feature = {
       },
       async finish() {
         const beginUs = world.nowUs;
-        const { messages } = await proglog(world, host, ["backup", BACKUP_DIR]);
+        let messages = "";
+        // After a slow cut, a server refuses the next one for longer than the model's short `--timeout`.
+        await world.insist("take a cut", async () => {
+          ({ messages } = await proglog(world, host, ["backup", BACKUP_DIR]));
+          return messages.includes("another one has just been taken") ? messages : undefined;
+        });
         if (((await drill.run(BACKUP_DIR)) ?? 0) < beginUs)
           world.report(`The cut of a backup without faults cannot be restored: ${messages}`);
         if ((await drill.run(ARCHIVE_DIR)) === undefined)
