@@ -80,11 +80,12 @@ export class Expectation {
     const endThen = endAt(source, untilUs);
     const [lacking, surplus] = [source.entries.get(nextOffset), source.entries.get(endThen)];
     const short = `it ends at offset ${nextOffset} instead of ${endThen}: it lacks ${lacking && describe(lacking)}`;
-    const isShort = nextOffset < endAt(source, untilUs, this.savedEnd(source));
+    const isStopped = this.#hidesStoppedTime(source, nextOffset, untilUs);
+    const isShort = !isStopped && nextOffset < endAt(source, untilUs, this.savedEnd(source));
     if (isShort && !this.#hidesReset(source, nextOffset, untilUs))
       return `${short}, which the archive should have`;
     // If the next record has a later time, only records that are not archived show that its clock was ahead.
-    const isSilent = Number.isFinite(untilUs) && !told.ofEnd;
+    const isSilent = Number.isFinite(untilUs) && !told.ofEnd && !isStopped;
     if (isSilent && lacking !== undefined && lacking.timeUs <= untilUs)
       return `${short}, and does not say so`;
     const mayBeLate = told.ofLateRecords === true && this.#world.cluster.hasHadWrongClock;
@@ -101,16 +102,34 @@ export class Expectation {
    * before a backup read them, and the times of the archived ones never fall.
    */
   #hidesReset(source: TopicHistory, offset: number, untilUs: number): boolean {
+    const archived = this.#archivedFrom(source, offset);
+    return (
+      archived[0]?.offset === offset &&
+      archived.every(({ timeUs }, at) => timeUs >= (archived[at - 1]?.timeUs ?? untilUs + 1))
+    );
+  }
+
+  /**
+   * Whether the records from this offset on were appended later than their times say, and the archive cannot show it: a clock
+   * that is behind repeats the time of the previous record, and these records were removed before a backup read them.
+   */
+  #hidesStoppedTime(source: TopicHistory, offset: number, untilUs: number): boolean {
+    return (
+      this.#world.cluster.hasHadWrongClock &&
+      Number.isFinite(untilUs) &&
+      source.entries.get(offset)?.timeUs === source.entries.get(offset - 1)?.timeUs &&
+      source.before(untilUs + 1).nextOffset <= offset &&
+      this.#archivedFrom(source, offset).every(({ timeUs }) => timeUs > untilUs)
+    );
+  }
+
+  #archivedFrom(source: TopicHistory, offset: number): Entry[] {
     const parts = this.holdings.objects.filter(
       ({ kind, topicId }) => kind === "part" && topicId === source.id,
     );
     const isArchived = (entry: Entry) =>
       parts.some((part) => firstOffsetOf(part) <= entry.offset && entry.offset < endOffsetOf(part));
-    const archived = source.between(offset, this.savedEnd(source)).filter(isArchived);
-    return (
-      archived[0]?.offset === offset &&
-      archived.every(({ timeUs }, at) => timeUs >= (archived[at - 1]?.timeUs ?? untilUs + 1))
-    );
+    return source.between(offset, this.savedEnd(source)).filter(isArchived);
   }
 
   /** @param messages what the command has said about this topic */
