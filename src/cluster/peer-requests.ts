@@ -183,7 +183,7 @@ export class PeerRequestHandler implements PeerHost {
   }
 
   async *copyRange(_fromNode: string, request: CopyRequest): AsyncGenerator<CopyPiece> {
-    const { partitionId, fromReplica, toReplica, firstOffset, endOffset } = request;
+    const { partitionId, fromReplica, toReplica } = request;
     const replica = this.#node.replicas.get(partitionId);
     if (replica === undefined || replica.checkpointer.replicaId !== toReplica) {
       throw new ProglogError(
@@ -195,8 +195,7 @@ export class PeerRequestHandler implements PeerHost {
     // The other replica lacks something: a quiesced partition would not notice that too few of its replicas are left.
     replica.raft.wake();
     let isWhole = false;
-    const range = { firstOffset, endOffset };
-    const stored = replica.machine.copies.serve(fromReplica, range, replica.machine.stored(range));
+    const stored = replica.machine.copies.serve(request, replica.machine.stored(request));
     try {
       for await (const piece of this.#node.hasLevel(LEVELS.sparseCopy)
         ? stored

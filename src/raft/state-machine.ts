@@ -196,6 +196,7 @@ export interface TrimmedCapture {
 
 /** Copies missing records from the replica that offers a snapshot. */
 export interface CopySource {
+  readonly snapshotIndex: number;
   /** Frames of the offsets in [firstOffset, endOffset), in order. */
   copy(firstOffset: number, endOffset: number): AsyncIterable<StoredFrames>;
   /**
@@ -238,13 +239,14 @@ export interface DurableStateMachine<O, C> extends StateMachine<O, C> {
   freeBefore(offset: number): Promise<void>;
   /**
    * Checks that `state`, which is that of a later entry, continues the present one. Raft cannot tell from a snapshot.
+   * @param frames reads the sender's records as they are now
    * @returns what it lacks, for people; undefined if nothing was found
    */
-  lostIn(state: Uint8Array, source: Pick<CopySource, "copy">): Promise<string | undefined>;
+  lostIn(state: Uint8Array, frames: CopySource["copy"]): Promise<string | undefined>;
   /**
    * Copies and syncs the records that belong to `state`, whose entries were not applied here. Readers do not see
    * them, and the present state stays as it is. Copied records are kept for the next attempt, as long as no entry is
-   * applied that does not follow them.
+   * applied.
    *
    * @returns the content of its checkpoint
    */

@@ -300,6 +300,14 @@ function decodeFields(reader: ByteReader, version: number): Checkpoint {
  */
 const NO_REPLICA = 0;
 
+/** The files of a replica, with the beginning of a copy. */
+export interface CopiedExtent {
+  readonly partitionId: number;
+  /** The newest snapshot for which records were copied. Versions before 0.19.0 wrote 0. */
+  readonly snapshotIndex: number;
+  readonly extent: LogExtent;
+}
+
 /**
  * Writes how much of a copy from a peer is verified and synced, so that the copy continues there after a restart. Durable
  * on return.
@@ -309,12 +317,12 @@ const NO_REPLICA = 0;
 export async function writeCopiedExtent(
   fs: FileSystem,
   dir: string,
-  { partitionId, extent }: { readonly partitionId: number; readonly extent: LogExtent },
+  { partitionId, snapshotIndex, extent }: CopiedExtent,
 ): Promise<void> {
   const checkpoint: Checkpoint = {
     partitionId,
     replicaId: NO_REPLICA,
-    appliedIndex: 0,
+    appliedIndex: snapshotIndex,
     appliedTerm: 0,
     confState: EMPTY_BYTES,
     startOffset: extent.segments[0]?.base ?? 0,
@@ -331,11 +339,7 @@ export async function writeCopiedExtent(
  *
  * @throws DISK_FAILED
  */
-export async function keepCopied(
-  fs: FileSystem,
-  dir: string,
-  copied: { readonly partitionId: number; readonly extent: LogExtent },
-): Promise<void> {
+export async function keepCopied(fs: FileSystem, dir: string, copied: CopiedExtent): Promise<void> {
   try {
     if (copied.extent.segments.length > 0) {
       await writeCopiedExtent(fs, dir, copied);
@@ -347,20 +351,18 @@ export async function keepCopied(
   await dropPendingCheckpoint(fs, dir);
 }
 
-/** What {@link writeCopiedExtent} wrote; undefined when the pending checkpoint is something else. */
-export function copiedExtentIn(pending: Checkpoint | "damaged"): LogExtent | undefined {
-  if (pending === "damaged" || pending.replicaId !== NO_REPLICA) return undefined;
-  return pending.extent;
+/** True if {@link writeCopiedExtent} wrote this pending checkpoint. */
+export function isUnfinishedCopy({ replicaId }: Checkpoint): boolean {
+  return replicaId === NO_REPLICA;
 }
 
 /** The extent at which a log is opened that has a part of a copy. */
 interface ExtentWithCopy {
   readonly extent: LogExtent;
-  /**
-   * The checkpoint's extent, if the copy begins further on since all records between were trimmed. Then nothing can be
-   * appended before the copy is finished or cut off.
-   */
-  readonly before: LogExtent | undefined;
+  /** The checkpoint's extent. Nothing can be appended before the copy is finished or cut back to it. */
+  readonly before: LogExtent;
+  /** The copy begins further on, because all records between were trimmed. */
+  readonly hasGap: boolean;
 }
 
 /**
@@ -380,8 +382,11 @@ export function withCopy(
   const first = segments[0]?.base ?? 0;
   const { compacted } = known;
   const files = compacted === undefined ? {} : { compacted };
-  if (first > end) return { extent: { segments, ...files }, before: known };
-  const before = known.segments.filter(({ base }) => base < first);
-  if (before.length > 0 && extentEnd({ segments: before }) !== first) return undefined;
-  return { extent: { segments: [...before, ...segments], ...files }, before: undefined };
+  if (first > end) return { extent: { segments, ...files }, before: known, hasGap: true };
+  const older = known.segments.filter(({ base }) => base < first);
+  if (older.length > 0 && extentEnd({ segments: older }) !== first) return undefined;
+  const all = [...older, ...segments];
+  // A checkpoint that was rewritten for a trim may end inside a segment that it does not name.
+  if (!all.some(({ base }) => base === known.segments.at(-1)?.base)) return undefined;
+  return { extent: { segments: all, ...files }, before: known, hasGap: false };
 }

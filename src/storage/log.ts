@@ -213,19 +213,9 @@ export class Log {
       // With one frame, the segment can be closed.
       const { bytes } = framePerOffset(runs, offset, { bytesMax: 1, recordsMax: 1 });
       this.#push(singleFrame(bytes, offset));
-      this.appendMissing(batch);
+      if (batch.count > 1) this.append(batchOfRuns(framesBetween(runs, this.nextOffset)));
     }
     return offset;
-  }
-
-  /** As {@link append}, without the offsets that the log has already. An unfinished copy may have brought them. */
-  appendMissing(batch: FrameBatch): void {
-    const { nextOffset } = this;
-    if (nextOffset >= batch.firstOffset + batch.count) return;
-    const runs = runsOf(batch);
-    if (nextOffset <= batch.firstOffset) this.append(batch);
-    else if (runs === undefined) this.append(ordinaryFramesFrom(batch, nextOffset));
-    else this.append(batchOfRuns(framesBetween(runs, nextOffset)));
   }
 
   /**

@@ -19,7 +19,7 @@ import { compressFrames } from "../storage/batches/batch-builder.ts";
 import { encodeBatch, encodeBatchFrame, encodeBatchHead } from "../storage/frame.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
-import { emptyExtent, extentFrom, type LogExtent } from "../storage/log-types.ts";
+import { emptyExtent, extentFrom } from "../storage/log-types.ts";
 import { endOfFrames } from "../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
@@ -48,6 +48,7 @@ import { refusalOfCommand } from "./levels.ts";
 import { decodeNextOffset, decodePartitionData } from "./partition-data.ts";
 import { type CommandOutcome, PartitionState } from "./partition-state.ts";
 import { PartitionReader, type StoredPartition } from "./reader.ts";
+import { ReceivedCopy, type UnfinishedCopy } from "./received-copy.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import { restoredMarksBefore } from "./restore.ts";
 import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.ts";
@@ -84,19 +85,12 @@ interface ReplicaOptions extends StoredPartition {
   readonly hasLevel: HasLevel;
   /** What the time may be if the wall clock is wrong, for something that expires after `lifetimeMs`. */
   readonly otherTimesUs?: (lifetimeMs: number) => readonly number[];
-  /** The gap that an unfinished copy has left in the log. */
-  readonly gap?: LogGap | undefined;
+  /** What the log has of a copy that was interrupted before it was opened. */
+  readonly unfinishedCopy?: UnfinishedCopy | undefined;
   /** Called before copied records are cut off. Afterwards nothing on disk refers to them. */
   readonly onCutOff: () => Promise<void>;
   /** Called when the next checkpoint would delete trimmed files, or leave the first evidence of transactions. */
   readonly onCheckpointDue: () => void;
-}
-
-/** Offsets that no file has: the leader has trimmed everything between the records here and those of a copy. */
-export interface LogGap {
-  readonly before: LogExtent;
-  /** Where the copy begins. */
-  readonly endOffset: number;
 }
 
 interface OffsetRange {
@@ -134,7 +128,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly sizes: SizeMeter;
   readonly backlogMemory: BacklogMemory;
   readonly #options: ReplicaOptions;
-  /** Invariant: after each entry, the log has every record below `state.nextOffset`. Only a copy takes it further. */
+  /** Invariant: an entry is applied only while the log ends at `state.nextOffset`. Only a copy takes it further. */
   readonly #log: Log;
   readonly #recent: RecentRecords;
   /** Append times that retention has asked for, by offset. */
@@ -148,9 +142,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   #savedCompacted: Log["compacted"];
   /** The states that {@link prepare} has decoded. A second copy of a large one could exceed the memory limit. */
   readonly #prepared = new WeakMap<Captured, PartitionState>();
-  #isPreparing = false;
-  /** Set while {@link prepare} copies records that begin after those of the log. */
-  #gap: LogGap | undefined;
+  readonly #received: ReceivedCopy;
 
   constructor(options: ReplicaOptions) {
     const { log, state, recent, keyFiles } = options;
@@ -158,7 +150,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#log = log;
     this.state = state;
     this.#recent = recent;
-    this.#gap = options.gap;
+    this.#received = new ReceivedCopy(log, options.unfinishedCopy, options.onCutOff);
     this.reader = new PartitionReader(options);
     this.uncommitted = new PartitionReader(options, "uncommitted");
     this.keys = new KeyIndex(keyFiles, this.uncommitted, state);
@@ -241,6 +233,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     term = 0,
     source?: PayloadSource,
   ): readonly CommandOutcome[] {
+    assert(this.canCapture, "An entry would be applied to the records of an unfinished copy");
     this.cutHooks.beforeChange();
     const { commands, records } = this.#decoder.take(payload);
     if (commands[0]?.kind !== "archived") this.changedIndex = index;
@@ -312,13 +305,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const { appendTimeUs, stored } = records;
     const { buffers } = this.#options;
     const firstOffset = toOffset(records.firstOffset);
-    assert(firstOffset <= this.#log.nextOffset, "An entry's records would leave a gap in the log");
     if (stored === undefined) {
       const batch = encodeBatch(
         { firstOffset, raftIndex, appendTimeUs, records, isContinued: !lastOfEntry },
         buffers,
       );
-      this.#log.appendMissing(batch);
+      this.#log.append(batch);
       this.#recent.add(batch, appendTimeUs);
       batch.buffer?.release();
     } else {
@@ -331,7 +323,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
               ...encodeBatchHead(mark, stored, crcOfPart(held, stored.bytes)),
               buffer: held.buffer,
             };
-      this.#log.appendMissing(frame);
+      this.#log.append(frame);
       // The recent records have no gaps. Readers get this batch from the log, which decodes it once for all of them.
       this.#recent.clear();
       frame.buffer?.release();
@@ -346,8 +338,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (block !== undefined) {
       const frames = framesOfBlock(block, raftIndex, usesRuns);
       // The restored topic must not need several times the space of its original until it is compressed.
-      for (const part of block.isCompressed ? compressFrames(frames) : [frames])
-        log.appendMissing(part);
+      for (const part of block.isCompressed ? compressFrames(frames) : [frames]) log.append(part);
     } else if (!this.state.isRestoring) {
       this.effectiveSettings = this.#configure();
       this.keys.reset();
@@ -362,26 +353,26 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       const isTrimmed = oldest !== undefined && oldest.nextOffset <= outcome.firstOffset;
       const isInFiles = isTrimmed && oldest.nextOffset > oldest.base;
       if (isInFiles || this.#isMostlyTrimmed) this.#options.onCheckpointDue();
+      this.copies.trimmed();
       this.onTrimmed?.();
     } else if (outcome.kind === "settings") {
       this.effectiveSettings = this.#configure();
     }
   }
 
-  /** Entries follow the state, so they cannot be applied while the log has records behind a gap. */
   canApply(): boolean {
-    return this.#gap === undefined && this.#log.hasRoom();
+    return !this.#received.isUnfinished && this.#log.hasRoom();
   }
 
   async whenCanApply(): Promise<void> {
-    if (this.#gap !== undefined) await this.#closeGap(this.#gap);
+    await this.#cutOffCopy();
     await this.#log.whenRoom();
   }
 
-  async #closeGap({ before }: LogGap): Promise<void> {
-    await this.#options.onCutOff();
-    await this.#log.cutBack(before);
-    this.#gap = undefined;
+  async #cutOffCopy(): Promise<void> {
+    if (!this.#received.isUnfinished) return;
+    await this.#received.cutOff();
+    this.#configure();
   }
 
   /** True when more records were appended since then than a replica could read soon after a restart. */
@@ -398,14 +389,14 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return this.#log.bytesFrom(toOffset(offset));
   }
 
-  /** A gap counts here too, because {@link canApply} is not asked for entries that this replica has proposed. */
+  /** An unfinished copy counts here too, because {@link canApply} is not asked for entries that this replica has proposed. */
   isReadyFor(payload: Uint8Array): boolean {
-    if (this.#gap !== undefined) return false;
+    if (this.#received.isUnfinished) return false;
     return !mayNeedKeys(payload) || this.#unknownSince(payload) === undefined;
   }
 
   async whenReadyFor(payload: Uint8Array): Promise<void> {
-    if (this.#gap !== undefined) await this.#closeGap(this.#gap);
+    await this.#cutOffCopy();
     const since = this.#unknownSince(payload);
     if (since !== undefined) await this.conflicts.read(since);
   }
@@ -527,7 +518,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   /** False while a copy is unfinished, whose notes on disk and in memory describe the present files. */
   get mayReplaceFiles(): boolean {
-    return !this.#isPreparing && this.canCapture;
+    return !this.#received.isUnfinished;
   }
 
   get canCapture(): boolean {
@@ -538,20 +529,20 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   get history(): History {
     const log = this.#log;
     return {
-      firstOffset: Math.max(this.state.startOffset, log.firstOffset, this.#gap?.endOffset ?? 0),
+      firstOffset: Math.max(this.state.startOffset, log.firstOffset, this.#received.firstOffset),
       nextOffset: log.nextOffset,
       frames: (firstOffset, endOffset) => log.stored({ firstOffset, endOffset }),
     };
   }
 
-  async lostIn(bytes: Uint8Array, { copy }: Pick<CopySource, "copy">): Promise<string | undefined> {
+  async lostIn(bytes: Uint8Array, frames: History["frames"]): Promise<string | undefined> {
     if (this.#log.nextOffset === 0) return undefined;
     const { startOffset: firstOffset, nextOffset } = decodePartitionData(bytes, {
       skipsLargeSections: true,
     });
     if (nextOffset < this.state.nextOffset) return `the records from offset ${nextOffset} on`;
     try {
-      const other = { firstOffset, nextOffset, frames: copy };
+      const other = { firstOffset, nextOffset, frames };
       const { differentOffset } = await compareHistories(this.history, other, COMPARED_OFFSETS_MAX);
       return differentOffset === undefined ? undefined : `the record at offset ${differentOffset}`;
     } catch (error) {
@@ -563,37 +554,25 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {
-    this.#isPreparing = true;
-    try {
-      const state = PartitionState.decode(bytes);
-      const { startOffset, nextOffset, settings, usesTransactions } = state;
-      const log = this.#log;
-      // Should the copy be given up, the last checkpoint must find its files.
-      if (log.replaced.length > 0) throw compactionUnsaved(this.#options.name);
-      this.#captured = undefined;
-      if (startOffset > log.nextOffset) {
-        this.#gap = { before: this.#gap?.before ?? log.extent(), endOffset: startOffset };
-        log.beginAt(toOffset(startOffset));
-      }
-      if (startOffset < (this.#gap?.endOffset ?? 0)) throw olderSnapshot(startOffset);
-      // Retention removes whole segments, so the copy must already have the topic's segment size.
-      this.#configure(settings);
-      await copyRecords(log, { startOffset, nextOffset }, source);
-      const extent = extentFrom(log.extent(), toOffset(startOffset));
-      const captured = { startOffset, nextOffset, extent, state: bytes, usesTransactions };
-      this.#prepared.set(captured, state);
-      return captured;
-    } finally {
-      this.#isPreparing = false;
-    }
+    const state = PartitionState.decode(bytes);
+    const { startOffset, nextOffset, settings, usesTransactions } = state;
+    // Should the copy be given up, the last checkpoint must find its files.
+    if (this.#log.replaced.length > 0) throw compactionUnsaved(this.#options.name);
+    this.#captured = undefined;
+    // Retention removes whole segments, so the copy must already have the topic's segment size.
+    this.#configure(settings);
+    const extent = await this.#received.receive({ startOffset, nextOffset }, source);
+    const captured = { startOffset, nextOffset, extent, state: bytes, usesTransactions };
+    this.#prepared.set(captured, state);
+    return captured;
   }
 
   adopt(captured: Captured): void {
     this.cutHooks.beforeChange();
-    this.#gap = undefined;
+    this.#received.adopt();
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
     this.effectiveSettings = this.#configure();
-    this.copies.removalPlanned();
+    this.copies.stateReplaced();
     this.#times.clear();
     this.sizes.reset();
     this.#recent.clear();
@@ -638,7 +617,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       this.#savedCompacted = captured.compacted;
       await this.#log.deleteReplaced(captured.replaced);
     }
-    await this.#log.trimBefore(toOffset(offset));
+    await this.#log.trimBefore(toOffset(Math.min(offset, this.#received.deletableEnd)));
     await this.keys.freeBefore(offset);
   }
 
@@ -707,63 +686,4 @@ function compactionUnsaved(topic: string): ProglogError {
     `Cannot install a snapshot of topic "${topic}": its compacted files have not been checkpointed yet`,
     { metadata: { topic } },
   );
-}
-
-/** The error for a snapshot of a leader that has applied less than the one before it. */
-function olderSnapshot(startOffset: number): ProglogError {
-  return new ProglogError(
-    "OFFSET_OUT_OF_RANGE",
-    `Cannot install a snapshot that starts at offset ${startOffset}: it is older than the snapshot in progress`,
-    { metadata: { offset: startOffset } },
-  );
-}
-
-/** A copy waits for the disk after this many bytes. The journal would otherwise wait behind the sync of all of them. */
-const UNSYNCED_COPY_BYTES = 2 * MIB;
-
-/**
- * Copies to `log` the records that it lacks from `startOffset` to `nextOffset`, as another replica sends them, and
- * syncs them. Continues where an earlier attempt has ended.
- *
- * @throws the source's error; MESSAGE_INVALID for damaged frames; OFFSET_OUT_OF_RANGE when the source ends early; the
- *   reason of `signal`
- */
-async function copyRecords(
-  log: Log,
-  range: { readonly startOffset: number; readonly nextOffset: number },
-  { copy, signal, isSaveDue, save, checkSpace }: CopySource,
-): Promise<void> {
-  const { startOffset, nextOffset } = range;
-  if (log.nextOffset < nextOffset) {
-    // Before the first record is written: without this note a start would take records that are ahead of the journal
-    // for a damaged journal.
-    await save(extentFrom(await log.sync(), toOffset(startOffset)));
-    const [oldest] = log.segments();
-    const freesFiles =
-      oldest !== undefined && oldest.storeBytes > 0 && oldest.nextOffset <= startOffset;
-    let unsyncedBytes = 0;
-    for await (const piece of copy(log.nextOffset, nextOffset)) {
-      signal.throwIfAborted();
-      const bytes = piece.frames.reduce((sum, { length }) => sum + length, 0);
-      await checkSpace?.(bytes, freesFiles);
-      log.appendCopied(piece);
-      while (!log.hasRoom()) await log.whenRoom();
-      unsyncedBytes += bytes;
-      if (unsyncedBytes >= UNSYNCED_COPY_BYTES) {
-        await log.sync();
-        unsyncedBytes = 0;
-      }
-      if (isSaveDue()) await save(extentFrom(await log.sync(), toOffset(startOffset)));
-    }
-  }
-  if (log.nextOffset !== nextOffset) {
-    throw new ProglogError(
-      "OFFSET_OUT_OF_RANGE",
-      `Cannot install a snapshot: its records end at offset ${log.nextOffset}, expected ${nextOffset}`,
-      { metadata: { offset: nextOffset } },
-    );
-  }
-  await log.written();
-  signal.throwIfAborted();
-  await log.sync();
 }

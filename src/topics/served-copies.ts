@@ -9,6 +9,8 @@
  * | before the snapshot | It is part of the snapshot's state, so the copy may lack these records. |
  * | between the snapshot and its copy | The copy is refused, and the leader sends a newer snapshot. It plans nothing until that copy begins. |
  * | during the copy | The copy reads the old files, which are kept for it. If it is slow, it is ended, and continues with a newer snapshot. |
+ *
+ * A copy whose first records were trimmed after its snapshot is refused too, and retention then waits in the same way.
  */
 
 import type { Clock } from "../base/environment.ts";
@@ -17,20 +19,20 @@ import type { StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
 import { endOfFrames } from "../storage/peer-frames.ts";
 
-/** The longest time for which copies delay a plan, or the deletion of files. */
+/** The longest time for which copies delay a plan, a trim, or the deletion of files. */
 export const COPY_WAIT_MS_MAX = 30_000;
 
 type Pieces = AsyncGenerator<StoredFrames, void, void>;
 
-/** The next offsets of the snapshots that one replica was sent. Its request names a snapshot only by that offset. */
-interface Offers {
-  first: number;
-  last: number;
-  /** The snapshots up to this one are older than a removal. */
-  outdated: number;
-  /** Since when requests for `first` have been refused. An idle topic gives several snapshots the same offset. */
-  refusedSinceMs?: number | undefined;
+/** See `CopyRequest`. */
+interface RangeRequest {
+  readonly fromReplica: number;
+  readonly firstOffset: number;
+  readonly endOffset: number;
+  readonly snapshotIndex?: number | undefined;
 }
+
+type ServedLog = Pick<Log, "firstOffset" | "isRemovalWaiting">;
 
 interface OpenCopy {
   readonly pieces: Pieces;
@@ -41,58 +43,94 @@ interface OpenCopy {
   isEnded: boolean;
 }
 
-export class ServedCopies {
-  readonly #log: Pick<Log, "isRemovalWaiting">;
+/** Postpones one kind of maintenance until the replicas whose copies it has outdated begin new ones. */
+class Hold {
   readonly #clock: Clock;
-  /** By replica ID, until the copy for the last snapshot is requested. */
-  readonly #offers = new Map<number, Offers>();
-  readonly #open = new Set<OpenCopy>();
-  /** The last entry that has planned a removal. */
-  #plannedIndex = 0;
-  /** Only the next plan resets it, so refusals cannot extend the wait. */
-  #hold: { readonly untilMs: number; readonly replicaIds: Set<number> } | undefined;
+  readonly #replicaIds = new Set<number>();
+  /** It is reset only when the maintenance has run, so refusals cannot extend the wait. */
+  #untilMs: number | undefined;
 
-  constructor(log: Pick<Log, "isRemovalWaiting">, clock: Clock) {
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  get isActive(): boolean {
+    return this.#replicaIds.size > 0 && this.#clock.monotonicMs() < (this.#untilMs ?? 0);
+  }
+
+  add(replicaId: number): void {
+    this.#untilMs ??= this.#clock.monotonicMs() + COPY_WAIT_MS_MAX;
+    this.#replicaIds.add(replicaId);
+  }
+
+  release(replicaId: number): void {
+    this.#replicaIds.delete(replicaId);
+  }
+
+  /** A command that was proposed before the hold began does not end it. */
+  maintenanceRan(): void {
+    if (this.isActive) return;
+    this.#untilMs = undefined;
+    this.#replicaIds.clear();
+  }
+}
+
+export class ServedCopies {
+  readonly #log: ServedLog;
+  readonly #clock: Clock;
+  /** The last snapshot that each replica was sent, until it requests the records. Older versions name only its end. */
+  readonly #offers = new Map<number, { readonly index: number; readonly nextOffset: number }>();
+  readonly #open = new Set<OpenCopy>();
+  /** No entry after this one has planned a removal. It is unknown until a snapshot is sent or a removal is planned. */
+  #plannedIndex: number | undefined;
+  readonly #plans: Hold;
+  readonly #trims: Hold;
+
+  constructor(log: ServedLog, clock: Clock) {
     this.#log = log;
     this.#clock = clock;
+    this.#plans = new Hold(clock);
+    this.#trims = new Hold(clock);
   }
 
   /** True while no removal may be planned, so that a replica whose copy was refused can begin the next one. */
   get holdsPlans(): boolean {
-    const hold = this.#hold;
-    if (hold === undefined) return false;
-    return hold.replicaIds.size > 0 && this.#clock.monotonicMs() < hold.untilMs;
+    return this.#plans.isActive;
+  }
+
+  /** The same for the trims of retention. */
+  get holdsTrims(): boolean {
+    return this.#trims.isActive;
   }
 
   /** A snapshot of the entries up to `index` was sent to that replica. */
   offered(replicaId: number, index: number, nextOffset: number): void {
-    const known = this.#offers.get(replicaId);
-    // Once it was refused its only offset, the replica's next request for that offset is for this snapshot.
-    const isAnswered = known?.refusedSinceMs !== undefined && known.first === nextOffset;
-    const offers = (isAnswered ? undefined : known) ?? { first: nextOffset, last: 0, outdated: -1 };
-    offers.first = Math.min(offers.first, nextOffset);
-    offers.last = nextOffset;
-    if (index < this.#plannedIndex) offers.outdated = nextOffset;
-    this.#offers.set(replicaId, offers);
+    this.#plannedIndex ??= index;
+    this.#offers.set(replicaId, { index, nextOffset });
   }
 
-  /** The state now allows more records to be removed. @param index of the entry that has planned it, if that is known */
-  removalPlanned(index = this.#plannedIndex): void {
+  /** The entry at `index` allows more records to be removed. */
+  removalPlanned(index: number): void {
     this.#plannedIndex = index;
-    this.#hold = undefined;
-    for (const offers of this.#offers.values()) offers.outdated = offers.last;
+    this.#plans.maintenanceRan();
+  }
+
+  trimmed(): void {
+    this.#trims.maintenanceRan();
+  }
+
+  /** This replica has installed a snapshot, which does not say when its removals were planned. */
+  stateReplaced(): void {
+    this.#plannedIndex = undefined;
   }
 
   /**
    * Passes on the `pieces` of a range that another replica has requested.
    * @throws DRAINING if the replica needs a newer snapshot
    */
-  async *serve(
-    replicaId: number,
-    { firstOffset, endOffset }: { readonly firstOffset: number; readonly endOffset: number },
-    pieces: Pieces,
-  ): Pieces {
-    this.#admit(replicaId, endOffset);
+  async *serve(request: RangeRequest, pieces: Pieces): Pieces {
+    this.#admit(request);
+    const { firstOffset, endOffset } = request;
     const copy: OpenCopy = {
       pieces,
       endOffset,
@@ -126,24 +164,23 @@ export class ServedCopies {
     }
   }
 
-  /** Repairs and comparisons request ranges too. A refusal does not last, so a request that is mistaken for a copy succeeds later. */
-  #admit(replicaId: number, endOffset: number): void {
-    const offers = this.#offers.get(replicaId);
-    if (offers === undefined || endOffset < offers.first || endOffset > offers.last) return;
-    const nowMs = this.#clock.monotonicMs();
-    const sinceMs = (endOffset === offers.first ? offers.refusedSinceMs : undefined) ?? nowMs;
-    if (endOffset > offers.outdated || nowMs - sinceMs >= COPY_WAIT_MS_MAX) {
-      if (endOffset === offers.last) this.#offers.delete(replicaId);
-      offers.first = endOffset + 1;
-      offers.refusedSinceMs = undefined;
-      this.#hold?.replicaIds.delete(replicaId);
-      return;
+  #admit({ fromReplica, firstOffset, endOffset, snapshotIndex }: RangeRequest): void {
+    const offer = this.#offers.get(fromReplica);
+    const isOffered = offer?.nextOffset === endOffset;
+    // A repair or a comparison that is mistaken for a copy is refused at most once.
+    if (isOffered) this.#offers.delete(fromReplica);
+    const index = snapshotIndex ?? (isOffered ? offer.index : undefined);
+    if (index === undefined) return;
+    if (index < (this.#plannedIndex ?? Number.POSITIVE_INFINITY)) {
+      this.#plans.add(fromReplica);
+      throw needsNewerSnapshot("a compaction was planned after its snapshot");
     }
-    offers.first = endOffset;
-    offers.refusedSinceMs = sinceMs;
-    this.#hold ??= { untilMs: nowMs + COPY_WAIT_MS_MAX, replicaIds: new Set() };
-    this.#hold.replicaIds.add(replicaId);
-    throw needsNewerSnapshot("a compaction was planned after its snapshot");
+    if (snapshotIndex !== undefined && firstOffset < this.#log.firstOffset) {
+      this.#trims.add(fromReplica);
+      throw needsNewerSnapshot("its first records were trimmed after its snapshot");
+    }
+    this.#plans.release(fromReplica);
+    this.#trims.release(fromReplica);
   }
 }
 

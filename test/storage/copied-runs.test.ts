@@ -54,18 +54,16 @@ test("a copy that is interrupted within a billion removed records takes one more
   assert.equal(copy.segments().length, 1);
 });
 
-test("runs are not expanded after a part of them, or in a segment that was cut back to nothing", async () => {
-  for (const isCutBack of [false, true]) {
-    const log = await newLog();
-    const empty = log.extent();
-    log.append(recordAt(0));
-    await log.sync();
-    if (isCutBack) await log.cutBack(empty);
-    log.appendMissing(sparse(BILLION));
-    await log.sync();
-    assert.deepEqual((await framesOf(log)).map(hasRecord), [!isCutBack, false, true]);
-    assert.equal(log.nextOffset, BILLION + 1);
-  }
+test("runs are not expanded in a segment that was cut back to nothing", async () => {
+  const log = await newLog();
+  const empty = log.extent();
+  log.append(recordAt(0));
+  await log.sync();
+  await log.cutBack(empty);
+  log.append(sparse(BILLION));
+  await log.sync();
+  assert.deepEqual((await framesOf(log)).map(hasRecord), [false, false, true]);
+  assert.equal(log.nextOffset, BILLION + 1);
 });
 
 test("a copy for an older version has a frame for each offset, which the next copy joins again", async () => {

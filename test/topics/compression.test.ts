@@ -345,6 +345,7 @@ test("a segment is not rewritten by a repair while a copy is unfinished", async 
   const [leader, follower] = [await mirrorWith(12), await mirrorWith(3)];
   const interrupted = follower.replica.prepare(leader.replica.state.encode(), {
     signal: new AbortController().signal,
+    snapshotIndex: leader.appliedIndex,
     copy: (firstOffset) => leader.replica.stored({ firstOffset, endOffset: 16 }),
     isSaveDue: () => false,
     save: async () => {},

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { toOffset } from "../../src/base/units.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { COPY_WAIT_MS_MAX, ServedCopies } from "../../src/topics/served-copies.ts";
 
@@ -7,34 +8,70 @@ const REPLICA = 2;
 const END = 100;
 const REFUSED = { reason: "DRAINING" };
 
-/** An idle topic has sent two snapshots, and then planned a compaction at index 11. */
-function setUp() {
+function open() {
   const clock = new SimClock();
-  const copies = new ServedCopies({ isRemovalWaiting: () => false }, clock);
-  copies.offered(REPLICA, 9, END);
-  copies.offered(REPLICA, 10, END);
-  copies.removalPlanned(11);
+  const log = { firstOffset: toOffset(10), isRemovalWaiting: () => false };
+  const copies = new ServedCopies(log, clock);
   async function* noPieces() {}
-  const request = (endOffset = END) =>
-    copies.serve(REPLICA, { firstOffset: 0, endOffset }, noPieces()).next();
+  const request = (snapshotIndex: number | undefined, firstOffset = 10) =>
+    copies
+      .serve({ fromReplica: REPLICA, firstOffset, endOffset: END, snapshotIndex }, noPieces())
+      .next();
   return { clock, copies, request };
 }
 
-for (const nextOffset of [END, END + 5]) {
-  test(`outdated snapshots with one offset are all refused, and a newer one at ${nextOffset} is copied`, async () => {
-    const { copies, request } = setUp();
-    await assert.rejects(request(), REFUSED);
-    await assert.rejects(request(), REFUSED);
-    assert.equal(copies.holdsPlans, true);
-    copies.offered(REPLICA, 12, nextOffset);
-    await request(nextOffset);
-    assert.equal(copies.holdsPlans, false);
-  });
+/** An idle topic has sent a snapshot of entry 10, and then planned a compaction. */
+function openOutdated() {
+  const opened = open();
+  opened.copies.offered(REPLICA, 10, END);
+  opened.copies.removalPlanned(11);
+  return opened;
 }
 
-test("a repair that is mistaken for an outdated copy succeeds later", async () => {
-  const { clock, request } = setUp();
-  await assert.rejects(request(), REFUSED);
+test("a snapshot from before a plan is always refused, and a newer one with the same offset is copied", async () => {
+  const { clock, copies, request } = openOutdated();
+  await assert.rejects(request(10), REFUSED);
+  assert.equal(copies.holdsPlans, true);
+  copies.offered(REPLICA, 12, END);
+  await request(12);
+  assert.equal(copies.holdsPlans, false);
   await clock.advance(COPY_WAIT_MS_MAX);
-  await request();
+  await assert.rejects(request(10), REFUSED);
+});
+
+test("a snapshot from before a start or an installed snapshot is refused", async () => {
+  const { copies, request } = open();
+  await assert.rejects(request(10), REFUSED);
+  copies.offered(REPLICA, 12, END);
+  await assert.rejects(request(10), REFUSED);
+  copies.stateReplaced();
+  await assert.rejects(request(12), REFUSED);
+});
+
+test("a plan that was in flight does not end the hold, and refusals do not extend it", async () => {
+  const { clock, copies, request } = openOutdated();
+  await assert.rejects(request(10), REFUSED);
+  copies.removalPlanned(12);
+  assert.equal(copies.holdsPlans, true);
+  await clock.advance(COPY_WAIT_MS_MAX);
+  await assert.rejects(request(11), REFUSED);
+  assert.equal(copies.holdsPlans, false);
+  copies.removalPlanned(13);
+  await assert.rejects(request(12), REFUSED);
+  assert.equal(copies.holdsPlans, true);
+});
+
+test("a copy whose first records were trimmed holds trims, but no plans", async () => {
+  const { copies, request } = open();
+  copies.offered(REPLICA, 10, END);
+  await assert.rejects(request(10, 5), REFUSED);
+  assert.deepEqual([copies.holdsTrims, copies.holdsPlans], [true, false]);
+  await request(12);
+  assert.equal(copies.holdsTrims, false);
+});
+
+test("a request that names no snapshot is refused once if it fits an outdated one", async () => {
+  const { request } = openOutdated();
+  await assert.rejects(request(undefined), REFUSED);
+  await request(undefined);
 });

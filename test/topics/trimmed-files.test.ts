@@ -104,7 +104,7 @@ for (const hasCondition of [false, true]) {
 
 // The records of a copy that was begun are all there is: those before them, which a leader that has applied less still
 // has, would be missing in the middle.
-test("after a copy that began behind trimmed records, an older snapshot is refused", async () => {
+test("after a copy that began behind trimmed records, an older snapshot is copied from its start", async () => {
   const leader = await openReplica({});
   const records = RECORDS.slice(0, 10).map(() => new Uint8Array(10));
   leader.apply(leader.encode([{ ...NO_CONDITIONS, records: spansOf(records) }], 1), 1);
@@ -116,6 +116,7 @@ test("after a copy that began behind trimmed records, an older snapshot is refus
   const [older, newer] = snapshots;
   assert.ok(older !== undefined && newer !== undefined);
   const source: CopySource = {
+    snapshotIndex: 6,
     copy: (firstOffset, endOffset) => leader.stored({ firstOffset, endOffset }),
     isSaveDue: () => false,
     save: () => Promise.resolve(),
@@ -125,8 +126,8 @@ test("after a copy that began behind trimmed records, an older snapshot is refus
   const gone = new Error("the leader is gone");
   const save = () => Promise.reject(gone);
   await assert.rejects(follower.prepare(newer, { ...source, save }), gone);
-  await assert.rejects(follower.prepare(older, source), { reason: "OFFSET_OUT_OF_RANGE" });
-  const { startOffset, nextOffset } = await follower.prepare(newer, source);
-  assert.deepEqual([startOffset, nextOffset], [6, 10]);
+  follower.adopt(await follower.prepare(older, { ...source, snapshotIndex: 2 }));
+  const { count } = await follower.reader.readRun(2, { recordsMax: 10, bytesMax: 1_000 });
+  assert.equal(count, 8);
   await Promise.all([leader.close(), follower.close()]);
 });

@@ -249,11 +249,13 @@ export class Retention {
     if (isRaised) {
       // Records do not count while their compaction is pending, so retention must get a turn between two compactions.
       await this.#trim(topic, reports);
+      if (replica.copies.holdsPlans) return;
       await topic.handle.compact({ endOffset, ...marks });
     }
     const { compactionMaxLagMs } = replica.effectiveSettings;
     const erasure = mayErase ? nextErasure(replica.state, nowUs, compactionMaxLagMs) : undefined;
-    if (erasure !== undefined) await topic.handle.eraseCopies(erasure);
+    if (erasure !== undefined && !replica.copies.holdsPlans)
+      await topic.handle.eraseCopies(erasure);
     if (mayAdvance || Math.min(dueOffset, waitingFrom) <= point.endOffset)
       this.overdue.advanced("plan", topic.entry.id);
   }

@@ -143,6 +143,7 @@ export class Trimmer {
       !(await this.#archiver.offsets.confirm(replica, startOffset, beforeOffset))
     )
       return;
+    if (!isOutOfSpace && replica.machine.copies.holdsTrims) return;
     await replica.handle.trim(beforeOffset, {}, cause);
     this.#archiver.removed(replica, startOffset, beforeOffset);
   }

@@ -57,6 +57,8 @@ export interface CopyRequest {
   readonly toReplica: number;
   readonly firstOffset: number;
   readonly endOffset: number;
+  /** The snapshot to which the records belong. Repairs, comparisons and versions before 0.19.0 name none. */
+  readonly snapshotIndex?: number | undefined;
 }
 
 /** Some frames of a copy, from `firstOffset` on: see `StoredFrames`. */

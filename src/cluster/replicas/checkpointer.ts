@@ -24,6 +24,7 @@ import {
   writeCopiedExtent,
 } from "../../storage/checkpoint.ts";
 import { diskFull } from "../../storage/errors.ts";
+import type { StoredFrames } from "../../storage/frame-run.ts";
 import {
   CHECKPOINT_FINAL_NAME,
   CHECKPOINT_PENDING_NAME,
@@ -31,6 +32,7 @@ import {
   topicDir,
 } from "../../storage/layout.ts";
 import type { NodeContext } from "../context.ts";
+import type { CopyRequest } from "../peers/peers.ts";
 import { insist, orDiskFull } from "../waiting.ts";
 
 /** Interval at which a copy is synced, in milliseconds: a crash repeats at most so much of it. */
@@ -348,31 +350,43 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   async #checkContinues(offered: OfferedSnapshot, signal: AbortSignal): Promise<void> {
     const { index, data, fromNode: nodeId, fromReplica: replicaId } = offered;
     if (index <= this.raft.appliedIndex) return;
-    const lost = await this.machine.lostIn(data, this.#copySource(offered, signal));
+    const lost = await this.machine.lostIn(data, (firstOffset, endOffset) =>
+      this.#readFromSender(offered, { firstOffset, endOffset }, signal),
+    );
     if (lost === undefined) return;
     throw new LogContradictedError(`the leader's snapshot lacks ${lost}`, { nodeId, replicaId });
   }
 
-  #copySource({ fromNode, fromReplica }: OfferedSnapshot, signal: AbortSignal): CopySource {
-    const { fs, clock, journal, peers, space } = this.#context;
-    const { partitionId, replicaId } = this;
+  async *#readFromSender(
+    { fromNode, fromReplica: toReplica }: OfferedSnapshot,
+    range: Pick<CopyRequest, "firstOffset" | "endOffset" | "snapshotIndex">,
+    signal: AbortSignal,
+  ): AsyncGenerator<StoredFrames> {
+    const { journal, peers } = this.#context;
+    const { partitionId, replicaId: fromReplica } = this;
+    const request = { partitionId, fromReplica, toReplica, ...range };
+    for await (const piece of peers.copyRange(fromNode, request, { signal })) {
+      for (const { length } of piece.frames) journal.meter.addLoad(length);
+      yield piece;
+    }
+  }
+
+  #copySource(offered: OfferedSnapshot, signal: AbortSignal): CopySource {
+    const { fs, clock, space } = this.#context;
+    const { partitionId } = this;
+    const { index: snapshotIndex } = offered;
     let savedMs = clock.monotonicMs();
     return {
       signal,
-      async *copy(firstOffset, endOffset) {
-        const replicas = { fromReplica: replicaId, toReplica: fromReplica };
-        const request = { partitionId, ...replicas, firstOffset, endOffset };
-        for await (const piece of peers.copyRange(fromNode, request, { signal })) {
-          for (const { length } of piece.frames) journal.meter.addLoad(length);
-          yield piece;
-        }
-      },
+      snapshotIndex,
+      copy: (firstOffset, endOffset) =>
+        this.#readFromSender(offered, { firstOffset, endOffset, snapshotIndex }, signal),
       async checkSpace(bytes, makesRoom) {
         if (!(await space.canCopy(bytes, makesRoom))) throw diskFull("copy the leader's records");
       },
       isSaveDue: () => clock.monotonicMs() - savedMs >= SAVED_MS,
       save: async (extent) => {
-        await writeCopiedExtent(fs, this.#dir, { partitionId, extent });
+        await writeCopiedExtent(fs, this.#dir, { partitionId, snapshotIndex, extent });
         savedMs = clock.monotonicMs();
       },
     };
@@ -404,9 +418,10 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     const { fs } = this.#context;
     const { partitionId } = this;
     const extent = this.#prepared?.captured.extent ?? { segments: [] };
+    const copied = { partitionId, snapshotIndex: this.#prepared?.index ?? 0, extent };
     try {
       await this.#turns.run(() =>
-        insist(this, this.#context, () => keepCopied(fs, this.#dir, { partitionId, extent })),
+        insist(this, this.#context, () => keepCopied(fs, this.#dir, copied)),
       );
     } catch (error) {
       if (!this.isStopped) this.#context.listener.failed(error, this.partitionId);

@@ -12,6 +12,7 @@ import { ENTRY_COMMAND, ENTRY_KIND_MAX } from "../../raft/entries.ts";
 import { entryMissing, entryUnknown } from "../../raft/errors.ts";
 import {
   type Checkpoint,
+  type CopiedExtent,
   dropPendingCheckpoint,
   keepCopied,
   readCheckpoint,
@@ -36,10 +37,11 @@ import { ForgottenState } from "../../topics/forgotten.ts";
 import { NO_CLOCK } from "../../topics/groups/table.ts";
 import { idBaseOf } from "../../topics/id-base.ts";
 import { KeyFiles } from "../../topics/keys/key-files.ts";
-import { type LogGap, PartitionMachine } from "../../topics/partition-machine.ts";
+import { PartitionMachine } from "../../topics/partition-machine.ts";
 import { type CommandOutcome, PartitionState } from "../../topics/partition-state.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import { rebuildExtent } from "../../topics/rebuild.ts";
+import type { UnfinishedCopy } from "../../topics/received-copy.ts";
 import { RecentRecords } from "../../topics/recent-records.ts";
 import { effectiveSettings } from "../../topics/settings.ts";
 import type { NodeContext } from "../context.ts";
@@ -233,7 +235,7 @@ function atCheckpoint({ name }: LocalEntry, checkpoint: Checkpoint): FoundPartit
 /** What is known of a replica's files. */
 interface FoundFiles {
   /** The beginning of a copy. */
-  readonly copied?: LogExtent | undefined;
+  readonly copied?: CopiedExtent | undefined;
   /** The replica was made a moment ago. */
   readonly isNew?: boolean;
   /** The folder has no records, nor what is left of any. */
@@ -264,9 +266,10 @@ async function openFound(
     onFailure: (error: unknown) => listener.failed(error, entry.id),
     check: checkFrame,
   };
-  const { log, gap, hasCopied } = isEmpty
-    ? { log: Log.begin(options), hasCopied: false, gap: undefined }
+  const { log, unfinishedCopy } = isEmpty
+    ? { log: Log.begin(options), unfinishedCopy: undefined }
     : await openLog(options, found, copied);
+  const hasCopied = unfinishedCopy !== undefined;
   if (log.recovery.rebuiltIndexes > 0)
     logger.warn("Rebuilt a missing or corrupt segment index", { dir });
   if (log.nextOffset !== state.nextOffset && !hasCopied) {
@@ -279,13 +282,13 @@ async function openFound(
   const recent = new RecentRecords(context.recentMemory, settings.topicRecentBytesMax);
   const repair = new ReplicaRepair(context, name, log, () => partition);
   // The copied records are gone; but until the next checkpoint a power cut may bring them back.
-  const nothing = { partitionId, extent: emptyExtent(toOffset(0)) };
+  const nothing = { partitionId, snapshotIndex: 0, extent: emptyExtent(toOffset(0)) };
   const onCutOff = () => insist(partition, context, () => keepCopied(fs, dir, nothing));
   const keyFiles = new KeyFiles(fs, dir, context.keyMemory, logger);
   const machine = new PartitionMachine({
     name,
     log,
-    gap,
+    unfinishedCopy,
     state,
     recent,
     keyFiles,
@@ -340,22 +343,22 @@ async function loadQuarantine(
     });
 }
 
-/**
- * Opens the log at its checkpoint, with the copied records after it if the copy can continue.
- * @returns `hasCopied` true when the log has copied records after the state's
- */
+/** Opens the log at its checkpoint, with the copied records after it if the copy can continue. */
 async function openLog(
   options: LogOptions,
   { state: { startOffset }, extent }: FoundPartition,
-  copied: LogExtent | undefined,
-): Promise<{ readonly log: Log; readonly gap?: LogGap | undefined; readonly hasCopied: boolean }> {
+  copied: CopiedExtent | undefined,
+): Promise<{ readonly log: Log; readonly unfinishedCopy?: UnfinishedCopy }> {
   const { dir, logger } = options;
-  const all = copied === undefined ? undefined : withCopy({ extent, startOffset }, copied);
-  if (all !== undefined) {
-    const { before } = all;
-    const gap = before && { before, endOffset: all.extent.segments[0]?.base ?? 0 };
+  const { snapshotIndex = 0 } = copied ?? {};
+  // Records of an unknown snapshot may be too new for the next one.
+  const all = copied && snapshotIndex > 0 && withCopy({ extent, startOffset }, copied.extent);
+  if (all) {
+    const { before, hasGap } = all;
+    const firstOffset = hasGap ? (all.extent.segments[0]?.base ?? 0) : 0;
     try {
-      return { log: await Log.openAt(options, all.extent, before), gap, hasCopied: true };
+      const log = await Log.openAt(options, all.extent, hasGap ? before : undefined);
+      return { log, unfinishedCopy: { before, snapshotIndex, firstOffset } };
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;
       logger.warn(
@@ -366,7 +369,7 @@ async function openLog(
     }
   }
   const log = await Log.openAt(options, extent);
-  if (copied === undefined) return { log, hasCopied: false };
+  if (copied === undefined) return { log };
   // The copied records were cut off. The note about them goes when that is durable, and before anything is appended:
   // without it, records that a power cut brings back would look as if the journal had lost their entries.
   try {
@@ -376,7 +379,7 @@ async function openLog(
     await log.close();
     throw error;
   }
-  return { log, hasCopied: false };
+  return { log };
 }
 
 /**

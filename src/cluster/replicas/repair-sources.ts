@@ -1,4 +1,5 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { withDeadline } from "../../base/wait.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { hasRecord } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
@@ -18,11 +19,10 @@ export interface RepairedPartition {
   readonly replicaId: number;
   readonly raft: Pick<
     Replica<unknown, unknown>,
-    | "appliedIndex"
     | "conf"
-    | "hardState"
     | "isRecovering"
     | "leaderReplicaId"
+    | "readIndex"
     | "role"
     | "sentSnapshots"
     | "transferLeadership"
@@ -116,7 +116,7 @@ export class RepairSources {
           const sent = piece.frames.slice(0, range.endOffset - next);
           const frames = leading(sent, (data, at) => next + at < gapEnd || hasRecord(data));
           if (frames.length === 0) {
-            absences.set(source.replicaId, this.#absenceInFrames(next, sent));
+            absences.set(source.replicaId, absenceInFrames(next, sent));
             break;
           }
           yield { firstOffset: next, frames };
@@ -135,6 +135,7 @@ export class RepairSources {
     // Until the journal is applied, the list of replicas may be incomplete.
     if (this.#partitionOf().raft.isRecovering) throw failure;
     if (!responses.every((absence) => absence !== undefined)) throw failure;
+    if (responses.some(({ removed }) => removed !== undefined)) await this.#catchUp(next);
     const lost = await this.#lostFrames(range, responses);
     const fields = { topic: this.#topic, firstOffset: next, endOffset: next + lost.frames.length };
     this.#context.logger.warn("No other replica has these quarantined records", fields);
@@ -169,15 +170,14 @@ export class RepairSources {
     }
   }
 
-  #absenceInFrames(firstOffset: number, frames: StoredFrames["frames"]): Absence | undefined {
-    const { machine, raft } = this.#partitionOf();
-    const { settings, usesTransactions } = machine.state;
-    // The peer may have applied a later compaction. Conditions in the entries before that still need the record here.
-    const mayBeBehind =
-      raft.leaderReplicaId === undefined || raft.appliedIndex < raft.hardState.commit;
-    if (mayBeBehind && (settings.compaction === 1 || usesTransactions)) return undefined;
-    const removed = leading(frames, (data) => !hasRecord(data));
-    return removed.length === 0 ? undefined : { endOffset: firstOffset + removed.length, removed };
+  /**
+   * A peer may lack a record because it has applied a later compaction. Conditions in the entries before that still need the
+   * record here, so those entries are applied first.
+   */
+  #catchUp(offset: number): Promise<void> {
+    const deadline = { timeoutMs: PEER_SILENCE_MS, late: () => notAvailable(offset) };
+    const { raft } = this.#partitionOf();
+    return withDeadline(this.#context.clock, deadline, (caller) => raft.readIndex(caller));
   }
 
   #absenceInError({ replicaId }: Source, range: OffsetRange, error: unknown): Absence | undefined {
@@ -215,6 +215,11 @@ export class RepairSources {
 interface Source {
   readonly nodeId: string;
   readonly replicaId: number;
+}
+
+function absenceInFrames(firstOffset: number, frames: StoredFrames["frames"]): Absence | undefined {
+  const removed = leading(frames, (data) => !hasRecord(data));
+  return removed.length === 0 ? undefined : { endOffset: firstOffset + removed.length, removed };
 }
 
 /** The end of the peer's replica if it has refused a range; otherwise NaN. */

@@ -10,9 +10,10 @@ import type { ReplicaStart } from "../../raft/replica.ts";
 import {
   adoptPendingCheckpoint,
   type Checkpoint,
-  copiedExtentIn,
+  type CopiedExtent,
   dropPendingCheckpoint,
   isAdopted,
+  isUnfinishedCopy,
   keepCopied,
   readCheckpoint,
   writeCheckpoint,
@@ -32,7 +33,6 @@ import {
   type TopicDirName,
   topicDir,
 } from "../../storage/layout.ts";
-import type { LogExtent } from "../../storage/log-types.ts";
 import type { NodeContext } from "../context.ts";
 
 /** Every partition begins at a virtual entry, so that every replica begins at a checkpoint. */
@@ -156,22 +156,21 @@ export async function restoreCommit(
 export async function settlePending(
   { fs, journal }: Disk,
   { partitionId, replicaId }: Place,
-): Promise<LogExtent | undefined> {
+): Promise<CopiedExtent | undefined> {
   const dir = topicDir(partitionId);
   const pending = await readCheckpoint(fs, dir, CHECKPOINT_PENDING_NAME);
   if (pending === undefined) return undefined;
-  const copied = copiedExtentIn(pending);
-  if (copied !== undefined) return copied;
   if (isAdopted(pending, journal.replica(replicaId))) {
     await adoptPendingCheckpoint(fs, dir);
     return undefined;
   }
-  if (pending === "damaged" || pending.replicaId !== replicaId) {
+  if (pending === "damaged" || (pending.replicaId !== replicaId && !isUnfinishedCopy(pending))) {
     await dropPendingCheckpoint(fs, dir);
     return undefined;
   }
-  await keepCopied(fs, dir, pending);
-  return pending.extent;
+  const copied = { partitionId, snapshotIndex: pending.appliedIndex, extent: pending.extent };
+  if (!isUnfinishedCopy(pending)) await keepCopied(fs, dir, copied);
+  return copied;
 }
 
 /**

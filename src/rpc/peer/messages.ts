@@ -483,6 +483,7 @@ export function toCopyRequest(message: wire.CopyRangeRequest): CopyRequest {
     toReplica: toSafe(message.route?.targetReplicaId ?? 0n),
     firstOffset: toSafe(message.firstOffset),
     endOffset: toSafe(message.endOffset),
+    ...(message.snapshotIndex > 0n && { snapshotIndex: toSafe(message.snapshotIndex) }),
   };
 }
 

@@ -146,6 +146,7 @@ export class OutboundCalls implements PeerCalls {
       route: fromRoute(request),
       firstOffset: BigInt(request.firstOffset),
       endOffset: BigInt(request.endOffset),
+      snapshotIndex: BigInt(request.snapshotIndex ?? 0),
     };
     const pieces = this.#messagesOf(METHODS.copyRange, address, message, {
       timeoutMs: SILENCE_MS,

@@ -3,7 +3,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { pause } from "../../../src/base/pause.ts";
 import { KIB } from "../../../src/base/units.ts";
+import { CoreMessageType } from "../../../src/raft/core.ts";
+import { messageType } from "../../../src/raft/core-messages.ts";
 import { GOOD_LINK } from "../../../src/testing/sim-network.ts";
 import { COPY_WAIT_MS_MAX } from "../../../src/topics/served-copies.ts";
 import type { TopicSettings } from "../../../src/topics/settings.ts";
@@ -70,6 +73,26 @@ async function awaitSnapshot(cluster: Several): Promise<void> {
 
 function limitLink(cluster: Several, bytesPerMs: number): void {
   for (const from of ["a", "b"]) cluster.network.setLink(from, "c", { ...GOOD_LINK, bytesPerMs });
+}
+
+/** Each request of "c" for records waits for `delay` first. */
+function delayCopies(cluster: Several, delay: () => Promise<void>): void {
+  const { peers } = cluster.node("c").work;
+  const copyRange = peers.copyRange.bind(peers);
+  peers.copyRange = async function* (...request) {
+    await delay();
+    yield* copyRange(...request);
+  };
+}
+
+/** The replica on that server ignores the messages of that type until the result is called. */
+function dropMessages(cluster: Several, name: string, type: number): () => void {
+  const { raft } = cluster.node(name).work.replicas.find("t");
+  const receive = raft.receive.bind(raft);
+  raft.receive = (fromNode, envelope) => {
+    if (messageType(envelope.message) !== type) receive(fromNode, envelope);
+  };
+  return () => Reflect.deleteProperty(raft, "receive");
 }
 
 function serversWith(cluster: Several, text: string): string[] {
@@ -164,12 +187,7 @@ test("A slow copy keeps no trimmed files that it has read, and the others only f
 test("A slow follower finishes the copy of a topic that is compacted all the time", async () => {
   const cluster = await behind(COMPACTED);
   // Several compactions are planned between a snapshot and the beginning of its copy.
-  const { peers } = cluster.node("c").work;
-  const copyRange = peers.copyRange.bind(peers);
-  peers.copyRange = async function* (...request) {
-    await new Promise<void>((resolve) => cluster.clock.schedule(4 * SECOND_MS, resolve));
-    yield* copyRange(...request);
-  };
+  delayCopies(cluster, () => pause(cluster.clock, 4 * SECOND_MS));
   limitLink(cluster, 8);
   await awaitSnapshot(cluster);
   const isInstalled = () => nextOffsetOn(cluster, "c") > KEY_COUNT;
@@ -191,4 +209,54 @@ test("A condition after a snapshot has the same outcome on the follower, althoug
   assert.deepEqual(serversWith(cluster, "old 99"), []);
   release();
   await checkConverged(cluster);
+});
+
+test("A slow follower finishes the copy of a topic that is trimmed all the time", async () => {
+  const cluster = await behind({ ...SEGMENTS, retentionBytes: 64 * KIB });
+  delayCopies(cluster, () => pause(cluster.clock, 4 * SECOND_MS));
+  const isInstalled = () => nextOffsetOn(cluster, "c") > 1;
+  for (let second = 0; second < 60 && !isInstalled(); second += 1) {
+    for (let count = 0; count < 8; count += 1) await put(cluster, "key", padded("new"));
+    await cluster.clock.advance(SECOND_MS);
+  }
+  assert.ok(isInstalled());
+  assert.match(cluster.server("c").lines.join("\n"), /trimmed after its snapshot/);
+  await checkConverged(cluster);
+});
+
+test("A sender that has restarted refuses the copy for a snapshot from before a compaction", async () => {
+  const cluster = await behind(COMPACTED);
+  const { promise: released, resolve: release } = Promise.withResolvers<void>();
+  delayCopies(cluster, () => released);
+  await awaitSnapshot(cluster);
+  const { name } = await cluster.leads("t");
+  const endDropping = dropMessages(cluster, "c", CoreMessageType.snapshot);
+  await assert.rejects(put(cluster, "99", "refused", KEY_COUNT), { reason: "KEY_CHANGED" });
+  await keepWriting(cluster, 10);
+  assert.deepEqual(serversWith(cluster, "old 99"), []);
+  await cluster.stop(name);
+  await cluster.start(name);
+  release();
+  await cluster.clock.advance(SECOND_MS);
+  assert.match(cluster.server("c").lines.join("\n"), /compaction was planned after its snapshot/);
+  endDropping();
+  await checkConverged(cluster);
+});
+
+test("A follower that is behind does not repair a record with the gap of a later compaction", async () => {
+  const settings = { ...OPTIONS.settings, recentBytesMax: 0, topicRecentBytesMax: 0 };
+  const cluster = await Several.three(1, { settings });
+  await cluster.create("t", COMPACTED);
+  await put(cluster, "99", padded("old 99"));
+  const name = cluster.leader("t")?.name === "a" ? "b" : "a";
+  await cluster.until(() => nextOffsetOn(cluster, name) === 1);
+  const { machine } = cluster.node(name).work.replicas.find("t");
+  await cluster.run(machine.written());
+  dropMessages(cluster, name, CoreMessageType.append);
+  await assert.rejects(put(cluster, "99", "refused", 0), { reason: "KEY_CHANGED" });
+  await keepWriting(cluster, 10);
+  assert.deepEqual(serversWith(cluster, "old 99"), [name]);
+  const [path = ""] = cluster.files(name, "t").filter((one) => one.endsWith(".log"));
+  await cluster.damage(name, path, 100);
+  assert.equal(await cluster.run(machine.repair(0)), false);
 });

@@ -194,6 +194,7 @@ test("A replica applies its own proposals after a copy that began beyond its rec
   await node.topics.topic("source").trim(4);
   await node.topics.topic("target").produce({ records: texts("one") });
   const prepared = target.prepare(source.state.encode(), {
+    snapshotIndex: 9,
     copy: () => assert.fail("the source is gone"),
     isSaveDue: () => false,
     save: async () => {},

@@ -116,6 +116,7 @@ export class Mirror {
   appliedIndex = 1;
   #log: Log | undefined;
   #replica: PartitionMachine | undefined;
+  #recent: RecentRecords | undefined;
   /** Asked when a damaged record is met. */
   repair: RecordRepair["repair"] = () => Promise.resolve(false);
 
@@ -149,6 +150,7 @@ export class Mirror {
       checkpoint === undefined ? PartitionState.empty({}) : PartitionState.decode(checkpoint.state);
     this.appliedIndex = checkpoint?.appliedIndex ?? 1;
     this.#log = log;
+    this.#recent = new RecentRecords(new RecentRecordsMemory(MIB), MIB);
     this.#replica = new PartitionMachine({
       hasLevel: () => true,
       name: "t",
@@ -157,7 +159,7 @@ export class Mirror {
       state,
       defaults: { ...DEFAULT_TOPIC_SETTINGS, ...segmentsOf(this) },
       buffers: poisoningPool(),
-      recent: new RecentRecords(new RecentRecordsMemory(MIB), MIB),
+      recent: this.#recent,
       keyFiles: new KeyFiles(this.fs, DIR, new KeyMemory(0), options.logger),
       repair: {
         repair: (offset) => this.repair(offset).catch(() => false),
@@ -167,6 +169,11 @@ export class Mirror {
       onCutOff: () => Promise.resolve(),
       onCheckpointDue: () => {},
     });
+  }
+
+  /** The next reads use the files. */
+  forgetRecent(): void {
+    this.#recent?.clear();
   }
 
   /** Applies some more entries, by default all. */
@@ -224,6 +231,7 @@ export class Mirror {
     const { appliedIndex } = source;
     const captured = await this.replica.prepare(state, {
       signal: new AbortController().signal,
+      snapshotIndex: appliedIndex,
       copy(firstOffset, endOffset) {
         const pieces = source.replica.stored({ firstOffset, endOffset });
         return expandsRuns ? expandRuns(pieces) : pieces;

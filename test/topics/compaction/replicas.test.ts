@@ -12,6 +12,12 @@ import { History, leftOf, Mirror, shortSpill, type Written } from "./mirror.ts";
 const KEYS = ["", "a", "a", "b", "c", "d", "e"];
 const STEPS = 120;
 
+/** Applies entries as Raft does, which first lets the replica cut off an unfinished copy. */
+async function catchUp(mirror: Mirror, history: History, count?: number): Promise<void> {
+  await mirror.replica.whenCanApply();
+  mirror.apply(history, count);
+}
+
 class Interrupted extends Error {}
 
 /**
@@ -45,7 +51,7 @@ class Group {
     const mirror = new Mirror(this.#random, limits, 1 + this.#upTo(250));
     mirror.repair = async (offset) => {
       const source = this.mirrors.find((other) => other !== mirror) as Mirror;
-      source.apply(this.history);
+      await catchUp(source, this.history);
       await mirror.repairFrom(source, offset);
       return true;
     };
@@ -58,7 +64,7 @@ class Group {
     const what = this.#upTo(11);
     if (what <= 2) this.#append();
     else if (what === 3) this.#raise();
-    else if (what <= 5) mirror.apply(this.history, this.#upTo(6));
+    else if (what <= 5) await catchUp(mirror, this.history, this.#upTo(6));
     else if (what === 6) await mirror.checkpoint();
     else if (what === 7) await this.#compactInPart(mirror);
     else if (what === 8) await this.#crashWhileCompacting(mirror);
@@ -134,7 +140,7 @@ class Group {
     this.mirrors[at] = target;
     await target.copyFrom(source).catch(async (error) => {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;
-      // What was copied stays; the entries bring the rest, or the next snapshot.
+      // What was copied stays for the next snapshot, unless entries come first.
       await source.repair(Number(error.metadata["offset"]));
     });
   }
@@ -157,7 +163,7 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 40 : 14)) {
     for (let step = 0; step < STEPS; step += 1) await group.step();
     const expected = leftOf(history.written, history.state.compaction);
     for (const mirror of mirrors) {
-      mirror.apply(history);
+      await catchUp(mirror, history);
       await mirror.compact();
       assert.deepEqual(await mirror.read(), expected);
       assert.equal(mirror.fs.deletedAndOpenCount, 0);
