@@ -41,7 +41,7 @@ import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
 import type { PartitionReader } from "./reader.ts";
 import { clientTimeBytesOf } from "./record.ts";
 import { hasArchivedName } from "./restore.ts";
-import { confirmRetry, repeatsArchived } from "./restored-retries.ts";
+import { ArchivedKafkaBatches, confirmRetry } from "./restored-retries.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import { type AnnotatedBatch, annotateBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
@@ -140,6 +140,7 @@ export class PartitionHandle implements Partition {
   readonly schedules: Schedules;
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #held: Promise<unknown> | undefined;
+  #archivedBatches: ArchivedKafkaBatches | undefined;
   #gone: ProglogError | undefined;
   #uncommitted: PartitionView | undefined;
   /** Proposed updates that turn on `stampWriter`. The appends that follow them are stamped already. */
@@ -258,25 +259,30 @@ export class PartitionHandle implements Partition {
     const { kafkaProducers, restore } = this.#replica.state;
     const id = kafkaProducers.idAfterRestore(producer.id, restore?.epochFloor ?? 0);
     const sent = recordsOf(batch);
-    const findOriginal = async (archived: AppendedBatch | undefined) =>
-      archived !== undefined && (await repeatsArchived(this.uncommitted, sent, archived))
-        ? this.#acknowledgement({ ...archived, duplicate: true })
-        : undefined;
+    this.#archivedBatches ??= new ArchivedKafkaBatches();
+    const batches = this.#archivedBatches;
+    const classify = (archived: AppendedBatch) =>
+      batches.classify(this.uncommitted, sent, archived);
+    const findArchived = () =>
+      kafkaProducers.findArchived(batches.archivedNumbersOf(producer), sent.count);
     const mayBeFirst = !kafkaProducers.has(id) && (producer.sequence === 0 || producer.mayResume);
-    const archived = mayBeFirst ? kafkaProducers.findArchived(producer, sent.count) : undefined;
+    const archived = mayBeFirst ? findArchived() : undefined;
     const append = () => this.#append(batch, { ...producer, id }, options);
     if (archived !== undefined) {
-      const finding = findOriginal(archived);
-      return await this.#holdUntil(finding, (original) => original ?? append());
+      return await this.#holdUntil(classify(archived), (kind) => {
+        if (kind === "new") return append();
+        if (kind === "retry") return this.#acknowledgement({ ...archived, duplicate: true });
+        return Promise.reject(batches.refuse(this.info.name, producer, sent, archived));
+      });
     }
     try {
       return await append();
     } catch (thrown) {
       if (!hasReason(thrown, "PRODUCER_UNKNOWN") && !hasReason(thrown, "SEQUENCE_GAP"))
         throw thrown;
-      const original = await findOriginal(kafkaProducers.findArchived(producer, sent.count));
-      if (original === undefined) throw thrown;
-      return original;
+      const original = findArchived();
+      if (original === undefined || (await classify(original)) !== "retry") throw thrown;
+      return this.#acknowledgement({ ...original, duplicate: true });
     }
   }
 

@@ -1,12 +1,14 @@
 import { bytesEqual, EMPTY_BYTES, type RecordSpans } from "../base/bytes.ts";
-import { elementAt, hasReason } from "../base/errors.ts";
+import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
+import { crc32 } from "../platform/crc32.ts";
 import { refuse } from "./errors.ts";
+import { SEQUENCE_END } from "./finished-producers.ts";
 import { ID_BASE_MIN } from "./id-base.ts";
 import type { CommandOutcome } from "./partition-state.ts";
 import type { AppendedBatch } from "./producers.ts";
 import { withoutServerHeaders } from "./record.ts";
-import type { Partition, ProducerBatch } from "./topics.ts";
+import type { KafkaProducerBatch, Partition, ProducerBatch } from "./topics.ts";
 
 type Records = Pick<Partition, "readRun">;
 
@@ -36,18 +38,72 @@ export async function confirmRetry(
   return stored === "different" ? unknown : withoutEvidence;
 }
 
+/** After a refusal in `epoch`, Kafka's clients raise their epoch, and number their remaining batches from 0. */
+interface Renumbering {
+  readonly epoch: number;
+  /** The archived numbers of the batch that follows the refused one. */
+  readonly next: Pick<KafkaProducerBatch, "epoch" | "sequence">;
+}
+
 /**
- * Whether the batch of a Kafka producer repeats the archived one that has the same numbers. Such a producer has one ID
- * and epoch for all topics, and counts from 0 in each. So the numbers prove nothing, and a batch whose archived records
- * are all gone counts as a new one.
+ * Compares the batches of Kafka's producers with the archived ones that have the same numbers. Such a producer has one ID
+ * and epoch for all topics, and counts from 0 in each, so the numbers prove nothing.
  */
-export async function repeatsArchived(
-  topic: Records,
-  records: RecordSpans,
-  archived: AppendedBatch,
-): Promise<boolean> {
-  const stored = await compare(topic, listOf(records), archived);
-  return stored === "equal" || stored === "partly removed";
+export class ArchivedKafkaBatches {
+  /** By the offset of an archived batch: the checksum of the batch that was refused in its place. */
+  readonly #refused = new Map<number, number>();
+  /** By producer, oldest first. */
+  readonly #renumberings = new Map<string, readonly Renumbering[]>();
+
+  /** The numbers that the batch has in the archive, if it is a retry. */
+  archivedNumbersOf(batch: KafkaProducerBatch): KafkaProducerBatch {
+    const { next } =
+      this.#renumberings.get(batch.id)?.findLast(({ epoch }) => epoch < batch.epoch) ?? {};
+    if (next === undefined) return batch;
+    return {
+      ...batch,
+      epoch: next.epoch,
+      sequence: (next.sequence + batch.sequence) % SEQUENCE_END,
+    };
+  }
+
+  /**
+   * @returns "unknown" if the archived records are all gone. The batch must then be refused, because an append could bring
+   *   back an overwritten value, and an acknowledgement could lose a new one
+   */
+  async classify(
+    topic: Records,
+    records: RecordSpans,
+    archived: AppendedBatch,
+  ): Promise<"retry" | "new" | "unknown"> {
+    const sent = listOf(records);
+    const stored = await compare(topic, sent, archived);
+    if (stored !== "removed") return stored === "different" ? "new" : "retry";
+    // Some clients give the numbers of a refused batch to their next one, and would be refused for ever.
+    const refused = this.#refused.get(archived.firstOffset);
+    return refused === undefined || refused === checksumOf(sent) ? "unknown" : "new";
+  }
+
+  /** Remembers an "unknown" batch. @returns its error, which Kafka's clients report to the application without a retry */
+  refuse(
+    topic: string,
+    batch: KafkaProducerBatch,
+    records: RecordSpans,
+    { firstOffset }: AppendedBatch,
+  ): ProglogError {
+    this.#refused.set(firstOffset, checksumOf(listOf(records)));
+    const { epoch, sequence } = this.archivedNumbersOf(batch);
+    const latest = { epoch: batch.epoch, next: { epoch, sequence: sequence + records.count } };
+    const earlier =
+      this.#renumberings.get(batch.id)?.filter((one) => one.epoch < batch.epoch) ?? [];
+    this.#renumberings.set(batch.id, [...earlier.slice(-1), latest]);
+    const message = `Cannot append to topic "${topic}": the batch may repeat the one at offset ${firstOffset}, which was appended before the topic was restored and has been removed. Send its records again only if they are new`;
+    return new ProglogError("RECORD_INVALID", message, { metadata: { topic } });
+  }
+}
+
+function checksumOf(records: readonly Uint8Array[]): number {
+  return records.reduce((crc, record) => crc32(record, crc), 0);
 }
 
 function listOf({ bytes, starts, ends, count }: RecordSpans): Uint8Array[] {

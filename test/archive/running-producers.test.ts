@@ -13,7 +13,7 @@ import { startKafka } from "../kafka/support/server.ts";
 import { eventually } from "../support/eventually.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 
-const { NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER } = KAFKA_CODES;
+const { INVALID_RECORD, NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER } = KAFKA_CODES;
 
 async function start(t: TestContext) {
   let dataDir = "";
@@ -125,11 +125,38 @@ test("Kafka's idempotent producers", async (t) => {
     assert.equal(await values("same"), "a b c d e");
   });
 
-  await t.test("a batch is new if the archived one with its numbers was removed", async () => {
-    await prepare("trimmed", "a");
-    await replace("trimmed");
-    await run("topic", "trim", "trimmed", "--before", "1", "--yes");
-    assert.deepEqual(await send("trimmed", 0, "b"), [1]);
+  const prepareRemoved = async (topic: string, text: string, before: number) => {
+    await prepare(topic, text);
+    await replace(topic);
+    await run("topic", "trim", topic, "--before", `${before}`, "--yes");
+  };
+
+  await t.test(
+    "a retry is refused if its original was removed, and the next is recognized",
+    async () => {
+      await prepareRemoved("removed", "a b", 1);
+      assert.deepEqual(await send("removed", 0, "a b"), [-INVALID_RECORD, 1]);
+      assert.equal(await values("removed"), "b");
+    },
+  );
+
+  await t.test("retries are not appended under the epochs that follow such refusals", async () => {
+    await prepareRemoved("renumbered", "a b c", 2);
+    assert.equal(await attempt("renumbered", 0, "a", 1), -INVALID_RECORD);
+    assert.equal(await attempt("renumbered", 0, "b", 2), -INVALID_RECORD);
+    assert.equal(await attempt("renumbered", 0, "b", 2), -INVALID_RECORD);
+    assert.deepEqual(await send("renumbered", 0, "c d", 3), [2, 3]);
+    assert.equal(await values("renumbered"), "c d");
+  });
+
+  await t.test("a producer continues after that refusal, also with the same numbers", async () => {
+    for (const epoch of [1, 2]) {
+      const topic = `continued-${epoch}`;
+      await prepareRemoved(topic, "a", 1);
+      assert.deepEqual(await send(topic, 0, "a"), [-INVALID_RECORD]);
+      assert.deepEqual(await send(topic, 0, "a"), [-INVALID_RECORD]);
+      assert.deepEqual(await send(topic, 0, "b c", epoch), [1, 2]);
+    }
   });
 });
 

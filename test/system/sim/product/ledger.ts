@@ -11,8 +11,6 @@ export interface Sent {
   readonly sentUs: number;
   /** "unknown" until the actor knows better: the record may be appended once, or not at all. */
   outcome: "unknown" | "acknowledged" | "refused";
-  /** Its Kafka producer retries it, which a restored topic recognizes only by the original record. */
-  isKnownByContent?: boolean;
   /** Checks the record's condition at the place where it is appended. @returns how it is broken */
   condition?: (topic: TopicHistory, offset: number) => string | undefined;
 }
@@ -112,12 +110,6 @@ export class Ledger {
     const earlier = topic.entries.all.find(
       (entry) => entry.content === content && entry.offset !== offset,
     );
-    const isUnrecognizable =
-      earlier !== undefined &&
-      sent.isKnownByContent === true &&
-      topic.origin?.source.entries.get(earlier.offset)?.content === content &&
-      topic.mayBeCompacted(earlier, offset);
-    if (isUnrecognizable) return undefined;
     if (earlier !== undefined) return `which it already has at offset ${earlier.offset}`;
     const other = topic.siblings.find(
       (one) => one !== topic && one.entries.all.some((entry) => entry.content === content),

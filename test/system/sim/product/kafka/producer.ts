@@ -51,11 +51,7 @@ export class Producer {
       new PartitionProducer(client, place, { id, version: this.#version });
     this.#partitions.set(key, partition);
     if (partition.backlog >= BACKLOG_MAX) return false;
-    const sent = Array.from({ length }, () =>
-      partition.send(
-        newRecords(world, place).map((one) => Object.assign(one, { isKnownByContent: true })),
-      ),
-    );
+    const sent = Array.from({ length }, () => partition.send(newRecords(world, place)));
     return (await Promise.all(sent)).every(Boolean);
   }
 }
