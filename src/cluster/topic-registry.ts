@@ -27,6 +27,7 @@ import {
   type TopicSettings,
 } from "../topics/settings.ts";
 import type {
+  DeletedTopic,
   Growth,
   Partition,
   TopicBackups,
@@ -136,16 +137,22 @@ export class TopicRegistry implements Topics {
     return info;
   }
 
-  async delete(name: string, topicId = 0, uploadMsMax = Number.POSITIVE_INFINITY): Promise<void> {
+  async delete(
+    name: string,
+    topicId = 0,
+    uploadMsMax = Number.POSITIVE_INFINITY,
+  ): Promise<DeletedTopic> {
     checkKnownTopicName(name);
     if (isServerTopic(name)) throw refusalError(refuse("TOPIC_RESERVED", { topic: name }), name);
     const { state } = this.#node.catalogue;
     const { id = 0, generations } = state.partitioned(name) ?? state.get(name) ?? {};
     const isNamed = topicId === 0 || topicIdsOf(id, generations).includes(topicId);
-    if (isNamed) {
-      await this.#archiver.lastUploads.beforeDeletion(state.partitionsOf(name), uploadMsMax);
-      await completeBeforeDeletion(this.#node, this.#view.transactions.calls, name);
-    }
+    const partitions = isNamed ? state.partitionsOf(name) : [];
+    const unarchivedPartitions = await this.#archiver.lastUploads.beforeDeletion(
+      partitions,
+      uploadMsMax,
+    );
+    if (isNamed) await completeBeforeDeletion(this.#node, this.#view.transactions.calls, name);
     const command = { kind: "delete", name, topicId } as const;
     const outcome = await this.#node.catalogue.propose(command, { topic: name, makesRoom: true });
     const entries = entriesOf(outcome);
@@ -157,6 +164,7 @@ export class TopicRegistry implements Topics {
         if (isFatal(error)) throw outcomeUnknown(error);
       }),
     );
+    return { unarchivedPartitions };
   }
 
   async beforeTrim(name: string, beforeOffset: number, uploadMsMax: number): Promise<void> {

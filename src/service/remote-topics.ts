@@ -1,4 +1,4 @@
-import type { TopicInfo } from "../topics/topics.ts";
+import type { DeletedTopic, TopicInfo } from "../topics/topics.ts";
 import type { ConsistentRead, TopicRequest } from "./operation.ts";
 import type { Attempt } from "./service.ts";
 import type { CreateRequest, GrowRequest, UpdateRequest } from "./topics.ts";
@@ -9,5 +9,5 @@ export interface RemoteTopics {
   get(attempt: Attempt, request: ConsistentRead): Promise<TopicInfo>;
   update(attempt: Attempt, request: UpdateRequest): Promise<TopicInfo>;
   grow(attempt: Attempt, request: GrowRequest): Promise<number>;
-  delete(attempt: Attempt, request: TopicRequest): Promise<void>;
+  delete(attempt: Attempt, request: TopicRequest): Promise<DeletedTopic>;
 }

@@ -251,6 +251,11 @@ export interface TopicPage {
   readonly more: boolean;
 }
 
+export interface DeletedTopic {
+  /** The names of the partitions whose last changes the continuous archive may lack. */
+  readonly unarchivedPartitions: string[];
+}
+
 export interface Waiting {
   /** When the caller gives up, the write rejects with its reason, and `outcome` in the metadata. */
   readonly caller?: Abortable | undefined;
@@ -305,7 +310,7 @@ export interface Topics {
    * @param uploadMsMax the longest wait for the topic's last upload to the continuous archive
    * @throws TOPIC_NAME_INVALID, TOPIC_NOT_FOUND, TOPIC_REPLACED, TOPIC_RESERVED, DRAINING
    */
-  delete(name: string, topicId?: number, uploadMsMax?: number): Promise<void>;
+  delete(name: string, topicId?: number, uploadMsMax?: number): Promise<DeletedTopic>;
   /** Waits up to `uploadMsMax` for the continuous archive to get the records below the offset, if a consistent cut may need them. */
   beforeTrim(name: string, beforeOffset: number, uploadMsMax: number): Promise<void>;
   /** Topics in name order, at most `limit`. */

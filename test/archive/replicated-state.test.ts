@@ -434,6 +434,28 @@ test("a deletion uploads a topic whose leadership moves at the same time", async
   await cluster.closeAll();
 });
 
+test("a deletion waits for the successor of a killed leader, and names what no leader has uploaded", async () => {
+  const store = new MemoryStore();
+  const cluster = await Several.three(1, using(store, NEVER_MS));
+  await cluster.lead("_cluster", "a");
+  await cluster.create("replicated");
+  await cluster.create("single", { partitions: 3, replicationFactor: 1 });
+  const { topics, work } = cluster.node("a");
+  const { id } = work.replicas.find("replicated").entry;
+  const singles = work.catalogue.state.partitionsOf("single").map(({ name }) => name);
+  for (const name of ["replicated", ...singles]) await cluster.append(name, "x", "y");
+  await cluster.lead("replicated", "c");
+  const lost = singles.filter((name) => cluster.leader(name)?.name === "c");
+  assert.equal(lost.length, 1);
+  cluster.kill("c");
+
+  assert.deepEqual(await cluster.run(topics.delete("replicated")), { unarchivedPartitions: [] });
+  assert.equal((await headOf(store, clusterIdOf(cluster), id))?.state?.nextOffset, 2);
+  assert.deepEqual(await cluster.run(topics.delete("single")), { unarchivedPartitions: lost });
+  assert.deepEqual(work.catalogue.state.partitionsOf("single"), []);
+  await cluster.closeAll();
+});
+
 test("servers that stop at the same time upload everything, and report no loss", async () => {
   const store = new MemoryStore();
   const cluster = await Several.three(1, using(store, NEVER_MS));

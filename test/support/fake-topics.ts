@@ -2,7 +2,13 @@ import { ProglogError } from "../../src/base/errors.ts";
 import { checkKnownTopicName, checkTopicName } from "../../src/topics/names.ts";
 import type { StoredSettingName, TopicSettings } from "../../src/topics/settings.ts";
 import { TOPIC_SETTING_TABLE } from "../../src/topics/settings.ts";
-import type { TopicFilter, TopicInfo, TopicPage, Topics } from "../../src/topics/topics.ts";
+import type {
+  DeletedTopic,
+  TopicFilter,
+  TopicInfo,
+  TopicPage,
+  Topics,
+} from "../../src/topics/topics.ts";
 import { FakeTopic, notFound } from "./fake-topic.ts";
 
 /** Topics in memory, for tests of the API: no disk, no journal, but the contract of topics.ts. */
@@ -60,7 +66,7 @@ export class FakeTopics implements Topics {
   /** There is no archive. */
   async beforeTrim(): Promise<void> {}
 
-  async delete(name: string, topicId?: number): Promise<void> {
+  async delete(name: string, topicId?: number): Promise<DeletedTopic> {
     const topic = this.topic(name, topicId);
     if (name === "default") {
       throw new ProglogError("TOPIC_RESERVED", "Cannot delete the topic default", {
@@ -69,6 +75,7 @@ export class FakeTopics implements Topics {
     }
     this.#topics.delete(name);
     topic.end();
+    return { unarchivedPartitions: [] };
   }
 
   list(options: TopicFilter): TopicPage {

@@ -2,6 +2,7 @@ import { durationMs, timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import { describeArchiveDamage, describeVerified } from "../../base/archive-status.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
+import { printNames } from "../../base/text.ts";
 import { printSize } from "../../base/units.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { type Group, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
@@ -247,8 +248,12 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       // With its id, a retry or a late answer cannot delete a newer topic of the same name.
       const { topicId, content } = await findContent(server, topic);
       await context.confirm(`Delete topic ${topic} ${content}`, input.has("yes"));
-      await server.topics.deleteTopic({ topic, topicId });
+      const { unarchivedPartitions } = await server.topics.deleteTopic({ topic, topicId });
       context.say(`Deleted topic ${topic}, id ${topicId}`);
+      if (unarchivedPartitions.length === 0) return;
+      context.say(
+        `The archive may lack the last changes of ${printNames(unarchivedPartitions.map((name) => ({ name })))}, because the upload before the deletion failed or did not finish in time`,
+      );
     },
   }),
   trimCommand,

@@ -1,3 +1,4 @@
+import { deferred } from "../../base/deferred.ts";
 import { printNames } from "../../base/text.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
@@ -15,6 +16,9 @@ const FLUSH_MS_MAX = 5_000;
 
 /** The part of a flush's time that another server may use, so that its response arrives in time. */
 const PEER_SHARE = 0.9;
+
+/** The pause before a deletion asks a server again. */
+const RETRY_MS = 200;
 
 const CUT_MS_MAX = 2_000;
 const TRIM_MS_MAX = 2_000;
@@ -39,18 +43,20 @@ export class LastUploads {
 
   /**
    * Uploads now what this server leads, as far as the time allows.
-   * @returns the IDs of the topics that are completely in the cluster's archive
+   * @returns the IDs of the topics that are completely in the cluster's archive, or have nothing to upload
    */
   async flush({ topicIds, timeoutMs }: FlushRequest): Promise<readonly number[]> {
     const { session, ledTopics, membership } = this.#parts;
-    const { clock } = session.node;
+    const { clock, replicas } = session.node;
     const endMs = clock.monotonicMs() + Math.min(timeoutMs, FLUSH_MS_MAX);
-    await this.#awaitElections(topicIds, Math.min(timeoutMs, FLUSH_MS_MAX));
-    const wanted = new Set(topicIds);
-    const isAll = wanted.size === 0;
-    const topics = ledTopics().filter(({ open }) => isAll || wanted.has(open.entry.id));
+    // A partition without a quorum must leave time for the uploads of the others.
+    const current = await this.#catchUp(topicIds, Math.min(timeoutMs, FLUSH_MS_MAX) / 2);
+    const isAll = topicIds.length === 0;
+    const topics = ledTopics().filter(({ open }) => isAll || current.has(open.entry.id));
+    const restoring = [...current].filter((id) => replicas.get(id)?.machine.state.isRestoring);
     const leftMs = Math.max(0, endMs - clock.monotonicMs());
-    return await this.#upload(topics, isAll && membership.isListWriter, leftMs);
+    const saved = await this.#upload(topics, isAll && membership.isListWriter, leftMs);
+    return [...saved, ...restoring];
   }
 
   /**
@@ -68,7 +74,7 @@ export class LastUploads {
     const nodeIds = catalogue.state.members().map(({ nodeId }) => nodeId);
     await Promise.all([
       waitFor(clock, FLUSH_MS_MAX, announcing),
-      this.#flushOn(nodeIds, { topicIds: [], timeoutMs: FLUSH_MS_MAX }),
+      ...nodeIds.map((nodeId) => this.#flushOn(nodeId, { topicIds: [], timeoutMs: FLUSH_MS_MAX })),
     ]);
   }
 
@@ -96,21 +102,36 @@ export class LastUploads {
     });
   }
 
-  /** Has the leaders of a topic's partitions upload them. */
-  async beforeDeletion(entries: readonly CatalogueEntry[], timeoutMs: number): Promise<void> {
+  /**
+   * Has the leaders of a topic's partitions upload them. A partition may first need an election.
+   * @returns the names of the partitions whose last changes the archive may lack
+   */
+  async beforeDeletion(entries: readonly CatalogueEntry[], timeoutMs: number): Promise<string[]> {
     const { session, membership } = this.#parts;
     const { clock, logger } = session.node;
-    if (!membership.isArchived || entries.length === 0) return;
-    const endMs = clock.monotonicMs() + Math.min(timeoutMs, FLUSH_MS_MAX);
-    let unsaved = await this.#flushPartitions(entries, timeoutMs);
-    // A leader that is replaced during its upload saves nothing, so its successor gets the remaining time.
-    const leftMs = Math.floor(endMs - clock.monotonicMs());
-    if (unsaved.length > 0 && leftMs > 0) unsaved = await this.#flushPartitions(unsaved, leftMs);
-    if (unsaved.length === 0) return;
-    session.failureCount += unsaved.length;
+    if (!membership.isArchived || entries.length === 0) return [];
+    const waitMs = Math.min(timeoutMs, FLUSH_MS_MAX);
+    const endMs = clock.monotonicMs() + waitMs;
+    const unsaved = new Map(entries.map((entry) => [entry.id, entry]));
+    const allSaved = deferred<void>();
+    // Each server is asked on its own, so that a silent one does not use up the time of its successor.
+    const keepAsking = async (nodeId: string) => {
+      while (unsaved.size > 0 && clock.monotonicMs() < endMs && !session.signal.aborted) {
+        const request = { topicIds: [...unsaved.keys()], timeoutMs: endMs - clock.monotonicMs() };
+        for (const id of await this.#flushOn(nodeId, request)) unsaved.delete(id);
+        if (unsaved.size === 0) allSaved.resolve();
+        else await waitFor(clock, RETRY_MS, session.signal);
+      }
+    };
+    const places = entries.flatMap((entry) => [...entry.replicas, ...entry.leaving]);
+    const asking = Array.from(new Set(places.map(({ nodeId }) => nodeId)), keepAsking);
+    await waitFor<unknown>(clock, waitMs, allSaved.promise, Promise.all(asking));
+    if (unsaved.size === 0) return [];
+    session.failureCount += unsaved.size;
     logger.warn("Failed to upload a topic to the archive before its deletion", {
-      topics: printNames(unsaved),
+      topics: printNames([...unsaved.values()]),
     });
+    return Array.from(unsaved.values(), ({ name }) => name);
   }
 
   /** Kafka Streams trims its inputs as soon as it has processed them, but an earlier cut still needs them. */
@@ -122,25 +143,23 @@ export class LastUploads {
     await this.flush({ topicIds: [replica.entry.id], timeoutMs: Math.min(timeoutMs, TRIM_MS_MAX) });
   }
 
-  /** Waits for the elections in which this server is a candidate, because nobody can upload these partitions meanwhile. */
-  async #awaitElections(topicIds: readonly number[], timeoutMs: number): Promise<void> {
+  /**
+   * Obtains a read index for the partitions that this server leads or is a candidate for. A former leader would otherwise
+   * take its own records for all.
+   * @returns the IDs of those that have every acknowledged change here
+   */
+  async #catchUp(topicIds: readonly number[], timeoutMs: number): Promise<Set<number>> {
     const { node, caller } = this.#parts.session;
-    const elections = topicIds
-      .flatMap((id) => node.replicas.get(id)?.raft ?? [])
-      .filter(({ role, isLeaderReady }) => role !== "follower" && !isLeaderReady)
-      .map((raft) => raft.readIndex(caller).catch(node.errors.tolerate("attempt")));
-    if (elections.length > 0) await waitFor(node.clock, timeoutMs, Promise.all(elections));
-  }
-
-  /** @returns the partitions that no server has saved */
-  async #flushPartitions(entries: readonly CatalogueEntry[], timeoutMs: number) {
-    const { replicas } = this.#parts.session.node;
-    const places = entries.flatMap((entry) => [...entry.replicas, ...entry.leaving]);
-    const nodeIds = new Set(places.map(({ nodeId }) => nodeId));
-    const topicIds = entries.map(({ id }) => id);
-    const saved = await this.#flushOn([...nodeIds], { topicIds, timeoutMs });
-    const isRestoring = (id: number) => replicas.get(id)?.machine.state.isRestoring;
-    return entries.filter(({ id }) => !saved.has(id) && !isRestoring(id));
+    const current = new Set<number>();
+    const reads = topicIds.flatMap((id) => {
+      const raft = node.replicas.get(id)?.raft;
+      // A quiesced partition holds no election until something wakes it.
+      raft?.wake();
+      if (raft === undefined || raft.role === "follower") return [];
+      return raft.readIndex(caller).then(() => current.add(id), node.errors.tolerate("attempt"));
+    });
+    if (reads.length > 0) await waitFor(node.clock, timeoutMs, Promise.all(reads));
+    return current;
   }
 
   /** It precedes the uploads, which make it usable. */
@@ -176,19 +195,16 @@ export class LastUploads {
     return membership.isOutsider ? [] : [...saved];
   }
 
-  /** @returns the IDs of the topics that one of these servers has saved */
-  async #flushOn(nodeIds: readonly string[], request: FlushRequest): Promise<Set<number>> {
+  /** @returns the IDs of the topics that the server has saved */
+  async #flushOn(nodeId: string, request: FlushRequest): Promise<readonly number[]> {
     const { node, signal } = this.#parts.session;
-    const timeoutMs = Math.min(request.timeoutMs, FLUSH_MS_MAX);
+    if (nodeId === node.server.nodeId) return await this.flush(request);
+    if (node.directory.isUp(nodeId) === false) return [];
+    const timeoutMs = Math.ceil(request.timeoutMs);
     const shorter = { ...request, timeoutMs: Math.floor(timeoutMs * PEER_SHARE) };
-    const ask = async (nodeId: string) => {
-      if (nodeId === node.server.nodeId) return await this.flush(request);
-      if (node.directory.isUp(nodeId) === false) return [];
-      // A server that cannot be reached, or is older than version 0.8.0, has saved nothing.
-      const flushing = node.peers.flushArchive(nodeId, shorter, { timeoutMs, signal });
-      return (await flushing.catch(node.errors.tolerate("attempt"))) ?? [];
-    };
-    return new Set((await Promise.all(nodeIds.map(ask))).flat());
+    // A server that cannot be reached, or is older than version 0.8.0, has saved nothing.
+    const flushing = node.peers.flushArchive(nodeId, shorter, { timeoutMs, signal });
+    return (await flushing.catch(node.errors.tolerate("attempt"))) ?? [];
   }
 
   /** The number of records that the archive lacks; undefined if it is not known to lack any change. */

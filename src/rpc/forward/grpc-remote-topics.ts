@@ -5,7 +5,7 @@ import { AttemptError } from "../../service/routing/errors.ts";
 import type { Attempt } from "../../service/service.ts";
 import type { CreateRequest, GrowRequest, UpdateRequest } from "../../service/topics.ts";
 import { DEFAULT_TOPIC_SETTINGS, effectiveSettings } from "../../topics/settings.ts";
-import type { TopicInfo } from "../../topics/topics.ts";
+import type { DeletedTopic, TopicInfo } from "../../topics/topics.ts";
 import { readKafkaConfigs, toKafkaConfigsField } from "../messages/kafka-configs-field.ts";
 import { TOPIC_FIELDS } from "../messages/setting-fields.ts";
 import { callMethod, toTimeUs } from "./call-method.ts";
@@ -55,8 +55,8 @@ export class GrpcRemoteTopics implements RemoteTopics {
       .previousPartitions;
   }
 
-  async delete(attempt: Attempt, { topic, topicId = 0 }: TopicRequest): Promise<void> {
-    await callMethod(this.#client, attempt, METHODS.deleteTopic, {
+  async delete(attempt: Attempt, { topic, topicId = 0 }: TopicRequest): Promise<DeletedTopic> {
+    return await callMethod(this.#client, attempt, METHODS.deleteTopic, {
       topic,
       topicId: BigInt(topicId),
     });

@@ -155,7 +155,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
       (previousPartitions) => ({ previousPartitions }),
     ),
 
-    deleteTopic: messages(method.deleteTopic, DELETE_TOPIC, toTopicRequest, () => ({})),
+    deleteTopic: messages(method.deleteTopic, DELETE_TOPIC, toTopicRequest, (deleted) => deleted),
 
     trimTopic: messages(
       method.trimTopic,

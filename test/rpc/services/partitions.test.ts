@@ -314,7 +314,9 @@ test("a topic is listed, changed and deleted as one, and can return with other p
     "FIELD_INVALID",
   );
 
-  assert.deepEqual(await call("TopicService/DeleteTopic", { topic, topicId }), {});
+  assert.deepEqual(await call("TopicService/DeleteTopic", { topic, topicId }), {
+    unarchivedPartitions: [],
+  });
   await awaitListed(topic, 1);
   assert.equal((await produce(`${topic}~1`, [""])).reason, "TOPIC_NOT_FOUND");
   await createTopic(topic, { partitions: 1 });

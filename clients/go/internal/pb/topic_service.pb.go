@@ -1466,9 +1466,10 @@ func (x *DeleteTopicRequest) GetTopicId() uint64 {
 }
 
 type DeleteTopicResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	UnarchivedPartitions []string               `protobuf:"bytes,1,rep,name=unarchived_partitions,json=unarchivedPartitions,proto3" json:"unarchived_partitions,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *DeleteTopicResponse) Reset() {
@@ -1499,6 +1500,13 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
 	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *DeleteTopicResponse) GetUnarchivedPartitions() []string {
+	if x != nil {
+		return x.UnarchivedPartitions
+	}
+	return nil
 }
 
 type TrimTopicRequest struct {
@@ -2087,8 +2095,9 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x13previous_partitions\x18\x01 \x01(\rR\x12previousPartitions\"E\n" +
 	"\x12DeleteTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\x15\n" +
-	"\x13DeleteTopicResponse\"h\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"J\n" +
+	"\x13DeleteTopicResponse\x123\n" +
+	"\x15unarchived_partitions\x18\x01 \x03(\tR\x14unarchivedPartitions\"h\n" +
 	"\x10TrimTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12#\n" +
 	"\rbefore_offset\x18\x02 \x01(\x04R\fbeforeOffset\x12\x19\n" +

@@ -268,8 +268,10 @@ class DeleteTopicRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ...) -> None: ...
 
 class DeleteTopicResponse(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("unarchived_partitions",)
+    UNARCHIVED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    unarchived_partitions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, unarchived_partitions: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TrimTopicRequest(_message.Message):
     __slots__ = ("topic", "before_offset", "topic_id")
