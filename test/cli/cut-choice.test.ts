@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
+import { printTime } from "../../src/base/units.ts";
 import { Cuts } from "../../src/cluster/cuts/cuts.ts";
 import { connect } from "../../src/sdk/index.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
@@ -51,7 +52,7 @@ async function begin(t: TestContext) {
   };
   await commit("first");
   await runOn(source)("backup ARCHIVE");
-  return { archive, atNextCut, commit, source: runOn(source), target: runOn(target) };
+  return { archive, atNextCut, commit, log, source: runOn(source), target: runOn(target) };
 }
 
 test("a deleted topic that the archive still lists does not keep the others at an old cut", async (t) => {
@@ -60,9 +61,10 @@ test("a deleted topic that the archive still lists does not keep the others at a
   await commit("second", ["left"]);
   await source("backup ARCHIVE left");
   assert.match(
-    await target("restore ARCHIVE"),
-    /cut 2 of.*only in part, if they also used right,/s,
+    await target("restore ARCHIVE", true),
+    /cut 2 of.*only in part, if they also used right,.*accept the result with --inexact/s,
   );
+  await target("restore ARCHIVE --inexact");
   assert.equal(await target("consume left"), "first\nsecond\n");
   assert.equal(await target("consume right"), "first\n");
   for (const name of ["left", "right"]) await target(`topic delete ${name} --yes`);
@@ -137,6 +139,71 @@ test("a cut does not take an unavailable partition of a grown topic for a delete
   await source("topic delete right --yes");
   await source("topic create right");
   assert.equal(await backUpAndCountDeleted(), 1);
+});
+
+/** The queue `late` has one job, and its first transaction follows cut 2 but precedes its first backup. */
+async function withLateQueue(t: TestContext, hasOptionalStates: boolean) {
+  const scene = await begin(t);
+  const { atNextCut, log, source } = scene;
+  await source("topic create late");
+  await source("group create late billing");
+  await source("produce late -m job");
+  let until = "";
+  atNextCut(async (write, taken, isWanted, captureOptional) => {
+    const cut = await write(taken, isWanted, hasOptionalStates ? captureOptional : undefined);
+    until = printTime(cut.stored.timeUs);
+    const stop = new AbortController();
+    const billing = log.topic("late").group("billing");
+    await billing.run(
+      async (_job, { transaction }) => {
+        transaction.append(log.topic("left"), { value: "invoice" });
+        stop.abort();
+      },
+      { signal: stop.signal },
+    );
+    assert.equal(await source("consume left"), "first\ninvoice\n");
+    return cut;
+  });
+  await source("backup ARCHIVE");
+  return { ...scene, restore: `restore ARCHIVE left right late --until ${until}` };
+}
+
+test("a job is delivered again if its transaction fell between the cut and the queue's first backup", async (t) => {
+  const { restore, target } = await withLateQueue(t, true);
+  assert.doesNotMatch(await target(restore), /only in part|earlier cut/);
+  assert.equal(await target("consume left"), "first\n");
+  assert.equal(await target("consume late --group billing --count 1"), "job\n");
+  await target("archive verify ARCHIVE --full");
+});
+
+test("a cut without the groups of that queue is passed over, or refused unless it is accepted", async (t) => {
+  const { archive, restore, target } = await withLateQueue(t, false);
+  assert.match(await target(restore), /may skip records.*An earlier cut is used/);
+  assert.equal(await target("consume late"), "");
+
+  for (const name of ["left", "right", "late"]) await target(`topic delete ${name} --yes`);
+  rmSync(globSync(join(archive, "*/cuts/heads/*")).sort()[0] ?? assert.fail());
+  assert.match(await target(restore, true), /"late" to the consistent cut 2: .*may skip records/);
+  assert.match(await target(`${restore} --inexact`), /only in part, if they also used late,/);
+  assert.equal(await target("consume late"), "job\n");
+});
+
+test("a restore before the first cut fails if it may split a transaction, unless the archive has no cuts", async (t) => {
+  const { archive, commit, source, target } = await begin(t);
+  const cutHeads = () => globSync(join(archive, "*/cuts/heads/*")).sort();
+  await commit("second");
+  await setTimeout(2);
+  const until = `--until ${new Date().toISOString()}`;
+  await commit("third");
+  await source("backup ARCHIVE");
+  rmSync(cutHeads()[0] ?? assert.fail());
+
+  const restore = `restore ARCHIVE left right ${until}`;
+  assert.match(await target(restore, true), /only in part.*no consistent cut covers/s);
+  for (const flag of ["--inexact", "--ignore-cuts"]) await target(`${restore} ${flag}`);
+  await target(`restore ARCHIVE left --as alone ${until}`);
+  for (const path of cutHeads()) rmSync(path);
+  assert.match(await target(restore), /only in part/);
 });
 
 test("a cut is inexact for a topic that was trimmed between the requested time and its first backup", async (t) => {

@@ -17,6 +17,11 @@ export interface CutMember extends Pick<CutPartition, "id" | "name" | "lastUseUs
    * had only read the partition, and otherwise if the cut cannot restore it.
    */
   readonly objects?: readonly StateObject[] | undefined;
+  /**
+   * The partition had neither transactions nor a backup, and is also in `others`. Its state was captured just after the
+   * cut, in case a transaction advances its groups before its first backup. The cut does not depend on the partition.
+   */
+  readonly isOptional?: true;
 }
 
 export interface StoredCut extends Pick<TakenCut, "timeUs" | "nextTopicId" | "hasHidden"> {
@@ -50,6 +55,8 @@ export class ArchivedCut {
   /** The sequence of its head, by which messages name it. */
   readonly number: number;
   readonly stored: StoredCut;
+  /** The partitions that transactions had used or read. */
+  readonly members: readonly CutMember[];
   readonly #store: ArchiveStore;
   readonly #directory: string;
   readonly #members: ReadonlyMap<number, CutMember>;
@@ -60,12 +67,14 @@ export class ArchivedCut {
     this.stored = stored;
     this.#store = store;
     this.#directory = statesDirectory(clusterId, stored.series);
+    this.members = stored.members.filter(({ isOptional }) => !isOptional);
     this.#members = new Map(stored.members.map((member) => [member.id, member]));
     this.#others = new Map(stored.others);
   }
 
   member(id: number): CutMember | undefined {
-    return this.#members.get(id);
+    const member = this.#members.get(id);
+    return member?.isOptional ? undefined : member;
   }
 
   wasDeleted(id: number): boolean {
@@ -74,7 +83,7 @@ export class ArchivedCut {
 
   /** Where a partition ends at the cut; undefined if the cut cannot restore it. */
   endOffsetOf(id: number): number | undefined {
-    const member = this.#members.get(id);
+    const member = this.member(id);
     if (member === undefined) return id >= this.stored.nextTopicId ? 0 : this.#others.get(id);
     return member.lastUseUs > 0 && member.objects === undefined ? undefined : member.endOffset;
   }

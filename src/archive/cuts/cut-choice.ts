@@ -46,7 +46,7 @@ export function findUncovered(
 
 function findLacking(cut: ArchivedCut, { partitions, lastId, skipped = [] }: CutQuery) {
   const isSkipped = (name: string) => skipped.includes(name) || skipped.includes(topicOfName(name));
-  const unarchived = cut.stored.members.filter(
+  const unarchived = cut.members.filter(
     ({ id, name, objects }) => objects && id > (lastId ?? id) && !isSkipped(name),
   );
   // A deleted topic keeps the others at a cut before its deletion only if the restore names it.

@@ -89,7 +89,7 @@ async function choosePlan(
     return { ...own, notes: [...own.notes, note] };
   }
   assert(endOffset !== undefined, "A restore uses a cut that lacks one of its partitions");
-  const saved = await cut.loadState(topicId);
+  const saved = lastUseUs === 0 ? undefined : await cut.loadState(topicId);
   const planWith = (state: ArchivedState, end: number) =>
     planner.planTo({ state, endOffset: end, omitted: saved?.omitted }, untilUs, mayBeInexact);
   if (saved !== undefined && !isQuiet) return await planWith(saved.state, endOffset);
@@ -115,8 +115,16 @@ async function choosePlan(
   assert(bound !== undefined, "A partition is restored without a backup");
   // A trim after the requested time may have moved that backup's first offset.
   const startOffset = isByThen(bound) ? bound.startOffset : planner.startOffsetMin(untilUs);
+  if (endOffset === 0 || !bound.transactions?.hasConsumers)
+    return await planWith({ ...bound, startOffset }, endOffset);
+  const early = await cut.loadState(topicId);
+  if (early !== undefined) return await planWith({ ...early.state, startOffset }, endOffset);
   const plan = await planWith({ ...bound, startOffset }, endOffset);
-  return endOffset > 0 && bound.transactions?.hasConsumers
-    ? { ...plan, cut: NOTHING_RESTORED }
-    : plan;
+  const flaw =
+    "its consumer groups were first saved after later transactions, so they may skip records whose outputs the cut lacks";
+  return {
+    ...plan,
+    flaw: plan.flaw === undefined ? flaw : `${plan.flaw}, and ${flaw}`,
+    cut: NOTHING_RESTORED,
+  };
 }

@@ -59,22 +59,33 @@ export class CutWriter {
 
   /**
    * @param isWanted the states of the other partitions are not saved
+   * @param captureOptional gives the state of a partition without transactions, if it is to be saved
    * @throws what the store and the source throw
    */
   async write(
     taken: TakenCut & Pick<StoredCut, "deletedIds">,
     isWanted = (_partition: CutPartition) => true,
+    captureOptional?: (partition: CutPartition) => Promise<CutState | undefined>,
   ): Promise<ArchivedCut> {
     const { clusterId, timeUs, nextTopicId, hasHidden, deletedIds } = taken;
     this.#series ??= taken.id;
     const members: CutMember[] = [];
-    const others: [number, number][] = [];
+    const others: CutPartition[] = [];
     await forEachOf(taken.partitions, CONCURRENT_STATES_MAX, async (partition) => {
       const { id, name, lastUseUs, isQuiet, isInput, logEndOffset: endOffset } = partition;
-      if (lastUseUs === 0 && !isInput) return void others.push([id, endOffset]);
+      if (lastUseUs === 0 && !isInput) return void others.push(partition);
       const member = { id, name, lastUseUs, isQuiet, endOffset };
       const needsState = lastUseUs > 0 && isWanted(partition);
       members.push(needsState ? await this.#withState(taken, member, partition.nodeId) : member);
+    });
+    // After the states that the servers keep only for a time.
+    await forEachOf(others.filter(isWanted), CONCURRENT_STATES_MAX, async (partition) => {
+      const state = await captureOptional?.(partition);
+      if (state === undefined) return;
+      const { id, name, logEndOffset: endOffset } = partition;
+      const member = { id, name, lastUseUs: 0, isQuiet: true, endOffset };
+      const { objects } = await this.#putState(clusterId, member, state);
+      members.push({ ...member, objects, isOptional: true });
     });
     members.sort((left, right) => left.id - right.id);
     const cut = {
@@ -83,7 +94,7 @@ export class CutWriter {
       hasHidden,
       series: this.#series,
       members,
-      others,
+      others: others.map(({ id, logEndOffset }) => [id, logEndOffset] as const),
       deletedIds,
     };
     return new ArchivedCut(this.#store, clusterId, await this.#commit(clusterId, cut), cut);

@@ -16,7 +16,14 @@ import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { printNames } from "../../base/text.ts";
 import { SystemClock } from "../../platform/runtime.ts";
-import { type PieceRequest, TAKEN_CUT, type TakenCut } from "../../topics/transactions/cut.ts";
+import {
+  type CutPartition,
+  type CutState,
+  NOTHING_OMITTED,
+  type PieceRequest,
+  TAKEN_CUT,
+  type TakenCut,
+} from "../../topics/transactions/cut.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
 import { EXIT, endingOf } from "../errors.ts";
@@ -117,7 +124,7 @@ export class BackupCut {
 
   #findUnsaved(cut: ArchivedCut, saved: readonly BackedUpPartition[]) {
     const ids = new Set(saved.map(({ topicId }) => topicId));
-    return cut.stored.members.filter(({ id, objects }) => objects !== undefined && !ids.has(id));
+    return cut.members.filter(({ id, objects }) => objects !== undefined && !ids.has(id));
   }
 
   #fail(why: string): string {
@@ -148,15 +155,33 @@ export class BackupCut {
       const { totalBytes, piece } = await repeat((client) => client.readCut(request));
       return totalBytes === 0n ? undefined : { totalBytes: Number(totalBytes), bytes: piece };
     };
-    const deletedIds = await this.#findDeleted(taken);
-    return await new CutWriter(this.#store, { read }).write({ ...taken, deletedIds }, isWanted);
+    const archivedIds = new Set(await archivedTopicIds(this.#store, taken.clusterId));
+    const deletedIds = await this.#findDeleted(taken, archivedIds);
+    const captureOptional = async (one: CutPartition) =>
+      one.logEndOffset === 0 || archivedIds.has(one.id) ? undefined : await this.#capturePlain(one);
+    const writer = new CutWriter(this.#store, { read });
+    return await writer.write({ ...taken, deletedIds }, isWanted, captureOptional);
+  }
+
+  /** See `CutMember.isOptional`. @returns undefined if the partition has had a transaction by now, or is unavailable */
+  async #capturePlain({ id, name }: CutPartition): Promise<CutState | undefined> {
+    const { transport, callOptions } = this.#server;
+    // The backup of the partition reports a failure.
+    const captured = await remoteTopic(transport, name, callOptions, BigInt(id))
+      .capture()
+      .catch(() => undefined);
+    if (captured === undefined || captured.transactions !== undefined) return undefined;
+    const { timeUs, startOffset, nextOffset, topicsMade, state } = captured;
+    return { timeUs, startOffset, nextOffset, topicsMade, state, omitted: NOTHING_OMITTED };
   }
 
   /** See `StoredCut.deletedIds`. A cut also omits the partitions that are unavailable, or that the caller may not read. */
-  async #findDeleted({ clusterId, nextTopicId, partitions }: TakenCut): Promise<number[]> {
+  async #findDeleted(
+    { clusterId, nextTopicId, partitions }: TakenCut,
+    archivedIds: ReadonlySet<number>,
+  ): Promise<number[]> {
     const present = new Set(partitions.map(({ id }) => id));
-    const archivedIds = await archivedTopicIds(this.#store, clusterId);
-    const absentIds = archivedIds.filter((id) => id < nextTopicId && !present.has(id));
+    const absentIds = [...archivedIds].filter((id) => id < nextTopicId && !present.has(id));
     const listed = absentIds.length === 0 ? [] : await this.#server.listTopics();
     const createTimes = new Map(listed.map(({ name, createTime }) => [name, createTime]));
     const isDeleted = async ({ name, createTimeUs }: ArchivedTopic) => {

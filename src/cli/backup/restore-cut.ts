@@ -1,5 +1,5 @@
 /* The consistent cut of `proglog restore` (ADR 63): which one it uses, and what it says about it. */
-import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
+import { type ArchivedCut, cutHeads } from "../../archive/cuts/archived-cuts.ts";
 import {
   CutChoice,
   type CutQuery,
@@ -12,6 +12,7 @@ import type { ArchivedTopic } from "../../archive/partition-archive.ts";
 import { membersOf, type WholeTopic } from "../../archive/partitioned-topics.ts";
 import type { RestoredPartition } from "../../archive/restore.ts";
 import type { RestoreSource } from "../../archive/restore-source.ts";
+import { findSplit } from "../../archive/transaction-cuts.ts";
 import { hasReason } from "../../base/errors.ts";
 import { printNames } from "../../base/text.ts";
 import type { CommandContext } from "../context.ts";
@@ -147,6 +148,26 @@ async function findBegun(
   return undefined;
 }
 
+/**
+ * Whether a transaction may be split between the partitions that the command has restored. Those that the caller has left
+ * out do not count, and an archive without cuts promises nothing.
+ */
+export async function isSplitUnexpectedly(
+  chosen: RestoreCut | undefined,
+  restored: readonly RestoredPartition[],
+  { store, clusterId }: ClusterRequest,
+): Promise<boolean> {
+  if (chosen !== undefined) {
+    const ids = new Set(restored.map(({ archivedId }) => archivedId));
+    const { cut, partitions } = chosen;
+    // The cut has exactly the other partitions with transactions, or their restore has failed.
+    return partitions.some(({ topicId }) => ids.has(topicId) && cut.wasDeleted(topicId));
+  }
+  const { having = [], lacking = [] } = findSplit(restored) ?? {};
+  if (new Set([...having, ...lacking]).size < 2) return false;
+  return (await cutHeads(store, clusterId).sequences()).length > 0;
+}
+
 /** Says which records the cut has left out, and where a transaction may be split. */
 export function describeTransactions(
   chosen: RestoreCut | undefined,
@@ -169,7 +190,7 @@ export function describeTransactions(
     restored.filter((one) => one.cut.completeUs > 0).map(({ archivedId }) => archivedId),
   );
   const doubtful = new Map<number, { readonly name: string }>();
-  for (const member of cut.stored.members)
+  for (const member of cut.members)
     if (member.lastUseUs > 0 && !exact.has(member.id)) doubtful.set(member.id, member);
   for (const partition of [...partitions, ...unavailable]) {
     const { topicId } = partition;

@@ -49,7 +49,12 @@ import {
   notArchived,
   type RestoreRequest,
 } from "../backup/restore-choice.ts";
-import { chooseCut, describeTransactions, type WantedTopic } from "../backup/restore-cut.ts";
+import {
+  chooseCut,
+  describeTransactions,
+  isSplitUnexpectedly,
+  type WantedTopic,
+} from "../backup/restore-cut.ts";
 import { adviseKeeping, adviseRename, withRemedies } from "../backup/restore-remedies.ts";
 import { describeDifferences, describeRetention } from "../backup/restore-report.ts";
 import { TargetCluster } from "../backup/target-cluster.ts";
@@ -120,7 +125,7 @@ export const restoreCommand: Command = {
   ],
   details: [
     "A restored topic has the same records, offsets and append times as the original, but a new ID. Consumer groups resume from their saved positions. Idempotent producers must be opened again.",
-    "Topics with transactions are restored to the latest consistent cut, or with --until to the latest one before that time. Each transaction is then either complete or absent. Restore related topics with one command.",
+    "Topics with transactions are restored to the latest consistent cut, or with --until to the latest one before that time. Each transaction is then either complete or absent. Restore related topics with one command. If the archive has cuts, but a transaction may be split between the restored topics, the command fails unless you pass --inexact or --ignore-cuts.",
     "Before a topic becomes available, the server reads its records back, and their offsets, count and checksum are compared with the archive. The command prints the result for each topic and partition, and fails if they differ.",
     "If the archive lacks records that a topic had at the --until time, the topic is not restored, and the error gives the nearest times that can be restored exactly.",
     "A partitioned topic is restored only if the archive has all of its partitions, and the topic must not exist yet. If you name single partitions, the others stay unavailable until you restore them too, for example from the backup of another stopped server.",
@@ -239,6 +244,12 @@ async function restoreCluster(
     }
   });
   for (const line of describeTransactions(chosen, restored)) context.say(line);
+  if (needsCut && !mayBeInexact && (await isSplitUnexpectedly(chosen, restored, request))) {
+    context.say(
+      `The restore has failed, because no consistent cut covers all of these topics. They have been restored nevertheless: delete them and choose other topics or another time, or accept the result with --inexact`,
+    );
+    if (context.exitCode === EXIT.fine) context.exitCode = EXIT.failed;
+  }
   if (!isAll) return;
   // Last, since the caller may not exist in the restored access.
   await restoreAccess(await findAccess(store, clusterId), server, access, context);

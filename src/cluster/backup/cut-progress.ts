@@ -127,8 +127,8 @@ export class CutProgress {
     return this.#neededBy(cut).filter((id) => (cut.endOffsetOf(id) ?? 0) > archivedEndOf(id));
   }
 
-  #neededBy({ stored }: ArchivedCut): number[] {
-    const ids = [...stored.members.map(({ id }) => id), ...this.#transactional().map(([id]) => id)];
+  #neededBy({ members }: ArchivedCut): number[] {
+    const ids = [...members.map(({ id }) => id), ...this.#transactional().map(([id]) => id)];
     return ids.filter((id) => !this.#isDeleted(id));
   }
 

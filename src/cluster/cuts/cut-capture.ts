@@ -1,12 +1,9 @@
-import { codecOf, encodeWith } from "../../base/codec.ts";
+import { encodeWith } from "../../base/codec.ts";
 import { withLayout } from "../../topics/partitioning.ts";
 import type { TransactionKey } from "../../topics/transactions/commands.ts";
-import { CUT_STATE, type CutState } from "../../topics/transactions/cut.ts";
+import { CUT_STATE, type CutState, NOTHING_OMITTED } from "../../topics/transactions/cut.ts";
 import { withTransactionsEnded } from "../../topics/transactions/cut-state.ts";
-import { ExactRanges } from "../../topics/transactions/ranges.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-
-const NO_RANGES = encodeWith(codecOf(ExactRanges), new ExactRanges());
 
 /** The state that a partition had when this object was created. It is copied before its first change. */
 export class CutCapture {
@@ -36,7 +33,7 @@ export class CutCapture {
     if (this.#isResolved) return copy;
     const ended = this.#hasOpen
       ? withTransactionsEnded(copy, isCommitted, this.#extent.timeUs)
-      : { state: copy, omitted: NO_RANGES };
+      : { state: copy, omitted: NOTHING_OMITTED };
     this.#isResolved = true;
     return this.#keep(encodeWith(CUT_STATE, { ...this.#extent, ...ended }));
   }

@@ -1,7 +1,9 @@
 /* What a cluster reports of a consistent cut (ADR 63). BackupService passes these encodings on, so they never change. */
 import {
   BYTES,
+  codecOf,
   type Decoded,
+  encodeWith,
   FLAG,
   INTEGER,
   listOf,
@@ -9,6 +11,7 @@ import {
   struct,
   TEXT,
 } from "../../base/codec.ts";
+import { ExactRanges } from "./ranges.ts";
 
 const CUT_PARTITION = struct({
   id: INTEGER,
@@ -52,6 +55,8 @@ export const CUT_STATE = struct({
 });
 
 export type CutState = Decoded<typeof CUT_STATE>;
+
+export const NOTHING_OMITTED = encodeWith(codecOf(ExactRanges), new ExactRanges());
 
 /** Bytes of an encoded {@link CUT_STATE}. */
 export const CUT_PIECE = struct({ totalBytes: INTEGER, bytes: BYTES });

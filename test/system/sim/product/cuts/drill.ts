@@ -59,16 +59,12 @@ export class CutDrill {
       report(`has restored no cut, although an earlier one has: ${messages}`);
     if (cutUs !== undefined && cutUs > (untilUs ?? cutUs)) report("has used a later cut");
     if (exitCode === 0 && (cutUs !== undefined || !messages.includes("only in part")))
-      report(await this.#findProblem(spare, cutUs, messages));
+      report(await this.#findProblem(spare, cutUs));
     spare.close();
     return exitCode === 0 ? cutUs : undefined;
   }
 
-  async #findProblem(
-    spare: Spare,
-    cutUs: number | undefined,
-    messages: string,
-  ): Promise<string | undefined> {
+  async #findProblem(spare: Spare, cutUs: number | undefined): Promise<string | undefined> {
     const world = this.#world;
     const logs = await spare.readAll();
     const parts: RestoredPart[] = [];
@@ -97,13 +93,8 @@ export class CutDrill {
     }
     let problem = findSplit(world, parts);
     const presence = findPresence(parts);
-    // The groups of a partition whose first backup follows the cut may be ahead of it. The command must name that partition.
-    const warned = /if they also used (.+?), which this command has not restored/
-      .exec(messages)?.[1]
-      ?.split(", ");
-    const checked = parts.filter(({ source }) => !warned?.includes(source.name));
     for (const pipeline of world.pipelines)
-      for (const part of checked.filter(({ source }) => source.whole.name === pipeline.topic))
+      for (const part of parts.filter(({ source }) => source.whole.name === pipeline.topic))
         problem ??= await this.#findWrongInput(spare, pipeline, part, presence);
     return problem;
   }
