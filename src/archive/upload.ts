@@ -82,18 +82,19 @@ const ATTEMPTS_MAX = 10;
  * Brings the archive of a topic to its present state. What is there already is not uploaded again, also when an earlier
  * run was interrupted. First it reads a share of the archive back, and repairs what is damaged.
  *
- * @param retentionMs how long records stay in the archive that the topic has removed
+ * @param retention how long records stay in the archive that the topic has removed, in milliseconds
  * @throws ARCHIVE_DAMAGED; ARCHIVE_UNAVAILABLE when others write it all the time; what store and source throw
  */
 export async function backUpTopic(
   store: ArchiveStore,
   source: PartitionSource,
-  retentionMs: number,
+  retention: number | ((clusterId: string) => Promise<{ readonly ms: number }>),
   onProgress: (progress: UploadProgress) => void = () => {},
   { verifiesAll = false, withoutList = false, onReadBack = () => {} }: BackupOptions = {},
 ): Promise<BackedUpPartition> {
   let uploadedBytes = 0;
   const { clusterId, topicId, name, partitionCount, hasPartLists, timeUs } = await source.capture();
+  const retentionMs = typeof retention === "number" ? retention : (await retention(clusterId)).ms;
   const open = () => PartitionArchive.openToWrite(store, clusterId, topicId, hasPartLists);
   let fault: string | undefined;
   let readBackFailure: string | undefined;

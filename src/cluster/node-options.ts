@@ -60,8 +60,8 @@ export interface ArchiveOptions {
   readonly name: string;
   open(signal: AbortSignal): Promise<ArchiveStore>;
   readonly intervalMs: number;
-  /** How long records stay in the archive that their topic has removed. */
-  readonly retentionMs: number;
+  /** How long records stay in the archive that their topic has removed. Undefined: as long as the archive says. */
+  readonly retentionMs: number | undefined;
   /** How often the whole archive is read back; 0 or absent: never. */
   readonly verifyIntervalMs?: number;
 }

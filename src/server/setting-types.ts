@@ -228,6 +228,15 @@ export const HTTP_URL = text("URL", (raw) => {
   throw new RangeError(`"${value}" is not an HTTP URL; use a value such as http://localhost:4318`);
 });
 
+/** A value of `type`; undefined where nothing is written. */
+export function optional<T>(type: SettingType<T>): SettingType<T | undefined> {
+  return {
+    ...type,
+    parse: (text) => (text.trim() === "" ? undefined : type.parse(text)),
+    print: (value) => (value === undefined ? "" : type.print(value)),
+  };
+}
+
 /** A part of a whole, 0 to 1; undefined where nothing is written. */
 export const RATIO: SettingType<number | undefined> = {
   placeholder: "0..1",

@@ -20,6 +20,7 @@ import {
   ON_OFF,
   OPTIONAL_HOST_PORT,
   ORIGINS,
+  optional,
   RATIO,
   SEEDS,
   type SettingType,
@@ -335,10 +336,16 @@ const SETTINGS = {
     "How often new records are archived.",
     "If all servers are lost, you lose roughly the records of the last interval.",
   ]),
-  "archive-retention": setting("Storage", duration({ min: 0, max: 10_000 * DAY_MS }), 7 * DAY_MS, [
-    "How long the archive keeps records after they are removed from their topic.",
-    "With 0, they expire as soon as the archive has registered their removal.",
-  ]),
+  "archive-retention": setting(
+    "Storage",
+    optional(duration({ min: 0, max: 10_000 * DAY_MS })),
+    undefined,
+    [
+      "How long the archive keeps records after they are removed from their topic.",
+      "The archive remembers it. If this is not set, the archive keeps its retention, which is 7d for a new one.",
+      "With 0, they expire as soon as the archive has registered their removal.",
+    ],
+  ),
   "archive-verify-interval": setting(
     "Storage",
     duration({ min: 0, max: 10_000 * DAY_MS }),

@@ -37,8 +37,14 @@ class LeapingClock extends SimClock {
   }
 }
 
-async function startArchived() {
-  const [store, clock] = [new MemoryStore(), new LeapingClock()];
+async function startArchived(
+  { retentionMs }: { readonly retentionMs?: number } = { retentionMs: RETENTION_MS },
+  { store, clock, fs } = {
+    store: new MemoryStore(),
+    clock: new LeapingClock(),
+    fs: new SimFileSystem(makeRandom(1)),
+  },
+) {
   store.onWrite = () => {
     store.nowMs = clock.wallUs() / 1_000;
   };
@@ -46,10 +52,10 @@ async function startArchived() {
     name: "memory",
     open: async () => store,
     intervalMs: INTERVAL_MS,
-    retentionMs: RETENTION_MS,
+    retentionMs,
   };
   const node = await Node.open({
-    ...nodeOptions(new SimFileSystem(makeRandom(1)), 1),
+    ...nodeOptions(fs, 1),
     clock: {
       wallUs: () => clock.wallUs(),
       monotonicMs: () => clock.leaptMonotonicMs(),
@@ -65,7 +71,7 @@ async function startArchived() {
       await rounds();
     }
   };
-  return { node, store, clock, rounds, pass };
+  return { node, store, clock, fs, rounds, pass };
 }
 
 function secretsIn({ objects }: MemoryStore): string[] {
@@ -83,6 +89,32 @@ async function restored(store: MemoryStore, name: string, untilUs?: number): Pro
   } finally {
     await node.close();
   }
+}
+
+for (const isRemembered of [true, false]) {
+  test(`a server without a retention keeps the history of an archive whose own is ${isRemembered ? "longer than the default" : "unknown"}`, async () => {
+    const first = await startArchived({ retentionMs: 30 * DAY_MS });
+    const { store, clock } = first;
+    await first.node.topics.create("deleted", {});
+    await first.node.topics.topic("deleted").produce({ records: texts("SECRET-deleted!") });
+    await first.node.topics.delete("deleted");
+    await first.pass(2);
+    await first.node.close();
+    for (const key of store.objects.keys())
+      if (!isRemembered && key.includes("/retention-")) store.objects.delete(key);
+
+    const { node, pass } = await startArchived({}, { ...first, fs: first.fs.reopen() });
+    const secretsAfter = async (days: number) => {
+      for (let step = 0; step < 4; step += 1) {
+        clock.leap((days * DAY_MS) / 4);
+        await pass(2);
+      }
+      return secretsIn(store).length;
+    };
+    assert.equal(await secretsAfter(24), 1);
+    assert.equal(await secretsAfter(24), isRemembered ? 0 : 1);
+    await node.close();
+  });
 }
 
 test("what quiet topics have removed can be restored for the retention, and then leaves the archive", async () => {

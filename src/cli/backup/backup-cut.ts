@@ -30,6 +30,7 @@ import { EXIT, endingOf } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printTime } from "../time.ts";
 import { remoteTopic, repeating } from "./backup-client.ts";
+import type { BackupRetention } from "./backup-retention.ts";
 
 /** A cut lacks the partitions that have no leader, so the attempts span an election. */
 const ATTEMPTS_MAX = 6;
@@ -42,7 +43,7 @@ const NAMED_TOPICS_MAX = 1_000;
 interface CutOptions {
   /** The topics and partitions that the arguments name. Empty for all topics. */
   readonly given: readonly string[];
-  readonly retentionMs: number;
+  readonly retention: BackupRetention;
   readonly withoutList: boolean;
   /** How long to wait for open transactions that hold back records of the cut. */
   readonly cutTimeoutMs: number;
@@ -242,8 +243,8 @@ export class BackupCut {
           if (this.#clock.monotonicMs() >= endMs) return void held.push(partition);
           await pause(this.#clock, delayMs, this.#context.interrupted);
         }
-        const { retentionMs, withoutList } = this.#options;
-        await backUpTopic(this.#store, source, retentionMs, undefined, { withoutList });
+        const { retention, withoutList } = this.#options;
+        await backUpTopic(this.#store, source, retention, undefined, { withoutList });
       },
     );
     return held;

@@ -24,6 +24,7 @@ import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { type DataFolder, isInUse, openFolder } from "../offline/data-folder.ts";
 import { printTime } from "../time.ts";
 import { printSaved } from "./backup-output.ts";
+import type { BackupRetention } from "./backup-retention.ts";
 import { advise, RestoreLine } from "./remedies.ts";
 
 const RUNBOOK = "docs/operations/corruption.md";
@@ -34,7 +35,7 @@ interface DirectoryBackup {
   readonly target: string;
   /** Empty: all topics, with their list and access. */
   readonly names: readonly string[];
-  readonly retentionMs: number;
+  readonly retention: BackupRetention;
   /** Uploads one topic or partition. */
   save(name: string, source: PartitionSource): Promise<BackedUpPartition>;
 }
@@ -95,7 +96,7 @@ export async function backUpDirectory(
 
 async function backUpServer(
   server: StoppedServer,
-  { store, target, names, retentionMs, save }: DirectoryBackup,
+  { store, target, names, retention, save }: DirectoryBackup,
   context: CommandContext,
 ): Promise<void> {
   const { archiveId: clusterId, access } = server;
@@ -120,7 +121,7 @@ async function backUpServer(
     }
     // A listed topic without a backup would make a restore of everything fail. A topic that lacks only some partitions is
     // listed, so that the restore names them.
-    await backUpCluster(store, clusterId, retentionMs, async (newest) => {
+    await backUpCluster(store, clusterId, (await retention(clusterId)).ms, async (newest) => {
       const listed = new Set(newest?.topics.map(({ topicId }) => topicId));
       const topics = server.topics.filter(
         (topic) =>

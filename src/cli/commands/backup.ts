@@ -5,6 +5,7 @@ import type { PartitionSource } from "../../archive/partition-source.ts";
 import { CONCURRENT_PARTITIONS_MAX, printPartitions } from "../../archive/partitioned-topics.ts";
 import { purgeDeletedTopics } from "../../archive/purge.ts";
 import { readBackCluster } from "../../archive/read-back.ts";
+import { RETENTION_MS_MAX } from "../../archive/retention.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { describeHeld } from "../../archive/transaction-cuts.ts";
 import { type BackedUpPartition, backUpTopic } from "../../archive/upload.ts";
@@ -19,6 +20,7 @@ import { remoteTopic, repeating } from "../backup/backup-client.ts";
 import { BackupCut } from "../backup/backup-cut.ts";
 import { backUpDirectory, openBackupSource } from "../backup/backup-directory.ts";
 import { printSaved, withProgress } from "../backup/backup-output.ts";
+import { type BackupRetention, backupRetention } from "../backup/backup-retention.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
@@ -26,8 +28,7 @@ import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
 import { plural } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 
-const RETENTION = duration({ min: 0, max: 100_000 * DAY_MS });
-const RETENTION_MS = 7 * DAY_MS;
+const RETENTION = duration({ min: 0, max: RETENTION_MS_MAX });
 const CUT_TIMEOUT = duration({ min: 0, max: DAY_MS });
 /** The default timeout of Kafka's transactions. */
 const CUT_TIMEOUT_MS = 60_000;
@@ -57,8 +58,7 @@ export const backupCommand: Command = {
   flags: [
     flag(
       "--retention DURATION",
-      "How long the archive keeps records that have been removed from the topic. `restore --until` needs them to restore an earlier state.",
-      { fallback: "7d" },
+      "How long the archive keeps records that have been removed from the topic. `restore --until` needs them to restore an earlier state. The archive remembers it, but only a backup of all topics by an admin shortens it for later runs. Default: the archive's retention, which is 7d for a new one.",
     ),
     flag(
       "--verify",
@@ -85,9 +85,8 @@ export const backupCommand: Command = {
   ],
   async run(input, context) {
     const given = [...new Set(input.repeatedArgument("TOPIC"))];
-    const retentionMs = input.read("retention", RETENTION) ?? RETENTION_MS;
     const options = {
-      retentionMs,
+      requestedMs: input.read("retention", RETENTION),
       cutTimeoutMs: input.read("cut-timeout", CUT_TIMEOUT) ?? CUT_TIMEOUT_MS,
       verifiesAll: input.has("verify"),
       withoutList: given.length > 0,
@@ -105,18 +104,25 @@ export const backupCommand: Command = {
     }
     const folder = await openBackupSource(dir, target);
     await withStore(target, context, (store) => {
+      const { requestedMs, withoutList: isPartial } = options;
+      const retention = backupRetention(store, { requestedMs, isPartial }, context);
       const save = (topic: string, source: PartitionSource) =>
-        saveTopic(store, topic, source, options, context);
-      return backUpDirectory(folder, { store, target, names: given, retentionMs, save }, context);
+        saveTopic(store, topic, source, { ...options, retention }, context);
+      return backUpDirectory(folder, { store, target, names: given, retention, save }, context);
     });
   },
 };
 
-interface SaveOptions {
-  readonly retentionMs: number;
+interface BackupOptions {
+  /** The value of `--retention`. */
+  readonly requestedMs: number | undefined;
   readonly cutTimeoutMs: number;
   readonly verifiesAll: boolean;
   readonly withoutList: boolean;
+}
+
+interface SaveOptions extends BackupOptions {
+  readonly retention: BackupRetention;
 }
 
 /** @param given empty: all topics */
@@ -124,32 +130,31 @@ async function backUpRunning(
   server: ServerConnection,
   store: ArchiveStore,
   given: readonly string[],
-  options: SaveOptions,
+  flags: BackupOptions,
   context: CommandContext,
 ): Promise<void> {
-  const withoutList = options.withoutList || (await isAccessHidden(server));
-  const cut = new BackupCut(server, store, { ...options, given, withoutList }, context);
+  const { requestedMs } = flags;
+  const withoutList = flags.withoutList || (await isAccessHidden(server));
+  const retention = backupRetention(store, { requestedMs, isPartial: withoutList }, context);
+  const options = { ...flags, withoutList, retention };
+  const cut = new BackupCut(server, store, { ...options, given }, context);
   // Before the topics are listed, so that the list has all topics of the cut.
   await cut.begin();
   const topics = given.length === 0 ? await server.listTopics() : [];
   const names = given.length === 0 ? topics.map(({ name }) => name) : given;
   const save = (some: readonly string[]) =>
-    saveTopics(
-      server,
-      store,
-      some,
-      { ...options, withoutList, isNamed: given.length > 0 },
-      context,
-    );
+    saveTopics(server, store, some, { ...options, isNamed: given.length > 0 }, context);
   const all = await save(names);
   await cut.finish(all, save);
   const clusterId = all[0]?.clusterId;
   if (clusterId === undefined) return;
+  const { ms, archiveMs = ms } = await retention(clusterId);
   if (given.length === 0) {
-    await backUpList(topics, clusterId, store, server, options.retentionMs, context);
-    await purge(clusterId, store, server, options.retentionMs, context);
+    await backUpList(topics, clusterId, store, server, ms, context);
+    await purge(clusterId, store, server, ms, context);
   }
-  await tidyCuts(store, clusterId, Date.now(), options.retentionMs);
+  // The cuts also serve the topics that this run has not saved.
+  await tidyCuts(store, clusterId, Date.now(), archiveMs);
 }
 
 /** Saves and reports topics of a running cluster. One that is gone is an error only if the arguments name it. */
@@ -248,14 +253,14 @@ async function saveTopic(
   store: ArchiveStore,
   name: string,
   source: PartitionSource,
-  { retentionMs, verifiesAll, withoutList }: SaveOptions,
+  { retention, verifiesAll, withoutList }: SaveOptions,
   context: CommandContext,
 ): Promise<BackedUpPartition> {
   const done = await withProgress(name, "records copied", context, (show) =>
     backUpTopic(
       store,
       source,
-      retentionMs,
+      retention,
       ({ doneOffsets, offsets }) => show(doneOffsets, doneOffsets / Math.max(1, offsets)),
       {
         verifiesAll,

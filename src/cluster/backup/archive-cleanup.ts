@@ -62,10 +62,10 @@ export class ArchiveCleanup {
     // No head lists the parts of a renewal yet, and one of them may have the name of an expired part.
     if (led.renewal !== undefined || !led.isLed) return;
     if (led.isTidy || !this.#isDue(open.entry.id, led.tidiedMs)) return;
-    const { retentionMs } = session.options;
     led.tidiedMs = clock.monotonicMs();
     await session.attempt("tidy", open, async () => {
       const { savedMs } = led;
+      const retentionMs = await session.establishRetention();
       await open.raft.readIndex(session.caller);
       const archive = await session.openArchive(open.entry.id);
       const hasUnlisted = await archive.tidy(clock.wallUs() / 1_000, retentionMs);
@@ -96,7 +96,8 @@ export class ArchiveCleanup {
   }
 
   async #purge(): Promise<void> {
-    const { node, options, caller } = this.#session;
+    const { node, caller } = this.#session;
+    const retentionMs = await this.#session.establishRetention();
     const { state, replica } = node.catalogue;
     const findDeleted = async (ids: readonly number[]) => {
       await replica.raft.readIndex(caller);
@@ -107,7 +108,7 @@ export class ArchiveCleanup {
       state.clusterId,
       findDeleted,
       node.clock.wallUs() / 1_000,
-      options.retentionMs,
+      retentionMs,
     );
     for (const topicId of expired)
       node.logger.info("Removed an expired deleted topic from the archive", { topicId });
@@ -115,7 +116,7 @@ export class ArchiveCleanup {
       await this.#session.store(),
       state.clusterId,
       node.clock.wallUs() / 1_000,
-      options.retentionMs,
+      retentionMs,
     );
   }
 }

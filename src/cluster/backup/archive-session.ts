@@ -8,6 +8,7 @@ import type { ArchiveOptions } from "../node-options.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { callerOf } from "../waiting.ts";
 import { ArchiveFailures, type ArchiveTask } from "./archive-failures.ts";
+import { ContinuousRetention } from "./continuous-retention.ts";
 
 /** What the parts of the archiver share: the store, the work in progress, and the record of failures. */
 export class ArchiveSession {
@@ -17,6 +18,7 @@ export class ArchiveSession {
   failingMs: number | undefined;
   readonly node: LocalNode;
   readonly failures = new ArchiveFailures();
+  readonly retention: ContinuousRetention;
   /** Gives up when the session is closed. */
   readonly caller: Abortable;
   readonly #options: ArchiveOptions | undefined;
@@ -28,6 +30,7 @@ export class ArchiveSession {
   constructor(node: LocalNode, options: ArchiveOptions | undefined) {
     this.node = node;
     this.#options = options;
+    this.retention = new ContinuousRetention(node, options?.retentionMs);
     this.caller = callerOf(this.#abort.signal);
   }
 
@@ -51,6 +54,11 @@ export class ArchiveSession {
       throw error;
     });
     return this.#store;
+  }
+
+  /** See {@link ContinuousRetention.establish}. */
+  async establishRetention(): Promise<number> {
+    return await this.retention.establish(await this.store());
   }
 
   async openArchive(topicId: number): Promise<PartitionArchive> {

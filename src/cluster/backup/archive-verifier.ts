@@ -203,13 +203,13 @@ export class ArchiveVerifier {
   }
 
   async #step(subject: Subject, mode: StepOptions["mode"]): Promise<void> {
-    const { node, options, signal } = this.#session;
+    const { node, signal } = this.#session;
     const { led, verification: before } = subject;
     const { clusterId } = node.catalogue.state;
     const store = await this.#session.store();
     const common = {
       nowUs: this.#nowUs,
-      retentionMs: options.retentionMs,
+      retentionMs: await this.#session.establishRetention(),
       async onRead(bytes: number) {
         const pauseMs = (1_000 * Math.max(bytes, READ_BYTES_MIN)) / VERIFIED_BYTES_PER_SECOND;
         await waitFor(node.clock, pauseMs, signal);

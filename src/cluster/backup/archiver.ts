@@ -10,7 +10,7 @@
  * | `cluster-list.ts` | Saves the list of topics, tokens and grants. |
  * | `last-uploads.ts` | Uploads the last interval before a stop or a deletion. |
  * | `continuous-cuts.ts` | Saves a consistent cut in each round while transactions run. `cut-progress.ts` finds the latest usable one. |
- * | `archive-cleanup.ts` | Deletes what has expired. |
+ * | `archive-cleanup.ts` | Deletes what has expired, according to `continuous-retention.ts`. |
  * | `archive-verifier.ts` | Reads the archive back, and has damage repaired. |
  */
 
@@ -68,6 +68,7 @@ export class Archiver {
     this.#membership = new ArchiveMembership(this.#session, options === "off", {
       isLastUploadLost: () => this.#isLastUploadLost(),
       distrust: () => {
+        this.#session.retention.distrust();
         this.#list.distrust();
         this.#cuts.distrust();
         this.#verifier.forget();

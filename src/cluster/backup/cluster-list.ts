@@ -64,9 +64,10 @@ export class ClusterList {
   }
 
   async #save(): Promise<void> {
-    const { node, options, caller } = this.#session;
+    const { node, caller } = this.#session;
     const { state, replica } = node.catalogue;
     const store = await this.#session.store();
+    const retentionMs = await this.#session.establishRetention();
     // Another writer, such as a former leader of version 0.7.0, may have put an old list after this server's.
     const isSaved =
       !this.#isChanged &&
@@ -86,7 +87,7 @@ export class ClusterList {
       }
       return { ...list, raftIndex, timeUs: node.clock.wallUs() };
     };
-    const sequence = await backUpCluster(store, state.clusterId, options.retentionMs, capture);
+    const sequence = await backUpCluster(store, state.clusterId, retentionMs, capture);
     this.#saved = { text, sequence };
   }
 

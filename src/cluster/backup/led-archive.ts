@@ -170,9 +170,10 @@ export class LedArchive {
   /** Reads all records again, without writing a head. */
   readAll(): Promise<Renewal | undefined> {
     return this.#turns.run(async (nextTurn) => {
+      const retentionMs = await this.#session.establishRetention();
       const archive = await this.#session.openArchive(this.open.entry.id);
       const captured = await this.#source.capture();
-      const upload = this.#uploadOf(archive, captured, nextTurn);
+      const upload = this.#uploadOf(archive, captured, retentionMs, nextTurn);
       const records = await upload.readAll();
       this.#session.uploadedBytes += upload.uploadedBytes;
       return records;
@@ -211,6 +212,7 @@ export class LedArchive {
     // It may have waited long for its turn.
     if (!this.isLed || caller.reason !== undefined) return;
     const doubts = this.#doubts;
+    const retentionMs = await this.#session.establishRetention();
     const archive = await this.#openArchive(nextTurn);
     if (doubts === this.#doubts) this.#setEnd(archivedEndOf(archive));
     if (typeof this.renewal === "object") {
@@ -225,7 +227,7 @@ export class LedArchive {
       const { changedIndex } = machine;
       const savedMs = node.clock.monotonicMs();
       const captured = await capturePartition(node, this.open);
-      const upload = this.#uploadOf(archive, captured, nextTurn);
+      const upload = this.#uploadOf(archive, captured, retentionMs, nextTurn);
       const isDone = await upload.run().finally(() => {
         this.#session.uploadedBytes += upload.uploadedBytes;
       });
@@ -280,8 +282,13 @@ export class LedArchive {
   }
 
   /** An upload that takes a turn for each of its parts. */
-  #uploadOf(archive: PartitionArchive, captured: CapturedPartition, nextTurn: NextTurn): Upload {
-    const { node, options, signal } = this.#session;
+  #uploadOf(
+    archive: PartitionArchive,
+    captured: CapturedPartition,
+    retentionMs: number,
+    nextTurn: NextTurn,
+  ): Upload {
+    const { node, signal } = this.#session;
     const { machine } = this.open;
     const source = this.#source;
     const bytesFrom = (offset: number) =>
@@ -297,7 +304,7 @@ export class LedArchive {
       archive,
       captured,
       { ...source, read, beforeMerge: nextTurn },
-      options.retentionMs,
+      retentionMs,
       () => {
         hasTurn = false;
         this.#activeMs = node.clock.monotonicMs();
