@@ -112,8 +112,15 @@ groups:
         expr: proglog_diverged_replicas > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} has acknowledged records that the other servers have lost."
+          summary: "{{ $labels.instance }} has set aside a replica that differs from the others, and acknowledged records may be lost."
           description: "Run proglog cluster status for the topics and offsets, and recover the records as docs/operations/dead-server.md describes."
+      - alert: ProglogReplicasDiffer
+        expr: proglog_disagreeing_replicas > 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "A replica on {{ $labels.instance }} differs from another one, and both are in service."
+          description: "Run proglog cluster status for the topics and servers, and see docs/operations/dead-server.md."
       - alert: ProglogEntriesRefused
         expr: increase(proglog_raft_entries_refused_total[1h]) > 0
         labels: { severity: critical }

@@ -111,6 +111,8 @@ export interface ServerReport {
   readonly quarantined?: TopicSet;
   /** Describes each replica there that has records which the others have lost. It is absent if there are none. */
   readonly diverged?: readonly string[];
+  /** It is absent if there are none. */
+  readonly disagreements?: readonly Disagreement[];
   /** Absent before version 0.8.0. */
   readonly catalogue?: CatalogueFingerprint;
   readonly behind: readonly Behind[];
@@ -262,6 +264,14 @@ export interface ClusterStatus {
   readonly topicsWantingServers: number;
 }
 
+/** The replicas of a topic that differ from the one on the reporting server. */
+export interface Disagreement {
+  readonly topic: string;
+  readonly nodeIds: readonly string[];
+  /** A majority of the voters agrees with the reporting server. */
+  readonly hasMajority: boolean;
+}
+
 export interface Problem {
   readonly kind:
     | "serverDown"
@@ -273,6 +283,7 @@ export interface Problem {
     | "replicasBehind"
     | "replicasMisplaced"
     | "replicasQuarantined"
+    | "replicasDiffer"
     | "recordsLost"
     | "diskFull"
     | "diskSlow"

@@ -24,7 +24,7 @@ import { forEachOf } from "../base/for-each.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { waitFor } from "../base/wait.ts";
 import { CATALOGUE_PARTITION_ID, CatalogueState } from "../metadata/catalogue-state.ts";
-import { CONTRADICTED, LogContradictedError } from "../raft/errors.ts";
+import { CONTRADICTED, LogContradictedError, OUTVOTED } from "../raft/errors.ts";
 import { FlowControl } from "../raft/flow-control.ts";
 import { RaftNode } from "../raft/raft-node.ts";
 import { BatchCache } from "../storage/batches/batch-cache.ts";
@@ -342,7 +342,14 @@ export class Node implements NodeListener {
       for (const { handle } of replicas.list()) handle.end(reason);
     };
     network.attach({
-      host: new PeerRequestHandler(local, this.#bootstrap, survey, archiver, view.transactions),
+      host: new PeerRequestHandler(
+        local,
+        this.#bootstrap,
+        survey,
+        archiver,
+        view.transactions,
+        health,
+      ),
       fitness,
       addressOf: (nodeId) => directory.addressOf(nodeId),
     });
@@ -603,7 +610,7 @@ export class Node implements NodeListener {
   /** The catalogue fails only if the leader's has lost topics or servers. That one would make this node delete its topics. */
   #diverged(partitionId: number, error: LogContradictedError): void {
     const { logger, replicas } = this.work;
-    logger.error(CONTRADICTED, { topicId: partitionId }, error);
+    logger.error(error.leader.outvoted ? OUTVOTED : CONTRADICTED, { topicId: partitionId }, error);
     if (partitionId !== CATALOGUE_PARTITION_ID) {
       if (!replicas.diverge(partitionId, error)) this.failed(error);
       return;

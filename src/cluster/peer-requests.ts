@@ -14,6 +14,7 @@ import type { Archiver } from "./backup/archiver.ts";
 import type { History, Rates, ServerReport } from "./cluster-view.ts";
 import { serveCall } from "./kafka/peer-calls.ts";
 import type { LocalNode } from "./local-node.ts";
+import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import type {
   ArchivedRange,
   CopyPiece,
@@ -48,6 +49,7 @@ export class PeerRequestHandler implements PeerHost {
   readonly #survey: Survey;
   readonly #archiver: Archiver;
   readonly #transactions: Transactions;
+  readonly #health: ReplicaHealth;
 
   constructor(
     node: LocalNode,
@@ -55,7 +57,9 @@ export class PeerRequestHandler implements PeerHost {
     survey: Survey,
     archiver: Archiver,
     transactions: Transactions,
+    health: ReplicaHealth,
   ) {
+    this.#health = health;
     this.#transactions = transactions;
     this.#archiver = archiver;
     this.#survey = survey;
@@ -151,6 +155,11 @@ export class PeerRequestHandler implements PeerHost {
   async callCuts(request: Uint8Array): Promise<Uint8Array> {
     this.#requireCatalogue();
     return this.#transactions.cuts.serve(request);
+  }
+
+  async callReplicas(request: Uint8Array): Promise<Uint8Array> {
+    this.#requireCatalogue();
+    return await this.#health.serve(request);
   }
 
   async callKafka(request: Uint8Array): Promise<Uint8Array> {

@@ -79,6 +79,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       ),
       task("check replicas that are behind", every(5_000), () => health.checkProgress()),
       task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
+      task("compare the outcomes of replicas", every(10_000), () => health.outcomes.run(signal)),
       task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),
       task("check diverged replicas", every(1_000), () => health.checkDiverged()),
       task("sample the load", { everyMs: 2_000, bugScope: "attempt" }, () => survey.sampleLoad()),

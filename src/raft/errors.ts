@@ -55,17 +55,30 @@ export function partitionFailed(partitionId: number, cause: unknown): ProglogErr
 export const CONTRADICTED =
   "The other servers lost entries that this replica has committed, and continued without them";
 
-/** The leader whose log contradicts a replica. */
+export const OUTVOTED =
+  "A topic's replica differs from the majority of its replicas, and is set aside";
+
+/** The leader whose log contradicts a replica, or a member of the majority that does. */
 export interface Contradictor {
   readonly nodeId: string;
   readonly replicaId: number;
   /** An offset at which it is known to have another record. */
   readonly differentOffset?: number;
+  /** Set if a comparison of replicas has found the difference, and not Raft. */
+  readonly outvoted?: Outvoted;
+}
+
+export interface Outvoted {
+  /** The replicas have the same records below this offset. */
+  readonly agreedOffset?: number | undefined;
+  /** The replica's checkpoint has the outcomes that differ. A replay of the journal may not repeat them. */
+  readonly isSaved: boolean;
 }
 
 /**
  * A leader has other entries where this replica has committed ones: the other replicas have lost acknowledged
- * entries, and continued without them. This replica may have the only copy of them.
+ * entries, and continued without them. This replica may have the only copy of them. A replica that has applied the same
+ * entries with other outcomes than the majority is treated alike.
  */
 export class LogContradictedError extends Error {
   override readonly name = "LogContradictedError";

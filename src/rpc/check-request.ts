@@ -316,6 +316,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.internal.v1.CallKafkaRequest": { request: ANY },
   "proglog.internal.v1.CallTransactionsRequest": { request: ANY },
   "proglog.internal.v1.CallCutsRequest": { request: ANY },
+  "proglog.internal.v1.CallReplicasRequest": { request: ANY },
   "proglog.internal.v1.FlushArchiveRequest": { topic_ids: { min: 0, max: PARTITION_COUNT_MAX } },
 };
 

@@ -74,6 +74,9 @@ export class SimCalls implements PeerCalls {
   readonly callCuts: PeerCalls["callCuts"] = (nodeId, request, options) =>
     this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.callCuts(sent));
 
+  readonly callReplicas: PeerCalls["callReplicas"] = (nodeId, request, options) =>
+    this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.callReplicas(sent));
+
   readonly flushArchive: PeerCalls["flushArchive"] = (nodeId, request, options) =>
     this.#ask(this.#addressOf(nodeId), request, options, (host, sent) => host.flushArchive(sent));
 

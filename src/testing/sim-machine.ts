@@ -3,11 +3,12 @@ import { type Clock, type Logger, type Random, SILENT_LOGGER } from "../base/env
 import { hasReason } from "../base/errors.ts";
 import { waitFor } from "../base/wait.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
+import { REPLICAS_DIFFER } from "../cluster/maintenance/verdicts.ts";
 import type { ClusterOptions, NodeSettings } from "../cluster/node-options.ts";
 import type { NodeNetwork } from "../cluster/peers/peers.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { RaftCore } from "../raft/core.ts";
-import { CONTRADICTED } from "../raft/errors.ts";
+import { CONTRADICTED, OUTVOTED } from "../raft/errors.ts";
 import { TOPICS_DIR, UNSYNCED_NAME } from "../storage/layout.ts";
 import type { Topics } from "../topics/topics.ts";
 import type { PassingCore } from "./passing-core.ts";
@@ -344,8 +345,11 @@ export class Machine {
       (level: "warn" | "error"): Logger["warn"] =>
       (message, fields, cause) => {
         if (isBug(cause)) this.#report(`logs a bug: ${message}: ${cause}`);
-        if (isSynced && message === CONTRADICTED)
-          this.#report(`reports a false divergence: ${cause}`);
+        if (
+          isSynced &&
+          (message === CONTRADICTED || message === REPLICAS_DIFFER || message === OUTVOTED)
+        )
+          this.#report(`reports a false divergence: ${cause ?? JSON.stringify(fields)}`);
         logger[level](message, fields, cause);
       };
     return {

@@ -27,7 +27,7 @@ const STEP_FACTOR = 4;
 
 /**
  * Searches backwards for the last record that is the same in both replicas. A frame has the record's Raft index and append
- * time, so all earlier records are then the same too. Records that either replica has removed say nothing.
+ * time, so all earlier records are then the same too, unless two wrong outcomes have canceled each other. Records that either replica has removed say nothing.
  *
  * @param offsetsMax how far it looks back
  * @throws what reading either replica throws
@@ -50,8 +50,8 @@ export async function compareHistories(
   return { commonEnd: undefined, differentOffset };
 }
 
-/** Stops at the first difference. */
-async function compareRange(
+/** Searches forwards, and stops at the first difference. Both replicas must have the offsets. */
+export async function compareRange(
   own: History,
   other: History,
   first: number,

@@ -39,6 +39,7 @@ import { Compressor } from "./compression.ts";
 import { ConflictWindow } from "./conflict-window.ts";
 import { EntryDecoder } from "./entry-decoder.ts";
 import { inTopic, outOfRange } from "./errors.ts";
+import { Fingerprints } from "./fingerprints.ts";
 import { BacklogMemory } from "./groups/backlog-memory.ts";
 import { COMPARED_OFFSETS_MAX, compareHistories, type History } from "./history.ts";
 import { segmentMsOf } from "./kafka-configs.ts";
@@ -125,6 +126,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly compressor: Compressor;
   readonly eraser: AbortedEraser;
   readonly copies: ServedCopies;
+  readonly fingerprints: Fingerprints;
   readonly sizes: SizeMeter;
   readonly backlogMemory: BacklogMemory;
   readonly #options: ReplicaOptions;
@@ -161,6 +163,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.eraser = new AbortedEraser(options, mayReplace);
     this.copies = new ServedCopies(log, options.clock);
     this.backlogMemory = options.backlogMemory ?? new BacklogMemory(0, options.clock);
+    this.fingerprints = new Fingerprints(state);
     this.sizes = new SizeMeter(options);
     this.#savedCompacted = log.compacted;
     this.effectiveSettings = this.#configure();
@@ -236,6 +239,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     assert(this.canCapture, "An entry would be applied to the records of an unfinished copy");
     this.cutHooks.beforeChange();
     const { commands, records } = this.#decoder.take(payload);
+    this.fingerprints.beforeEntry(index);
     if (commands[0]?.kind !== "archived") this.changedIndex = index;
     const outcomes: CommandOutcome[] = [];
     const accepted = new AcceptedRecords(records, this.#options.buffers);
@@ -262,6 +266,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       : undefined;
     if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
+    this.fingerprints.afterEntry(index, outcomes);
     this.#wakeReaders();
     this.onApplied?.();
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
@@ -573,6 +578,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
     this.effectiveSettings = this.#configure();
     this.copies.stateReplaced();
+    this.fingerprints.reset();
     this.#times.clear();
     this.sizes.reset();
     this.#recent.clear();

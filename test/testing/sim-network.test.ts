@@ -73,6 +73,10 @@ class Host implements PeerHost {
     return this.report();
   }
 
+  callReplicas(): Promise<never> {
+    return this.report();
+  }
+
   flushArchive(): Promise<never> {
     return this.report();
   }

@@ -304,6 +304,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "replicas",
     "Report the bug with the error in the server's log, and restart the server. If the check fails again, install a corrected version or delete the topic.",
   ],
+  [ProblemKind.REPLICAS_DIFFER]: [
+    "replicas",
+    "Start the servers that are down, so that a majority can decide. See Replicas that differ, in docs/operations/dead-server.md.",
+  ],
   [ProblemKind.RECORDS_LOST]: ["lost records", RECOVER],
   [ProblemKind.DISK_FULL]: [
     "disk",

@@ -1,9 +1,16 @@
+import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
-import { LogContradictedError } from "../../raft/errors.ts";
-import { COMPARED_OFFSETS_MAX, compareHistories } from "../../topics/history.ts";
+import {
+  COMPARED_OFFSETS_MAX,
+  compareHistories,
+  compareRange,
+  type History,
+} from "../../topics/history.ts";
 import type { LocalNode } from "../local-node.ts";
 import { peerHistory } from "../replicas/peer-history.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import { callReplicas } from "./replica-calls.ts";
+import { type Difference, type OtherReplica, otherReplicasOf, Verdicts } from "./verdicts.ts";
 
 /** One round checks so many replicas, and so many of them at the same time. */
 const ROUND_MAX = 100;
@@ -13,14 +20,18 @@ const RETRY_MS = 5_000;
 interface Check {
   /** The replica's next offset when it began to follow the leader. */
   readonly endOffset: number;
+  /** Another replica has another record here. The check then asks all replicas, until they agree. */
+  differentOffset?: number | undefined;
   dueMs: number;
 }
 
 /**
  * Compares a replica's last record with that of each leader that it begins to follow (ADR 66). A server that has forgotten
- * its vote lets a term have two leaders, and Raft takes their entries for the same ones.
+ * its vote lets a term have two leaders, and Raft takes their entries for the same ones. Unlike `OutcomeChecks`, it also
+ * works with servers of older versions.
  */
 export class HistoryChecks {
+  readonly verdicts: Verdicts;
   readonly #node: LocalNode;
   /** By topic: the term in which the replica here follows a leader. */
   readonly #followed = new Map<number, number>();
@@ -28,6 +39,7 @@ export class HistoryChecks {
 
   constructor(node: LocalNode) {
     this.#node = node;
+    this.verdicts = new Verdicts(node);
   }
 
   /** Must be called when a partition's leader changes, before the entries of the new one are applied. */
@@ -41,17 +53,28 @@ export class HistoryChecks {
     }
     if (this.#followed.get(partitionId) === term) return;
     this.#followed.set(partitionId, term);
+    if (this.#checks.get(partitionId)?.differentOffset !== undefined) return;
     const { startOffset, nextOffset } = replica.machine.state;
     const endOffset = this.#checks.get(partitionId)?.endOffset ?? nextOffset;
     if (endOffset > startOffset) this.#checks.set(partitionId, { endOffset, dueMs: 0 });
     else this.#checks.delete(partitionId);
   }
 
+  /** See `REPLICA_CALLS.checkRecord`. */
+  checkRecord(partitionId: number, replicaId: number, offset: number): boolean {
+    if (this.#node.replicas.get(partitionId)?.entry.replicaId !== replicaId) return false;
+    if (this.#checks.get(partitionId)?.differentOffset === undefined)
+      this.#checks.set(partitionId, { endOffset: offset + 1, differentOffset: offset, dueMs: 0 });
+    return true;
+  }
+
   async run(signal: AbortSignal): Promise<void> {
     const { clock, replicas, logger } = this.#node;
     const nowMs = clock.monotonicMs();
+    this.verdicts.prune();
     const due = [...this.#checks].filter(
-      ([id, { dueMs }]) => dueMs <= nowMs && this.#followed.has(id),
+      ([id, { dueMs, differentOffset }]) =>
+        dueMs <= nowMs && (this.#followed.has(id) || differentOffset !== undefined),
     );
     await forEachOf(due.slice(0, ROUND_MAX), AT_ONCE, async ([partitionId, check]) => {
       const topic = replicas.get(partitionId);
@@ -68,27 +91,80 @@ export class HistoryChecks {
     });
   }
 
-  /** @returns false if it has to be repeated, because the leader does not have the records yet */
-  async #check(
-    { entry, machine, raft, checkpointer }: LocalReplica,
-    { endOffset }: Check,
+  /** @returns false if it has to be repeated */
+  async #check(replica: LocalReplica, check: Check, signal: AbortSignal): Promise<boolean> {
+    // A request that the leader mistakes for the copy could make it send its snapshot again.
+    if (replica.checkpointer.isInstalling) return false;
+    const isSame =
+      check.differentOffset === undefined && (await this.#checkLeader(replica, check, signal));
+    if (check.differentOffset === undefined) return isSame;
+    return await this.#checkAll(replica, check.differentOffset, signal);
+  }
+
+  /** Notes a difference in `check`. @returns false if there is one, or the leader does not have the records yet */
+  async #checkLeader(
+    { entry, machine, raft }: LocalReplica,
+    check: Check,
     signal: AbortSignal,
-  ) {
+  ): Promise<boolean> {
     const { leaderReplicaId: replicaId = 0 } = raft;
     const nodeId = this.#node.directory.nodeOf(entry.id, replicaId);
-    // A refused request would make the leader send its snapshot again.
-    if (nodeId === undefined || replicaId === entry.replicaId || checkpointer.isInstalling)
-      return false;
+    if (nodeId === undefined || replicaId === entry.replicaId) return false;
     const other = await peerHistory(this.#node.peers, entry, { nodeId, replicaId }, signal);
     // The leader's entries may have been applied after different ones, and their records can be the same again.
-    for (const nextOffset of new Set([endOffset, machine.state.nextOffset])) {
+    for (const nextOffset of new Set([check.endOffset, machine.state.nextOffset])) {
       const own = { ...machine.history, nextOffset };
       const { differentOffset } = await compareHistories(own, other, COMPARED_OFFSETS_MAX);
       if (differentOffset === undefined) continue;
-      const why = `the leader has another record at offset ${differentOffset}`;
-      raft.fail(new LogContradictedError(why, { nodeId, replicaId, differentOffset }));
-      return true;
+      check.differentOffset = differentOffset;
+      return false;
     }
-    return other.nextOffset >= endOffset;
+    return other.nextOffset >= check.endOffset;
   }
+
+  /** Compares one record with all other replicas. @returns true if none differs any more */
+  async #checkAll(replica: LocalReplica, offset: number, signal: AbortSignal): Promise<boolean> {
+    const { peers, errors } = this.#node;
+    const { entry, machine } = replica;
+    const own = { ...machine.history, nextOffset: machine.state.nextOffset };
+    const histories = new Map<number, History>();
+    const differences: Difference[] = [];
+    const [sameIds, absentIds]: [number[], number[]] = [[], []];
+    const others = otherReplicasOf(this.#node, replica);
+    const compare = async (other: OtherReplica) => {
+      const theirs = await peerHistory(peers, entry, other, signal);
+      histories.set(other.replicaId, theirs);
+      const relation = await compareRecord(own, theirs, offset);
+      if (relation === "same") sameIds.push(other.replicaId);
+      else if (relation === "removed") absentIds.push(other.replicaId);
+      if (relation !== "different") return;
+      const agreesWith = async ({ replicaId }: OtherReplica) =>
+        (await compareRecord(theirs, histories.get(replicaId) ?? own, offset)) === "same";
+      const what = `has another record at offset ${offset}`;
+      differences.push({ other, what, differentOffset: offset, agreesWith });
+    };
+    const comparisons = others.map((other) =>
+      compare(other).catch((error) => {
+        errors.reportBug(error, "attempt");
+        if (hasReason(error, "REPLICA_MISSING")) absentIds.push(other.replicaId);
+      }),
+    );
+    await Promise.all(comparisons);
+    const outvoted = await this.verdicts.decide(replica, { differences, sameIds, absentIds });
+    // A leader follows nobody, so it has no other reason to compare this record.
+    for (const { nodeId, replicaId } of outvoted.map(({ other }) => other)) {
+      const request = { partitionId: entry.id, replicaId, offset };
+      await callReplicas(peers, { nodeId, signal }, "checkRecord", request);
+    }
+    return sameIds.length + absentIds.length === others.length;
+  }
+}
+
+/** "behind" if a replica does not have the offset yet, and "removed" if one has trimmed or compacted it. */
+async function compareRecord(left: History, right: History, offset: number) {
+  if (offset < Math.max(left.firstOffset, right.firstOffset)) return "removed";
+  if (offset >= Math.min(left.nextOffset, right.nextOffset)) return "behind";
+  const { commonEnd, differentOffset } = await compareRange(left, right, offset, offset + 1);
+  if (differentOffset !== undefined) return "different";
+  return commonEnd === undefined ? "removed" : "same";
 }

@@ -3,11 +3,14 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { CoreStatus } from "../../raft/core.ts";
 import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
-import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
+import { type Behind, type Disagreement, TOPIC_IDS_MAX } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
+import { splitTag } from "../peers/protocol.ts";
 import type { DamagedReplica } from "../replicas/reconciler.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
+import { OutcomeChecks } from "./outcome-checks.ts";
+import { REPLICA_PROTOCOL, type ReplicaHandlers } from "./replica-calls.ts";
 
 /** Topics that one look takes, in turn: each costs a system call. */
 const TOPICS_AT_ONCE = 100;
@@ -27,6 +30,7 @@ const FIRST_WAITING_MS = 15_000;
  */
 export class ReplicaHealth {
   readonly histories: HistoryChecks;
+  readonly outcomes: OutcomeChecks;
   readonly catalogue: CatalogueCheck;
   readonly #node: LocalNode;
   /** Topics whose files were looked at in this turn. */
@@ -50,7 +54,25 @@ export class ReplicaHealth {
     this.#node = node;
     this.catalogue = new CatalogueCheck(node);
     this.histories = new HistoryChecks(node);
+    this.outcomes = new OutcomeChecks(node);
     this.#waitingDueMs = node.clock.monotonicMs() + FIRST_WAITING_MS;
+  }
+
+  /** The topics whose replica here differs from another one that is still in service. */
+  get disagreements(): readonly Disagreement[] {
+    const all = [...this.histories.verdicts.disagreements, ...this.outcomes.verdicts.disagreements];
+    return [...new Map(all.map((one) => [one.topic, one])).values()];
+  }
+
+  /** See `PeerHost.callReplicas`. */
+  serve(request: Uint8Array): Promise<Uint8Array> {
+    const handlers: ReplicaHandlers = {
+      fingerprints: (replicas) =>
+        replicas.map(({ partitionId, replicaId }) => this.outcomes.share(partitionId, replicaId)),
+      checkRecord: ({ partitionId, replicaId, offset }) =>
+        this.histories.checkRecord(partitionId, replicaId, offset),
+    };
+    return REPLICA_PROTOCOL.serve(splitTag(request), (kind, fields) => handlers[kind](fields));
   }
 
   /**

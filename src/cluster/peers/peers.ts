@@ -127,6 +127,8 @@ export interface PeerHost extends RaftReceiver {
   callTransactions(request: Uint8Array): Promise<Uint8Array>;
   /** `cluster/cuts/messages.ts` has the bytes of both. @throws FIELD_INVALID */
   callCuts(request: Uint8Array): Promise<Uint8Array>;
+  /** `cluster/maintenance/replica-calls.ts` has the bytes of both. @throws FIELD_INVALID */
+  callReplicas(request: Uint8Array): Promise<Uint8Array>;
   /** Uploads topics that this server leads. @returns the IDs of those that are completely in the archive */
   flushArchive(request: FlushRequest): Promise<readonly number[]>;
   /** True if this server finds these records in the cluster's archive. */
@@ -174,6 +176,8 @@ export interface PeerCalls {
   ): Promise<Uint8Array>;
   /** See {@link PeerHost.callCuts}. */
   callCuts(nodeId: string, request: Uint8Array, options?: PeerCallOptions): Promise<Uint8Array>;
+  /** See {@link PeerHost.callReplicas}. @throws as {@link report} */
+  callReplicas(nodeId: string, request: Uint8Array, options?: PeerCallOptions): Promise<Uint8Array>;
   /** See {@link PeerHost.flushArchive}. @throws as {@link report} */
   flushArchive(
     nodeId: string,
@@ -247,6 +251,7 @@ export function offlineNetwork(): NodeNetwork {
       callKafka: (nodeId) => unreachable(nodeId),
       callTransactions: (nodeId) => unreachable(nodeId),
       callCuts: (nodeId) => unreachable(nodeId),
+      callReplicas: (nodeId) => unreachable(nodeId),
       flushArchive: (nodeId) => unreachable(nodeId),
       confirmArchived: (nodeId) => unreachable(nodeId),
       pinLeader: (nodeId) => unreachable(nodeId),

@@ -1,6 +1,6 @@
 /*
- * The typed calls inside PeerService's CallCuts, CallKafka and CallTransactions. Each of these protocols is a table of
- * calls. The tag and the fields of a call never change: something new needs a new kind of call.
+ * The typed calls inside PeerService's CallCuts, CallKafka, CallReplicas and CallTransactions. Each of these protocols is a
+ * table of calls. The tag and the fields of a call never change: something new needs a new kind of call.
  */
 import { ByteWriter, concat, MalformedBytesError } from "../../base/bytes.ts";
 import { type Codec, type Decoded, decodeWith } from "../../base/codec.ts";

@@ -1,5 +1,5 @@
 /*
- * Keeps the records of a replica that the other replicas have lost (ADR 66). Each step can be repeated after a crash.
+ * Keeps a replica whose records the others have lost, or that differs from their majority (ADR 66). Each step can be repeated after a crash.
  *
  * | step | what happens |
  * | --- | --- |
@@ -10,8 +10,8 @@
  *
  * If the leader cannot be asked in step 3, or has trimmed or compacted the records, the reported range may start too early.
  *
- * A server compares its committed Raft entries and its last record with the leader's, and its cluster metadata with the
- * majority's. It cannot detect a loss in these cases:
+ * A server compares its committed Raft entries with the leader's, and its outcomes, its last record and its cluster metadata
+ * with the majority's. It cannot detect a loss in these cases:
  *
  * - No server that has the records returns, or its replica was moved or its topic deleted before it returned.
  * - The server did not know that any of the lost records was committed, or a power failure made it forget that. This concerns
@@ -35,7 +35,12 @@ import {
   TOPICS_DIR,
   topicDir,
 } from "../../storage/layout.ts";
-import { compareHistories, type History } from "../../topics/history.ts";
+import {
+  type Comparison,
+  compareHistories,
+  compareRange,
+  type History,
+} from "../../topics/history.ts";
 import type { NodeContext } from "../context.ts";
 import { orDiskFull } from "../waiting.ts";
 import { applyRest } from "./apply-rest.ts";
@@ -176,8 +181,10 @@ export class DivergedReplicas {
     // The operator has given the records up.
     if (!(await fs.exists(joinPath(dir, DIVERGED_NAME)))) return;
     if (topic === undefined) throw new Error(`"${joinPath(dir, DIVERGED_NAME)}" is damaged`);
-    const lost = pending.divergence.lost ?? (await this.#save(topic, pending.divergence.leader));
-    if (lost.firstOffset === lost.nextOffset) {
+    const { leader } = pending.divergence;
+    const lost = pending.divergence.lost ?? (await this.#save(topic, leader));
+    // The state of an outvoted replica is the evidence of a bug, even if its records are right.
+    if (lost.firstOffset === lost.nextOffset && leader?.outvoted === undefined) {
       logger.error(NO_RECORDS_LOST, { topic: topic.name });
       return;
     }
@@ -188,7 +195,8 @@ export class DivergedReplicas {
     await syncFolder(fs, TOPICS_DIR);
     const { firstOffset, nextOffset } = lost;
     const fields = { topic: topic.name, firstOffset, lastOffset: nextOffset - 1, dir: keptDir };
-    logger.error("Kept records that the other servers have lost", fields);
+    if (leader?.outvoted) logger.error("Kept the files of a replica that differed", fields);
+    else logger.error("Kept records that the other servers have lost", fields);
   }
 
   async #write({ dir, partitionId: _, ...file }: Divergence): Promise<void> {
@@ -224,17 +232,16 @@ export class DivergedReplicas {
     own: History,
     leader: Contradictor | undefined,
   ): Promise<LostRecords> {
-    const { firstOffset: start, nextOffset } = own;
-    for (let attempt = 0; leader !== undefined && attempt < COMPARISONS_MAX; attempt += 1) {
+    const { nextOffset } = own;
+    const { agreedOffset = 0, isSaved = true } = leader?.outvoted ?? {};
+    const start = Math.min(Math.max(own.firstOffset, agreedOffset), nextOffset);
+    for (let attempt = 0; leader && isSaved && attempt < COMPARISONS_MAX; attempt += 1) {
       try {
         const other = await peerHistory(this.#context.peers, topic, leader, this.#abort.signal);
-        const compared = {
-          ...own,
-          nextOffset: Math.min(nextOffset, (leader.differentOffset ?? nextOffset) + 1),
-        };
-        const { commonEnd: firstOffset = start, differentOffset } = await compareHistories(
-          compared,
+        const { commonEnd: firstOffset = start, differentOffset } = await compareWith(
+          { ...own, firstOffset: start },
           other,
+          leader,
         );
         const isExact = firstOffset === differentOffset || firstOffset >= other.nextOffset;
         return { firstOffset, nextOffset, isExact };
@@ -261,6 +268,17 @@ export class DivergedReplicas {
   close(): void {
     this.#abort.abort();
   }
+}
+
+/** Later records can be the same again, so it searches forwards if it knows where to begin. */
+function compareWith(own: History, other: History, leader: Contradictor): Promise<Comparison> {
+  const end = Math.min(own.nextOffset, (leader.differentOffset ?? own.nextOffset) + 1);
+  if (leader.outvoted?.agreedOffset === undefined)
+    return compareHistories({ ...own, nextOffset: end }, other);
+  // Records that the other replica has trimmed cannot be compared, and may be the wrong ones.
+  if (other.firstOffset > own.firstOffset)
+    return Promise.resolve({ commonEnd: undefined, differentOffset: undefined });
+  return compareRange(own, other, own.firstOffset, Math.min(end, other.nextOffset));
 }
 
 const NO_RECORDS_LOST =

@@ -68,7 +68,7 @@ export async function readDivergences(fs: FileSystem): Promise<Divergence[]> {
 
 /** Says what was lost and where it is, as a sentence whose subject is the server. */
 export function describeDivergence(divergence: Divergence): string {
-  const { partitionId, topic, lost, dir, keptReplicaId, cause } = divergence;
+  const { partitionId, topic, leader, lost, dir, keptReplicaId, cause } = divergence;
   if (partitionId === CATALOGUE_PARTITION_ID && keptReplicaId !== undefined) {
     return `had cluster metadata that the other servers have lost, so changes to tokens and grants may have been undone. Review those in ${joinPath(dir, DIVERGED_NAME)}: see ${RUNBOOK}`;
   }
@@ -77,12 +77,20 @@ export function describeDivergence(divergence: Divergence): string {
     return `has changes to topics or servers that the other servers have lost${why}`;
   }
   const name = topic === undefined ? `with the ID ${partitionId}` : JSON.stringify(topic.name);
-  const what = `has records of topic ${name} that the other servers have lost`;
+  const what = leader?.outvoted
+    ? `has set aside its replica of topic ${name}, which differed from the majority`
+    : `has records of topic ${name} that the other servers have lost`;
   if (keptReplicaId === undefined)
-    return `${what}, and has not yet been able to save them in ${dir}: see its log`;
+    return `${what}, and has not yet been able to save ${leader?.outvoted ? "it" : "them"} in ${dir}: see its log`;
   if (lost === undefined) return `${what}. They are in ${dir}: see ${RUNBOOK}`;
-  const range = `offsets ${lost.firstOffset} to ${lost.nextOffset - 1}`;
-  return `${what}: ${lost.isExact ? range : `some or all of ${range}`}. They are in ${dir}: see ${RUNBOOK}`;
+  const offsets = `offsets ${lost.firstOffset} to ${lost.nextOffset - 1}`;
+  const range = lost.isExact ? offsets : `some or all of ${offsets}`;
+  if (!leader?.outvoted) return `${what}: ${range}. They are in ${dir}: see ${RUNBOOK}`;
+  const effect =
+    lost.firstOffset < lost.nextOffset
+      ? `It may have acknowledged or served ${range} wrongly`
+      : "None of its records is wrong, but it may have refused or delivered records wrongly";
+  return `${what}. ${effect}. Its files are in ${dir}: see ${RUNBOOK}`;
 }
 
 /** The error with which a server ends, and refuses to start, when its replica of the catalogue has diverged. */

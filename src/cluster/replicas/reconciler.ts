@@ -641,7 +641,7 @@ function cannotGoOn(name: string, why: string): ProglogError {
 }
 
 function replicaDiverged(topic: string): ProglogError {
-  const message = `Cannot use topic ${topic} on this server: its replica has records that the other servers have lost, and is being replaced`;
+  const message = `Cannot use topic ${topic} on this server: its replica differs from those of the other servers, and is being replaced`;
   return new ProglogError("STORE_CORRUPT", message, { metadata: { topic: "", offset: "" } });
 }
 

@@ -346,8 +346,12 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     ({ damage }) => damage.found,
   ),
   proglog_diverged_replicas: gauge(
-    "Replicas on this server with acknowledged records that the other servers have lost. They count until the operator removes their directories.",
+    "Replicas that this server has set aside, because the other servers have lost their records or they differed from the majority. They count until the operator removes their directories.",
     ({ replicas }) => replicas.diverged.all.length,
+  ),
+  proglog_disagreeing_replicas: gauge(
+    "Replicas on this server that differ from another replica which is still in service.",
+    ({ survey }) => survey.disagreementCount,
   ),
   proglog_log_repaired_ranges_total: counter(
     "Ranges of corrupt records repaired from another replica since the server started.",

@@ -54,6 +54,9 @@ export function problemsOf(
     for (const what of answer.diverged ?? [])
       add("recordsLost", `${serverName(member)} ${what}`, member.nodeId);
   }
+  const names = new Map(members.map((member) => [member.nodeId, serverName(member)]));
+  for (const { message, nodeId } of describeDisagreements(answers, (id) => names.get(id) ?? id))
+    add("replicasDiffer", message, nodeId, false);
   if (topicsLeaderless > 0) {
     const who = whoHas(topicsLeaderless, status.partitionsLeaderless, affected?.leaderless);
     const what = `${who} no leader and cannot accept writes`;
@@ -62,7 +65,6 @@ export function problemsOf(
   if (leader === undefined) {
     add("clusterLeaderless", "The cluster has no leader, so topics and servers cannot be changed");
   }
-  const names = new Map(members.map((member) => [member.nodeId, serverName(member)]));
   for (const [nodeId, ofNode] of Map.groupBy(quarantines, ({ nodeId }) => nodeId)) {
     const message = describeQuarantines(names.get(nodeId) ?? nodeId, ofNode);
     const isAtRisk = ofNode.some(({ quorum }) => quorum === "atRisk");
@@ -225,6 +227,31 @@ function sharedAddressProblemsOf(
     if (first === undefined || second === undefined) return [];
     const message = `External clients cannot choose between servers ${first.nodeId} and ${second.nodeId}, because both advertise ${address}: give each server its own --external-advertise`;
     return { kind: "externalAddressMissing", nodeId: second.nodeId, message, blocksRestart: false };
+  });
+}
+
+/** All replicas of a topic report the same difference. The report of a majority is preferred. */
+function describeDisagreements(
+  answers: ReadonlyMap<string, Answer>,
+  nameOf: (nodeId: string) => string,
+): Pick<Problem, "message" | "nodeId">[] {
+  const reports = [...answers].flatMap(([reporter, answer]) =>
+    typeof answer === "object"
+      ? (answer.disagreements ?? []).map((one) => ({ ...one, reporter }))
+      : [],
+  );
+  return [...Map.groupBy(reports, ({ topic }) => topic)].flatMap(([topic, ofTopic]) => {
+    const outvoted = ofTopic.find(({ hasMajority }) => hasMajority)?.nodeIds;
+    if (outvoted !== undefined) {
+      return outvoted.map((nodeId) => ({
+        nodeId,
+        message: `The replica of topic "${topic}" on ${nameOf(nodeId)} differs from the majority, and is still in service`,
+      }));
+    }
+    const nodeIds = new Set(ofTopic.flatMap(({ reporter, nodeIds }) => [reporter, ...nodeIds]));
+    const servers = [...nodeIds].sort().map(nameOf).join(" and ");
+    const message = `The replicas of topic "${topic}" on ${servers} differ, and no majority decides between them: see docs/operations/dead-server.md`;
+    return { nodeId: "", message };
   });
 }
 

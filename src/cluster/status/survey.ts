@@ -93,6 +93,11 @@ export class Survey {
       : localTolerance(this.#node, this.#health.behind);
   }
 
+  /** The number of replicas here that differ from another one that is still in service. */
+  get disagreementCount(): number {
+    return this.#health.disagreements.length;
+  }
+
   async report(): Promise<ServerReport> {
     const { clock, fitness, replicas } = this.#node;
     // All reports share one read, so that they do not pile up on a stalled disk.
@@ -115,6 +120,7 @@ export class Survey {
       .filter(({ isCorrupt }) => !isCorrupt)
       .map(({ partitionId }) => ({ id: partitionId }));
     const diverged = this.#diverged();
+    const disagreements = this.#health.disagreements.slice(0, DIVERGED_MAX);
     const tolerance = this.tolerance();
     const catalogue = this.#health.catalogue.fingerprint;
     return {
@@ -130,6 +136,7 @@ export class Survey {
       underReplicated: topicSetOf(this.#view.underReplicated()),
       ...(quarantined.length > 0 && { quarantined: topicSetOf(quarantined) }),
       ...(diverged.length > 0 && { diverged }),
+      ...(disagreements.length > 0 && { disagreements }),
       ...(catalogue && { catalogue }),
       behind: this.#health.behind,
       ...(tolerance && { tolerance }),

@@ -567,6 +567,10 @@ export function fromServerReport(report: ServerReport) {
     catalogueIndex: BigInt(report.catalogue?.index ?? 0),
     catalogueHash: report.catalogue?.hash ?? "",
     diverged: [...(report.diverged ?? [])],
+    disagreements: (report.disagreements ?? []).map((one) => ({
+      ...one,
+      nodeIds: [...one.nodeIds],
+    })),
     ...(report.quarantined && { quarantined: fromTopicSet(report.quarantined) }),
     ...(load && { load: toLoadMessage(load) }),
     compacted: (report.compacted ?? []).map(({ replicaId, cleanOffset, erasedEnd }) => ({
@@ -608,6 +612,13 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
       catalogue: { index: toSafe(message.catalogueIndex), hash: message.catalogueHash },
     }),
     ...(message.diverged.length > 0 && { diverged: message.diverged }),
+    ...(message.disagreements.length > 0 && {
+      disagreements: message.disagreements.map(({ topic, nodeIds, hasMajority }) => ({
+        topic,
+        nodeIds,
+        hasMajority,
+      })),
+    }),
     ...(message.quarantined && { quarantined: toTopicSet(message.quarantined) }),
     load: fromLoadMessage(load),
     compacted: message.compacted.map(({ replicaId, cleanOffset, erasedEnd }) => ({

@@ -38,6 +38,7 @@ const SHARING: readonly DescMethod[] = [
   METHODS.callKafka,
   METHODS.callTransactions,
   METHODS.callCuts,
+  METHODS.callReplicas,
   METHODS.flushArchive,
   METHODS.confirmArchived,
   METHODS.pinLeader,
@@ -109,6 +110,12 @@ export class OutboundCalls implements PeerCalls {
     const { address, hello } = this.#memberOf(nodeId);
     const message = { hello, request: request as Uint8Array<ArrayBuffer> };
     return (await this.#ask(METHODS.callCuts, address, message, options)).response;
+  };
+
+  readonly callReplicas: PeerCalls["callReplicas"] = async (nodeId, request, options) => {
+    const { address, hello } = this.#memberOf(nodeId);
+    const message = { hello, request: request as Uint8Array<ArrayBuffer> };
+    return (await this.#ask(METHODS.callReplicas, address, message, options)).response;
   };
 
   readonly flushArchive: PeerCalls["flushArchive"] = async (nodeId, request, options) => {

@@ -132,6 +132,10 @@ export class PeerServer {
         response: await this.#callerOf(hello, call).host.callCuts(request),
       })),
 
+      callReplicas: unary(method.callReplicas, async ({ hello, request }, call) => ({
+        response: await this.#callerOf(hello, call).host.callReplicas(request),
+      })),
+
       flushArchive: unary(method.flushArchive, async ({ hello, topicIds, timeoutMs }, call) => {
         const { host } = this.#callerOf(hello, call);
         const saved = await host.flushArchive({ topicIds: topicIds.map(Number), timeoutMs });

@@ -226,6 +226,7 @@ const PROBLEMS = {
   joinMissing: ProblemKind.JOIN_MISSING,
   externalAddressMissing: ProblemKind.EXTERNAL_ADDRESS_MISSING,
   archiveFailing: ProblemKind.ARCHIVE_FAILING,
+  replicasDiffer: ProblemKind.REPLICAS_DIFFER,
   recordsLost: ProblemKind.RECORDS_LOST,
   replicasQuarantined: ProblemKind.REPLICAS_QUARANTINED,
 } as const satisfies Record<Problem["kind"], ProblemKind>;

@@ -329,6 +329,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.internal.v1.PeerService/CallKafka": PEER,
   "proglog.internal.v1.PeerService/CallTransactions": PEER,
   "proglog.internal.v1.PeerService/CallCuts": PEER,
+  "proglog.internal.v1.PeerService/CallReplicas": PEER,
   "proglog.internal.v1.PeerService/FlushArchive": PEER,
   "proglog.internal.v1.PeerService/ConfirmArchived": PEER,
   "proglog.internal.v1.PeerService/PinLeader": PEER,

@@ -20,6 +20,7 @@ const CALLS: Readonly<Record<string, PeerCall>> = {
   leaders: (host) => host.callKafka(Uint8Array.of(KAFKA_CALLS.leaders.tag)),
   transactions: (host) => host.callTransactions(Uint8Array.of(0)),
   "survey for a cut": (host) => host.callCuts(Uint8Array.of(CUT_CALLS.survey.tag)),
+  fingerprints: (host) => host.callReplicas(Uint8Array.of(1, 0)),
   flush: (host, topicId) => host.flushArchive({ topicIds: [topicId], timeoutMs: 100 }),
   archived: (host, topicId) => host.confirmArchived({ topicId, firstOffset: 0, endOffset: 1 }),
   pin: (host, partitionId) => host.pinLeader({ partitionId, term: 1 }),

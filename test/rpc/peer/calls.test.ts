@@ -135,6 +135,7 @@ test("the promise of genesis and a proposal take their ways", async (t) => {
   const large = Uint8Array.from({ length: 5_000 }, (_, at) => at);
   assert.deepEqual([...(await one.network.peers.callKafka("two", large))], [...large].reverse());
   assert.deepEqual([...(await one.network.peers.callCuts("two", large))], [...large].reverse());
+  assert.deepEqual([...(await one.network.peers.callReplicas("two", large))], [...large].reverse());
   const topicIds = Array.from({ length: PARTITION_COUNT_MAX }, (_, at) => 2 ** 40 + at);
   const saved = await one.network.peers.flushArchive("two", { topicIds, timeoutMs: 1 });
   assert.deepEqual(saved, topicIds.slice(1));
@@ -344,6 +345,7 @@ test("how a server is comes whole, with all that it says", async (t) => {
     overdueMaintenance: ['has made no progress with the compaction of "orders" for 16 minutes'],
     quarantined: { topicIds: [7], count: 1 },
     diverged: ["has records that the other servers have lost"],
+    disagreements: [{ topic: "orders", nodeIds: ["three"], hasMajority: true }],
     catalogue: { index: 2 ** 40, hash: "ab" },
   };
   two.host.answerReport = () => report;

@@ -134,6 +134,10 @@ export class FakeHost implements PeerHost {
     return request.toReversed();
   }
 
+  async callReplicas(request: Uint8Array): Promise<Uint8Array> {
+    return request.toReversed();
+  }
+
   async callCuts(request: Uint8Array): Promise<Uint8Array> {
     return request.toReversed();
   }

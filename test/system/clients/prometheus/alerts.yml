@@ -51,6 +51,8 @@ tests:
         values: 5x180
       - series: 'proglog_log_damaged_ranges_total{instance="a"}'
         values: 0+1x180
+      - series: 'proglog_disagreeing_replicas{instance="a"}'
+        values: 1x180
       - series: 'proglog_diverged_replicas{instance="a"}'
         values: 1x180
       - series: 'proglog_raft_entries_refused_total{instance="a"}'
@@ -192,6 +194,8 @@ tests:
           - labels: '{alertname="ProglogRecordsDamaged"}'
             value: 1
           - labels: '{alertname="ProglogRecordsLost"}'
+            value: 1
+          - labels: '{alertname="ProglogReplicasDiffer"}'
             value: 1
           - labels: '{alertname="ProglogScheduleOverdue"}'
             value: 1

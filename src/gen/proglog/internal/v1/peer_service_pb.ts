@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/internal/v1/peer_service.proto.
  */
 export const file_proglog_internal_v1_peer_service: GenFile = /*@__PURE__*/
-  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKzAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDEisKBnZpdGFscxgEIAEoCzIbLnByb2dsb2cuaW50ZXJuYWwudjEuVml0YWxzIuEBCgZWaXRhbHMSDwoHZml0bmVzcxgBIAEoDRIPCgdzeW5jX21zGAIgASgEEhwKFHVucmVhY2hlZF9zZXJ2ZXJfaWRzGAMgAygJEhEKCWRpc2tfZnVsbBgEIAEoCBIYChBieXRlc19wZXJfc2Vjb25kGAUgASgEEhAKCGlzX3N0YWxlGAcgASgIEhcKCnJvb21fYnl0ZXMYCCABKARIAIgBARIcCg9zeW5jX2xhdGVuY3lfbXMYCSABKARIAYgBAUINCgtfcm9vbV9ieXRlc0ISChBfc3luY19sYXRlbmN5X21zIosBCg9Db250cm9sUmVzcG9uc2USFgoOcmVjZWl2ZWRfYnl0ZXMYASABKAQSKwoHcmVmdXNlZBgCIAMoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSHAoUZWNob2VkX2Nsb2NrX3VuaXhfdXMYAyABKAMSFQoNY2xvY2tfdW5peF91cxgEIAEoAyJvCg5QYXlsb2FkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SMgoIbWVzc2FnZXMYAiADKAsyIC5wcm9nbG9nLmludGVybmFsLnYxLlJhZnRNZXNzYWdlIlYKD1BheWxvYWRSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZSKqAQoQQ29weVJhbmdlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SKQoFcm91dGUYAiABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhYKDnNuYXBzaG90X2luZGV4GAUgASgEIjkKEUNvcHlSYW5nZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIOCgZmcmFtZXMYAiADKAwiqAEKC0pvaW5SZXF1ZXN0EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHpvbmUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIVCg1mZWF0dXJlX2xldmVsGAUgASgNEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMZm9sZGVyX25vbmNlGAcgASgMEhUKDXByb2Nlc3Nfbm9uY2UYCCABKAYiRgoEUGVlchIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAyABKAQiagoMSm9pblJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSGgoSY2x1c3Rlcl9yZXBsaWNhX2lkGAIgASgEEioKB21lbWJlcnMYAyADKAsyGS5wcm9nbG9nLmludGVybmFsLnYxLlBlZXIiTAoOUHJvcG9zZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB2NvbW1hbmQYAiABKAwiIgoPUHJvcG9zZVJlc3BvbnNlEg8KB291dGNvbWUYASABKAwiOgoNUmVwb3J0UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8irQcKDlJlcG9ydFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEiQKBGRpc2sYAiABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSHQoVY2VydGlmaWNhdGVfZXhwaXJlX21zGAMgASgDEhcKD2Rvd25fc2VydmVyX2lkcxgEIAMoCRIxCgpsZWFkZXJsZXNzGAUgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI3ChB1bmRlcl9yZXBsaWNhdGVkGAYgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBIrCgZiZWhpbmQYByADKAsyGy5wcm9nbG9nLmludGVybmFsLnYxLkJlaGluZBIkCgRsb2FkGAggASgLMhYucHJvZ2xvZy52MS5TZXJ2ZXJMb2FkEjgKCWNvbXBhY3RlZBgJIAMoCzIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29tcGFjdGVkUmVwbGljYRI5Cg5zdG9wcGVkX2dyb3VwcxgKIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhcKD2FyY2hpdmVfZmFpbHVyZRgLIAEoCRIyCgtxdWFyYW50aW5lZBgMIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuVG9waWNTZXQSOAoNZmFpbGVkX2dyb3VwcxgNIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhYKDm1pc3NpbmdfdG9waWNzGA4gAygJEjMKB2FyY2hpdmUYDyABKAsyIi5wcm9nbG9nLmludGVybmFsLnYxLkFyY2hpdmVSZXBvcnQSEAoIZGl2ZXJnZWQYECADKAkSFwoPY2F0YWxvZ3VlX2luZGV4GBEgASgEEhYKDmNhdGFsb2d1ZV9oYXNoGBIgASgJEhgKEG9sZF90cmFuc2FjdGlvbnMYEyADKAkSLwoJdG9sZXJhbmNlGBkgASgLMhwucHJvZ2xvZy52MS5GYWlsdXJlVG9sZXJhbmNlEjAKCXNsb3dfZGlzaxgaIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuU2xvd0Rpc2sSEAoIaXNfc3RhbGUYGyABKAgSGAoQYm9vdHN0cmFwc19hbG9uZRgcIAEoCBIaChJpc19hZGRyZXNzX2NsYWltZWQYHSABKAgSGwoTb3ZlcmR1ZV9tYWludGVuYW5jZRgeIAMoCSKmAQoNQXJjaGl2ZVJlcG9ydBIWCg52ZXJpZmllZF9jb3VudBgBIAEoDRIaChJvbGRlc3RfdmVyaWZpZWRfdXMYAiABKAMSFQoNZGFtYWdlZF9jb3VudBgDIAEoDRIVCg1vdmVyZHVlX2NvdW50GAQgASgNEg4KBmRhbWFnZRgFIAEoCRIjCgNjdXQYBiABKAsyFi5wcm9nbG9nLnYxLkFyY2hpdmVDdXQiUwoUUmVwb3J0SGlzdG9yeVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEIkAKFVJlcG9ydEhpc3RvcnlSZXNwb25zZRInCgdzYW1wbGVzGAEgAygLMhYucHJvZ2xvZy52MS5Mb2FkU2FtcGxlIk4KEENhbGxLYWZrYVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB3JlcXVlc3QYAiABKAwiJQoRQ2FsbEthZmthUmVzcG9uc2USEAoIcmVzcG9uc2UYASABKAwiVQoXQ2FsbFRyYW5zYWN0aW9uc1JlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB3JlcXVlc3QYAiABKAwiLAoYQ2FsbFRyYW5zYWN0aW9uc1Jlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMIk0KD0NhbGxDdXRzUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SDwoHcmVxdWVzdBgCIAEoDCIkChBDYWxsQ3V0c1Jlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMImcKE0ZsdXNoQXJjaGl2ZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhEKCXRvcGljX2lkcxgCIAMoBBISCgp0aW1lb3V0X21zGAMgASgNIikKFEZsdXNoQXJjaGl2ZVJlc3BvbnNlEhEKCXRvcGljX2lkcxgBIAMoBCJ/ChZDb25maXJtQXJjaGl2ZWRSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBBIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEgoKZW5kX29mZnNldBgEIAEoBCIuChdDb25maXJtQXJjaGl2ZWRSZXNwb25zZRITCgtpc19hcmNoaXZlZBgBIAEoCCJdChBQaW5MZWFkZXJSZXF1ZXN0EikKBWhlbGxvGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5IZWxsbxIQCgh0b3BpY19pZBgCIAEoBBIMCgR0ZXJtGAMgASgEIhMKEVBpbkxlYWRlclJlc3BvbnNlIkIKCFNsb3dEaXNrEhEKCWRpcmVjdG9yeRgBIAEoCRIPCgdzeW5jX21zGAIgASgEEhIKCmlzX3N0YWxsZWQYAyABKAgiLAoMU3RvcHBlZEdyb3VwEg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJIlAKEENvbXBhY3RlZFJlcGxpY2ESEgoKcmVwbGljYV9pZBgBIAEoBBIUCgxjbGVhbl9vZmZzZXQYAiABKAQSEgoKZXJhc2VkX2VuZBgDIAEoBCIsCghUb3BpY1NldBIRCgl0b3BpY19pZHMYASADKAQSDQoFY291bnQYAiABKA0iUQoGQmVoaW5kEhEKCXNlcnZlcl9pZBgBIAEoCRIQCghyZXBsaWNhcxgCIAEoDRIPCgdlbnRyaWVzGAMgASgEEhEKCXRvcGljX2lkcxgEIAMoBCJOChVQcm9taXNlR2VuZXNpc1JlcXVlc3QSEgoKZm91bmRlcl9pZBgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEg0KBXNlZWRzGAMgAygJIlsKFlByb21pc2VHZW5lc2lzUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJEhoKEnByb21pc2VkX3NlcnZlcl9pZBgCIAEoCRISCgpjbHVzdGVyX2lkGAMgASgJIjYKDUludml0ZVJlcXVlc3QSEgoKY2x1c3Rlcl9pZBgBIAEoCRIRCglhZGRyZXNzZXMYAiADKAkiIwoOSW52aXRlUmVzcG9uc2USEQoJc2VydmVyX2lkGAEgASgJMvULCgtQZWVyU2VydmljZRJjCgxBdXRoZW50aWNhdGUSKC5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlcXVlc3QaKS5wcm9nbG9nLmludGVybmFsLnYxLkF1dGhlbnRpY2F0ZVJlc3BvbnNlElgKB0NvbnRyb2wSIy5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Db250cm9sUmVzcG9uc2UoATABElgKB1BheWxvYWQSIy5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5QYXlsb2FkUmVzcG9uc2UoATABElwKCUNvcHlSYW5nZRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ29weVJhbmdlUmVzcG9uc2UwARJLCgRKb2luEiAucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVxdWVzdBohLnByb2dsb2cuaW50ZXJuYWwudjEuSm9pblJlc3BvbnNlElQKB1Byb3Bvc2USIy5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXF1ZXN0GiQucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9wb3NlUmVzcG9uc2USUQoGUmVwb3J0EiIucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRSZXNwb25zZRJmCg1SZXBvcnRIaXN0b3J5EikucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVxdWVzdBoqLnByb2dsb2cuaW50ZXJuYWwudjEuUmVwb3J0SGlzdG9yeVJlc3BvbnNlEloKCUNhbGxLYWZrYRIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVxdWVzdBomLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEthZmthUmVzcG9uc2USbwoQQ2FsbFRyYW5zYWN0aW9ucxIsLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbFRyYW5zYWN0aW9uc1JlcXVlc3QaLS5wcm9nbG9nLmludGVybmFsLnYxLkNhbGxUcmFuc2FjdGlvbnNSZXNwb25zZRJXCghDYWxsQ3V0cxIkLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbEN1dHNSZXF1ZXN0GiUucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsQ3V0c1Jlc3BvbnNlEmMKDEZsdXNoQXJjaGl2ZRIoLnByb2dsb2cuaW50ZXJuYWwudjEuRmx1c2hBcmNoaXZlUmVxdWVzdBopLnByb2dsb2cuaW50ZXJuYWwudjEuRmx1c2hBcmNoaXZlUmVzcG9uc2USbAoPQ29uZmlybUFyY2hpdmVkEisucHJvZ2xvZy5pbnRlcm5hbC52MS5Db25maXJtQXJjaGl2ZWRSZXF1ZXN0GiwucHJvZ2xvZy5pbnRlcm5hbC52MS5Db25maXJtQXJjaGl2ZWRSZXNwb25zZRJaCglQaW5MZWFkZXISJS5wcm9nbG9nLmludGVybmFsLnYxLlBpbkxlYWRlclJlcXVlc3QaJi5wcm9nbG9nLmludGVybmFsLnYxLlBpbkxlYWRlclJlc3BvbnNlEmkKDlByb21pc2VHZW5lc2lzEioucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9taXNlR2VuZXNpc1JlcXVlc3QaKy5wcm9nbG9nLmludGVybmFsLnYxLlByb21pc2VHZW5lc2lzUmVzcG9uc2USUQoGSW52aXRlEiIucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXF1ZXN0GiMucHJvZ2xvZy5pbnRlcm5hbC52MS5JbnZpdGVSZXNwb25zZWIGcHJvdG8z", [file_proglog_v1_cluster_service]);
+  fileDesc("CiZwcm9nbG9nL2ludGVybmFsL3YxL3BlZXJfc2VydmljZS5wcm90bxITcHJvZ2xvZy5pbnRlcm5hbC52MSIzChNBdXRoZW50aWNhdGVSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIjQKFEF1dGhlbnRpY2F0ZVJlc3BvbnNlEg0KBW5vbmNlGAEgASgMEg0KBXByb29mGAIgASgMIqQBCgVIZWxsbxISCgpjbHVzdGVyX2lkGAEgASgJEhgKEHNvdXJjZV9zZXJ2ZXJfaWQYAiABKAkSGAoQdGFyZ2V0X3NlcnZlcl9pZBgDIAEoCRIQCghwcm90b2NvbBgEIAEoDRIVCg1wcm9jZXNzX25vbmNlGAUgASgGEhQKDHByb3RvY29sX21pbhgGIAEoDRIUCgxwcm90b2NvbF9tYXgYByABKA0iTwoFUm91dGUSEAoIdG9waWNfaWQYASABKAQSGQoRc291cmNlX3JlcGxpY2FfaWQYAiABKAQSGQoRdGFyZ2V0X3JlcGxpY2FfaWQYAyABKAQimwEKC1JhZnRNZXNzYWdlEikKBXJvdXRlGAEgASgLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZRIPCgdtZXNzYWdlGAIgASgMEhQKDHBheWxvYWRfY3JjcxgDIAMoBxIQCghwYXlsb2FkcxgEIAMoDBISCgppc19xdWllc2NlGAUgASgIEhQKDHRyYWNlcGFyZW50cxgGIAMoCSKzAQoOQ29udHJvbFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEjIKCG1lc3NhZ2VzGAIgAygLMiAucHJvZ2xvZy5pbnRlcm5hbC52MS5SYWZ0TWVzc2FnZRIVCg1jbG9ja191bml4X3VzGAMgASgDEisKBnZpdGFscxgEIAEoCzIbLnByb2dsb2cuaW50ZXJuYWwudjEuVml0YWxzIuEBCgZWaXRhbHMSDwoHZml0bmVzcxgBIAEoDRIPCgdzeW5jX21zGAIgASgEEhwKFHVucmVhY2hlZF9zZXJ2ZXJfaWRzGAMgAygJEhEKCWRpc2tfZnVsbBgEIAEoCBIYChBieXRlc19wZXJfc2Vjb25kGAUgASgEEhAKCGlzX3N0YWxlGAcgASgIEhcKCnJvb21fYnl0ZXMYCCABKARIAIgBARIcCg9zeW5jX2xhdGVuY3lfbXMYCSABKARIAYgBAUINCgtfcm9vbV9ieXRlc0ISChBfc3luY19sYXRlbmN5X21zIosBCg9Db250cm9sUmVzcG9uc2USFgoOcmVjZWl2ZWRfYnl0ZXMYASABKAQSKwoHcmVmdXNlZBgCIAMoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuUm91dGUSHAoUZWNob2VkX2Nsb2NrX3VuaXhfdXMYAyABKAMSFQoNY2xvY2tfdW5peF91cxgEIAEoAyJvCg5QYXlsb2FkUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SMgoIbWVzc2FnZXMYAiADKAsyIC5wcm9nbG9nLmludGVybmFsLnYxLlJhZnRNZXNzYWdlIlYKD1BheWxvYWRSZXNwb25zZRIWCg5yZWNlaXZlZF9ieXRlcxgBIAEoBBIrCgdyZWZ1c2VkGAIgAygLMhoucHJvZ2xvZy5pbnRlcm5hbC52MS5Sb3V0ZSKqAQoQQ29weVJhbmdlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SKQoFcm91dGUYAiABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLlJvdXRlEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEEhYKDnNuYXBzaG90X2luZGV4GAUgASgEIjkKEUNvcHlSYW5nZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBIOCgZmcmFtZXMYAiADKAwiqAEKC0pvaW5SZXF1ZXN0EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHpvbmUYAyABKAkSDwoHdmVyc2lvbhgEIAEoCRIVCg1mZWF0dXJlX2xldmVsGAUgASgNEhIKCmNsdXN0ZXJfaWQYBiABKAkSFAoMZm9sZGVyX25vbmNlGAcgASgMEhUKDXByb2Nlc3Nfbm9uY2UYCCABKAYiRgoEUGVlchIRCglzZXJ2ZXJfaWQYASABKAkSDwoHYWRkcmVzcxgCIAEoCRIaChJjbHVzdGVyX3JlcGxpY2FfaWQYAyABKAQiagoMSm9pblJlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSGgoSY2x1c3Rlcl9yZXBsaWNhX2lkGAIgASgEEioKB21lbWJlcnMYAyADKAsyGS5wcm9nbG9nLmludGVybmFsLnYxLlBlZXIiTAoOUHJvcG9zZVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB2NvbW1hbmQYAiABKAwiIgoPUHJvcG9zZVJlc3BvbnNlEg8KB291dGNvbWUYASABKAwiOgoNUmVwb3J0UmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8i5wcKDlJlcG9ydFJlc3BvbnNlEhAKCGlzX3JlYWR5GAEgASgIEiQKBGRpc2sYAiABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSHQoVY2VydGlmaWNhdGVfZXhwaXJlX21zGAMgASgDEhcKD2Rvd25fc2VydmVyX2lkcxgEIAMoCRIxCgpsZWFkZXJsZXNzGAUgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBI3ChB1bmRlcl9yZXBsaWNhdGVkGAYgASgLMh0ucHJvZ2xvZy5pbnRlcm5hbC52MS5Ub3BpY1NldBIrCgZiZWhpbmQYByADKAsyGy5wcm9nbG9nLmludGVybmFsLnYxLkJlaGluZBIkCgRsb2FkGAggASgLMhYucHJvZ2xvZy52MS5TZXJ2ZXJMb2FkEjgKCWNvbXBhY3RlZBgJIAMoCzIlLnByb2dsb2cuaW50ZXJuYWwudjEuQ29tcGFjdGVkUmVwbGljYRI5Cg5zdG9wcGVkX2dyb3VwcxgKIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhcKD2FyY2hpdmVfZmFpbHVyZRgLIAEoCRIyCgtxdWFyYW50aW5lZBgMIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuVG9waWNTZXQSOAoNZmFpbGVkX2dyb3VwcxgNIAMoCzIhLnByb2dsb2cuaW50ZXJuYWwudjEuU3RvcHBlZEdyb3VwEhYKDm1pc3NpbmdfdG9waWNzGA4gAygJEjMKB2FyY2hpdmUYDyABKAsyIi5wcm9nbG9nLmludGVybmFsLnYxLkFyY2hpdmVSZXBvcnQSEAoIZGl2ZXJnZWQYECADKAkSFwoPY2F0YWxvZ3VlX2luZGV4GBEgASgEEhYKDmNhdGFsb2d1ZV9oYXNoGBIgASgJEhgKEG9sZF90cmFuc2FjdGlvbnMYEyADKAkSLwoJdG9sZXJhbmNlGBkgASgLMhwucHJvZ2xvZy52MS5GYWlsdXJlVG9sZXJhbmNlEjAKCXNsb3dfZGlzaxgaIAEoCzIdLnByb2dsb2cuaW50ZXJuYWwudjEuU2xvd0Rpc2sSEAoIaXNfc3RhbGUYGyABKAgSGAoQYm9vdHN0cmFwc19hbG9uZRgcIAEoCBIaChJpc19hZGRyZXNzX2NsYWltZWQYHSABKAgSGwoTb3ZlcmR1ZV9tYWludGVuYW5jZRgeIAMoCRI4Cg1kaXNhZ3JlZW1lbnRzGB8gAygLMiEucHJvZ2xvZy5pbnRlcm5hbC52MS5EaXNhZ3JlZW1lbnQiRQoMRGlzYWdyZWVtZW50Eg0KBXRvcGljGAEgASgJEhAKCG5vZGVfaWRzGAIgAygJEhQKDGhhc19tYWpvcml0eRgDIAEoCCKmAQoNQXJjaGl2ZVJlcG9ydBIWCg52ZXJpZmllZF9jb3VudBgBIAEoDRIaChJvbGRlc3RfdmVyaWZpZWRfdXMYAiABKAMSFQoNZGFtYWdlZF9jb3VudBgDIAEoDRIVCg1vdmVyZHVlX2NvdW50GAQgASgNEg4KBmRhbWFnZRgFIAEoCRIjCgNjdXQYBiABKAsyFi5wcm9nbG9nLnYxLkFyY2hpdmVDdXQiUwoUUmVwb3J0SGlzdG9yeVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEIkAKFVJlcG9ydEhpc3RvcnlSZXNwb25zZRInCgdzYW1wbGVzGAEgAygLMhYucHJvZ2xvZy52MS5Mb2FkU2FtcGxlIk4KEENhbGxLYWZrYVJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB3JlcXVlc3QYAiABKAwiJQoRQ2FsbEthZmthUmVzcG9uc2USEAoIcmVzcG9uc2UYASABKAwiVQoXQ2FsbFRyYW5zYWN0aW9uc1JlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB3JlcXVlc3QYAiABKAwiLAoYQ2FsbFRyYW5zYWN0aW9uc1Jlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMIk0KD0NhbGxDdXRzUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SDwoHcmVxdWVzdBgCIAEoDCIkChBDYWxsQ3V0c1Jlc3BvbnNlEhAKCHJlc3BvbnNlGAEgASgMIlEKE0NhbGxSZXBsaWNhc1JlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEg8KB3JlcXVlc3QYAiABKAwiKAoUQ2FsbFJlcGxpY2FzUmVzcG9uc2USEAoIcmVzcG9uc2UYASABKAwiZwoTRmx1c2hBcmNoaXZlUmVxdWVzdBIpCgVoZWxsbxgBIAEoCzIaLnByb2dsb2cuaW50ZXJuYWwudjEuSGVsbG8SEQoJdG9waWNfaWRzGAIgAygEEhIKCnRpbWVvdXRfbXMYAyABKA0iKQoURmx1c2hBcmNoaXZlUmVzcG9uc2USEQoJdG9waWNfaWRzGAEgAygEIn8KFkNvbmZpcm1BcmNoaXZlZFJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEEhQKDGZpcnN0X29mZnNldBgDIAEoBBISCgplbmRfb2Zmc2V0GAQgASgEIi4KF0NvbmZpcm1BcmNoaXZlZFJlc3BvbnNlEhMKC2lzX2FyY2hpdmVkGAEgASgIIl0KEFBpbkxlYWRlclJlcXVlc3QSKQoFaGVsbG8YASABKAsyGi5wcm9nbG9nLmludGVybmFsLnYxLkhlbGxvEhAKCHRvcGljX2lkGAIgASgEEgwKBHRlcm0YAyABKAQiEwoRUGluTGVhZGVyUmVzcG9uc2UiQgoIU2xvd0Rpc2sSEQoJZGlyZWN0b3J5GAEgASgJEg8KB3N5bmNfbXMYAiABKAQSEgoKaXNfc3RhbGxlZBgDIAEoCCIsCgxTdG9wcGVkR3JvdXASDQoFdG9waWMYASABKAkSDQoFZ3JvdXAYAiABKAkiUAoQQ29tcGFjdGVkUmVwbGljYRISCgpyZXBsaWNhX2lkGAEgASgEEhQKDGNsZWFuX29mZnNldBgCIAEoBBISCgplcmFzZWRfZW5kGAMgASgEIiwKCFRvcGljU2V0EhEKCXRvcGljX2lkcxgBIAMoBBINCgVjb3VudBgCIAEoDSJRCgZCZWhpbmQSEQoJc2VydmVyX2lkGAEgASgJEhAKCHJlcGxpY2FzGAIgASgNEg8KB2VudHJpZXMYAyABKAQSEQoJdG9waWNfaWRzGAQgAygEIk4KFVByb21pc2VHZW5lc2lzUmVxdWVzdBISCgpmb3VuZGVyX2lkGAEgASgJEhIKCmNsdXN0ZXJfaWQYAiABKAkSDQoFc2VlZHMYAyADKAkiWwoWUHJvbWlzZUdlbmVzaXNSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAkSGgoScHJvbWlzZWRfc2VydmVyX2lkGAIgASgJEhIKCmNsdXN0ZXJfaWQYAyABKAkiNgoNSW52aXRlUmVxdWVzdBISCgpjbHVzdGVyX2lkGAEgASgJEhEKCWFkZHJlc3NlcxgCIAMoCSIjCg5JbnZpdGVSZXNwb25zZRIRCglzZXJ2ZXJfaWQYASABKAky2gwKC1BlZXJTZXJ2aWNlEmMKDEF1dGhlbnRpY2F0ZRIoLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVxdWVzdBopLnByb2dsb2cuaW50ZXJuYWwudjEuQXV0aGVudGljYXRlUmVzcG9uc2USWAoHQ29udHJvbBIjLnByb2dsb2cuaW50ZXJuYWwudjEuQ29udHJvbFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLkNvbnRyb2xSZXNwb25zZSgBMAESWAoHUGF5bG9hZBIjLnByb2dsb2cuaW50ZXJuYWwudjEuUGF5bG9hZFJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlBheWxvYWRSZXNwb25zZSgBMAESXAoJQ29weVJhbmdlEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5Db3B5UmFuZ2VSZXNwb25zZTABEksKBEpvaW4SIC5wcm9nbG9nLmludGVybmFsLnYxLkpvaW5SZXF1ZXN0GiEucHJvZ2xvZy5pbnRlcm5hbC52MS5Kb2luUmVzcG9uc2USVAoHUHJvcG9zZRIjLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvcG9zZVJlcXVlc3QaJC5wcm9nbG9nLmludGVybmFsLnYxLlByb3Bvc2VSZXNwb25zZRJRCgZSZXBvcnQSIi5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlcXVlc3QaIy5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydFJlc3BvbnNlEmYKDVJlcG9ydEhpc3RvcnkSKS5wcm9nbG9nLmludGVybmFsLnYxLlJlcG9ydEhpc3RvcnlSZXF1ZXN0GioucHJvZ2xvZy5pbnRlcm5hbC52MS5SZXBvcnRIaXN0b3J5UmVzcG9uc2USWgoJQ2FsbEthZmthEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsS2Fma2FSZXNwb25zZRJvChBDYWxsVHJhbnNhY3Rpb25zEiwucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsVHJhbnNhY3Rpb25zUmVxdWVzdBotLnByb2dsb2cuaW50ZXJuYWwudjEuQ2FsbFRyYW5zYWN0aW9uc1Jlc3BvbnNlElcKCENhbGxDdXRzEiQucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsQ3V0c1JlcXVlc3QaJS5wcm9nbG9nLmludGVybmFsLnYxLkNhbGxDdXRzUmVzcG9uc2USYwoMQ2FsbFJlcGxpY2FzEigucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsUmVwbGljYXNSZXF1ZXN0GikucHJvZ2xvZy5pbnRlcm5hbC52MS5DYWxsUmVwbGljYXNSZXNwb25zZRJjCgxGbHVzaEFyY2hpdmUSKC5wcm9nbG9nLmludGVybmFsLnYxLkZsdXNoQXJjaGl2ZVJlcXVlc3QaKS5wcm9nbG9nLmludGVybmFsLnYxLkZsdXNoQXJjaGl2ZVJlc3BvbnNlEmwKD0NvbmZpcm1BcmNoaXZlZBIrLnByb2dsb2cuaW50ZXJuYWwudjEuQ29uZmlybUFyY2hpdmVkUmVxdWVzdBosLnByb2dsb2cuaW50ZXJuYWwudjEuQ29uZmlybUFyY2hpdmVkUmVzcG9uc2USWgoJUGluTGVhZGVyEiUucHJvZ2xvZy5pbnRlcm5hbC52MS5QaW5MZWFkZXJSZXF1ZXN0GiYucHJvZ2xvZy5pbnRlcm5hbC52MS5QaW5MZWFkZXJSZXNwb25zZRJpCg5Qcm9taXNlR2VuZXNpcxIqLnByb2dsb2cuaW50ZXJuYWwudjEuUHJvbWlzZUdlbmVzaXNSZXF1ZXN0GisucHJvZ2xvZy5pbnRlcm5hbC52MS5Qcm9taXNlR2VuZXNpc1Jlc3BvbnNlElEKBkludml0ZRIiLnByb2dsb2cuaW50ZXJuYWwudjEuSW52aXRlUmVxdWVzdBojLnByb2dsb2cuaW50ZXJuYWwudjEuSW52aXRlUmVzcG9uc2ViBnByb3RvMw", [file_proglog_v1_cluster_service]);
 
 /**
  * AuthenticateRequest is the request of PeerService.Authenticate.
@@ -926,6 +926,13 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
    * @generated from field: repeated string overdue_maintenance = 30;
    */
   overdueMaintenance: string[];
+
+  /**
+   * Topics whose replica there differs from another one. Empty before version 0.19.0.
+   *
+   * @generated from field: repeated proglog.internal.v1.Disagreement disagreements = 31;
+   */
+  disagreements: Disagreement[];
 };
 
 /**
@@ -934,6 +941,41 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
  */
 export const ReportResponseSchema: GenMessage<ReportResponse> = /*@__PURE__*/
   messageDesc(file_proglog_internal_v1_peer_service, 18);
+
+/**
+ * Disagreement names the replicas of a topic that differ from the reporting server's.
+ *
+ * @generated from message proglog.internal.v1.Disagreement
+ */
+export type Disagreement = Message<"proglog.internal.v1.Disagreement"> & {
+  /**
+   * The name of the topic or partition.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The servers of those replicas.
+   *
+   * @generated from field: repeated string node_ids = 2;
+   */
+  nodeIds: string[];
+
+  /**
+   * A majority of the voters agrees with the reporting server.
+   *
+   * @generated from field: bool has_majority = 3;
+   */
+  hasMajority: boolean;
+};
+
+/**
+ * Describes the message proglog.internal.v1.Disagreement.
+ * Use `create(DisagreementSchema)` to create a new message.
+ */
+export const DisagreementSchema: GenMessage<Disagreement> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 19);
 
 /**
  * ArchiveReport is what a server has found in the archives of the partitions that it leads.
@@ -989,7 +1031,7 @@ export type ArchiveReport = Message<"proglog.internal.v1.ArchiveReport"> & {
  * Use `create(ArchiveReportSchema)` to create a new message.
  */
 export const ArchiveReportSchema: GenMessage<ArchiveReport> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 19);
+  messageDesc(file_proglog_internal_v1_peer_service, 20);
 
 /**
  * ReportHistoryRequest is the request of PeerService.ReportHistory.
@@ -1017,7 +1059,7 @@ export type ReportHistoryRequest = Message<"proglog.internal.v1.ReportHistoryReq
  * Use `create(ReportHistoryRequestSchema)` to create a new message.
  */
 export const ReportHistoryRequestSchema: GenMessage<ReportHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 20);
+  messageDesc(file_proglog_internal_v1_peer_service, 21);
 
 /**
  * ReportHistoryResponse is the response of PeerService.ReportHistory.
@@ -1038,7 +1080,7 @@ export type ReportHistoryResponse = Message<"proglog.internal.v1.ReportHistoryRe
  * Use `create(ReportHistoryResponseSchema)` to create a new message.
  */
 export const ReportHistoryResponseSchema: GenMessage<ReportHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 21);
+  messageDesc(file_proglog_internal_v1_peer_service, 22);
 
 /**
  * CallKafkaRequest is the request of PeerService.CallKafka.
@@ -1066,7 +1108,7 @@ export type CallKafkaRequest = Message<"proglog.internal.v1.CallKafkaRequest"> &
  * Use `create(CallKafkaRequestSchema)` to create a new message.
  */
 export const CallKafkaRequestSchema: GenMessage<CallKafkaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 22);
+  messageDesc(file_proglog_internal_v1_peer_service, 23);
 
 /**
  * CallKafkaResponse is the response of PeerService.CallKafka.
@@ -1087,7 +1129,7 @@ export type CallKafkaResponse = Message<"proglog.internal.v1.CallKafkaResponse">
  * Use `create(CallKafkaResponseSchema)` to create a new message.
  */
 export const CallKafkaResponseSchema: GenMessage<CallKafkaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 23);
+  messageDesc(file_proglog_internal_v1_peer_service, 24);
 
 /**
  * CallTransactionsRequest is the request of PeerService.CallTransactions.
@@ -1115,7 +1157,7 @@ export type CallTransactionsRequest = Message<"proglog.internal.v1.CallTransacti
  * Use `create(CallTransactionsRequestSchema)` to create a new message.
  */
 export const CallTransactionsRequestSchema: GenMessage<CallTransactionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 24);
+  messageDesc(file_proglog_internal_v1_peer_service, 25);
 
 /**
  * CallTransactionsResponse is the response of PeerService.CallTransactions.
@@ -1136,7 +1178,7 @@ export type CallTransactionsResponse = Message<"proglog.internal.v1.CallTransact
  * Use `create(CallTransactionsResponseSchema)` to create a new message.
  */
 export const CallTransactionsResponseSchema: GenMessage<CallTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 25);
+  messageDesc(file_proglog_internal_v1_peer_service, 26);
 
 /**
  * CallCutsRequest is the request of PeerService.CallCuts.
@@ -1164,7 +1206,7 @@ export type CallCutsRequest = Message<"proglog.internal.v1.CallCutsRequest"> & {
  * Use `create(CallCutsRequestSchema)` to create a new message.
  */
 export const CallCutsRequestSchema: GenMessage<CallCutsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 26);
+  messageDesc(file_proglog_internal_v1_peer_service, 27);
 
 /**
  * CallCutsResponse is the response of PeerService.CallCuts.
@@ -1185,7 +1227,56 @@ export type CallCutsResponse = Message<"proglog.internal.v1.CallCutsResponse"> &
  * Use `create(CallCutsResponseSchema)` to create a new message.
  */
 export const CallCutsResponseSchema: GenMessage<CallCutsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 27);
+  messageDesc(file_proglog_internal_v1_peer_service, 28);
+
+/**
+ * CallReplicasRequest is the request of PeerService.CallReplicas.
+ *
+ * @generated from message proglog.internal.v1.CallReplicasRequest
+ */
+export type CallReplicasRequest = Message<"proglog.internal.v1.CallReplicasRequest"> & {
+  /**
+   * Caller and server asked.
+   *
+   * @generated from field: proglog.internal.v1.Hello hello = 1;
+   */
+  hello?: Hello | undefined;
+
+  /**
+   * As src/cluster/maintenance/replica-calls.ts describes it.
+   *
+   * @generated from field: bytes request = 2;
+   */
+  request: Uint8Array;
+};
+
+/**
+ * Describes the message proglog.internal.v1.CallReplicasRequest.
+ * Use `create(CallReplicasRequestSchema)` to create a new message.
+ */
+export const CallReplicasRequestSchema: GenMessage<CallReplicasRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 29);
+
+/**
+ * CallReplicasResponse is the response of PeerService.CallReplicas.
+ *
+ * @generated from message proglog.internal.v1.CallReplicasResponse
+ */
+export type CallReplicasResponse = Message<"proglog.internal.v1.CallReplicasResponse"> & {
+  /**
+   * Its format depends on the kind of the request.
+   *
+   * @generated from field: bytes response = 1;
+   */
+  response: Uint8Array;
+};
+
+/**
+ * Describes the message proglog.internal.v1.CallReplicasResponse.
+ * Use `create(CallReplicasResponseSchema)` to create a new message.
+ */
+export const CallReplicasResponseSchema: GenMessage<CallReplicasResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_internal_v1_peer_service, 30);
 
 /**
  * FlushArchiveRequest is the request of PeerService.FlushArchive.
@@ -1220,7 +1311,7 @@ export type FlushArchiveRequest = Message<"proglog.internal.v1.FlushArchiveReque
  * Use `create(FlushArchiveRequestSchema)` to create a new message.
  */
 export const FlushArchiveRequestSchema: GenMessage<FlushArchiveRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 28);
+  messageDesc(file_proglog_internal_v1_peer_service, 31);
 
 /**
  * FlushArchiveResponse is the response of PeerService.FlushArchive.
@@ -1241,7 +1332,7 @@ export type FlushArchiveResponse = Message<"proglog.internal.v1.FlushArchiveResp
  * Use `create(FlushArchiveResponseSchema)` to create a new message.
  */
 export const FlushArchiveResponseSchema: GenMessage<FlushArchiveResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 29);
+  messageDesc(file_proglog_internal_v1_peer_service, 32);
 
 /**
  * ConfirmArchivedRequest is the request of PeerService.ConfirmArchived.
@@ -1283,7 +1374,7 @@ export type ConfirmArchivedRequest = Message<"proglog.internal.v1.ConfirmArchive
  * Use `create(ConfirmArchivedRequestSchema)` to create a new message.
  */
 export const ConfirmArchivedRequestSchema: GenMessage<ConfirmArchivedRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 30);
+  messageDesc(file_proglog_internal_v1_peer_service, 33);
 
 /**
  * ConfirmArchivedResponse is the response of PeerService.ConfirmArchived.
@@ -1304,7 +1395,7 @@ export type ConfirmArchivedResponse = Message<"proglog.internal.v1.ConfirmArchiv
  * Use `create(ConfirmArchivedResponseSchema)` to create a new message.
  */
 export const ConfirmArchivedResponseSchema: GenMessage<ConfirmArchivedResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 31);
+  messageDesc(file_proglog_internal_v1_peer_service, 34);
 
 /**
  * PinLeaderRequest is the request of PeerService.PinLeader.
@@ -1339,7 +1430,7 @@ export type PinLeaderRequest = Message<"proglog.internal.v1.PinLeaderRequest"> &
  * Use `create(PinLeaderRequestSchema)` to create a new message.
  */
 export const PinLeaderRequestSchema: GenMessage<PinLeaderRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 32);
+  messageDesc(file_proglog_internal_v1_peer_service, 35);
 
 /**
  * PinLeaderResponse is the response of PeerService.PinLeader.
@@ -1354,7 +1445,7 @@ export type PinLeaderResponse = Message<"proglog.internal.v1.PinLeaderResponse">
  * Use `create(PinLeaderResponseSchema)` to create a new message.
  */
 export const PinLeaderResponseSchema: GenMessage<PinLeaderResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 33);
+  messageDesc(file_proglog_internal_v1_peer_service, 36);
 
 /**
  * SlowDisk describes a disk that is stalled, or much slower than those of the other servers.
@@ -1389,7 +1480,7 @@ export type SlowDisk = Message<"proglog.internal.v1.SlowDisk"> & {
  * Use `create(SlowDiskSchema)` to create a new message.
  */
 export const SlowDiskSchema: GenMessage<SlowDisk> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 34);
+  messageDesc(file_proglog_internal_v1_peer_service, 37);
 
 /**
  * StoppedGroup is a group that needs somebody to look at its records.
@@ -1417,7 +1508,7 @@ export type StoppedGroup = Message<"proglog.internal.v1.StoppedGroup"> & {
  * Use `create(StoppedGroupSchema)` to create a new message.
  */
 export const StoppedGroupSchema: GenMessage<StoppedGroup> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 35);
+  messageDesc(file_proglog_internal_v1_peer_service, 38);
 
 /**
  * CompactedReplica says how far a replica is compacted.
@@ -1453,7 +1544,7 @@ export type CompactedReplica = Message<"proglog.internal.v1.CompactedReplica"> &
  * Use `create(CompactedReplicaSchema)` to create a new message.
  */
 export const CompactedReplicaSchema: GenMessage<CompactedReplica> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 36);
+  messageDesc(file_proglog_internal_v1_peer_service, 39);
 
 /**
  * TopicSet names topics as far as there is room.
@@ -1481,7 +1572,7 @@ export type TopicSet = Message<"proglog.internal.v1.TopicSet"> & {
  * Use `create(TopicSetSchema)` to create a new message.
  */
 export const TopicSetSchema: GenMessage<TopicSet> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 37);
+  messageDesc(file_proglog_internal_v1_peer_service, 40);
 
 /**
  * Behind says how far the replicas on a server are behind their leader.
@@ -1523,7 +1614,7 @@ export type Behind = Message<"proglog.internal.v1.Behind"> & {
  * Use `create(BehindSchema)` to create a new message.
  */
 export const BehindSchema: GenMessage<Behind> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 38);
+  messageDesc(file_proglog_internal_v1_peer_service, 41);
 
 /**
  * PromiseGenesisRequest is the request of PeerService.PromiseGenesis.
@@ -1558,7 +1649,7 @@ export type PromiseGenesisRequest = Message<"proglog.internal.v1.PromiseGenesisR
  * Use `create(PromiseGenesisRequestSchema)` to create a new message.
  */
 export const PromiseGenesisRequestSchema: GenMessage<PromiseGenesisRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 39);
+  messageDesc(file_proglog_internal_v1_peer_service, 42);
 
 /**
  * PromiseGenesisResponse is the response of PeerService.PromiseGenesis.
@@ -1593,7 +1684,7 @@ export type PromiseGenesisResponse = Message<"proglog.internal.v1.PromiseGenesis
  * Use `create(PromiseGenesisResponseSchema)` to create a new message.
  */
 export const PromiseGenesisResponseSchema: GenMessage<PromiseGenesisResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 40);
+  messageDesc(file_proglog_internal_v1_peer_service, 43);
 
 /**
  * InviteRequest is the request of PeerService.Invite.
@@ -1621,7 +1712,7 @@ export type InviteRequest = Message<"proglog.internal.v1.InviteRequest"> & {
  * Use `create(InviteRequestSchema)` to create a new message.
  */
 export const InviteRequestSchema: GenMessage<InviteRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 41);
+  messageDesc(file_proglog_internal_v1_peer_service, 44);
 
 /**
  * InviteResponse is the response of PeerService.Invite.
@@ -1642,7 +1733,7 @@ export type InviteResponse = Message<"proglog.internal.v1.InviteResponse"> & {
  * Use `create(InviteResponseSchema)` to create a new message.
  */
 export const InviteResponseSchema: GenMessage<InviteResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_internal_v1_peer_service, 42);
+  messageDesc(file_proglog_internal_v1_peer_service, 45);
 
 /**
  * PeerService carries Raft between servers. Callers must show that they are servers
@@ -1823,6 +1914,19 @@ export const PeerService: GenService<{
     methodKind: "unary";
     input: typeof CallCutsRequestSchema;
     output: typeof CallCutsResponseSchema;
+  },
+  /**
+   * CallReplicas carries the comparisons of replicas. Servers before version 0.19.0 do not
+   * have it.
+   *
+   * Errors: as of CallKafka.
+   *
+   * @generated from rpc proglog.internal.v1.PeerService.CallReplicas
+   */
+  callReplicas: {
+    methodKind: "unary";
+    input: typeof CallReplicasRequestSchema;
+    output: typeof CallReplicasResponseSchema;
   },
   /**
    * FlushArchive uploads topics that this server leads to the continuous archive, before
