@@ -106,15 +106,17 @@ async function keptRecords(cluster: Several): Promise<string[]> {
   return records;
 }
 
-async function expectKept(cluster: Several, later: readonly string[]): Promise<void> {
+const LOSS_REPORT = /topic "t" that the other servers have lost: offsets 3 to (\d+)\. /;
+const OUTVOTED_REPORT = /topic "t", which differed from the majority.* served offsets 3 to (\d+) /;
+
+async function expectKept(cluster: Several, later: readonly string[], report = LOSS_REPORT) {
   await cluster.until(() => keptDir(cluster) !== undefined);
   await cluster.until(() => cluster.serves("c", "t") && cluster.isReplicated("t"));
   await cluster.clock.advance(1_000);
   assert.deepEqual(await keptRecords(cluster), [...COMMON, ...LOST]);
   assert.deepEqual(await cluster.run(readAll(cluster.node("c"), "t")), [...COMMON, ...later]);
   const [loss, ...others] = await lossesOf(cluster);
-  const [, last] =
-    /topic "t" that the other servers have lost: offsets 3 to (\d+)\. /.exec(loss ?? "") ?? [];
+  const [, last] = report.exec(loss ?? "") ?? [];
   assert.ok(Number(last) >= 6 && Number(last) <= 6 + later.length, loss);
   assert.deepEqual([others, cluster.server("c").failures], [[], []]);
 }
@@ -135,7 +137,7 @@ for (const laterCount of [2, 4, 12]) {
   test(`the loss is found although both leaders had the same term, after ${laterCount} other records`, async () => {
     const { cluster, later } = await diverge({ laterCount, termsAhead: 0 });
     await cluster.start("c");
-    await expectKept(cluster, later);
+    await expectKept(cluster, later, OUTVOTED_REPORT);
     await cluster.closeAll();
   });
 }
