@@ -561,6 +561,10 @@ export class Node implements NodeListener {
     this.work.checkpoints.want(replicaId);
   }
 
+  recordDiffers(partitionId: number, replicaId: number, offset: number): void {
+    this.#health.histories.checkRecord(partitionId, replicaId, offset);
+  }
+
   failed(error: unknown, partitionId?: number): void {
     if (partitionId === undefined || !this.contain(error, partitionId)) this.#failure.report(error);
   }

@@ -215,6 +215,14 @@ export interface CopySource {
   readonly signal: AbortSignal;
 }
 
+/** What a snapshot lacks of a replica's state. */
+export interface Loss {
+  /** For people. */
+  readonly what: string;
+  /** The snapshot has another record here. Only a majority can tell which of the two is right. */
+  readonly differentOffset?: number;
+}
+
 /** A state machine with files and checkpoints: a topic's, or the catalogue. */
 export interface DurableStateMachine<O, C> extends StateMachine<O, C> {
   /** False while the files are ahead of the state, because a copy from a peer is unfinished. */
@@ -240,9 +248,9 @@ export interface DurableStateMachine<O, C> extends StateMachine<O, C> {
   /**
    * Checks that `state`, which is that of a later entry, continues the present one. Raft cannot tell from a snapshot.
    * @param frames reads the sender's records as they are now
-   * @returns what it lacks, for people; undefined if nothing was found
+   * @returns undefined if nothing was found
    */
-  lostIn(state: Uint8Array, frames: CopySource["copy"]): Promise<string | undefined>;
+  lostIn(state: Uint8Array, frames: CopySource["copy"]): Promise<Loss | undefined>;
   /**
    * Copies and syncs the records that belong to `state`, whose entries were not applied here. Readers do not see
    * them, and the present state stays as it is. Copied records are kept for the next attempt, as long as no entry is

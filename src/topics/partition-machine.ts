@@ -13,6 +13,7 @@ import type {
   Captured,
   CopySource,
   DurableStateMachine,
+  Loss,
   TrimmedCapture,
 } from "../raft/state-machine.ts";
 import { compressFrames } from "../storage/batches/batch-builder.ts";
@@ -540,22 +541,22 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     };
   }
 
-  async lostIn(bytes: Uint8Array, frames: History["frames"]): Promise<string | undefined> {
+  async lostIn(bytes: Uint8Array, frames: History["frames"]): Promise<Loss | undefined> {
     if (this.#log.nextOffset === 0) return undefined;
     const { startOffset: firstOffset, nextOffset } = decodePartitionData(bytes, {
       skipsLargeSections: true,
     });
-    if (nextOffset < this.state.nextOffset) return `the records from offset ${nextOffset} on`;
-    try {
-      const other = { firstOffset, nextOffset, frames };
-      const { differentOffset } = await compareHistories(this.history, other, COMPARED_OFFSETS_MAX);
-      return differentOffset === undefined ? undefined : `the record at offset ${differentOffset}`;
-    } catch (error) {
-      // Records that are corrupt, or were trimmed meanwhile, must not keep the replica from catching up.
-      if (hasReason(error, "STORE_CORRUPT") || hasReason(error, "OFFSET_OUT_OF_RANGE"))
-        return undefined;
-      throw error;
+    const other = { firstOffset, nextOffset, frames };
+    let differentOffset = await findDifference(this.history, other);
+    if (differentOffset !== undefined && this.#received.isUnfinished) {
+      // The copied records may be those of another history.
+      await this.#cutOffCopy();
+      differentOffset = await findDifference(this.history, other);
     }
+    if (differentOffset !== undefined)
+      return { what: `the record at offset ${differentOffset}`, differentOffset };
+    const isShorter = nextOffset < this.state.nextOffset;
+    return isShorter ? { what: `the records from offset ${nextOffset} on` } : undefined;
   }
 
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {
@@ -676,6 +677,17 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const { maxSegmentRecords: segmentRecordsMax } = settings;
     this.#log.configure({ segmentBytesMax: segmentBytesOf(settings), segmentRecordsMax });
     return settings;
+  }
+}
+
+/** Records that are corrupt, or were trimmed meanwhile, must not keep a replica from catching up. */
+async function findDifference(own: History, other: History): Promise<number | undefined> {
+  try {
+    return (await compareHistories(own, other, COMPARED_OFFSETS_MAX)).differentOffset;
+  } catch (error) {
+    if (hasReason(error, "STORE_CORRUPT") || hasReason(error, "OFFSET_OUT_OF_RANGE"))
+      return undefined;
+    throw error;
   }
 }
 

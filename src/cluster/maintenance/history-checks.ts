@@ -93,8 +93,6 @@ export class HistoryChecks {
 
   /** @returns false if it has to be repeated */
   async #check(replica: LocalReplica, check: Check, signal: AbortSignal): Promise<boolean> {
-    // A request that the leader mistakes for the copy could make it send its snapshot again.
-    if (replica.checkpointer.isInstalling) return false;
     const isSame =
       check.differentOffset === undefined && (await this.#checkLeader(replica, check, signal));
     if (check.differentOffset === undefined) return isSame;
@@ -103,13 +101,15 @@ export class HistoryChecks {
 
   /** Notes a difference in `check`. @returns false if there is one, or the leader does not have the records yet */
   async #checkLeader(
-    { entry, machine, raft }: LocalReplica,
+    { entry, machine, raft, checkpointer }: LocalReplica,
     check: Check,
     signal: AbortSignal,
   ): Promise<boolean> {
     const { leaderReplicaId: replicaId = 0 } = raft;
     const nodeId = this.#node.directory.nodeOf(entry.id, replicaId);
-    if (nodeId === undefined || replicaId === entry.replicaId) return false;
+    // A request that the leader mistakes for the copy could make it send its snapshot again.
+    if (nodeId === undefined || replicaId === entry.replicaId || checkpointer.isInstalling)
+      return false;
     const other = await peerHistory(this.#node.peers, entry, { nodeId, replicaId }, signal);
     // The leader's entries may have been applied after different ones, and their records can be the same again.
     for (const nextOffset of new Set([check.endOffset, machine.state.nextOffset])) {

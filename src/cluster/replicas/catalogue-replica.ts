@@ -19,7 +19,7 @@ import {
 } from "../../metadata/catalogue-state.ts";
 import { differentAccess, lostChange } from "../../metadata/lost-changes.ts";
 import { ENTRY_COMMAND } from "../../raft/entries.ts";
-import type { Captured, DurableStateMachine } from "../../raft/state-machine.ts";
+import type { Captured, DurableStateMachine, Loss } from "../../raft/state-machine.ts";
 import { topicDir } from "../../storage/layout.ts";
 import { refusalError } from "../../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
@@ -327,8 +327,9 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
     return { startOffset: 0, nextOffset: 0, extent: { segments: [] }, state };
   }
 
-  async lostIn(state: Uint8Array): Promise<string | undefined> {
-    return await this.#findLost(readCatalogue(state));
+  async lostIn(state: Uint8Array): Promise<Loss | undefined> {
+    const what = await this.#findLost(readCatalogue(state));
+    return what === undefined ? undefined : { what };
   }
 
   async prepare(state: Uint8Array): Promise<Captured> {

@@ -1,5 +1,5 @@
 import { NewerFormatError } from "../../base/bytes.ts";
-import { hasReason, isFatal, madeByNewer, type ProglogError } from "../../base/errors.ts";
+import { hasReason, isFatal, madeByNewer, ProglogError } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
@@ -346,7 +346,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     this.#prepared = { index, captured };
   }
 
-  /** @throws LogContradictedError */
+  /** @throws LogContradictedError; NO_QUORUM until a majority has decided between different records */
   async #checkContinues(offered: OfferedSnapshot, signal: AbortSignal): Promise<void> {
     const { index, data, fromNode: nodeId, fromReplica: replicaId } = offered;
     if (index <= this.raft.appliedIndex) return;
@@ -354,7 +354,14 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
       this.#readFromSender(offered, { firstOffset, endOffset }, signal),
     );
     if (lost === undefined) return;
-    throw new LogContradictedError(`the leader's snapshot lacks ${lost}`, { nodeId, replicaId });
+    const why = `the leader's snapshot lacks ${lost.what}`;
+    if (lost.differentOffset === undefined)
+      throw new LogContradictedError(why, { nodeId, replicaId });
+    this.#context.listener.recordDiffers(this.partitionId, this.replicaId, lost.differentOffset);
+    throw new ProglogError(
+      "NO_QUORUM",
+      `Cannot install a snapshot before a majority decides: ${why}`,
+    );
   }
 
   async *#readFromSender(

@@ -175,6 +175,24 @@ test("a leader that only has another record is asked to compare it", SLOW, async
   await expectOutvoted(cluster, follower, /offsets 2 to 2 wrongly/, ["r0", "r1", "r2"]);
 });
 
+test("a follower that gets a snapshot from a wrong leader asks the majority", SLOW, async (t) => {
+  const { cluster, leader, follower } = await start(t);
+  for (const { node } of cluster.running())
+    node.work.replicas.find("t").machine.fingerprints.share = () => [];
+  await acceptWrongly(cluster, leader);
+  await cluster.append("t", "r2");
+  await cluster.clock.advance(500);
+  cluster.network.partition([NAMES.filter((name) => name !== follower), [follower]]);
+  await cluster.append("t", "r3");
+  const { journal, replicas } = cluster.node(leader).work;
+  const { checkpointer, raft } = replicas.find("t");
+  await cluster.run(checkpointer.checkpoint());
+  journal.setCheckpoint(raft.replicaId, raft.appliedIndex, raft.appliedTerm);
+  cluster.network.heal();
+  await expectOutvoted(cluster, leader, /offsets 2 to 4 wrongly/, ["r0", "r1", "r2", "r3"]);
+  assert.match(cluster.server(follower).lines.join("\n"), /before a majority decides/);
+});
+
 test("without a majority, the difference is reported and nothing is set aside", SLOW, async (t) => {
   const { cluster, follower, third } = await start(t);
   cluster.kill(third);

@@ -127,7 +127,8 @@ for (const isCompacted of [false, true]) {
     test(`the lost records are kept and reported, after ${laterCount} others and through ${how}`, async () => {
       const { cluster, later } = await diverge({ laterCount, isCompacted });
       await cluster.start("c");
-      await expectKept(cluster, later);
+      const isCompared = isCompacted && laterCount > 0;
+      await expectKept(cluster, later, isCompared ? OUTVOTED_REPORT : LOSS_REPORT);
       await cluster.closeAll();
     });
   }
