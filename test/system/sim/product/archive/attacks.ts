@@ -422,7 +422,7 @@ async function moveArchive(site: Site): Promise<void> {
   }
 }
 
-/** A topic is deleted, and then all servers stop cleanly. Both first upload what was acknowledged. */
+/** A topic is deleted, in a cluster just after its leader has crashed. Then all servers stop cleanly. Both first upload what was acknowledged. */
 async function stopAndDelete(site: Site): Promise<void> {
   const { world, continuous } = site;
   const { machines } = world.cluster;
@@ -435,7 +435,10 @@ async function stopAndDelete(site: Site): Promise<void> {
   const topic = await site.addTopic();
   await world.sleep(0, 2 * ARCHIVE_INTERVAL_MS);
   await site.append(topic, 3);
+  const crashed = machines.length > 1 ? world.cluster.leaderOf(topic.name) : undefined;
+  crashed?.kill();
   await assure(topic.siblings, () => deleteTopic(world, site.admin, topic));
+  if (crashed !== undefined) await restart(site, crashed);
   await assure(world.witness.usable, () => Promise.all(machines.map((one) => one.close())));
   const audit = new Audit(site, site.snapshot(continuous));
   await Promise.all(machines.map((machine) => restart(site, machine)));
