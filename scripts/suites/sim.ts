@@ -8,7 +8,10 @@
  *   npm run sim -- --seeds 200
  *   npm run sim -- --minutes 30
  *   npm run sim -- --product --minutes 30
+ *   npm run sim -- --replicas --minutes 30
  *
+ *   --replicas    runs the narrow simulation of one partition's replicas (test/system/sim/replicas/); it takes --seed,
+ *                 --seeds, --minutes, --log and --mutant, with the mutants of that directory
  *   --product     runs the model of the whole product (test/system/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --growth      runs only the part of that model that adds partitions
@@ -42,6 +45,7 @@ const VIOLATIONS_SHOWN = 10;
 
 const { values: options } = parseArgs({
   options: {
+    replicas: { type: "boolean" },
     product: { type: "boolean" },
     settings: { type: "boolean" },
     queues: { type: "boolean" },
@@ -66,6 +70,18 @@ const { values: options } = parseArgs({
     mutant: { type: "string" },
   },
 });
+
+const first =
+  options.seed === undefined ? Date.now() % 1_000_000_000 : integer(options.seed, "seed");
+const count = integer(options.seeds ?? (options.minutes === undefined ? "1" : "1000000"), "seeds");
+const endMs = performance.now() + integer(options.minutes ?? "1000000", "minutes") * 60_000;
+
+if (options.replicas === true) {
+  const { simulateReplicas } = await import("./sim-replicas.ts");
+  const status = await simulateReplicas({ ...options, first, count, endMs });
+  process.stdout.write("", () => process.exit(status));
+  await new Promise(() => {});
+}
 
 const truncations = (options.truncate ?? [])
   .map((name) => TRUNCATIONS[name])
@@ -207,10 +223,6 @@ for (const [flag, known] of [
   process.stderr.write(`No such ${flag}: there are\n  ${Object.keys(known).join("\n  ")}\n`);
   process.exit(2);
 }
-const first =
-  options.seed === undefined ? Date.now() % 1_000_000_000 : integer(options.seed, "seed");
-const count = integer(options.seeds ?? (options.minutes === undefined ? "1" : "1000000"), "seeds");
-const endMs = performance.now() + integer(options.minutes ?? "1000000", "minutes") * 60_000;
 const run: SeedOptions = {
   ...(options.trace === undefined ? {} : { tracePath: options.trace }),
   ...(options.log === true ? { logger: loggerOf } : {}),

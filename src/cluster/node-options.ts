@@ -5,7 +5,7 @@ import { MIB } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { ProcessIdentity } from "../platform/process.ts";
 import type { RaftCore } from "../raft/core.ts";
-import { DEFAULT_RAFT_LIMITS } from "../raft/raft-node.ts";
+import { DEFAULT_RAFT_LIMITS, type RaftLimits } from "../raft/raft-node.ts";
 import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../topics/settings.ts";
 import type { NodeNetwork } from "./peers/peers.ts";
 
@@ -84,6 +84,8 @@ export interface NodeSettings {
   readonly topicInFlightBytesMax: number;
   /** Bytes of entries of all topics that are held in memory until they are applied. Others are read from the journal. */
   readonly unappliedBytesMax: number;
+  /** Replaces other defaults of Raft. Only tests and simulations set it. */
+  readonly raftLimits?: Partial<RaftLimits>;
   /** Segments of all topics whose files are open at a time. */
   readonly openSegmentsMax: number;
   /** The interval at which topics take turns to write small batches to their files, and the memory in which these wait. */

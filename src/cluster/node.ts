@@ -227,7 +227,7 @@ export class Node implements NodeListener {
       clock,
       logger,
       tracer,
-      limits: { cachesBytesMax: settings.unappliedBytesMax },
+      limits: { ...settings.raftLimits, cachesBytesMax: settings.unappliedBytesMax },
       members: directory,
       fitness,
       listener: this,

@@ -156,6 +156,14 @@ export class SimFileNode extends SimEntry<FileChange> {
     this.#change({ bytes: undefined, at: size });
   }
 
+  /** Inverts a byte, both where programs read it and on the disk. */
+  invert(at: number): void {
+    for (const content of [this.#live, this.#synced]) {
+      const [byte] = content?.view(at, at + 1) ?? [];
+      if (byte !== undefined) content?.write(Uint8Array.of(byte ^ 0xff), at);
+    }
+  }
+
   /** The system writes back by itself what is pending, and drops some of it. */
   failWriteBack(random: () => number): void {
     this.lostWriteBacks += 1;

@@ -163,6 +163,11 @@ export class SimFileSystem implements FileSystem {
     }
   }
 
+  /** Inverts a byte of a file, as a failing disk does. It is no operation, so it takes no time and syncs nothing. */
+  corrupt(path: string, at: number): void {
+    for (const [name, node] of this.#tree.files()) if (name === path) node.invert(at);
+  }
+
   /** Forgets what {@link failNext} asked for and has not happened yet. */
   clearFaults(): void {
     this.#faults = [];

@@ -1,0 +1,44 @@
+/* `npm run sim -- --replicas`. It loads none of the other simulations, and the product only after a mutant has edited it. */
+import { editSources } from "../../test/support/edited-sources.ts";
+import { REPLICA_MUTANTS } from "../../test/system/sim/replicas/mutants.ts";
+
+const VIOLATIONS_SHOWN = 5;
+
+interface Options {
+  readonly first: number;
+  readonly count: number;
+  readonly endMs: number;
+  readonly log?: boolean;
+  /** A part of its name. The first seed that finds it is the last one. */
+  readonly mutant?: string;
+}
+
+/** @returns the exit code */
+export async function simulateReplicas(options: Options): Promise<number> {
+  const { first, count, endMs, log, mutant } = options;
+  const print = (line: string) => process.stdout.write(`${line}\n`);
+  if (mutant !== undefined) {
+    const [, edits] = Object.entries(REPLICA_MUTANTS).find(([name]) => name.includes(mutant)) ?? [];
+    if (edits === undefined) {
+      const names = Object.keys(REPLICA_MUTANTS).join("\n  ");
+      process.stderr.write(`No such mutant: there are\n  ${names}\n`);
+      return 2;
+    }
+    editSources(edits);
+  }
+  const { runReplicas } = await import("../../test/system/sim/replicas/run.ts");
+  const totals = new Map<string, number>();
+  let [passed, failed] = [0, 0];
+  for (let seed = first; seed < first + count && performance.now() < endMs; seed += 1) {
+    const { violations, counts, digest } = await runReplicas(seed, log ? print : undefined);
+    for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
+    print(`seed ${seed}: ${violations.length === 0 ? "ok" : "FAILED"} (${digest})`);
+    for (const text of violations.slice(0, VIOLATIONS_SHOWN)) print(`  ${text}`);
+    if (violations.length === 0) passed += 1;
+    else failed += 1;
+    if (failed > 0 && mutant !== undefined) break;
+  }
+  for (const name of [...totals.keys()].sort()) print(`${totals.get(name)} ${name}`);
+  print(`${passed} passed, ${failed} failed`);
+  return failed === 0 ? 0 : 1;
+}

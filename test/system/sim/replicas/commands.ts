@@ -1,0 +1,311 @@
+/* One generator for each kind of replicated command. A new kind does not compile until it has one. */
+import { AbortSource } from "../../../../src/base/abortable.ts";
+import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/commands.ts";
+import { nextEnd } from "../../../../src/topics/compactor.ts";
+import type { GroupCommand } from "../../../../src/topics/groups/commands.ts";
+import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
+import { nextErasedEnd } from "../../../../src/topics/transactions/eraser.ts";
+import { append, appendDelayed, openProducer } from "./appends.ts";
+import { drawGroupSettings, drawTopicChanges } from "./settings.ts";
+import type { Turn } from "./turn.ts";
+
+export type CommandKind =
+  | Exclude<ProposedCommand["kind"], "group" | "transaction">
+  | `group ${GroupCommand["kind"]}`
+  | `transaction ${TransactionCommand["kind"]}`;
+
+export function kindOf(command: PartitionCommand): CommandKind {
+  if (command.kind === "group") return `group ${command.command.kind}`;
+  if (command.kind === "transaction") return `transaction ${command.command.kind}`;
+  return command.kind === "restore" && command.usesRuns ? "restore-sparse" : command.kind;
+}
+
+/**
+ * Makes the leader propose a command of its kind, or works towards one that only the leader itself may propose. The weight
+ * says how often it runs.
+ */
+type Generator = readonly [weight: number, generate: (turn: Turn) => unknown];
+
+/** `restore.ts` proposes these in their order. */
+const RESTORE: Generator = [0, () => {}];
+
+const NEVER = new AbortController().signal;
+
+export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
+  append: [150, append],
+  open: [1, (turn) => openProducer(turn, "at level 1")],
+  "open-above": [2, openProducer],
+  trim: [1, trim],
+  settings: [2, ({ draw, leader }) => leader.handle.update(drawTopicChanges(draw), [])],
+  clock: [1, ({ leader }) => leader.handle.resetTime()],
+  "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
+  compact: [8, compact],
+  sizes: [1, async ({ leader }) => leader.handle.recordSizes(await leader.machine.sizes.measure())],
+  archived: [
+    1,
+    (turn) => turn.propose({ kind: "archived", generation: 1, endOffset: turn.offset() }),
+  ],
+  restore: RESTORE,
+  "restore-sparse": RESTORE,
+  "restore-state": RESTORE,
+  "end-restore": RESTORE,
+  "end-restore-above": RESTORE,
+  "end-restore-exact": RESTORE,
+
+  release: [5, (turn) => appendDelayed(turn, 1_000)],
+  "erase-copies": [2, (turn) => appendDelayed(turn, 10)],
+  "change-delayed": [2, changeDelayed],
+  "register-schedule": [1, registerSchedule],
+  "delete-schedule": [1, (turn) => turn.propose({ kind: "delete-schedule", name: turn.name("s") })],
+  "kafka-offset": [
+    2,
+    (turn) => {
+      const { offset, metadata, ...stamp } = kafkaOffset(turn);
+      const committed = turn.draw.maybe(0.8, () => ({ offset, metadata }));
+      return turn.propose({ kind: "kafka-offset", ...stamp, committed });
+    },
+  ],
+  "forget-kafka-producers": [
+    1,
+    (turn) => turn.propose({ kind: "forget-kafka-producers", beforeUs: turn.recentUs() }),
+  ],
+
+  "group create-group": [
+    3,
+    (turn) => turn.groups.create(turn.name("g"), turn.offset(), drawGroupSettings(turn.draw, true)),
+  ],
+  "group update-group": [
+    1,
+    (turn) => turn.groups.update(turn.group(), drawGroupSettings(turn.draw, false), []),
+  ],
+  "group delete-group": [0.3, (turn) => turn.groups.delete(turn.group())],
+  "group move-group": [1, (turn) => turn.groups.move(turn.group(), turn.offset())],
+  "group deliver": [20, receive],
+  "group settle": [10, (turn) => turn.groups.settle(memberCall(turn))],
+  "group tick": [1, (turn) => turn.proposeToGroup({ kind: "tick" })],
+  "group leave-behind": [
+    0.5,
+    (turn) => turn.proposeToGroup({ kind: "leave-behind", group: turn.group() }),
+  ],
+  "group pack-dead-letters": [
+    1,
+    (turn) => {
+      const bytes = { rowBytes: turn.draw.scaled(1, 1e6), failureBytes: turn.draw.scaled(1, 1e6) };
+      return turn.proposeToGroup({ kind: "pack-dead-letters", group: turn.group(), ...bytes });
+    },
+  ],
+  "group unpack-dead-letters": [
+    1,
+    (turn) => turn.proposeToGroup({ kind: "unpack-dead-letters", group: turn.group(), count: 2 }),
+  ],
+  "group retry-aside": [1, (turn) => turn.groups.retryAside(...failedRecords(turn))],
+  "group retry-failed": [1, (turn) => turn.groups.retryAside(...failedRecords(turn), true)],
+  "group skip-aside": [1, (turn) => turn.groups.skipAside(...failedRecords(turn))],
+  "group skip-failed": [1, (turn) => turn.groups.skipAside(...failedRecords(turn), true)],
+  "group change-job": [3, (turn) => changeJob(turn, turn.offset())],
+
+  "transaction end": [
+    12,
+    (turn) => {
+      const { key } = turn.draw.any(turn.state.transactions.open()) ?? turn.enlistment();
+      return turn.proposeToTransaction({ kind: "end", key, isCommitted: turn.draw.chance(0.5) });
+    },
+  ],
+  "transaction stage-offset": [
+    1,
+    (turn) => {
+      const [enlistment, pending] = [turn.enlistment(), kafkaOffset(turn)];
+      return turn.proposeToTransaction({ kind: "stage-offset", enlistment, pending });
+    },
+  ],
+  "transaction hold": [
+    1,
+    (turn) => {
+      const [enlistment, settlement] = [turn.enlistment(), transactionSettlement(turn)];
+      return turn.proposeToTransaction({ kind: "hold", enlistment, settlement });
+    },
+  ],
+  "transaction erase-aborted": [2, eraseAborted],
+  "transaction forget-aborted": [1, ({ leader }) => leader.node.work.retention.planCompaction()],
+  "transaction pack-producers": [
+    1,
+    (turn) => turn.proposeToTransaction({ kind: "pack-producers", countMax: 2 }),
+  ],
+  "transaction commit": [
+    2,
+    (turn) =>
+      turn.proposeToTransaction({
+        kind: "commit",
+        number: turn.unique(),
+        term: turn.leader.raft.term,
+        id: turn.name("c"),
+        replacesOldestId: turn.draw.chance(0.2),
+        partitionIds: [],
+        settlement: turn.draw.maybe(0.5, () => transactionSettlement(turn)),
+      }),
+  ],
+  "transaction complete": [
+    1,
+    (turn) => {
+      const number = turn.draw.any(turn.state.decisions.pending.keys()) ?? 1;
+      return turn.proposeToTransaction({ kind: "complete", number });
+    },
+  ],
+  "transaction barrier": [0.5, (turn) => turn.proposeToTransaction({ kind: "barrier" })],
+  "transaction expire-ids": [
+    0.5,
+    (turn) => turn.proposeToTransaction({ kind: "expire-ids", beforeUs: turn.recentUs() }),
+  ],
+  "transaction keep-id": [
+    1,
+    (turn) => {
+      const kept = { id: turn.name("c"), number: undefined, replacesOldestId: false };
+      return turn.proposeToTransaction({ kind: "keep-id", ...kept });
+    },
+  ],
+  "transaction init-producer": [
+    2,
+    (turn) => {
+      const { producer, ...known } = transactionalId(turn);
+      const fields = { name: producer.name, scope: "", timeoutMs: 3_600_000 };
+      const claimed = turn.draw.maybe(0.3, () => producer);
+      return turn.proposeToTransaction({ kind: "init-producer", ...known, ...fields, claimed });
+    },
+  ],
+  "transaction add-partitions": [
+    2,
+    (turn) => {
+      const fields = { mayBegin: true, partitionIds: [], topics: [] };
+      return turn.proposeToTransaction({
+        kind: "add-partitions",
+        ...transactionalId(turn),
+        ...fields,
+      });
+    },
+  ],
+  "transaction decide": [
+    2,
+    (turn) => {
+      const fields = { isCommitted: turn.draw.chance(0.5), raisesEpoch: turn.draw.chance(0.5) };
+      return turn.proposeToTransaction({ kind: "decide", ...transactionalId(turn), ...fields });
+    },
+  ],
+  "transaction force-abort": [
+    0.5,
+    (turn) => {
+      const { producer, ...known } = transactionalId(turn);
+      return turn.proposeToTransaction({ kind: "force-abort", name: producer.name, ...known });
+    },
+  ],
+  "transaction delete-id": [
+    0.5,
+    (turn) => turn.proposeToTransaction({ kind: "delete-id", name: turn.name("x") }),
+  ],
+};
+
+export function trim({ draw, leader, state }: Turn): Promise<unknown> {
+  const { startOffset, stableOffset } = state;
+  const part = draw.one([0.05, 0.1, 0.2, 0.5, 0.9, 1]);
+  return leader.handle.trim(startOffset + Math.floor(part * (stableOffset - startOffset)));
+}
+
+/** As the leader plans it, but without waiting for the records to age. */
+export async function compact({ leader: { machine, handle }, state }: Turn): Promise<void> {
+  if (machine.copies.holdsPlans || state.isRestoring || state.settings.compaction !== 1) return;
+  const dueOffset = await nextEnd(machine, Number.MAX_SAFE_INTEGER, true, true);
+  const endOffset = Math.min(dueOffset, state.delays.waiting.oldestOffset);
+  if (endOffset > state.compaction.endOffset)
+    await handle.compact({ ...state.compaction, endOffset });
+}
+
+/** As the leader plans it, but without waiting for thousands of aborted ranges. */
+function eraseAborted(turn: Turn): Promise<unknown> | undefined {
+  const { erasedEnd, forgottenEnd } = turn.state.transactions;
+  const endOffset = nextErasedEnd(turn.state, 0);
+  if (endOffset === undefined || erasedEnd !== forgottenEnd) return undefined;
+  return turn.proposeToTransaction({ kind: "erase-aborted", endOffset });
+}
+
+function registerSchedule(turn: Turn): Promise<unknown> {
+  const startTimeUs = turn.recentUs();
+  return turn.propose({
+    kind: "register-schedule",
+    name: turn.name("s"),
+    cron: turn.draw.one(["* * * * *", "0 * * * *"]),
+    timeZone: "UTC",
+    startTimeUs,
+    nextTimesUs: [startTimeUs + 60e6],
+    found: undefined,
+    mayRevert: turn.draw.chance(0.5),
+  });
+}
+
+function kafkaOffset(turn: Turn) {
+  const stamp = { group: turn.name("k"), term: turn.leader.raft.term, sequence: turn.unique() };
+  return { ...stamp, offset: turn.offset(), metadata: "" };
+}
+
+function transactionalId(turn: Turn) {
+  const name = turn.name("x");
+  const known = turn.state.transactionalIds.all.get(name);
+  return {
+    producer: { name, producerId: known?.producerId ?? 1, epoch: known?.epoch ?? 0 },
+    owner: "",
+    revision: known?.revision ?? 0,
+    number: known?.open?.number ?? 0,
+    spareProducerId: turn.unique(),
+    bytesMax: turn.draw.scaled(500, 1e6),
+    keepsFences: true,
+    packsIds: true,
+  };
+}
+
+function memberCall(turn: Turn) {
+  const { draw } = turn;
+  const [group, member] = [turn.group(), turn.name("m")];
+  const settlements = turn.groups.heldBy(group, member).map(({ deliveryId, offsets }) => ({
+    deliveryId,
+    offsets: draw.some(offsets, 0.9),
+    outcome: draw.one([1, 1, 1, 1, 2, 3, 3, 4, 5]),
+    delayMs: draw.maybe(0.3, () => draw.scaled(1, 1_000)),
+    reason: turn.name("reason "),
+  }));
+  const settled = settlements.filter(({ offsets }) => offsets.length > 0);
+  return { group, member, sequence: turn.unique(), settlements: settled };
+}
+
+function receive(turn: Turn): Promise<unknown> {
+  const limits = { recordsMax: turn.draw.scaled(1, 30), bytesMax: 100_000, waitMs: 100 };
+  return turn.groups.receive({ ...memberCall(turn), ...limits }, new AbortSource(), NEVER);
+}
+
+function transactionSettlement(turn: Turn) {
+  const { group, settlements } = memberCall(turn);
+  return { group, deliveries: settlements.map((one) => ({ ...one, earlierOffsets: [] })) };
+}
+
+function failedRecords(turn: Turn): [group: string, offsets: number[]] {
+  const group = turn.group();
+  const failed = [...turn.groups.listAside(group, 0, 5), ...turn.groups.listRetrying(group, 0, 5)];
+  const offsets = new Set([turn.offset(), ...failed.map(({ offset }) => offset)]);
+  return [group, [...offsets].sort((one, other) => one - other)];
+}
+
+function changeDelayed(turn: Turn): Promise<unknown> | undefined {
+  const waiting = turn.draw.any(turn.leader.handle.delays.list(0, 10));
+  if (waiting === undefined) return undefined;
+  if (turn.draw.chance(0.7)) return changeJob(turn, waiting.offset);
+  return turn.leader.handle.delays.cancel([waiting.offset]);
+}
+
+function changeJob(turn: Turn, offset: number): Promise<unknown> {
+  const { draw, leader } = turn;
+  const caller = Object.assign(new AbortSource(), {
+    reserving: <T>(read: () => Promise<T>) => read(),
+  });
+  const job = { group: turn.group(), offset, isForAllGroups: true };
+  if (draw.chance(0.5))
+    return leader.handle.jobs.cancel({ ...job, includesRunning: draw.chance(0.5) }, caller);
+  const change = { delayMs: draw.scaled(1, 2_000), requestId: turn.name("r") };
+  return leader.handle.jobs.reschedule({ ...job, ...change }, caller);
+}

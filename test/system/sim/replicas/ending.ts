@@ -1,0 +1,116 @@
+import { crc32 } from "../../../../src/platform/crc32.ts";
+import { hasRecord } from "../../../../src/storage/frame.ts";
+import { expandFrames } from "../../../../src/storage/peer-frames.ts";
+import type { Cluster, PlacedReplica } from "./cluster.ts";
+import type { Reads } from "./reads.ts";
+import type { Witness } from "./witness.ts";
+
+/** The simulated time in which a cluster without faults must make progress. */
+const PROGRESS_MS_MAX = 90_000;
+
+/** The checks of a cluster whose faults have ended. Each throws if the cluster makes no progress. */
+export class Ending {
+  readonly #cluster: Cluster;
+  readonly #witness: Witness;
+  readonly #reads: Reads;
+
+  constructor(cluster: Cluster, witness: Witness, reads: Reads) {
+    this.#cluster = cluster;
+    this.#witness = witness;
+    this.#reads = reads;
+  }
+
+  /** Every replica must apply an entry that is committed from now on, although commands and maintenance continue. */
+  async checkCatchingUp(): Promise<void> {
+    let index = Number.POSITIVE_INFINITY;
+    await this.#expect("catch up", (replicas, leader) => {
+      index = Math.min(index, leader.raft.appliedIndex + 1);
+      return replicas.every(({ raft }) => raft.appliedIndex >= index);
+    });
+  }
+
+  /** Without commands, all replicas must come to the same state, records and frames. */
+  async checkConvergence(): Promise<void> {
+    await this.#expect("converge", async (replicas, leader) => {
+      const { appliedIndex } = leader.raft;
+      const isQuiet = () =>
+        replicas.every(
+          ({ raft, machine: { compactor, eraser } }) =>
+            raft.appliedIndex === appliedIndex && !compactor.isDue && !eraser.isDue,
+        );
+      if (!isQuiet()) return false;
+      const repairCount = () => replicas.reduce((sum, { node }) => sum + node.work.damage.found, 0);
+      const repairsBefore = repairCount();
+      const contents = await Promise.all(
+        replicas.map((one) => this.#cluster.attempt(one.server, () => this.#contentOf(one))),
+      );
+      // A repair may bring back records that are compacted again afterwards.
+      if (!isQuiet() || repairCount() > repairsBefore) return false;
+      const read = contents.filter((content) => content !== undefined);
+      if (read.length < contents.length) return false;
+      for (const content of read) this.#compare(content, read[0] ?? content);
+      return true;
+    });
+  }
+
+  async #contentOf(replica: PlacedReplica) {
+    const { state } = replica.machine;
+    const offsets = await this.#reads.readAll(replica);
+    const range = { firstOffset: state.startOffset, endOffset: state.nextOffset };
+    const frames = new Map<number, number>();
+    for await (const piece of expandFrames(replica.machine.stored(range))) {
+      for (const [at, frame] of piece.frames.entries())
+        if (hasRecord(frame)) frames.set(piece.firstOffset + at, crc32(frame));
+    }
+    return { replica, state: crc32(state.encode()), offsets, frames };
+  }
+
+  #compare(own: Content, first: Content): void {
+    const { violations } = this.#cluster;
+    const history = this.#witness.historyOf(own.replica);
+    const [name, other] = [own.replica.server.name, first.replica.server.name];
+    violations.expect(own.state === first.state, () => `${name} and ${other} end in other states`);
+    const offsets = [...new Set([...own.frames.keys(), ...first.frames.keys()])];
+    const different = offsets.filter((at) => own.frames.get(at) !== first.frames.get(at));
+    violations.expect(
+      different.length === 0,
+      () => `The files of ${name} and ${other} differ at the offsets ${different}`,
+    );
+    violations.expect(
+      `${own.offsets}` === `${[...own.frames.keys()]}`,
+      () => `${name} serves ${own.offsets}, but its files have ${[...own.frames.keys()]}`,
+    );
+    const kept = own.offsets.filter((offset) => {
+      const record = history.at(offset);
+      return record !== undefined && history.isRemoved(record);
+    });
+    violations.expect(kept.length === 0, () => `${name} has not removed the offsets ${kept}`);
+  }
+
+  /** Waits until all replicas of the placement are open, and the condition holds. */
+  async #expect(
+    what: string,
+    holds: (replicas: PlacedReplica[], leader: PlacedReplica) => boolean | Promise<boolean>,
+  ): Promise<void> {
+    const cluster = this.#cluster;
+    const isDone = await cluster.until(PROGRESS_MS_MAX, () => {
+      for (const server of cluster.servers) server.start();
+      const leader = cluster.leader();
+      if (leader === undefined) return false;
+      const { voters, learners } = leader.raft.conf;
+      const replicas = cluster.replicas().filter(({ entry }) => voters.includes(entry.replicaId));
+      const isWhole = learners.length === 0 && replicas.length >= Math.max(3, voters.length);
+      return isWhole && holds(replicas, leader);
+    });
+    if (!isDone) throw new Error(`The replicas do not ${what}: ${cluster.describe()}`);
+  }
+}
+
+interface Content {
+  readonly replica: PlacedReplica;
+  readonly state: number;
+  /** Of the records that it serves. */
+  readonly offsets: readonly number[];
+  /** The checksum of each record's frame in its files, by offset. */
+  readonly frames: ReadonlyMap<number, number>;
+}

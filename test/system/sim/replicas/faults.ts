@@ -1,0 +1,338 @@
+import { KIB } from "../../../../src/base/units.ts";
+import { SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
+import type { Machine } from "../../../../src/testing/sim-machine.ts";
+import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
+import type { PartitionMachine } from "../../../../src/topics/partition-machine.ts";
+import type { Draw } from "../draw.ts";
+import type { Cluster, PlacedReplica } from "./cluster.ts";
+import { compact, trim } from "./commands.ts";
+import type { Turn } from "./turn.ts";
+import type { Workload } from "./workload.ts";
+
+/** The work that is interrupted at its steps, and the largest number of steps that it is given before that. */
+const STEPS_MAX = {
+  "copied piece": 10,
+  copy: 200,
+  rewrite: 600,
+  repair: 20,
+  restore: 300,
+  start: 1_000,
+  other: 3_000,
+};
+
+export type Activity = keyof typeof STEPS_MAX;
+
+export const ACTIVITIES = Object.keys(STEPS_MAX) as Activity[];
+
+/** The files of a segment that compaction, compression, an erasure or a repair has written. */
+const REWRITTEN = /\d\.\d+\.(log|idx)$/;
+
+const ROUND_COUNT = 4;
+/** A round continues after this time, although the cluster has made no progress. */
+const ROUND_MS_MAX = 3_000;
+
+type Fault = (server: Machine) => void;
+type NamedFaults = readonly (readonly [name: string, inject: Fault])[];
+
+/** A server is down, frozen or cut off. */
+interface Absence {
+  /** It no longer ends by itself. */
+  keep(): void;
+  end(): void;
+}
+
+/**
+ * Injects faults at random times, and at the steps of copies, rewrites, repairs, restores and starts. A step is an operation
+ * on a topic's files, or the arrival of a piece of a copy.
+ */
+export class Faults {
+  readonly #cluster: Cluster;
+  readonly #workload: Workload;
+  readonly #draw: Draw;
+  /** The faults of this seed. */
+  readonly #faults: NamedFaults;
+  /** The steps until the next interruption. */
+  readonly #stepsLeft = { ...STEPS_MAX };
+  readonly #absent = new Map<Machine, Absence>();
+  /** Only one disk corrupts files, so a sound copy of every record remains. */
+  readonly #corrupting: Machine;
+  readonly #repairedCounts = new WeakMap<object, number>();
+  readonly #evictionChances = new WeakMap<PartitionMachine, number>();
+  #isActive = false;
+
+  constructor(cluster: Cluster, workload: Workload, draw: Draw) {
+    this.#cluster = cluster;
+    this.#workload = workload;
+    this.#draw = draw;
+    this.#corrupting = draw.one(cluster.servers);
+    this.#faults = [
+      ...Object.entries(this.#absences),
+      ...draw.some(Object.entries(this.#others), 0.3),
+    ];
+    for (const activity of ACTIVITIES) this.#arm(activity);
+    cluster.onStart = (server) =>
+      server.life?.fs.onStep((_step, _operation, path) => this.#step(server, path));
+    cluster.network.onCopied = (name) => {
+      for (const server of cluster.servers)
+        if (server.name === name && cluster.replicaOn(server)?.checkpointer.isInstalling)
+          this.#step(server, "");
+    };
+  }
+
+  readonly #absences: Readonly<Record<string, Fault>> = {
+    "power cut": (server) => this.#stop(server, () => server.crashWithin(1)),
+    kill: (server) =>
+      this.#stop(server, () => this.#cluster.clock.schedule(0, () => server.kill())),
+    isolation: (server) => this.#isolate(server),
+  };
+
+  readonly #leaderChanges: Readonly<Record<string, Fault>> = {
+    transfer: (server) => void this.#transfer(server, "longest"),
+    "loss of the leader": () => {
+      const server = this.#cluster.leader()?.server;
+      if (server) this.#draw.one(Object.values(this.#absences))(server);
+    },
+  };
+
+  /** Each seed has only some of these. */
+  readonly #others: Readonly<Record<string, Fault>> = {
+    compaction: () => void this.#workload.generate(compactAtOnce),
+    trim: () => void this.#workload.generate(trim),
+    stop: (server) => this.#stop(server, () => void server.close()),
+    freeze: (server) => {
+      const clock = server.life?.clock;
+      if (this.#leave(server, () => clock?.thaw())) clock?.freeze();
+    },
+    "power cut of all": () => {
+      for (const server of this.#cluster.servers) {
+        server.crashWithin(1);
+        this.#cluster.clock.schedule(this.#draw.integer(50, 300), () => this.#restart(server));
+      }
+    },
+    corruption: () => this.#corrupt(),
+    "disk error": (server) => {
+      // A file system that cannot sync a directory accepts no more writes, so that is the same as a power cut.
+      server.failDisk(this.#draw.one(["write", "sync"] as const), /^topics/);
+    },
+    "full disk": (server) => {
+      if (this.#leave(server, () => server.setRoom(undefined)))
+        server.setRoom(this.#draw.scaled(1, 64 * KIB));
+    },
+    "slow files": (server) => {
+      server.fileDelayMs = this.#draw.one([0, 5, 30]);
+    },
+    "slow disk": (server) => {
+      server.slowness = this.#draw.one([1, 5, 20]);
+    },
+    "lossy links": () => {
+      const [dropChance, duplicateChance, reorderChance] = [0.02, 0.05, 0.1];
+      const lossy = { dropChance, duplicateChance, reorderChance, reorderMsMax: 50 };
+      this.#setLinks(this.#draw.chance(0.5) ? lossy : {});
+    },
+    "wrong clock": ({ wall }) => {
+      wall.offsetUs = this.#draw.one([-1, 0, 0, 1]) * this.#draw.scaled(1e5, 1e8);
+    },
+    "replication factor": () => {
+      const { servers, topic } = this.#cluster;
+      const replicationFactor = this.#draw.integer(3, servers.length);
+      void this.#workload.generate(({ leader }) =>
+        leader.node.topics.update(topic, { replicationFactor }, []),
+      );
+    },
+  };
+
+  /** In each round, a follower is away while the others apply entries, and then catches up. Other faults come at random. */
+  async run(): Promise<void> {
+    const [cluster, draw] = [this.#cluster, this.#draw];
+    this.#isActive = true;
+    this.#setLinks();
+    void this.#injectAtAnyTime();
+    for (let round = 0; round < ROUND_COUNT; round += 1) {
+      await this.#awaitEntries(draw.integer(1, 6));
+      const follower = draw.any(cluster.replicas().filter(({ raft }) => raft.role !== "leader"));
+      if (follower === undefined) continue;
+      const { server } = follower;
+      this.#inject(server, "for a round", Object.entries(this.#absences));
+      const comeBack = this.#absent.get(server);
+      comeBack?.keep();
+      await this.#awaitEntries(draw.integer(8, 24));
+      if (draw.chance(0.7)) await this.#transfer(server, "shortest");
+      if (draw.chance(0.8)) await this.#workload.generate(compactAtOnce);
+      comeBack?.end();
+      await cluster.until(ROUND_MS_MAX, () => this.#hasCaughtUp(server));
+    }
+    this.#heal();
+  }
+
+  async #injectAtAnyTime(): Promise<void> {
+    const [cluster, draw] = [this.#cluster, this.#draw];
+    const pauseMsMax = draw.scaled(500, 5_000);
+    for (;;) {
+      await cluster.wait(draw.integer(1, pauseMsMax));
+      if (!this.#isActive) return;
+      const faults = draw.chance(0.2) ? Object.entries(this.#leaderChanges) : this.#faults;
+      this.#inject(draw.one(cluster.servers), "at any time", faults);
+    }
+  }
+
+  async #awaitEntries(count: number): Promise<void> {
+    const cluster = this.#cluster;
+    const wanted = cluster.entryCount + count;
+    await cluster.until(ROUND_MS_MAX, () => {
+      // A server that has failed because of its disk is restarted, as a service manager would.
+      for (const server of cluster.servers) if (!this.#absent.has(server)) server.start();
+      return cluster.entryCount >= wanted;
+    });
+  }
+
+  #hasCaughtUp(server: Machine): boolean {
+    const leaderIndex = this.#cluster.leader()?.raft.appliedIndex ?? Number.POSITIVE_INFINITY;
+    return (this.#cluster.replicaOn(server)?.raft.appliedIndex ?? 0) + 2 >= leaderIndex;
+  }
+
+  /** Drops the keys for conditions between two entries, as other topics do when they need the memory. */
+  evictKeys(machine: PartitionMachine): void {
+    const chance = this.#evictionChances.get(machine) ?? this.#draw.one([0, 0.05, 0.3, 0.3]);
+    this.#evictionChances.set(machine, chance);
+    if (this.#draw.chance(chance)) machine.conflicts.evict();
+  }
+
+  /** The links keep their latency, so that copies still take long enough to meet maintenance. */
+  #heal(): void {
+    this.#isActive = false;
+    this.#cluster.trace(() => "The faults end");
+    for (const absence of [...this.#absent.values()]) absence.end();
+    this.#setLinks();
+    for (const server of this.#cluster.servers) {
+      server.life?.fs.clearFaults();
+      server.life?.fs.onStep(undefined);
+      Object.assign(server, { slowness: 1, fileDelayMs: 0 });
+      server.wall.offsetUs = 0;
+    }
+  }
+
+  #inject(server: Machine, when: string, faults: NamedFaults): void {
+    if (!this.#isActive) return;
+    const [name, inject] = this.#draw.one(faults);
+    this.#cluster.trace(
+      () => `Fault: ${name}, ${server.name}, ${when}; ${this.#cluster.describe()}`,
+    );
+    this.#cluster.count(`fault: ${name}`);
+    inject(server);
+  }
+
+  #arm(activity: Activity): void {
+    this.#stepsLeft[activity] = this.#draw.integer(1, STEPS_MAX[activity]);
+  }
+
+  #step(server: Machine, path: string): void {
+    if (!this.#isActive || !(path === "" || path.startsWith("topics/"))) return;
+    const activity = path === "" ? "copied piece" : this.#activityOf(server, path);
+    this.#stepsLeft[activity] -= 1;
+    if (this.#stepsLeft[activity] > 0) return;
+    this.#arm(activity);
+    this.#cluster.count(`interrupted: ${activity}`);
+    const changesLeader = this.#draw.chance(activity === "copied piece" ? 0.7 : 0.2);
+    const faults = changesLeader ? Object.entries(this.#leaderChanges) : this.#faults;
+    // Not within the operation of the disk.
+    queueMicrotask(() => this.#inject(server, `during a ${activity}, at ${path}`, faults));
+  }
+
+  #activityOf(server: Machine, path: string): Activity {
+    if (server.server === undefined) return "start";
+    const replica = this.#cluster.replicaOn(server);
+    if (replica === undefined) return "other";
+    if (replica.checkpointer.isInstalling) return "copy";
+    if (replica.machine.state.isRestoring) return "restore";
+    const { damage } = replica.node.work;
+    if (damage.found > Math.max(damage.repaired, this.#repairedCounts.get(damage) ?? 0)) {
+      // A repair that has failed is not counted as done, so only one interruption is spent on each.
+      if (this.#stepsLeft.repair === 1) this.#repairedCounts.set(damage, damage.found);
+      return "repair";
+    }
+    const isRewriting = REWRITTEN.test(path) || path.endsWith(SPILL_NAME);
+    return isRewriting || replica.machine.hasNewFiles ? "rewrite" : "other";
+  }
+
+  /** Lets a server be absent for a while. Usually a majority stays. @returns false if the server has to stay */
+  #leave(server: Machine, comeBack: () => void): boolean {
+    const { servers, clock } = this.#cluster;
+    const isNeeded = 2 * (this.#absent.size + 1) >= servers.length;
+    if (this.#absent.has(server) || (isNeeded && this.#draw.chance(0.8))) return false;
+    const end = () => {
+      cancel();
+      if (this.#absent.delete(server)) comeBack();
+    };
+    const cancel = clock.schedule(
+      isNeeded ? this.#draw.integer(50, 300) : this.#draw.integer(50, 800),
+      end,
+    );
+    this.#absent.set(server, { keep: cancel, end });
+    return true;
+  }
+
+  #stop(server: Machine, stop: () => void): void {
+    if (this.#leave(server, () => this.#restart(server))) stop();
+  }
+
+  #restart(server: Machine): void {
+    server.crash();
+    server.start();
+  }
+
+  #isolate(server: Machine): void {
+    const { network, servers } = this.#cluster;
+    const others = servers.map(({ name }) => name).filter((name) => name !== server.name);
+    const join = () => {
+      for (const other of others) {
+        network.join(server.name, other);
+        network.join(other, server.name);
+      }
+    };
+    if (this.#leave(server, join)) network.partition([[server.name], others]);
+  }
+
+  /**
+   * Transfers the leadership, usually not to the server that is behind. The length of the new leader's journal decides whether
+   * that one gets a snapshot or entries, so the extremes are preferred.
+   */
+  async #transfer(behind: Machine, journal: "shortest" | "longest"): Promise<void> {
+    const draw = this.#draw;
+    const firstIndexOf = ({ node, entry }: PlacedReplica) =>
+      node.work.journal.firstIndex(entry.replicaId);
+    const others = this.#cluster
+      .replicas()
+      .filter(({ server }) => !this.#absent.has(server) && (server !== behind || draw.chance(0.1)))
+      .sort((one, other) => firstIndexOf(one) - firstIndexOf(other));
+    const target = draw.chance(0.2) ? draw.any(others) : others.at(journal === "longest" ? 0 : -1);
+    const replicaId =
+      target?.raft.role === "leader" && journal === "longest" ? undefined : target?.entry.replicaId;
+    await this.#workload.generate(({ leader }) => leader.raft.transferLeadership(replicaId));
+  }
+
+  #setLinks(faults = {}): void {
+    const latencyMsMax = this.#draw.scaled(1, 30);
+    this.#cluster.network.setAll({ ...GOOD_LINK, latencyMsMax, ...faults });
+  }
+
+  #corrupt(): void {
+    const server = this.#corrupting;
+    const id = this.#cluster.replicas()[0]?.entry.id;
+    if (id === undefined) return;
+    const files = [...server.disk.sizes()].filter(
+      ([path, size]) => path.startsWith(`${topicDir(id)}/`) && size > 0,
+    );
+    const [path, size] = this.#draw.any(files) ?? [];
+    if (path === undefined || size === undefined) return;
+    const at = this.#draw.integer(0, size - 1);
+    this.#cluster.trace(() => `${server.name} corrupts byte ${at} of ${path}`);
+    this.#cluster.corrupted.add(server);
+    server.disk.corrupt(path, at);
+  }
+}
+
+/** The leader compacts its files before the other replicas do. */
+async function compactAtOnce(turn: Turn): Promise<void> {
+  await compact(turn);
+  await turn.leader.node.work.retention.compactAll(Number.POSITIVE_INFINITY);
+}

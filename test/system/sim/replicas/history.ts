@@ -1,0 +1,120 @@
+import { bytesEqual, type RecordSpans } from "../../../../src/base/bytes.ts";
+import { convertStored } from "../../../../src/storage/batches/batch-frame.ts";
+import type { DecodedEntry } from "../../../../src/topics/commands.ts";
+import { isCopy } from "../../../../src/topics/delays/copies.ts";
+import { findKey } from "../../../../src/topics/key-hash.ts";
+import { NOT_COMPACTED } from "../../../../src/topics/partition-data.ts";
+import type { CommandOutcome, PartitionState } from "../../../../src/topics/partition-state.ts";
+import type { TransactionKey } from "../../../../src/topics/transactions/commands.ts";
+
+export interface KnownRecord {
+  readonly offset: number;
+  readonly timeUs: number;
+  readonly body: Uint8Array;
+  readonly key: string | undefined;
+  readonly isTombstone: boolean;
+  /** It is the copy of a delayed record, or changes one. */
+  readonly isCopy: boolean;
+  fate: "open" | "committed" | "aborted";
+}
+
+const UTF8 = new TextDecoder();
+
+/** All records that a topic has ever had. They come from its entries and their outcomes, never from a replica's files. */
+export class History {
+  #compaction = NOT_COMPACTED;
+  #erasedEnd = 0;
+  readonly #records = new Map<number, KnownRecord>();
+  readonly #byKey = new Map<string, KnownRecord[]>();
+  #open: { readonly record: KnownRecord; readonly key: TransactionKey }[] = [];
+
+  at(offset: number): KnownRecord | undefined {
+    return this.#records.get(offset);
+  }
+
+  /** @param state as it is after the entry */
+  add(entry: DecodedEntry, outcomes: readonly CommandOutcome[], state: PartitionState): void {
+    let position = 0;
+    for (const [at, command] of entry.commands.entries()) {
+      const outcome = outcomes[at];
+      if (command.kind === "append") {
+        const { stored, recordCount, transaction } = command;
+        const bodies = stored
+          ? bodiesOf(convertStored(stored), 0, recordCount)
+          : bodiesOf(entry.records, position, recordCount);
+        if (!stored) position += recordCount;
+        if (outcome?.kind !== "appended" || outcome.duplicate) continue;
+        const repeated = new Set(outcome.duplicates?.map(({ index }) => index));
+        for (const [number, body] of bodies.filter((_, index) => !repeated.has(index)).entries())
+          this.#add(outcome.firstOffset + number, outcome.appendTimeUs, body, transaction?.key);
+      } else if (outcome?.kind === "due") {
+        for (const [number, body] of outcome.copies.entries())
+          this.#add(outcome.firstOffset + number, outcome.appendTimeUs, body);
+      } else if (outcome?.kind === "restored" && outcome.block !== undefined) {
+        const { offsets, appendTimesUs, count } = outcome.block;
+        for (const [number, body] of bodiesOf(outcome.block, 0, count).entries())
+          this.#add(offsets[number] ?? -1, appendTimesUs[number] ?? -1, body);
+      }
+    }
+    this.#follow(state);
+  }
+
+  /** Whether a compaction or an erasure that has been decided removes the record. */
+  isRemoved(record: KnownRecord): boolean {
+    const { offset, key, isTombstone, fate } = record;
+    const { endOffset, marksBefore } = this.#compaction;
+    if (fate === "aborted") return offset < Math.max(endOffset, this.#erasedEnd);
+    if (key === undefined) return false;
+    const supersedes = (later: KnownRecord) =>
+      later.offset > offset && later.offset < endOffset && later.fate === "committed";
+    return (isTombstone && offset < marksBefore) || (this.#byKey.get(key) ?? []).some(supersedes);
+  }
+
+  /**
+   * Whether a replica with that state may lack the record. A repair can bring it the gaps of a later compaction, but only
+   * where its own state allows gaps. The rules for copies of delayed records are not modelled: replicas must agree on those.
+   */
+  mayLack(record: KnownRecord, state: Pick<PartitionState, "startOffset" | "gapEnd">): boolean {
+    if (record.offset < state.startOffset) return true;
+    return record.offset < state.gapEnd && (record.isCopy || this.isRemoved(record));
+  }
+
+  has(offset: number, timeUs: number, body: Uint8Array): boolean {
+    const known = this.at(offset);
+    return known?.timeUs === timeUs && bytesEqual(known.body, body);
+  }
+
+  #add(offset: number, timeUs: number, body: Uint8Array, transaction?: TransactionKey): void {
+    const found = { start: 0, end: 0, isDeletion: false };
+    const hasKey = findKey(body, 0, body.length, found);
+    const key = hasKey ? UTF8.decode(body.subarray(found.start, found.end)) : undefined;
+    const record: KnownRecord = {
+      offset,
+      timeUs,
+      body,
+      key,
+      isTombstone: hasKey && found.isDeletion,
+      isCopy: isCopy(body),
+      fate: transaction ? "open" : "committed",
+    };
+    this.#records.set(offset, record);
+    if (key !== undefined) this.#byKey.set(key, [...(this.#byKey.get(key) ?? []), record]);
+    if (transaction) this.#open.push({ record, key: transaction });
+  }
+
+  #follow({ compaction, transactions }: PartitionState): void {
+    this.#compaction = compaction;
+    this.#erasedEnd = transactions.erasedEnd;
+    for (const { record, key } of this.#open) {
+      if (transactions.aborted.has(record.offset)) record.fate = "aborted";
+      else if (!transactions.isOpen(key)) record.fate = "committed";
+    }
+    this.#open = this.#open.filter(({ record }) => record.fate === "open");
+  }
+}
+
+function bodiesOf({ bytes, starts, ends }: RecordSpans, first: number, count: number) {
+  return Array.from({ length: count }, (_, at) =>
+    Uint8Array.from(bytes.subarray(starts[first + at], ends[first + at])),
+  );
+}

@@ -1,0 +1,105 @@
+/*
+ * The simulation of replicas: one partition on three to five whole nodes, with every kind of command (ADR 38).
+ *
+ * | phase | what happens |
+ * | --- | --- |
+ * | 1 | The cluster forms, and creates the topic. Each server draws its sizes at each start (`../sizes.ts`). |
+ * | 2 | `workload.ts` sends commands and reads, while `faults.ts` injects faults. Some runs restore the topic (`restore.ts`). |
+ * | 3 | The faults end. All replicas must catch up while the workload continues (`ending.ts`). |
+ * | 4 | The workload ends. All replicas must have the same state and files, in some runs also after a power cut. |
+ *
+ * `witness.ts` compares the replicas after every entry, and `reads.ts` compares every read with `history.ts`.
+ */
+import { seededCore } from "../../../../src/testing/open-server.ts";
+import { Draw } from "../draw.ts";
+import { Cluster } from "./cluster.ts";
+import { Ending } from "./ending.ts";
+import { Faults } from "./faults.ts";
+import { Reads } from "./reads.ts";
+import { restoreTopic } from "./restore.ts";
+import { drawTopicSettings } from "./settings.ts";
+import { Witness } from "./witness.ts";
+import { Workload } from "./workload.ts";
+
+const FORMING_MS_MAX = 60_000;
+/** Every wait of a run has a shorter limit, so a run that takes this long has a call that never returns. */
+const RUN_MS_MAX = 600_000;
+const STEP_MS = 50;
+
+export interface ReplicasResult {
+  /** A run ends soon after its first violation. */
+  readonly violations: readonly string[];
+  readonly counts: ReadonlyMap<string, number>;
+  readonly digest: string;
+}
+
+/** @param print gets a line for each entry, fault and message of a server */
+export async function runReplicas(
+  seed: number,
+  print?: (line: string) => void,
+): Promise<ReplicasResult> {
+  const draw = new Draw(seed);
+  const cluster = new Cluster(draw.fork(), await seededCore(seed), print);
+  const witness = new Witness(cluster);
+  const { clock, violations, counts } = cluster;
+  await witness.during(async () => {
+    let isDone = false;
+    void runPhases(cluster, witness, draw)
+      .catch((error) => violations.report(error instanceof Error ? `${error.stack}` : `${error}`))
+      .then(() => {
+        isDone = true;
+      });
+    while (!isDone && violations.found.length === 0) {
+      await clock.advance(STEP_MS);
+      violations.expect(clock.monotonicMs() < RUN_MS_MAX, () => "The run hangs");
+    }
+    for (const server of cluster.servers) server.kill();
+    await clock.advance(0);
+  });
+  counts.set("simulated seconds", Math.round(clock.monotonicMs() / 1_000));
+  return { violations: violations.found, counts, digest: witness.digest.toString(16) };
+}
+
+async function runPhases(cluster: Cluster, witness: Witness, draw: Draw): Promise<void> {
+  const reads = new Reads(cluster, witness, draw.fork());
+  const workload = new Workload(cluster, reads, draw.fork());
+  const faults = new Faults(cluster, workload, draw.fork());
+  const ending = new Ending(cluster, witness, reads);
+  witness.onApplied = (replica) => {
+    reads.checkWindow(replica);
+    faults.evictKeys(replica.machine);
+  };
+  await form(cluster, draw.fork());
+  const working = workload.run();
+  const restore = async (own: Draw) => {
+    await cluster.wait(own.integer(500, 3_000));
+    await restoreTopic(cluster, own);
+  };
+  const restoring = draw.chance(0.25) && restore(draw.fork());
+  await Promise.all([faults.run(), restoring]);
+  await ending.checkCatchingUp();
+  workload.stop();
+  await working;
+  await ending.checkConvergence();
+  if (draw.chance(0.7)) return;
+  for (const server of cluster.servers) server.crash();
+  await ending.checkConvergence();
+}
+
+async function form(cluster: Cluster, draw: Draw): Promise<void> {
+  const { servers, topic } = cluster;
+  const settings = {
+    ...drawTopicSettings(draw),
+    replicationFactor: draw.integer(3, servers.length),
+  };
+  for (const server of servers) server.start();
+  const isFormed = await cluster.until(FORMING_MS_MAX, async () => {
+    const found = cluster.controller();
+    if (found === undefined || servers.some(({ server }) => server === undefined)) return false;
+    if (found.node.work.catalogue.state.get(topic) === undefined)
+      await cluster.attempt(found.server, () => found.node.topics.create(topic, settings));
+    const hasVoters = found.node.work.catalogue.replica.raft.conf.voters.length >= 3;
+    return hasVoters && (cluster.leader()?.raft.conf.voters.length ?? 0) >= 3;
+  });
+  if (!isFormed) throw new Error("The cluster does not form");
+}

@@ -1,0 +1,39 @@
+import { KIB } from "../../../../src/base/units.ts";
+import type { GroupSettings, TopicSettings } from "../../../../src/topics/settings.ts";
+import type { Draw } from "../draw.ts";
+
+/** Segments are tiny, so that a copy or a compaction has many steps, and times are short, so that maintenance has work. */
+export function drawTopicSettings(draw: Draw): TopicSettings {
+  return {
+    maxSegmentBytes: draw.scaled(KIB, 32 * KIB),
+    maxSegmentRecords: draw.scaled(6, 100),
+    compaction: Number(draw.chance(0.85)),
+    compactionMaxLagMs: 1_000,
+    deletionRetentionMs: draw.one([0, 1_000]),
+    conflictWindowRecords: draw.scaled(4, 40),
+    deduplicationWindowMs: draw.scaled(1_000, 10_000),
+    compression: Number(draw.chance(0.4)),
+    retentionAgeMs: draw.chance(0.1) ? draw.scaled(2_000, 8_000) : 0,
+    retentionBytes: draw.chance(0.1) ? draw.scaled(4 * KIB, 64 * KIB) : 0,
+    stampWriter: Number(draw.chance(0.1)),
+  };
+}
+
+export function drawTopicChanges(draw: Draw): TopicSettings {
+  return Object.fromEntries(draw.some(Object.entries(drawTopicSettings(draw)), 0.15));
+}
+
+export function drawGroupSettings(draw: Draw, isNew: boolean): GroupSettings {
+  const settings: GroupSettings = {
+    ...(isNew && { order: draw.integer(0, 2) }),
+    attemptsMax: draw.integer(1, 3),
+    retryDelayMs: draw.scaled(1, 1_000),
+    openMax: draw.scaled(2, 100),
+    keysBehindMax: draw.scaled(1, 50),
+    continuesPastAside: draw.integer(0, 1),
+    holdsRetention: draw.integer(0, 1),
+    concurrencyMax: draw.scaled(2, 100),
+    paused: Number(draw.chance(0.1)),
+  };
+  return { leaseMs: 1_000, ...Object.fromEntries(draw.some(Object.entries(settings))) };
+}

@@ -1,0 +1,165 @@
+import { type LocalReplica, Reconciler } from "../../../../src/cluster/replicas/reconciler.ts";
+import { crc32 } from "../../../../src/platform/crc32.ts";
+import { Log } from "../../../../src/storage/log.ts";
+import { decodeEntry } from "../../../../src/topics/commands.ts";
+import { PartitionMachine } from "../../../../src/topics/partition-machine.ts";
+import type { CommandOutcome } from "../../../../src/topics/partition-state.ts";
+import type { Cluster } from "./cluster.ts";
+import { kindOf } from "./commands.ts";
+import { History } from "./history.ts";
+
+/** What an entry was, and what came of it on one replica. */
+interface Applied {
+  readonly replicaId: number;
+  readonly startOffset: number;
+  readonly entry: string;
+  readonly outcomes: string;
+  readonly state: number;
+  readonly frames: number;
+}
+
+const PARTS = ["entry", "outcomes", "state", "frames"] as const;
+
+interface AppliedEntry {
+  readonly payload: Uint8Array;
+  readonly index: number;
+  readonly term: number;
+  readonly frames: number;
+}
+
+interface Watched {
+  readonly history: History;
+  /** By Raft index, from the replica that was first to apply it. */
+  readonly applied: Map<number, Applied>;
+}
+
+/** Compares every replica, after each entry that it applies, with the first replica that has applied that entry. */
+export class Witness {
+  /** Of all entries and outcomes. Two runs of one seed have the same. */
+  digest = 0;
+  /** Called after each comparison. */
+  onApplied = (_replica: LocalReplica): void => {};
+  readonly #cluster: Cluster;
+  readonly #topics = new Map<number, Watched>();
+  readonly #reconcilers: Reconciler[] = [];
+  readonly #replicas = new WeakMap<PartitionMachine, LocalReplica>();
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  /**
+   * Watches all replicas of this process while `work` runs. It wraps methods of their classes, because a node applies its
+   * journal before `Node.open` returns it.
+   */
+  async during(work: () => Promise<void>): Promise<void> {
+    const witness = this;
+    const { apply } = PartitionMachine.prototype;
+    const { recover } = Reconciler.prototype;
+    const { append } = Log.prototype;
+    /** The checksum of the frames that the present entry has written. */
+    let frames = 0;
+    Log.prototype.append = function (batch) {
+      const before = frames;
+      const offset = append.call(this, batch);
+      frames = [batch.bytes, batch.body ?? []]
+        .flat()
+        .reduce((sum, part) => crc32(part, sum), before);
+      return offset;
+    };
+    Reconciler.prototype.recover = function (...given) {
+      witness.#reconcilers.push(this);
+      return recover.apply(this, given);
+    };
+    PartitionMachine.prototype.apply = function (...given) {
+      frames = 0;
+      const outcomes = apply.apply(this, given);
+      const [payload, index, term = 0] = given;
+      witness.#compare(this, { payload, index, term, frames }, outcomes);
+      witness.onApplied(witness.#replicaOf(this));
+      return outcomes;
+    };
+    try {
+      await work();
+    } finally {
+      PartitionMachine.prototype.apply = apply;
+      Reconciler.prototype.recover = recover;
+      Log.prototype.append = append;
+    }
+  }
+
+  historyOf({ entry }: LocalReplica): History {
+    return this.#watched(entry.id).history;
+  }
+
+  #watched(topicId: number): Watched {
+    const known = this.#topics.get(topicId) ?? { history: new History(), applied: new Map() };
+    this.#topics.set(topicId, known);
+    return known;
+  }
+
+  #replicaOf(machine: PartitionMachine): LocalReplica {
+    const found =
+      this.#replicas.get(machine) ??
+      this.#reconcilers.flatMap((one) => one.list()).find((one) => one.machine === machine);
+    if (found === undefined) throw new Error("A replica that no node lists has applied an entry");
+    this.#replicas.set(machine, found);
+    return found;
+  }
+
+  #compare(
+    machine: PartitionMachine,
+    { payload, index, term, frames }: AppliedEntry,
+    outcomes: readonly CommandOutcome[],
+  ): void {
+    const cluster = this.#cluster;
+    const { id, name, replicaId } = this.#replicaOf(machine).entry;
+    const { history, applied } = this.#watched(id);
+    const own: Applied = {
+      replicaId,
+      startOffset: machine.state.startOffset,
+      entry: `term ${term}, checksum ${crc32(payload)}`,
+      outcomes: JSON.stringify(outcomes, comparable),
+      state: crc32(machine.state.encode()),
+      frames,
+    };
+    const first = applied.get(index);
+    if (first === undefined) {
+      applied.set(index, own);
+      cluster.entryCount += 1;
+      const entry = decodeEntry(payload);
+      history.add(entry, outcomes, machine.state);
+      const kinds = entry.commands.map(kindOf);
+      for (const kind of kinds) cluster.count(`command: ${kind}`);
+      for (const outcome of outcomes)
+        if (outcome.kind === "refused") cluster.count(`refusal: ${outcome.reason}`);
+      this.digest = crc32(Buffer.from(`${this.digest} ${own.entry} ${own.outcomes} ${own.state}`));
+      cluster.trace(() => `replica ${replicaId} applies ${name}@${index} ${kinds} ${own.outcomes}`);
+      return;
+    }
+    // On a full disk, a checkpoint takes over a later trim. Until that is applied again, the first offset is ahead.
+    const isAhead = own.startOffset > first.startOffset && cluster.servers.some(isFaulty);
+    for (const part of PARTS) {
+      if (own[part] === first[part] || (isAhead && (part === "outcomes" || part === "state")))
+        continue;
+      const kinds = decodeEntry(payload).commands.map(kindOf);
+      cluster.violations.report(
+        `The replicas of ${name} differ in the ${part} at index ${index} (${kinds}): ` +
+          `${first.replicaId} has ${first[part]}, but ${replicaId} has ${own[part]}`,
+      );
+      return;
+    }
+  }
+}
+
+function isFaulty({ isDiskFaulty }: { readonly isDiskFaulty: boolean }): boolean {
+  return isDiskFaulty;
+}
+
+/** The state is compared by itself, a block is a part of its entry, and the order of fields means nothing. */
+function comparable(name: string, value: unknown): unknown {
+  if (name === "state" || name === "block") return undefined;
+  if (value instanceof Uint8Array) return crc32(value);
+  if (value?.constructor !== Object) return value;
+  return Object.fromEntries(Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1)));
+}
