@@ -167,7 +167,7 @@ export type GroupActivity = Message<"proglog.v1.GroupActivity"> & {
 
   /**
    * Number of attempts that members have released with a delay, which is not a failure. Not set
-   * by servers before 0.18.0.
+   * by older servers.
    *
    * @generated from field: optional uint64 postponed_attempts = 9;
    */
@@ -3291,7 +3291,7 @@ export type Job = Message<"proglog.v1.Job"> & {
 
   /**
    * Identity of the job, such as `0-17`: its partition, and the offset that its append returned.
-   * Empty if it is unknown, or the server is older than 0.18.0.
+   * Empty if it is unknown.
    *
    * @generated from field: string identity = 17;
    */
