@@ -9,7 +9,7 @@
  * | 4 | `startup/bootstrap.ts` | `openCatalogue` opens the catalogue, which lists the replicas of this node. |
  * | 5 | `replicas/reconciler.ts` | `recover` opens each topic at its checkpoint, and applies the later entries of all topics in one pass over the journal. |
  * | 6 | `raft/replica.ts` | `recover` opens each Raft core. A partition's only voter leads at once; other partitions elect a leader. |
- * | 7 | `tasks.ts` | The remaining periodic tasks start, and the node is ready. |
+ * | 7 | `tasks.ts` | The remaining periodic tasks start, and the node is ready. A new cluster first gets its voters (`startup/first-voters.ts`). |
  *
  * Opening a topic truncates the records that are newer than its checkpoint (`storage/recovery.ts`), and step 5 writes them
  * again from the journal. A topic that is corrupt, or in which an assertion fails, is set aside while the others are served.
@@ -68,6 +68,7 @@ import { ReplicaIndex } from "./replicas/replica-index.ts";
 import { Throttle } from "./replicas/throttle.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
 import { type DataFolder, openDataFolder } from "./startup/data-folder.ts";
+import { isEstablished } from "./startup/first-voters.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { Survey } from "./status/survey.ts";
 import { TaskRunner } from "./task-runner.ts";
@@ -114,7 +115,8 @@ export class Node implements NodeListener {
    * at its checkpoint and applies what the journal has beyond it. While the disk is full
    * that goes on in the background, and what is there can be read.
    *
-   * A new node that is to join a cluster waits until it is a member and has the catalogue.
+   * A new node that is to join a cluster waits until it is a member and has the catalogue. The nodes of a new cluster
+   * wait until it has the voters that they expect.
    *
    * @throws DATA_DIR_LOCKED, DATA_DIR_INVALID, JOURNAL_CORRUPT, STORE_CORRUPT, DISK_FULL, DISK_FAILED,
    *   SERVER_ID_TAKEN, SERVER_REMOVED; what `signal` was aborted with
@@ -340,6 +342,7 @@ export class Node implements NodeListener {
     failure.onFirst = (reason) => {
       for (const replica of replicas.checkpointers()) replica.stop(reason);
       for (const { handle } of replicas.list()) handle.end(reason);
+      context.changes.notify();
     };
     network.attach({
       host: new PeerRequestHandler(
@@ -382,6 +385,7 @@ export class Node implements NodeListener {
     this.work.fitness.start();
     await this.work.reserve.fill();
     await this.work.space.check();
+    await this.#clusterEstablished(signal);
     if (this.#failure.reason !== undefined) throw this.#failure.error;
     checkpoints.poke();
     survey.isReady = true;
@@ -394,6 +398,15 @@ export class Node implements NodeListener {
     if (replica.raft.conf.voters.includes(replica.replicaId)) return;
     this.#options.onWaiting?.("the cluster leader to send the list of topics");
     while (state.clusterId === "") await this.work.changes.changed(callerOf(signal));
+    this.#options.onWaiting?.(undefined);
+  }
+
+  /** Resolves when a new cluster has its voters, or this node has failed. */
+  async #clusterEstablished(signal: AbortSignal): Promise<void> {
+    if (isEstablished(this.work)) return;
+    this.#options.onWaiting?.("the other servers of the new cluster to become voters");
+    while (!isEstablished(this.work) && this.#failure.reason === undefined)
+      await this.work.changes.changed(callerOf(signal));
     this.#options.onWaiting?.(undefined);
   }
 

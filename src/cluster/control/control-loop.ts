@@ -41,6 +41,7 @@ import type { NodeView } from "../node-view.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { inspectFolders } from "../replicas/replica-files.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
+import { hasExpectedVoters, isEstablished } from "../startup/first-voters.ts";
 import { callerOf } from "../waiting.ts";
 import { LeaderMover } from "./leader-mover.ts";
 import { MembershipController } from "./membership.ts";
@@ -296,12 +297,14 @@ export class ControlLoop {
     return `${catalogue.state.members().map(({ nodeId }) => directory.isUp(nodeId) !== false)}`;
   }
 
-  /** The topic that exists from the start. */
+  /** The first topic, for which servers wait at their start: see `../startup/first-voters.ts`. */
   async #createDefaultTopic(): Promise<void> {
     const { state } = this.#node.catalogue;
-    if (state.clusterId === "" || state.get(DEFAULT_TOPIC_NAME) !== undefined) return;
+    if (state.clusterId === "" || isEstablished(this.#node)) return;
+    const layout = this.#view.layout();
+    if (!hasExpectedVoters(this.#node, layout)) return;
     const { replicationFactor } = this.#node.settings.topicDefaults;
-    const places = planTopic(this.#view.layout(), replicationFactor);
+    const places = planTopic(layout, replicationFactor);
     const topicCountMax = Number.MAX_SAFE_INTEGER;
     const topic = { name: DEFAULT_TOPIC_NAME, topicCountMax, settings: {}, places };
     try {

@@ -79,9 +79,6 @@ test("the chart in Kubernetes", async (t) => {
       await runHelm("install", "proglog", OLD_CHART, "--set", "image.repository=proglog");
       await allReady();
       await write("before");
-      await waitFor("the new cluster to tolerate a failure", async () =>
-        /^can lose +1 server/m.test(await proglog("cluster", "status")),
-      );
       await crash(FIRST);
       assert.match(
         (await tryHelm("upgrade", "proglog", CHART, "--reset-then-reuse-values")).stderr,
