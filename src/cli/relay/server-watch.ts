@@ -6,6 +6,7 @@ import { failureOf } from "../client/failure.ts";
 import { type RelayOptions, WAIT_MS_MAX } from "./active-relay.ts";
 
 const APPENDING: readonly Action[] = [Action.APPEND, Action.PRODUCE, Action.ADMIN];
+const REFUSALS: readonly Code[] = [Code.Unauthenticated, Code.PermissionDenied];
 
 export interface ServerFault {
   readonly message: string;
@@ -45,8 +46,10 @@ export class ServerWatch {
     try {
       if (signal.aborted) return;
       const { name, grants, unguarded } = await server.access.whoAmI({}, { timeoutMs, signal });
-      const actions = grants.flatMap((grant) => grant.actions);
-      if (!unguarded && !actions.some((action) => APPENDING.includes(action))) {
+      const isGranted = grants.some(({ actions }) =>
+        actions.some((one) => APPENDING.includes(one)),
+      );
+      if (!unguarded && !isGranted && (await this.#refusesAppends(signal))) {
         const advice = 'Set PROGLOG_TOKEN to a token with the "append" permission';
         return this.#fail(`"${name}" may not append to any topic. ${advice}`, true, startMs);
       }
@@ -54,14 +57,29 @@ export class ServerWatch {
       const { code, reason } = failureOf(thrown);
       // A relay that has used up its rate limit is appending.
       if (reason !== "RATE_LIMITED") {
-        const isRefusal = code === Code.Unauthenticated || code === Code.PermissionDenied;
         const named = thrown instanceof ConnectError ? server.naming(thrown) : thrown;
         const message = named instanceof ConnectError ? named.rawMessage : messageOf(named);
-        return this.#fail(message, isRefusal, startMs);
+        return this.#fail(message, REFUSALS.includes(code), startMs);
       }
     }
     this.fault = undefined;
     this.reachedMs = clock.monotonicMs();
+  }
+
+  /**
+   * A policy can allow more than the grants, so only the server can tell. It refuses a caller that may append nowhere before
+   * it reads the request. Any other caller is told that this request, which has neither a topic nor records, is invalid.
+   */
+  async #refusesAppends(signal: AbortSignal): Promise<boolean> {
+    const { server, timeoutMs } = this.#options;
+    try {
+      await server.log.produce({}, { timeoutMs, signal });
+    } catch (thrown) {
+      const { code } = failureOf(thrown);
+      if (REFUSALS.includes(code)) return true;
+      if (code !== Code.InvalidArgument) throw thrown;
+    }
+    return false;
   }
 
   #fail(message: string, isRefusal: boolean, startMs: number): void {

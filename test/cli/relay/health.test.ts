@@ -5,11 +5,15 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { CASBIN_MODEL } from "../../access/matrix/callers.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { startRelay as startProxy } from "../../support/held-relay.ts";
 import { runCli } from "../../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
 import { withServers } from "./setup.ts";
 
 const setUpServers = withServers();
@@ -162,6 +166,23 @@ test("a relay exits if its password is refused, or its statements are, for longe
   const failing = start([postgres.url(), ...SHORT]);
   await eventually("the exit", () => failing.child.exitCode, { is: 1 });
   assert.match((await failing.ended).stderr, /check constraint/);
+});
+
+test("a relay whose only permission comes from a policy moves rows", async (t) => {
+  const { startProbed, insert, untilRows } = await setUp(t);
+  const dir = makeFolder();
+  const flags = { "acl-model": join(dir, "model.conf"), "acl-policy": join(dir, "policy.csv") };
+  writeFileSync(flags["acl-model"], CASBIN_MODEL);
+  writeFileSync(flags["acl-policy"], "p, anonymous, default, produce\n");
+  const server = await LocalServer.start(join(dir, "data"), flags);
+  t.after(async () => {
+    await server.stop();
+    removeFolder(dir);
+  });
+  await insert("'a'", "1", 1, "default");
+  const relay = await startProbed([], { PROGLOG_SERVER: server.address });
+  await untilRows(0);
+  await relay.untilProbe("200 active");
 });
 
 // This test is last, because the first token closes the server to anonymous callers.
