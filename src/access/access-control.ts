@@ -33,6 +33,8 @@ export interface Credentials {
   readonly connection: ClientConnection;
   /** From the query of a read of a stream. It takes the place of the other credentials. */
   readonly ticket?: string | undefined;
+  /** A browser has presented its user's certificate for a web page that may not use it. Browsers do so for every page. */
+  readonly isCertificateBorrowed?: boolean;
 }
 
 /** The tokens and grants of the cluster, as this server knows them. */
@@ -67,6 +69,8 @@ interface AccessControlOptions {
   readonly ticketSigner?: () => TicketSigner | undefined;
   /** Whether access control is enforced even before the first token or grant exists. */
   readonly isClosed?: () => boolean;
+  /** Whether the port refuses connections without a client certificate. */
+  readonly requiresCertificate?: boolean;
 }
 
 const NOBODY = { kind: "anonymous", name: ANONYMOUS } as const;
@@ -137,7 +141,7 @@ export class AccessControl {
   /**
    * The authenticated caller of a request. It is a promise only if a JWT or a ticket has to be verified, if the credentials
    * may be newer than this server's state, or soon after a start.
-   * @throws CREDENTIALS_INVALID, CREDENTIALS_EXPIRED, ACCESS_UNKNOWN, STARTING; synchronously or by the promise
+   * @throws CREDENTIALS_INVALID, CREDENTIALS_EXPIRED, ACCESS_DENIED, ACCESS_UNKNOWN, STARTING; synchronously or by the promise
    */
   identify(credentials: Credentials): Caller | Promise<Caller> {
     try {
@@ -162,12 +166,20 @@ export class AccessControl {
 
   /** As {@link identify}, but it asks no other server. Use it for credentials that this server has accepted before. */
   identifyLocally(credentials: Credentials): Caller | Promise<Caller> {
+    if (credentials.isCertificateBorrowed !== true) return this.#identifyBy(credentials);
+    const { headers, ticket } = credentials;
+    const caller = this.#identifyBy({ headers, ticket, connection: {} });
+    if (this.#options.requiresCertificate !== true) return caller;
+    return caller instanceof Promise ? caller.then(unlessAnonymous) : unlessAnonymous(caller);
+  }
+
+  #identifyBy(credentials: Credentials): Caller | Promise<Caller> {
     const cluster = this.#options.cluster();
     if (cluster === undefined) {
       throw new ProglogError("STARTING", "Cannot authenticate the caller: the server is starting");
     }
     const arriving = cluster.awaitFirstLease?.();
-    if (arriving !== undefined) return arriving.then(() => this.identifyLocally(credentials));
+    if (arriving !== undefined) return arriving.then(() => this.#identifyBy(credentials));
     const version = this.#rulesVersion + cluster.state.version;
     if (this.#version !== version) {
       this.#byHeader.clear();
@@ -462,6 +474,20 @@ function bearerIn(authorization: string): string {
 
 function isJwt(token: string): boolean {
   return !token.startsWith(SECRET_PREFIX) && token.split(".", 4).length === 3;
+}
+
+/** Where certificates are required, even what anonymous callers may do is reserved for their holders. */
+function unlessAnonymous(caller: Caller): Caller {
+  if (caller.kind === "anonymous" && caller.ticketFor === undefined) throw borrowedCertificate();
+  return caller;
+}
+
+export function borrowedCertificate(): ProglogError {
+  return new ProglogError(
+    "ACCESS_DENIED",
+    "This web page may not use the browser's client certificate: send a token, or list the page's origin by name in --cors-origins",
+    { metadata: { caller: "a web page" } },
+  );
 }
 
 export function unknownAccess(): ProglogError {

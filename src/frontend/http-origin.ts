@@ -3,7 +3,7 @@ import type { TraceHeaders } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
 import { CLUSTER_ID_HEADER, SERVER_ID_HEADER } from "../base/routing-headers.ts";
 import type { HttpConnection, HttpHeaders, HttpStream } from "../http/stream.ts";
-import { fieldText } from "../http/stream.ts";
+import { fieldText, isProxied } from "../http/stream.ts";
 import type { ServerContext } from "../service/context.ts";
 import type { Origin } from "../service/origin.ts";
 import type { RpcSystem } from "../service/stats.ts";
@@ -39,10 +39,18 @@ export const SERVER_HEADERS: ReadonlySet<string> = new Set([
   PARTITION_HEADER,
 ]);
 
-/** The objects that all HTTP requests of a server share. */
-export interface HttpServerContext extends ServerContext {
+/** What a server allows web pages to do. */
+export interface BrowserRules {
   /** Without it, browsers may use any host name. */
   readonly hosts?: BrowserHosts | undefined;
+  /** Whether pages of another origin may use the browser's client certificate. */
+  allowsCredentials(origin: string): boolean;
+}
+
+/** The objects that all HTTP requests of a server share. */
+export interface HttpServerContext extends ServerContext {
+  /** Without it, browsers may use any host name, and only the server's own pages may use a client certificate. */
+  readonly browsers?: BrowserRules | undefined;
 }
 
 /** Reads the origin of a request from its HTTP header, each part only when the service asks for it. */
@@ -52,17 +60,17 @@ export class HttpOrigin implements Origin {
   /** Only a read of a stream can have one. */
   ticket: string | undefined;
   readonly #protocol: Protocol;
-  readonly #hosts: BrowserHosts | undefined;
+  readonly #browsers: BrowserRules | undefined;
 
   constructor(
     { headers, connection }: Pick<HttpStream, "headers" | "connection">,
     protocol: Protocol,
-    hosts: BrowserHosts | undefined,
+    browsers: BrowserRules | undefined,
   ) {
     this.headers = headers;
     this.connection = connection;
     this.#protocol = protocol;
-    this.#hosts = hosts;
+    this.#browsers = browsers;
   }
 
   /** The semantic conventions count gRPC-Web as gRPC. */
@@ -72,6 +80,13 @@ export class HttpOrigin implements Origin {
 
   get credentials(): Credentials {
     return this;
+  }
+
+  get isCertificateBorrowed(): boolean {
+    const { connection, headers } = this;
+    if (!("authorized" in connection) || connection.authorized !== true) return false;
+    // The certificate of a proxy is not the user's.
+    return isFromForeignPage(headers, this.#browsers) && !isProxied(headers);
   }
 
   get isForwarded(): boolean {
@@ -126,13 +141,25 @@ export class HttpOrigin implements Origin {
   }
 
   refusalWhileOpen(): ProglogError | undefined {
-    return this.#hosts?.refusalOf(this.headers, this.connection.isExternal);
+    return this.#browsers?.hosts?.refusalOf(this.headers, this.connection.isExternal);
   }
 
   withToken(token: string): Origin {
     const headers = { ...this.headers, authorization: `Bearer ${token}` };
-    return new HttpOrigin({ headers, connection: this.connection }, this.#protocol, this.#hosts);
+    return new HttpOrigin({ headers, connection: this.connection }, this.#protocol, this.#browsers);
   }
 }
 
 const NO_TRACE: TraceHeaders = {};
+
+/** Whether a web page has sent the request that is neither this server's own nor listed by name. */
+function isFromForeignPage(headers: HttpHeaders, browsers: BrowserRules | undefined): boolean {
+  const { origin, "sec-fetch-site": site } = headers;
+  if (site === "same-origin") return false;
+  if (origin === undefined) {
+    // Requests for images, scripts and frames name no origin. A document in a tab of its own is shown only to the user.
+    return site !== undefined && site !== "none" && headers["sec-fetch-dest"] !== "document";
+  }
+  const own = URL.parse(`https://${headers.host ?? headers[":authority"] ?? ""}`)?.origin;
+  return origin !== own && browsers?.allowsCredentials(origin) !== true;
+}

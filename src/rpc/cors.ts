@@ -68,12 +68,10 @@ export class Cors {
     if (this.#origins.size === 0) return undefined;
     const { origin } = headers;
     if (origin === undefined || !this.allows(origin)) return { vary: "Origin" };
-    const isNamed = origin !== "*" && this.#origins.has(origin.toLowerCase());
     return {
       vary: "Origin",
-      "access-control-allow-origin": isNamed ? origin : "*",
-      // Any site can get the origin "null", with a sandboxed frame.
-      ...(isNamed && origin !== "null" && { "access-control-allow-credentials": "true" }),
+      "access-control-allow-origin": this.#isNamed(origin) ? origin : "*",
+      ...(this.allowsCredentials(origin) && { "access-control-allow-credentials": "true" }),
       "access-control-expose-headers": EXPOSED_HEADERS,
     };
   }
@@ -122,6 +120,16 @@ export class Cors {
   /** Whether pages of the origin may call. */
   allows(origin: string): boolean {
     return this.#origins.has("*") || this.#origins.has(origin.toLowerCase());
+  }
+
+  /** Whether pages of the origin may use the credentials that a browser adds by itself. */
+  allowsCredentials(origin: string): boolean {
+    // Any site can get the origin "null", with a sandboxed frame.
+    return origin !== "null" && this.#isNamed(origin);
+  }
+
+  #isNamed(origin: string): boolean {
+    return origin !== "*" && this.#origins.has(origin.toLowerCase());
   }
 }
 

@@ -4,8 +4,7 @@ import type { Clock, Logger } from "../base/environment.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
 import { pause } from "../base/pause.ts";
 import { type ErrorCode, REASONS } from "../base/reasons.ts";
-import type { BrowserHosts } from "../frontend/browser-hosts.ts";
-import { HttpOrigin } from "../frontend/http-origin.ts";
+import { type BrowserRules, HttpOrigin } from "../frontend/http-origin.ts";
 import { baseUrlOf, type Fields, type HttpStream, reply } from "../http/stream.ts";
 import type { AccessGuard } from "../service/access/guard.ts";
 import { isPublic } from "../service/access/rules.ts";
@@ -52,7 +51,7 @@ export interface PageContext {
   readonly restartBlockers?: (address: string | undefined) => Promise<readonly string[]>;
   /** Absent: everybody may see every page. */
   readonly guard?: AccessGuard | undefined;
-  readonly hosts?: BrowserHosts | undefined;
+  readonly browsers?: BrowserRules | undefined;
 }
 
 /** Serves probes, metrics, and help for a browser. @param added fields of the response, such as those of CORS */
@@ -129,10 +128,10 @@ async function metricsPage(
   stream: HttpStream,
   path: string,
   metrics: () => Promise<Uint8Array>,
-  { guard, hosts, logger, trustedMetrics = metrics }: PageContext,
+  { guard, browsers, logger, trustedMetrics = metrics }: PageContext,
 ): Promise<Page> {
   try {
-    const entry = await guard?.enterPage(path, new HttpOrigin(stream, "connect", hosts));
+    const entry = await guard?.enterPage(path, new HttpOrigin(stream, "connect", browsers));
     const text = await (entry?.isUntrusted === false ? trustedMetrics : metrics)();
     entry?.meter?.use("bytes", text.length);
     return { status: 200, text, type: METRICS_TYPE };

@@ -4,7 +4,7 @@ import type { BufferPool } from "../base/buffer-pool.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
 import { restartBlockers } from "../cluster/status/restart-gate.ts";
 import { type AllowedHosts, BrowserHosts } from "../frontend/browser-hosts.ts";
-import { FORWARDED_HEADER } from "../frontend/http-origin.ts";
+import { type BrowserRules, FORWARDED_HEADER } from "../frontend/http-origin.ts";
 import { Health } from "../gen/health/v1/health_pb.ts";
 import { Log } from "../gen/log/v1/log_pb.ts";
 import { AccessService } from "../gen/proglog/v1/access_service_pb.ts";
@@ -147,8 +147,10 @@ export class ApiServer {
     const node = new NodeSource(options.node, clock, limits.startWaitMs);
     node.whenOpen(({ freshness }) => options.state.follow(freshness));
     const { allowedHosts } = options;
-    const hosts =
-      allowedHosts && new BrowserHosts(allowedHosts, (origin) => this.#cors.allows(origin));
+    const browsers: BrowserRules = {
+      hosts: allowedHosts && new BrowserHosts(allowedHosts, (origin) => this.#cors.allows(origin)),
+      allowsCredentials: (origin) => this.#cors.allowsCredentials(origin),
+    };
     const guard = access && new AccessGuard({ ...access, clock, logger, node });
     this.#guard = guard;
     const hold: HoldPage = (stream, bytes) => this.#calls.admission.enterOther(stream, bytes);
@@ -159,7 +161,7 @@ export class ApiServer {
       adviceFor: this.#adviceFor,
       guard,
       hold,
-      hosts,
+      browsers,
       metrics,
       trustedMetrics,
     };
@@ -178,7 +180,7 @@ export class ApiServer {
     this.#calls = new CallServer(services, {
       ...options,
       guard,
-      hosts,
+      browsers,
       limits,
       stats,
       errors: this.#errors,

@@ -81,6 +81,8 @@ export class ServerAccess {
       administrator: () => this.#administrator?.hash,
       ticketSigner: () => this.#signer(),
       isClosed: () => isClosed || this.#administrator?.isGuarded === true,
+      requiresCertificate:
+        settings["tls-client-ca"] !== "" && settings["tls-client-auth"] === "require",
     });
     this.trust = new ServerTrust({
       proofs: () => this.#proofs,

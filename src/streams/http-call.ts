@@ -28,7 +28,7 @@ export class HttpCall extends RequestContext implements BodyReader {
     added: Fields | undefined,
     ticket?: string,
   ) {
-    const origin = new HttpOrigin(stream, "connect", server.hosts);
+    const origin = new HttpOrigin(stream, "connect", server.browsers);
     origin.ticket = ticket;
     super(entrance, origin, stream, server);
     // The reader and the writer keep about as much again.

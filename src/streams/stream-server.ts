@@ -4,7 +4,7 @@ import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../base/reasons.ts";
 import type { HttpServerContext } from "../frontend/http-origin.ts";
-import { baseUrlOf, type Fields, fieldText, type HttpStream, isProxied } from "../http/stream.ts";
+import { baseUrlOf, type Fields, fieldText, type HttpStream } from "../http/stream.ts";
 import type { Admission } from "../service/admission/admission.ts";
 import type { Entrance } from "../service/context.ts";
 import { fieldError } from "../service/request-errors.ts";
@@ -244,15 +244,14 @@ export class StreamServer {
 
 /**
  * Browsers allow any page to send simple requests, and only hide the response from it. So pages that may not call
- * must not write, either. Such a request can also carry the user's client certificate, which `*` does not allow.
+ * must not write, either.
  * @throws ACCESS_DENIED
  */
 function checkPage(call: HttpCall): void {
   const { addedFields, server, headers, entrance } = call;
   const { host, origin } = headers;
   if (origin === undefined || entrance.name !== "streams/Write") return;
-  const needed = usesBrowserCertificate(call) ? "credentials" : "origin";
-  if (addedFields[`access-control-allow-${needed}`] !== undefined) return;
+  if (addedFields["access-control-allow-origin"] !== undefined) return;
   if (URL.canParse(origin) && new URL(origin).host === (host ?? headers[":authority"])) return;
   const shown = shortened(origin, 200);
   const error = new ProglogError(
@@ -262,12 +261,6 @@ function checkPage(call: HttpCall): void {
   );
   server.guard?.refused(call, error);
   throw error;
-}
-
-/** A request with a token has passed a preflight, and the certificate of a proxy is not the user's. */
-function usesBrowserCertificate({ connection, headers }: HttpCall): boolean {
-  const hasCertificate = "authorized" in connection && connection.authorized === true;
-  return hasCertificate && !/^bearer /i.test(headers.authorization ?? "") && !isProxied(headers);
 }
 
 function pieceFields({ isEnd, isUpToDate, nextOffset }: Piece): Fields {

@@ -60,7 +60,7 @@ export class Call extends RequestContext {
     server: CallContext,
     addedFields?: Fields,
   ) {
-    super(route, new HttpOrigin(stream, protocol, server.hosts), stream, server);
+    super(route, new HttpOrigin(stream, protocol, server.browsers), stream, server);
     this.ownBytes = CALL_BYTES;
     this.route = route;
     this.protocol = protocol;

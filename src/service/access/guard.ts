@@ -1,4 +1,8 @@
-import type { AccessControl, Credentials } from "../../access/access-control.ts";
+import {
+  type AccessControl,
+  borrowedCertificate,
+  type Credentials,
+} from "../../access/access-control.ts";
 import { NO_LIMITS } from "../../access/access-state.ts";
 import {
   type Caller,
@@ -236,6 +240,7 @@ export class AccessGuard implements Guard {
   }
 
   #enterPeer(context: RequestContext): undefined {
+    if (context.origin.credentials.isCertificateBorrowed === true) throw borrowedCertificate();
     const refusal =
       this.#trust.refusalOf(context.origin.connection) ?? this.#hostRefusal(context.origin);
     if (refusal !== undefined) throw refusal;

@@ -194,6 +194,7 @@ export class GuardedCluster {
     };
     const flags: Record<string, string> = {
       "tls-client-auth": "request",
+      "cors-origins": "*",
       "topic-replication-factor": "1",
       "kafka-auto-create-partitions": "1",
       "external-listen": "127.0.0.1:0",

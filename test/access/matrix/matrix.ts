@@ -369,7 +369,12 @@ export class Matrix {
       KINDS.map((kind): Column => [this.cluster.credential(kind, holder), expected]);
     if (rule === "server") {
       const unproven = /^SERVER_UNPROVEN$/;
-      return [[NOBODY, unproven], [FALSE_SERVER, unproven], ...all("only-admin", unproven)];
+      return [
+        [NOBODY, unproven],
+        [FALSE_SERVER, unproven],
+        ...all("only-admin", unproven),
+        [this.#foreignPage(), DENIED],
+      ];
     }
     const expired = KINDS.map(
       (kind): Column => [
@@ -388,11 +393,19 @@ export class Matrix {
       : [];
     return [
       ...anonymous,
+      [this.#foreignPage(), MISSING],
       ...expired,
       ...all("other-topic", DENIED),
       ...otherAction,
       ...misdirected,
     ];
+  }
+
+  /** A web page that only `*` allows, in the browser of a user whose certificate may do everything. */
+  #foreignPage(): Credential {
+    const credential = this.cluster.credential("certificate", "only-admin");
+    const headers = { origin: "https://other.example.com" };
+    return { ...credential, name: "a certificate and a foreign page", headers };
   }
 
   /** A caller that may do everything, but means a server of another cluster. */
