@@ -44,7 +44,7 @@ type layout struct {
 	topicID uint64
 	count   int
 	isByKey bool
-	// mayHaveGroups is true if the topic may be a queue.
+	// mayHaveGroups is true if the topic has a consumer group with a limit.
 	mayHaveGroups bool
 }
 

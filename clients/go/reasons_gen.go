@@ -38,7 +38,7 @@ const ReasonTopicNotFound Reason = "TOPIC_NOT_FOUND"
 // ReasonTopicReplaced: The topic's ID does not match the `topic_id` in the request, for example because the topic was deleted and created again.
 const ReasonTopicReplaced Reason = "TOPIC_REPLACED"
 
-// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. Clients that do not support partitions get this error when they open a producer, join a consumer group or read a whole topic. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic may be a queue, so spread even a few records without a key over the partitions.
+// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. Clients that do not support partitions get this error when they open a producer, join a consumer group or read a whole topic. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.
 const ReasonPartitionRequired Reason = "PARTITION_REQUIRED"
 
 // ReasonKeysSpanPartitions: The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.

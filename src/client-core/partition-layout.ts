@@ -4,7 +4,7 @@ export interface PartitionLayout {
   readonly partitionCount: number;
   /** The hash of a key determines its partition. Otherwise clients choose. */
   readonly isByKey: boolean;
-  /** The topic may be a queue, whose limits are divided among its partitions. */
+  /** The topic has a consumer group with a limit, which is divided among its partitions. */
   readonly mayHaveGroups?: true;
 }
 

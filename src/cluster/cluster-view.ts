@@ -339,8 +339,8 @@ export interface ClusterView {
   readonly clusterId: string;
   /** Undefined unless `name` is that of a partitioned topic. It is called for every request, so it must be cheap. */
   partitioned(name: string): PartitionedTopic | undefined;
-  /** False if a partition that this server leads shows that the topic has no consumer group. */
-  mayHaveGroups(topic: PartitionedTopic): boolean;
+  /** Whether the topic is known to have a consumer group with a concurrency or rate limit. It may ask other servers. */
+  hasLimitedGroup(topic: PartitionedTopic): Promise<boolean>;
   /** When the topic or partition with this ID was created; undefined if this server does not know it. */
   createTimeUsOf(topicId: number): number | undefined;
   /** Says which server can serve a request for the partition. It is called for every request, so it must be cheap. */

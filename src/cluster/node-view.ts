@@ -3,7 +3,7 @@ import { bytesEqual } from "../base/bytes.ts";
 import { isContainable, ProglogError } from "../base/errors.ts";
 import { LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
-import { countTopics, partitionName } from "../base/partitions.ts";
+import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
 import { withDeadline } from "../base/wait.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../metadata/catalogue-state.ts";
@@ -39,6 +39,7 @@ import type {
   ReplicaRoleInfo,
   TopicNeed,
 } from "./cluster-view.ts";
+import { hasLimitedGroup } from "./group-limits.ts";
 import { KafkaView } from "./kafka/kafka-view.ts";
 import { KnownAccess } from "./known-access.ts";
 import type { LocalNode } from "./local-node.ts";
@@ -119,15 +120,8 @@ export class NodeView implements ClusterView {
     return this.#node.catalogue.state.partitioned(name);
   }
 
-  mayHaveGroups({ name, partitionCount }: PartitionedTopic): boolean {
-    const { catalogue, replicas } = this.#node;
-    for (let index = 0; index < partitionCount; index += 1) {
-      const entry = catalogue.state.get(partitionName(name, index));
-      const replica = entry && replicas.get(entry.id);
-      // A follower may not know of a group that was just created.
-      if (replica?.raft.isLeaderReady) return !replica.machine.state.groups.isEmpty;
-    }
-    return true;
+  hasLimitedGroup(topic: PartitionedTopic): Promise<boolean> {
+    return hasLimitedGroup(this.#node, topic);
   }
 
   createTimeUsOf(topicId: number): number | undefined {

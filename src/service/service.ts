@@ -230,7 +230,8 @@ export class Service {
     } catch (thrown) {
       const isKnown = node.view.partitioned(target.topic)?.id === topic?.id;
       if (!isKnown && mayBeMisrouted(thrown)) return await this.#route(call, target);
-      throw topic === undefined ? thrown : withGroupHint(thrown, topic, node.view);
+      if (topic === undefined || call.operation.informsProducers !== true) throw thrown;
+      throw await withGroupHint(thrown, topic, node.view);
     }
   }
 

@@ -28,25 +28,30 @@ export const CREATE_TOPIC = operation(
   (node, { topic, settings }: CreateRequest) => node.present.create(topic, settings),
 );
 
-export const GET_TOPIC = operation(OF_END, async (node, request: ConsistentRead, caller, need) => {
-  const topic = node.topicOf(request);
-  if (need === "leader") {
-    await topic.confirm({ caller });
-    // By default it must not fail, because it shows operators the transaction that is stuck.
-    await (request.consistency === "leader" ? requireNative : preferCommitted)(topic, {}, caller);
-  }
-  const { info, compaction, deduplication } = topic;
-  return {
-    info,
-    compaction,
-    deduplication,
-    hasArchivedName: topic.hasArchivedName === true,
-    archive: node.view.archiveStatusOf(info.id),
-    transactions: node.view.openTransactionsOf(info.id),
-    status: topic.status(),
-    route: node.view.routePartition({ topic: request.topic }, "leader"),
-  };
-});
+const OF_LAYOUT = { ...OF_END, informsProducers: true } as const;
+
+export const GET_TOPIC = operation(
+  OF_LAYOUT,
+  async (node, request: ConsistentRead, caller, need) => {
+    const topic = node.topicOf(request);
+    if (need === "leader") {
+      await topic.confirm({ caller });
+      // By default it must not fail, because it shows operators the transaction that is stuck.
+      await (request.consistency === "leader" ? requireNative : preferCommitted)(topic, {}, caller);
+    }
+    const { info, compaction, deduplication } = topic;
+    return {
+      info,
+      compaction,
+      deduplication,
+      hasArchivedName: topic.hasArchivedName === true,
+      archive: node.view.archiveStatusOf(info.id),
+      transactions: node.view.openTransactionsOf(info.id),
+      status: topic.status(),
+      route: node.view.routePartition({ topic: request.topic }, "leader"),
+    };
+  },
+);
 
 /** What a front end needs to know before it splits a write into several batches. */
 export interface TopicBounds {

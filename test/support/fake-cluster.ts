@@ -70,7 +70,7 @@ export class FakeCluster implements ClusterView {
     return undefined;
   }
 
-  mayHaveGroups(): boolean {
+  async hasLimitedGroup(): Promise<boolean> {
     return false;
   }
 

@@ -108,6 +108,12 @@ export const KAFKA_CALLS = {
   },
   /** The partitions whose consumers a leader may send to the server. Since 0.15.0. */
   readable: { tag: 22, request: struct({}), response: PARTITION_IDS },
+  /** Whether a consumer group of these partitions has a limit, according to a leader if the server has one. Since 0.19.0. */
+  groupLimits: {
+    tag: 23,
+    request: struct({ partitionIds: PARTITION_IDS }),
+    response: struct({ isLeader: FLAG, hasLimit: FLAG }),
+  },
   /** Has the leader of the catalogue change the configs of a share group. An empty value deletes one. Of feature level 14. */
   configure: {
     tag: 5,

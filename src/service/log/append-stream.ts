@@ -45,7 +45,7 @@ const TO_FIRST_BATCH: Rule<AppendStreamRequest> = {
 
 /** Appends a stream of batches to one partition, in order, with many of them in flight. */
 export const APPEND_STREAM = operation(
-  TO_FIRST_BATCH,
+  { ...TO_FIRST_BATCH, informsProducers: true },
   async (node, request: AppendStreamRequest, context) => new AppendPipeline(node, request, context),
 );
 

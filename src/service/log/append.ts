@@ -52,6 +52,7 @@ export function itemBytesOf({ options, records, unchanged }: AppendRequest): num
 export const APPEND: Operation<AppendRequest, Acknowledgement> = {
   ...withUse(TO_LEADER, useOfBatch),
   partitionOf: partitionOfBatch,
+  informsProducers: true,
 
   serve(node, request, context) {
     checkAppend(request, context.server.limits);
@@ -84,7 +85,7 @@ interface ProducerRequest extends TopicRequest {
 
 /** Begins a new epoch of an idempotent producer. */
 export const OPEN_PRODUCER = operation(
-  withUse(TO_LEADER, () => ANY_PART),
+  { ...withUse(TO_LEADER, () => ANY_PART), informsProducers: true },
   (node, request: ProducerRequest, caller) =>
     node
       .topicOf(request)

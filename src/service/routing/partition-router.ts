@@ -99,13 +99,14 @@ export function mayBeMisrouted(thrown: unknown): boolean {
 }
 
 /** PARTITION_REQUIRED tells a producer the layout. This adds whether it should spread small bulks (ADR 27). */
-export function withGroupHint(
+export async function withGroupHint(
   thrown: unknown,
   topic: PartitionedTopic,
   view: ClusterView,
-): unknown {
-  if (!hasReason(thrown, "PARTITION_REQUIRED") || !view.mayHaveGroups(topic)) return thrown;
-  return withMetadata(thrown, { mayHaveGroups: "true" });
+): Promise<unknown> {
+  if (!hasReason(thrown, "PARTITION_REQUIRED")) return thrown;
+  const isSpread = await view.hasLimitedGroup(topic);
+  return isSpread ? withMetadata(thrown, { mayHaveGroups: "true" }) : thrown;
 }
 
 /** Refuses the name of a partition for something that belongs to the whole topic. @throws FIELD_INVALID */

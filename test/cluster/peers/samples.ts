@@ -73,6 +73,7 @@ export const KAFKA_SAMPLES: Samples<typeof KAFKA_CALLS> = {
   lagSamples: [{ topicId: 4, group: "g" }, [{ lagRecords: 200, partitionCount: 3 }]],
   leaders: [{}, [{ partitionId: 4, term: 2, leaderReplicaId: 3 }]],
   readable: [{}, [4, 5]],
+  groupLimits: [{ partitionIds: [4, 5] }, { isLeader: false, hasLimit: true }],
   configure: [{ group: "g", configs: [{ name: "n", value: "v" }] }, {}],
 };
 
