@@ -12,11 +12,14 @@ import (
 //	c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLEAN_OFFSET]]
 //
 // Numbers are in base 36. An empty position belongs to a partition that has not been read yet, which starts at TIME, or
-// at its first record. A read of a single partition has one position and the ID of that partition.
+// at its first record. A leading zero in TIME includes the transactions that were open then. A read of a single
+// partition has one position and the ID of that partition.
 type cursor struct {
 	topicID   uint64
 	positions []position
 	timeUs    uint64
+	// includesOpen makes the unread partitions start where a read from the end would have at that time.
+	includesOpen bool
 }
 
 type position struct {
@@ -59,6 +62,7 @@ func parseCursor(text string) *cursor {
 	first, second, count := parsePair(parts[len(parts)-1])
 	if c.topicID = first; count == 2 {
 		c.timeUs, c.topicID = first, second
+		c.includesOpen = strings.HasPrefix(parts[len(parts)-1], "0")
 	}
 	// A request with the ID 0 would accept any topic.
 	if c.topicID == 0 {
@@ -79,6 +83,9 @@ func (c *cursor) String() string {
 		text, hasUnread = append(text, '-'), hasUnread || !p.isSet
 	}
 	if hasUnread && c.timeUs > 0 {
+		if c.includesOpen {
+			text = append(text, '0')
+		}
 		text = append(strconv.AppendUint(text, c.timeUs, 36), '_')
 	}
 	return string(strconv.AppendUint(text, c.topicID, 36))
@@ -89,7 +96,7 @@ func (c *cursor) extended(to *layout) *cursor {
 	next := &cursor{topicID: to.topicID, positions: make([]position, to.count)}
 	copy(next.positions, c.positions)
 	if slices.ContainsFunc(c.positions, func(p position) bool { return !p.isSet }) {
-		next.timeUs = c.timeUs
+		next.timeUs, next.includesOpen = c.timeUs, c.includesOpen
 	}
 	return next
 }
@@ -109,7 +116,7 @@ func (m *cursorMark) move(partition int, offset, cleanOffset uint64) {
 }
 
 func (m cursorMark) cursor() *cursor {
-	c := &cursor{m.base.topicID, slices.Clone(m.base.positions), m.base.timeUs}
+	c := &cursor{m.base.topicID, slices.Clone(m.base.positions), m.base.timeUs, m.base.includesOpen}
 	for _, change := range m.changes {
 		c.positions[change.partition] = change
 	}

@@ -19,7 +19,7 @@ func TestMurmur2MatchesKafka(t *testing.T) {
 }
 
 func TestCursorText(t *testing.T) {
-	for _, text := range []string{"c5_0-9", "c1-2_3-z", "c-a--1x_7"} {
+	for _, text := range []string{"c5_0-9", "c1-2_3-z", "c-a--1x_7", "c-a--01x_7"} {
 		if c := parseCursor(text); c == nil || c.String() != text {
 			t.Errorf("parseCursor(%q) = %v", text, c)
 		}

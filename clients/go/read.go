@@ -183,6 +183,7 @@ func (r *reading) resume(name string, c *cursor, at int) *pb.ConsumeRequest {
 	}
 	request := r.newRequest(name, from)
 	request.TopicId, request.CleanOffset = c.topicID, c.positions[at].cleanOffset
+	request.IncludeOpenTransactions = c.includesOpen && from.timeUs != nil
 	return request
 }
 
@@ -217,7 +218,7 @@ func (r *reading) start(ctx context.Context) *Error {
 	case r.from.offset != nil:
 		return layout.required(r.name, "read from an offset")
 	}
-	c = &cursor{topicID: layout.topicID, positions: make([]position, layout.count)}
+	c = &cursor{topicID: layout.topicID, positions: make([]position, layout.count), includesOpen: r.from.last != nil}
 	if r.from.timeUs != nil {
 		c.timeUs = uint64(*r.from.timeUs)
 	}
@@ -361,7 +362,8 @@ func (r *reading) findLast(ctx context.Context, count int) *Error {
 	}
 	r.mark.base.positions = starts
 	for at, f := range r.feeds {
-		f.request.Start = r.resume(f.request.Topic, r.mark.base, at).Start
+		resumed := r.resume(f.request.Topic, r.mark.base, at)
+		f.request.Start, f.request.IncludeOpenTransactions = resumed.Start, resumed.IncludeOpenTransactions
 		f.request.CleanOffset = starts[at].cleanOffset
 		if r.follows {
 			f.end = nil

@@ -4,8 +4,9 @@
  *     c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLEAN_OFFSET]]
  *
  * Numbers are in base 36. There is one position for each partition, in order. An empty one belongs to a partition that
- * has not been read yet, which starts at TIME, or at its first record. The ID comes last, so that a text that was cut
- * short is refused. A read of a single partition gives a cursor with one position and the ID of that partition.
+ * has not been read yet, which starts at TIME, or at its first record. A leading zero in TIME, which older libraries
+ * ignore, includes the transactions that were open then. The ID comes last, so that a text that was cut short is refused.
+ * A read of a single partition gives a cursor with one position and the ID of that partition.
  */
 import { PARTITION_COUNT_MAX } from "../base/partitions.ts";
 
@@ -22,18 +23,21 @@ export interface Cursor {
   readonly positions: readonly (PartitionPosition | undefined)[];
   /** Where the partitions without a position start, in microseconds since 1970. 0 selects their first records. */
   readonly timeUs: number;
+  /** They start before the transactions that were open at that time, as a read from the end does. */
+  readonly includesOpen?: true;
 }
 
 const RADIX = 36;
 const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
 
-export function formatCursor({ topicId, positions, timeUs }: Cursor): string {
+export function formatCursor({ topicId, positions, timeUs, includesOpen }: Cursor): string {
   const parts = Array.from(positions, (position) => {
     if (position === undefined) return "";
     const { offset, cleanOffset } = position;
     return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
   });
-  const time = timeUs > 0 && parts.includes("") ? `${digits(timeUs)}_` : "";
+  const time =
+    timeUs > 0 && parts.includes("") ? `${includesOpen ? "0" : ""}${digits(timeUs)}_` : "";
   return `c${parts.join("-")}-${time}${digits(topicId)}`;
 }
 
@@ -41,7 +45,8 @@ export function formatCursor({ topicId, positions, timeUs }: Cursor): string {
 export function parseCursor(text: string): Cursor | undefined {
   if (!text.startsWith("c")) return undefined;
   const parts = text.slice(1).split("-", PARTITION_COUNT_MAX + 2);
-  const last = numbersIn(parts.pop() ?? "");
+  const lastPart = parts.pop() ?? "";
+  const last = numbersIn(lastPart);
   if (last === undefined || parts.length === 0 || parts.length > PARTITION_COUNT_MAX) {
     return undefined;
   }
@@ -53,7 +58,9 @@ export function parseCursor(text: string): Cursor | undefined {
   }
   const [timeUs, topicId] = last[1] === undefined ? [0, last[0]] : [last[0], last[1]];
   // A request with the ID 0 would accept any topic.
-  return topicId === 0 ? undefined : { topicId, positions, timeUs };
+  if (topicId === 0) return undefined;
+  const includesOpen = timeUs > 0 && lastPart.startsWith("0");
+  return { topicId, positions, timeUs, ...(includesOpen && { includesOpen }) };
 }
 
 /**
@@ -62,7 +69,7 @@ export function parseCursor(text: string): Cursor | undefined {
  * @returns undefined if that error has another cause
  */
 export function afterGrowth(
-  { topicId, positions, timeUs }: Cursor,
+  { topicId, positions, timeUs, includesOpen }: Cursor,
   metadata: Readonly<Record<string, string>> | undefined,
 ): Cursor | undefined {
   if (metadata?.["grownFrom"] !== `${topicId}`) return undefined;
@@ -70,6 +77,7 @@ export function afterGrowth(
     topicId: Number(metadata["topicId"]),
     positions: Array.from({ length: Number(metadata["partitionCount"]) }, (_, at) => positions[at]),
     timeUs: positions.includes(undefined) ? timeUs : 0,
+    ...(includesOpen && { includesOpen }),
   };
 }
 

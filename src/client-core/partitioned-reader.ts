@@ -42,6 +42,9 @@ export interface MergedMessage {
 const PATIENCE_MS = 1_000;
 const MESSAGE_RECORDS_MAX = 1_000;
 
+/** The end of a partition lies before its open transactions, so one that is reached late must start before them too. */
+const WITH_OPEN = { includesOpen: true } as const;
+
 export class PartitionedReader {
   #options: PartitionedReadOptions;
   #tracker: CursorTracker;
@@ -52,7 +55,8 @@ export class PartitionedReader {
     if ("positions" in start) this.#tracker = new CursorTracker(start);
     else {
       const timeUs = start.lastRecords === 0 ? clock.wallUs() : start.timeUs;
-      this.#tracker = new CursorTracker(this.#unread(timeUs));
+      const isTail = start.lastRecords === 0 && !options.selection?.isNewestFirst;
+      this.#tracker = new CursorTracker({ ...this.#unread(timeUs), ...(isTail && WITH_OPEN) });
     }
   }
 
@@ -115,7 +119,7 @@ export class PartitionedReader {
       });
       if (left === 0) break;
     }
-    this.#tracker = new CursorTracker({ ...tracker.cursor, timeUs });
+    this.#tracker = new CursorTracker({ ...tracker.cursor, timeUs, ...WITH_OPEN });
     const starts = this.#starts(left > 0 ? { lastRecords: count } : undefined);
     if (follows) return starts;
     const bounded = starts.map((one, at) => ({ ...one, end: feeds[at]?.position.end }));
@@ -125,10 +129,11 @@ export class PartitionedReader {
   /** @param unread the start of partitions without a position. Default: the time of the cursor */
   #starts(unread: ReadStart | undefined): FeedStart[] {
     const { topicId, partitions } = this.#options;
-    const { positions, timeUs } = this.#tracker.cursor;
+    const { cursor } = this.#tracker;
+    const { positions } = cursor;
     return (partitions ?? [...positions.keys()]).map((partition) => {
       const { offset, cleanOffset = 0 } = positions[partition] ?? {};
-      const start = offset === undefined ? (unread ?? startAt(timeUs)) : { offset };
+      const start = offset === undefined ? (unread ?? startAt(cursor)) : { offset };
       return { partition, start, end: undefined, topicId, cleanOffset };
     });
   }

@@ -10,6 +10,7 @@ import {
   CONSUME_STREAM_REQUEST_DIRECTION_TAG,
   CONSUME_STREAM_REQUEST_END_OFFSET_TAG,
   CONSUME_STREAM_REQUEST_HEARTBEAT_INTERVAL_TAG,
+  CONSUME_STREAM_REQUEST_INCLUDE_OPEN_TRANSACTIONS_TAG,
   CONSUME_STREAM_REQUEST_KEY_TAG,
   CONSUME_STREAM_REQUEST_LAST_RECORDS_TAG,
   CONSUME_STREAM_REQUEST_OFFSET_TAG,
@@ -70,6 +71,8 @@ export interface ReadStart {
   readonly lastRecords?: number;
   /** At the first record appended at or after this time, in microseconds since 1970. */
   readonly timeUs?: number;
+  /** With `timeUs`: before the records of the transactions that were open then. */
+  readonly includesOpen?: true;
 }
 
 export interface ReadOptions {
@@ -266,6 +269,7 @@ export function encodeRequest(
     writer.u8(CONSUME_STREAM_REQUEST_LAST_RECORDS_TAG).varint(start.lastRecords);
   else if (start.timeUs !== undefined)
     writer.u8(CONSUME_STREAM_REQUEST_APPEND_TIME_UNIX_US_TAG).varint(start.timeUs);
+  if (start.includesOpen) writer.u8(CONSUME_STREAM_REQUEST_INCLUDE_OPEN_TRANSACTIONS_TAG).u8(1);
   if (end === "end") writer.u8(CONSUME_STREAM_REQUEST_CONSISTENCY_TAG).u8(LINEARIZABLE);
   else if (end !== undefined) writer.u8(CONSUME_STREAM_REQUEST_END_OFFSET_TAG).varint(end);
   if (topicId !== 0) writer.u8(CONSUME_STREAM_REQUEST_TOPIC_ID_TAG).varint(topicId);

@@ -503,7 +503,12 @@ export interface Partition extends PartitionView {
   /** What is known about the records from the stable offset on. */
   readonly outcomes: Pick<
     TransactionTable,
-    "countCommitted" | "mayHaveCommitted" | "firstKafkaOffset" | "firstOpenOffset" | "firstOpenUs"
+    | "countCommitted"
+    | "mayHaveCommitted"
+    | "firstKafkaOffset"
+    | "firstOpenOffset"
+    | "firstOpenOffsetSince"
+    | "firstOpenUs"
   >;
   /** As it is now: ask again after an update. */
   readonly info: TopicInfo;

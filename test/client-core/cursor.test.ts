@@ -9,6 +9,9 @@ test("the text of a cursor is stable", () => {
   const cursor = { topicId: 1_295, timeUs: 35, positions };
   assert.equal(formatCursor(cursor), "c10--0_b-z_zz");
   assert.deepEqual(parseCursor("c10--0_b-z_zz"), cursor);
+  const ofTail = { ...cursor, includesOpen: true } as const;
+  assert.equal(formatCursor(ofTail), "c10--0_b-0z_zz");
+  assert.deepEqual(parseCursor("c10--0_b-0z_zz"), ofTail);
   assert.deepEqual(parseCursor("c5_0-7")?.positions, [{ offset: 5, cleanOffset: 0 }]);
 });
 

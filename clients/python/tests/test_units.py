@@ -40,6 +40,7 @@ def test_murmur2_is_that_of_kafka(key: bytes, signed: int) -> None:
     [
         ("c10_0-7", Cursor(7, [(36, 0)])),
         ("cz--1_2-a_7", Cursor(7, [(35, 0), None, (1, 2)], 10)),
+        ("cz--1_2-0a_7", Cursor(7, [(35, 0), None, (1, 2)], 10, includes_open=True)),
     ],
 )
 def test_cursor(text: str, cursor: Cursor) -> None:

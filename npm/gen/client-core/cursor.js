@@ -5,20 +5,21 @@
  *     c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLEAN_OFFSET]]
  *
  * Numbers are in base 36. There is one position for each partition, in order. An empty one belongs to a partition that
- * has not been read yet, which starts at TIME, or at its first record. The ID comes last, so that a text that was cut
- * short is refused. A read of a single partition gives a cursor with one position and the ID of that partition.
+ * has not been read yet, which starts at TIME, or at its first record. A leading zero in TIME, which older libraries
+ * ignore, includes the transactions that were open then. The ID comes last, so that a text that was cut short is refused.
+ * A read of a single partition gives a cursor with one position and the ID of that partition.
  */
 import { PARTITION_COUNT_MAX } from "../base/partitions.js";
 const RADIX = 36;
 const PAIR = /^([0-9a-z]{1,11})(?:_([0-9a-z]{1,11}))?$/;
-export function formatCursor({ topicId, positions, timeUs }) {
+export function formatCursor({ topicId, positions, timeUs, includesOpen }) {
     const parts = Array.from(positions, (position) => {
         if (position === undefined)
             return "";
         const { offset, cleanOffset } = position;
         return cleanOffset === 0 ? digits(offset) : `${digits(offset)}_${digits(cleanOffset)}`;
     });
-    const time = timeUs > 0 && parts.includes("") ? `${digits(timeUs)}_` : "";
+    const time = timeUs > 0 && parts.includes("") ? `${includesOpen ? "0" : ""}${digits(timeUs)}_` : "";
     return `c${parts.join("-")}-${time}${digits(topicId)}`;
 }
 /** Returns undefined if `text` is not a cursor. */
@@ -26,7 +27,8 @@ export function parseCursor(text) {
     if (!text.startsWith("c"))
         return undefined;
     const parts = text.slice(1).split("-", PARTITION_COUNT_MAX + 2);
-    const last = numbersIn(parts.pop() ?? "");
+    const lastPart = parts.pop() ?? "";
+    const last = numbersIn(lastPart);
     if (last === undefined || parts.length === 0 || parts.length > PARTITION_COUNT_MAX) {
         return undefined;
     }
@@ -39,20 +41,24 @@ export function parseCursor(text) {
     }
     const [timeUs, topicId] = last[1] === undefined ? [0, last[0]] : [last[0], last[1]];
     // A request with the ID 0 would accept any topic.
-    return topicId === 0 ? undefined : { topicId, positions, timeUs };
+    if (topicId === 0)
+        return undefined;
+    const includesOpen = timeUs > 0 && lastPart.startsWith("0");
+    return { topicId, positions, timeUs, ...(includesOpen && { includesOpen }) };
 }
 /**
  * Extends a cursor by the partitions that have been added to its topic (ADR 57).
  * @param metadata of the error with which a server has refused the cursor's ID
  * @returns undefined if that error has another cause
  */
-export function afterGrowth({ topicId, positions, timeUs }, metadata) {
+export function afterGrowth({ topicId, positions, timeUs, includesOpen }, metadata) {
     if (metadata?.["grownFrom"] !== `${topicId}`)
         return undefined;
     return {
         topicId: Number(metadata["topicId"]),
         positions: Array.from({ length: Number(metadata["partitionCount"]) }, (_, at) => positions[at]),
         timeUs: positions.includes(undefined) ? timeUs : 0,
+        ...(includesOpen && { includesOpen }),
     };
 }
 /** Changes after which the positions are copied, if the topic has fewer partitions than this. */

@@ -214,7 +214,7 @@ export class PartitionFeeds {
             })) {
                 // The reader has stopped waiting for this response, so the end may be later than the reader's start.
                 if (lastRecords === 0 && !this.awaited.has(feed)) {
-                    position.start = startAt(this.#tracker.cursor.timeUs);
+                    position.start = startAt(this.#tracker.cursor);
                     return;
                 }
                 const isAtEnd = lastRecords === 0 || offset === end.resumeOffset || end.resumeOffset === 0;
@@ -226,7 +226,7 @@ export class PartitionFeeds {
         catch (thrown) {
             // The reader's start was the end of the partition at that time, and not whenever it can be reached again.
             if (lastRecords === 0)
-                position.start = startAt(this.#tracker.cursor.timeUs);
+                position.start = startAt(this.#tracker.cursor);
             const failure = this.#options.calls.failureOf(thrown);
             // Any other error of a shared stream counts as retryable. A page tells whether it is.
             if (!failure.isRetryable || isUnavailable(failure))
@@ -354,8 +354,8 @@ export class PartitionFeeds {
     }
 }
 /** The start of a partition for which a cursor has no position. */
-export function startAt(timeUs) {
-    return timeUs > 0 ? { timeUs } : {};
+export function startAt({ timeUs, includesOpen }) {
+    return timeUs > 0 ? { timeUs, ...(includesOpen && { includesOpen }) } : {};
 }
 /** Shared by all calls, which are synchronous. */
 const size = { value: 0, next: 0 };

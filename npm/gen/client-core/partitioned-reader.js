@@ -11,6 +11,8 @@ export { layoutOf } from "./partition-layout.js";
 /** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
 const PATIENCE_MS = 1_000;
 const MESSAGE_RECORDS_MAX = 1_000;
+/** The end of a partition lies before its open transactions, so one that is reached late must start before them too. */
+const WITH_OPEN = { includesOpen: true };
 export class PartitionedReader {
     #options;
     #tracker;
@@ -21,7 +23,8 @@ export class PartitionedReader {
             this.#tracker = new CursorTracker(start);
         else {
             const timeUs = start.lastRecords === 0 ? clock.wallUs() : start.timeUs;
-            this.#tracker = new CursorTracker(this.#unread(timeUs));
+            const isTail = start.lastRecords === 0 && !options.selection?.isNewestFirst;
+            this.#tracker = new CursorTracker({ ...this.#unread(timeUs), ...(isTail && WITH_OPEN) });
         }
     }
     /**
@@ -84,7 +87,7 @@ export class PartitionedReader {
             if (left === 0)
                 break;
         }
-        this.#tracker = new CursorTracker({ ...tracker.cursor, timeUs });
+        this.#tracker = new CursorTracker({ ...tracker.cursor, timeUs, ...WITH_OPEN });
         const starts = this.#starts(left > 0 ? { lastRecords: count } : undefined);
         if (follows)
             return starts;
@@ -94,10 +97,11 @@ export class PartitionedReader {
     /** @param unread the start of partitions without a position. Default: the time of the cursor */
     #starts(unread) {
         const { topicId, partitions } = this.#options;
-        const { positions, timeUs } = this.#tracker.cursor;
+        const { cursor } = this.#tracker;
+        const { positions } = cursor;
         return (partitions ?? [...positions.keys()]).map((partition) => {
             const { offset, cleanOffset = 0 } = positions[partition] ?? {};
-            const start = offset === undefined ? (unread ?? startAt(timeUs)) : { offset };
+            const start = offset === undefined ? (unread ?? startAt(cursor)) : { offset };
             return { partition, start, end: undefined, topicId, cleanOffset };
         });
     }

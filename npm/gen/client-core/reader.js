@@ -154,6 +154,8 @@ export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
         writer.u8(/* CONSUME_STREAM_REQUEST_LAST_RECORDS_TAG */ 0x18).varint(start.lastRecords);
     else if (start.timeUs !== undefined)
         writer.u8(/* CONSUME_STREAM_REQUEST_APPEND_TIME_UNIX_US_TAG */ 0x20).varint(start.timeUs);
+    if (start.includesOpen)
+        writer.u8(/* CONSUME_STREAM_REQUEST_INCLUDE_OPEN_TRANSACTIONS_TAG */ 0x70).u8(1);
     if (end === "end")
         writer.u8(/* CONSUME_STREAM_REQUEST_CONSISTENCY_TAG */ 0x28).u8(LINEARIZABLE);
     else if (end !== undefined)

@@ -207,6 +207,7 @@ function toSelection(
     consistency: toConsistency(message.consistency),
     key,
     isNewestFirst: direction === ReadDirection.NEWEST_FIRST,
+    includesOpen: message.includeOpenTransactions,
     cleanOffset: toClampedInteger(message.cleanOffset),
     sizes,
     isFiltered: key.length > 0 || direction !== ReadDirection.UNSPECIFIED,

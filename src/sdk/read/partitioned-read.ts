@@ -82,8 +82,12 @@ function toCursor(text: string): Cursor {
   throw invalid(text.slice(0, SHOWN_CHARACTERS_MAX), "from", "the whole cursor of a record");
 }
 
-function resumed({ topicId, timeUs, positions: [position] }: Cursor) {
-  const start = position === undefined ? startAt(timeUs) : { offset: position.offset };
+function resumed(cursor: Cursor) {
+  const {
+    topicId,
+    positions: [position],
+  } = cursor;
+  const start = position === undefined ? startAt(cursor) : { offset: position.offset };
   return { topicId, start, cleanOffset: position?.cleanOffset ?? 0 };
 }
 

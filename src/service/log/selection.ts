@@ -29,6 +29,8 @@ export interface Selection extends StartRequest, ConsistentRead {
   /** An empty key selects all records. */
   readonly key: Uint8Array;
   readonly isNewestFirst: boolean;
+  /** A start at a time moves back to the stable offset of that time. */
+  readonly includesOpen?: boolean;
   /** The value that an earlier result gave to this reader, or 0; see `DeletionWatch`. */
   readonly cleanOffset: number;
   readonly sizes: ResponseSizes;
@@ -80,6 +82,10 @@ export async function resolveStart(
   const searched = place.at === "time" && !isNewestFirst ? topic.uncommitted : source;
   const offset = await searched.resolve(place, { caller: context });
   if (isNewestFirst) await requireDecided(topic, { keys, before: offset }, context);
+  else if (place.at === "time" && request.includesOpen === true) {
+    const held = topic.outcomes.firstOpenOffsetSince(place.timeUs);
+    return Math.min(offset, Math.max(held, topic.status().firstOffset));
+  }
   return offset;
 }
 

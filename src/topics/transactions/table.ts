@@ -14,6 +14,7 @@ import {
 } from "./commands.ts";
 import { exceeded, pending } from "./errors.ts";
 import { ExactRanges } from "./ranges.ts";
+import { RecentHolds } from "./recent-holds.ts";
 
 /* These limits decide whether a command is refused, so changing one needs a feature level. */
 /** Those with records. As many more may have only offsets, so that consumers cannot lock out producers. */
@@ -86,6 +87,7 @@ export class TransactionTable {
   #endedCount = 0;
   /** The numbers of the transactions that ended last. A delayed request must not open one of them again. */
   #ended: number[] = [];
+  readonly #holds = new RecentHolds();
   #firstOpenOffset = Number.POSITIVE_INFINITY;
   #openRangeCount = 0;
   #openRangeBytes = 0;
@@ -120,6 +122,11 @@ export class TransactionTable {
     return Number.POSITIVE_INFINITY;
   }
 
+  /** The lowest {@link firstOpenOffset} since this time, as far as this replica remembers. Only reads may use it. */
+  firstOpenOffsetSince(timeUs: number): number {
+    return Math.min(this.#firstOpenOffset, this.#holds.firstOffsetSince(timeUs));
+  }
+
   get openCount(): number {
     return this.#open.size;
   }
@@ -132,7 +139,7 @@ export class TransactionTable {
     return this.#openRangeCount + this.#aborted.rangeCount;
   }
 
-  /** The memory that producers cause. The ended numbers are not counted: they are a fixed cost of 2 KiB. */
+  /** The memory that producers cause. The ended numbers and holds are not counted: they are a fixed cost of 6 KiB. */
   get memoryBytes(): number {
     return this.#writingBytes + this.#openRangeBytes + this.#aborted.memoryBytes;
   }
@@ -285,7 +292,10 @@ export class TransactionTable {
     this.#count(open, -1);
     this.#offsetBytes -= bytesOfOffsets(offsets);
     this.lastUseUs = clockUs;
-    if (records.nextFrom(0) === this.#firstOpenOffset) this.#findFirstOpen();
+    const firstOffset = records.nextFrom(0);
+    if (records.rangeCount > 0)
+      this.#holds.add({ firstOffset, beginUs: open.beginUs, endUs: clockUs });
+    if (firstOffset === this.#firstOpenOffset) this.#findFirstOpen();
     this.#checkTotals();
     if (isCommitted) return offsets;
     this.#aborted.addAll(records);

@@ -648,17 +648,18 @@ type ConsumeRequest struct {
 	//	*ConsumeRequest_Offset
 	//	*ConsumeRequest_LastRecords
 	//	*ConsumeRequest_AppendTimeUnixUs
-	Start         isConsumeRequest_Start `protobuf_oneof:"start"`
-	Consistency   ReadConsistency        `protobuf:"varint,5,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
-	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	MaxRecords    int32                  `protobuf:"varint,7,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
-	MaxBytes      int32                  `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	Wait          *durationpb.Duration   `protobuf:"bytes,9,opt,name=wait,proto3" json:"wait,omitempty"`
-	Key           []byte                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`
-	Direction     ReadDirection          `protobuf:"varint,12,opt,name=direction,proto3,enum=proglog_go.ReadDirection" json:"direction,omitempty"`
-	CleanOffset   uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Start                   isConsumeRequest_Start `protobuf_oneof:"start"`
+	Consistency             ReadConsistency        `protobuf:"varint,5,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
+	TopicId                 uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	MaxRecords              int32                  `protobuf:"varint,7,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	MaxBytes                int32                  `protobuf:"varint,8,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	Wait                    *durationpb.Duration   `protobuf:"bytes,9,opt,name=wait,proto3" json:"wait,omitempty"`
+	Key                     []byte                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`
+	Direction               ReadDirection          `protobuf:"varint,12,opt,name=direction,proto3,enum=proglog_go.ReadDirection" json:"direction,omitempty"`
+	CleanOffset             uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	IncludeOpenTransactions bool                   `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *ConsumeRequest) Reset() {
@@ -788,6 +789,13 @@ func (x *ConsumeRequest) GetCleanOffset() uint64 {
 	return 0
 }
 
+func (x *ConsumeRequest) GetIncludeOpenTransactions() bool {
+	if x != nil {
+		return x.IncludeOpenTransactions
+	}
+	return false
+}
+
 type isConsumeRequest_Start interface {
 	isConsumeRequest_Start()
 }
@@ -910,16 +918,17 @@ type ConsumeStreamRequest struct {
 	//	*ConsumeStreamRequest_Offset
 	//	*ConsumeStreamRequest_LastRecords
 	//	*ConsumeStreamRequest_AppendTimeUnixUs
-	Start             isConsumeStreamRequest_Start `protobuf_oneof:"start"`
-	Consistency       ReadConsistency              `protobuf:"varint,5,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
-	TopicId           uint64                       `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	EndOffset         *uint64                      `protobuf:"varint,7,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
-	HeartbeatInterval *durationpb.Duration         `protobuf:"bytes,8,opt,name=heartbeat_interval,json=heartbeatInterval,proto3" json:"heartbeat_interval,omitempty"`
-	Key               []byte                       `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`
-	Direction         ReadDirection                `protobuf:"varint,12,opt,name=direction,proto3,enum=proglog_go.ReadDirection" json:"direction,omitempty"`
-	CleanOffset       uint64                       `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	Start                   isConsumeStreamRequest_Start `protobuf_oneof:"start"`
+	Consistency             ReadConsistency              `protobuf:"varint,5,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
+	TopicId                 uint64                       `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	EndOffset               *uint64                      `protobuf:"varint,7,opt,name=end_offset,json=endOffset,proto3,oneof" json:"end_offset,omitempty"`
+	HeartbeatInterval       *durationpb.Duration         `protobuf:"bytes,8,opt,name=heartbeat_interval,json=heartbeatInterval,proto3" json:"heartbeat_interval,omitempty"`
+	Key                     []byte                       `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`
+	Direction               ReadDirection                `protobuf:"varint,12,opt,name=direction,proto3,enum=proglog_go.ReadDirection" json:"direction,omitempty"`
+	CleanOffset             uint64                       `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	IncludeOpenTransactions bool                         `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *ConsumeStreamRequest) Reset() {
@@ -1040,6 +1049,13 @@ func (x *ConsumeStreamRequest) GetCleanOffset() uint64 {
 		return x.CleanOffset
 	}
 	return 0
+}
+
+func (x *ConsumeStreamRequest) GetIncludeOpenTransactions() bool {
+	if x != nil {
+		return x.IncludeOpenTransactions
+	}
+	return false
 }
 
 type isConsumeStreamRequest_Start interface {
@@ -1419,7 +1435,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"producerId\"P\n" +
 	"\x14OpenProducerResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\"\n" +
-	"\rmax_in_flight\x18\x02 \x01(\rR\vmaxInFlight\"\xd4\x03\n" +
+	"\rmax_in_flight\x18\x02 \x01(\rR\vmaxInFlight\"\x90\x04\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1433,7 +1449,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x04wait\x18\t \x01(\v2\x19.google.protobuf.DurationR\x04wait\x12\x10\n" +
 	"\x03key\x18\v \x01(\fR\x03key\x127\n" +
 	"\tdirection\x18\f \x01(\x0e2\x19.proglog_go.ReadDirectionR\tdirection\x12!\n" +
-	"\fclean_offset\x18\r \x01(\x04R\vcleanOffsetB\a\n" +
+	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
+	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactionsB\a\n" +
 	"\x05start\"\x9e\x02\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
@@ -1444,7 +1461,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
 	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\xea\x03\n" +
+	"_partition\"\xa6\x04\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1457,7 +1474,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x12heartbeat_interval\x18\b \x01(\v2\x19.google.protobuf.DurationR\x11heartbeatInterval\x12\x10\n" +
 	"\x03key\x18\v \x01(\fR\x03key\x127\n" +
 	"\tdirection\x18\f \x01(\x0e2\x19.proglog_go.ReadDirectionR\tdirection\x12!\n" +
-	"\fclean_offset\x18\r \x01(\x04R\vcleanOffsetB\a\n" +
+	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
+	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactionsB\a\n" +
 	"\x05startB\r\n" +
 	"\v_end_offset\"\xee\x02\n" +
 	"\x15ConsumeStreamResponse\x124\n" +

@@ -25,11 +25,14 @@ class Cursor(NamedTuple):
     positions: Sequence[Position]
     time_us: int = 0
     """Where the partitions without a position start. 0 selects their first records."""
+    includes_open: bool = False
+    """They start before the transactions that were open then. TIME has a leading zero."""
 
     def extended(self, topic_id: int, count: int) -> Cursor:
         """Return the cursor for a topic that has grown to this number of partitions."""
         positions = [*self.positions, *[None] * count][:count]
-        return Cursor(topic_id, positions, self.time_us if None in self.positions else 0)
+        time_us = self.time_us if None in self.positions else 0
+        return Cursor(topic_id, positions, time_us, self.includes_open)
 
 
 def format_cursor(cursor: Cursor) -> str:
@@ -37,7 +40,8 @@ def format_cursor(cursor: Cursor) -> str:
     # The position of a single partition always has its clean offset.
     if len(parts) == 1 and parts[0] and "_" not in parts[0]:
         parts[0] += "_0"
-    time = f"{_digits(cursor.time_us)}_" if cursor.time_us > 0 and "" in parts else ""
+    mark = "0" if cursor.includes_open else ""
+    time = f"{mark}{_digits(cursor.time_us)}_" if cursor.time_us > 0 and "" in parts else ""
     return f"c{'-'.join(parts)}-{time}{_digits(cursor.topic_id)}"
 
 
@@ -61,7 +65,7 @@ class PageCursors:
         for slot, position in self.changes[count : index + 1]:
             positions[slot] = position
         self._last = (index + 1, positions)
-        return format_cursor(Cursor(self._before.topic_id, positions, self._before.time_us))
+        return format_cursor(self._before._replace(positions=positions))
 
 
 def parse_cursor(text: str) -> Cursor:
@@ -70,7 +74,8 @@ def parse_cursor(text: str) -> Cursor:
         # A request with the ID 0 would accept any topic.
         if last[-1] != 0 and all(n <= COUNT_MAX for part in (*parts, last) for n in part):
             positions = [(part[0], sum(part[1:])) if part else None for part in parts]
-            return Cursor(last[-1], positions, sum(last[:-1]))
+            time_us, is_marked = sum(last[:-1]), text.rpartition("-")[2].startswith("0")
+            return Cursor(last[-1], positions, time_us, time_us > 0 and is_marked)
     raise ValueError(f'start must be "start", "end" or a whole cursor, not {text[:40]!r}')
 
 

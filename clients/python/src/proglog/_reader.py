@@ -87,6 +87,7 @@ class Read:
         self._stopped: asyncio.Future[None] | None = None
         self._topic_id = 0
         self._time_us = 0
+        self._includes_open = False
         self._positions: list[Position] = [None]
         self._awaited: set[_Feed] = set()
         self._failure: Exception | None = None
@@ -106,8 +107,7 @@ class Read:
     def _prepare_for(self, grown: Layout) -> None:
         """Extend the position of the read by the partitions that were added."""
         if self.is_open:
-            cursor = Cursor(self._topic_id, self._positions, self._time_us)
-            self._start_at(cursor.extended(grown.topic_id, grown.count), self._partition)
+            self._start_at(self._mark().extended(grown.topic_id, grown.count), self._partition)
         elif self._cursor is not None:
             self._cursor = self._cursor.extended(grown.topic_id, grown.count)
         self._failure = None
@@ -168,6 +168,7 @@ class Read:
         last = self._start.get("last_records")
         self._topic_id, self._positions = layout.topic_id, [None] * layout.count
         self._time_us = self._start.get("append_time_unix_us", 0)
+        self._includes_open = last is not None
         if last is not None:
             self._time_us = time.time_ns() // 1_000
         self._feeds = [self._feed(layout, number) for number in range(layout.count)]
@@ -182,6 +183,7 @@ class Read:
         feed = _Feed(0, self._topic, 0, self._start)
         if cursor is not None:
             self._time_us, self._positions = cursor.time_us, list(cursor.positions)
+            self._includes_open = cursor.includes_open
             feed = self._feed(Layout(self._topic, cursor.topic_id), 0)
 
         async def call(name: str) -> ConsumeResponse:
@@ -218,7 +220,7 @@ class Read:
         layout = Layout(self._topic, cursor.topic_id, len(cursor.positions))
         layout.check(only or 0)
         self._topic_id, self._time_us = cursor.topic_id, cursor.time_us
-        self._positions = list(cursor.positions)
+        self._positions, self._includes_open = list(cursor.positions), cursor.includes_open
         numbers = range(layout.count) if only is None else [only]
         self._feeds = [self._feed(layout, number) for number in numbers]
 
@@ -271,7 +273,13 @@ class Read:
         position = self._positions[partition]
         if position is not None:
             return {"offset": position[0]}, position[1]
-        return ({"append_time_unix_us": self._time_us} if self._time_us else {}), 0
+        if not self._time_us:
+            return {}, 0
+        start = {"append_time_unix_us": self._time_us}
+        return {**start, "include_open_transactions": self._includes_open}, 0
+
+    def _mark(self) -> Cursor:
+        return Cursor(self._topic_id, tuple(self._positions), self._time_us, self._includes_open)
 
     async def _first_call(self, request: ConsumeRequest) -> ConsumeResponse:
         is_endless = self.follows and self._transport.waits_for_server
@@ -365,7 +373,7 @@ class Read:
     def _merge(self) -> list[Record]:
         """Take records until a partition that has more of them needs its next page."""
         is_merged = len(self._positions) > 1
-        cursors = PageCursors(Cursor(self._topic_id, tuple(self._positions), self._time_us))
+        cursors = PageCursors(self._mark())
         changes, cursor_at = cursors.changes, cursors.at
         page: list[Record] = []
         ready = [

@@ -61,8 +61,9 @@ function toCursor(text) {
         return cursor;
     throw invalid(text.slice(0, SHOWN_CHARACTERS_MAX), "from", "the whole cursor of a record");
 }
-function resumed({ topicId, timeUs, positions: [position] }) {
-    const start = position === undefined ? startAt(timeUs) : { offset: position.offset };
+function resumed(cursor) {
+    const { topicId, positions: [position], } = cursor;
+    const start = position === undefined ? startAt(cursor) : { offset: position.offset };
     return { topicId, start, cleanOffset: position?.cleanOffset ?? 0 };
 }
 /** Reads one partition, or from the cursor of one. */

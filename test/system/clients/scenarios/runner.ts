@@ -63,6 +63,7 @@ class Run {
   #stale: Awaited<ReturnType<typeof startStaleServer>> | undefined;
   /** The proxies of the step `addresses`. */
   #listed: Proxies | undefined;
+  #commitOpen: (() => Promise<unknown>) | undefined;
   #routedCount = 0;
   #isOver = false;
   /** Why the step that is being repeated has not succeeded yet. */
@@ -169,7 +170,11 @@ class Run {
         await topic.appendAll(step.given.slice(at, at + BATCH_RECORDS_MAX) as readonly AnyRecord[]);
       return;
     }
-    if ("leaveOpen" in step) return await this.#servers.leaveOpen(this.#topic, step.leaveOpen);
+    if ("leaveOpen" in step) {
+      this.#commitOpen = await this.#servers.leaveOpen(this.#topic, step.leaveOpen);
+      return;
+    }
+    if ("commitOpen" in step) return void (await (this.#commitOpen ?? assert.fail())());
     if ("stored" in step) return await this.#checkStored(step.stored);
     if ("storedAtLeast" in step) return await this.#read(step.storedAtLeast);
     if ("admin" in step) {

@@ -96,7 +96,9 @@ export type Step =
   /** Runs a worker with these fields until the group has no lag. The fatal value kills its process, which is then replaced. */
   | { readonly supervise: Fields; readonly fatalValue: string; readonly crashesMax: number }
   /** A Kafka producer appends this record in a transaction that stays open. It needs a single server. */
-  | { readonly leaveOpen: { readonly key: string } }
+  | { readonly leaveOpen: { readonly key: string; readonly value?: string } }
+  /** It commits that transaction. */
+  | { readonly commitOpen: true }
   /** The runner appends these records. */
   | { readonly given: readonly (NewRecord | string)[] }
   /** Waits until the topic has as many records, and compares them in order, or by key if it is partitioned. */

@@ -83,14 +83,25 @@ export class Servers {
     return this.addresses.map((address) => `http://${address}`);
   }
 
-  async leaveOpen(topic: string, record: { readonly key: string }): Promise<void> {
-    const client = await WireClient.connect(this.#first.address);
-    try {
-      await client.authenticate(this.token);
+  /** @returns a function that commits the transaction */
+  leaveOpen(topic: string, record: { readonly key: string }): Promise<() => Promise<unknown>> {
+    return this.#withKafka(async (client) => {
       const producer = await startProducer(client, topic);
       await eventually("the open record", () => producer.copy().produce(topic, [record]), {
         is: "NONE",
       });
+      return () =>
+        this.#withKafka((later) =>
+          eventually("the commit", () => producer.copy(later).end(true), { is: "NONE" }),
+        );
+    });
+  }
+
+  async #withKafka<T>(use: (client: WireClient) => Promise<T>): Promise<T> {
+    const client = await WireClient.connect(this.#first.address);
+    try {
+      await client.authenticate(this.token);
+      return await use(client);
     } finally {
       client.close();
     }

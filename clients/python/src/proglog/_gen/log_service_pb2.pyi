@@ -110,7 +110,7 @@ class OpenProducerResponse(_message.Message):
     def __init__(self, epoch: _Optional[int] = ..., max_in_flight: _Optional[int] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -123,6 +123,7 @@ class ConsumeRequest(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     DIRECTION_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -135,7 +136,8 @@ class ConsumeRequest(_message.Message):
     key: bytes
     direction: _record_pb2.ReadDirection
     clean_offset: int
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ...) -> None: ...
+    include_open_transactions: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition")
@@ -156,7 +158,7 @@ class ConsumeResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class ConsumeStreamRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -168,6 +170,7 @@ class ConsumeStreamRequest(_message.Message):
     KEY_FIELD_NUMBER: _ClassVar[int]
     DIRECTION_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -179,7 +182,8 @@ class ConsumeStreamRequest(_message.Message):
     key: bytes
     direction: _record_pb2.ReadDirection
     clean_offset: int
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ...) -> None: ...
+    include_open_transactions: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ...) -> None: ...
 
 class ConsumeStreamResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition")

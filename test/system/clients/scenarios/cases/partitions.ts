@@ -55,17 +55,19 @@ export const PARTITIONS: readonly Scenario[] = [
   },
   {
     name: "a follower from the end misses nothing of a partition that responds late",
-    topic: { partitions: COUNT },
+    topic: { partitions: COUNT, partitioning: "client" },
     steps: [
+      { leaveOpen: { key: "a", value: "open" } },
       { request: "hold" },
       { op: "read", from: "end", follow: true, start: "tail" },
       { request: "await" },
       { op: "connect", client: "writer" },
       { op: "append", client: "writer", record: { value: "meanwhile" }, partition: 0 },
+      { commitOpen: true },
       // Longer than a reader waits for one partition.
       { pauseMs: 4_000 },
       { request: "release" },
-      { receive: "tail", values: ["meanwhile"] },
+      { receive: "tail", values: ["open", "meanwhile"] },
     ],
   },
   {
@@ -201,11 +203,20 @@ export const PARTITIONS: readonly Scenario[] = [
       ok: { partition },
     })),
   },
+  {
+    name: "one appendAll of records without a key keeps its order if no group has a limit",
+    topic: { partitions: COUNT },
+    group: {},
+    steps: [
+      { op: "appendAll", records: SIX },
+      { op: "read", values: ["r0", "r1", "r2", "r3", "r4", "r5"] },
+    ],
+  },
   ...["appendAll", "appendEach"].map(
     (op): Scenario => ({
       name: `one ${op} of records without a key reaches every partition`,
       topic: { partitions: COUNT },
-      group: {},
+      group: { maxConcurrency: COUNT },
       steps: [
         { op, records: numbered("job", 30) },
         ...[0, 1, 2].map((partition) => ({

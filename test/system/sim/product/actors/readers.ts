@@ -280,13 +280,9 @@ async function follow(world: ActorContext, log: Log, name: string): Promise<void
   });
 }
 
-/**
- * A read from the end of a partition that is being restored begins at its restored end, which is not known yet. If one of
- * several partitions is unavailable, the read begins there by time, and so after the records of an open transaction.
- */
-function endBoundOf({ isRestoring, now, siblings }: TopicHistory): number {
-  if (isRestoring) return Number.POSITIVE_INFINITY;
-  return siblings.length > 1 ? now.logEndOffset : now.nextOffset;
+/** A read from the end of a partition that is being restored begins at its restored end, which is not known yet. */
+function endBoundOf({ isRestoring, now }: TopicHistory): number {
+  return isRestoring ? Number.POSITIVE_INFINITY : now.nextOffset;
 }
 
 /** Moves a follower's position behind a record. @returns why the record cannot be the next one of this topic */
