@@ -59,7 +59,9 @@ export class Sender {
       : this.#sendHttp2(address, credential, sent, isEnough));
     const { body, headers, trailers } = received;
     const [outcome, metadata] = outcomeOf(request, received);
-    return { outcome, body, text: JSON.stringify([headers, trailers, metadata]) + body };
+    // This list of header names is the same in every response.
+    const { "access-control-expose-headers": _, ...own } = headers;
+    return { outcome, body, text: JSON.stringify([own, trailers, metadata]) + body };
   }
 
   session(
