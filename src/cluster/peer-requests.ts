@@ -206,6 +206,7 @@ export class PeerRequestHandler implements PeerHost {
     let isWhole = false;
     const stored = replica.machine.copies.serve(request, replica.machine.stored(request));
     try {
+      if (request.snapshotIndex !== undefined) await this.#health.checkSource(replica);
       for await (const piece of this.#node.hasLevel(LEVELS.sparseCopy)
         ? stored
         : expandRuns(stored)) {

@@ -43,16 +43,14 @@ export class Fingerprints {
 
   /** Call it before the entry at `index` changes the state. */
   beforeEntry(index: number): void {
-    const previous = index - 1;
-    const fingerprint = this.#at(previous);
-    this.#first ??= fingerprint;
-    this.#byZeroBits[32 - Math.clz32(~previous & (previous - 1))] = fingerprint;
+    this.#first ??= this.#at(index - 1);
   }
 
   afterEntry(index: number, outcomes: readonly CommandOutcome[]): void {
     let hash = index | 0;
     for (const outcome of outcomes) hash = mixOutcome(hash, outcome);
     this.#outcomeSum = (this.#outcomeSum + hash) >>> 0;
+    this.#byZeroBits[32 - Math.clz32(~index & (index - 1))] = this.#at(index);
   }
 
   /** A snapshot has replaced the state. */

@@ -42,6 +42,19 @@ for (const seed of seedsFromEnv(3)) {
   });
 }
 
+test("deliveries of other records are different outcomes", () => {
+  const [left = [], right = []] = [3, 4].map((offset) => {
+    const replica = replicaAt(1, 1);
+    const held = { deliveryId: 1, offsets: [2, offset], attempts: [1, 1] };
+    replica.beforeEntry(2);
+    replica.afterEntry(2, [
+      { kind: "delivered", delivered: [{ ...held, leaseEndMs: 0, fencingToken: 0 }] },
+    ]);
+    return replica.share(2);
+  });
+  assert.equal(compareFingerprints(left, right)?.isSame, false);
+});
+
 test("replicas without a common entry are not compared", () => {
   const [early, late] = [replicaAt(1, 10).share(10), replicaAt(20, 30).share(30)];
   assert.equal(compareFingerprints(early, late), undefined);

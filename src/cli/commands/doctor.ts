@@ -266,7 +266,7 @@ const ANSWER_MS = 5_000;
 const TIME_HEADER = "proglog-time-ms";
 
 const RECOVER =
-  "Do not delete the directory before you have recovered its records. See Recover records that the cluster lost, in docs/operations/dead-server.md.";
+  "Do not delete the directory before you have reviewed its records. In docs/operations/dead-server.md, see Replicas that differ if it differed from the majority, and otherwise Recover records that the cluster lost.";
 
 const START = "Start the servers that are down. To list them, run proglog cluster servers.";
 

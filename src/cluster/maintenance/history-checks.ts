@@ -10,7 +10,7 @@ import type { LocalNode } from "../local-node.ts";
 import { peerHistory } from "../replicas/peer-history.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { callReplicas } from "./replica-calls.ts";
-import { type Difference, type OtherReplica, otherReplicasOf, Verdicts } from "./verdicts.ts";
+import { type Difference, type OtherReplica, otherReplicasOf, type Verdicts } from "./verdicts.ts";
 
 /** One round checks so many replicas, and so many of them at the same time. */
 const ROUND_MAX = 100;
@@ -31,15 +31,15 @@ interface Check {
  * works with servers of older versions.
  */
 export class HistoryChecks {
-  readonly verdicts: Verdicts;
+  readonly #verdicts: Verdicts;
   readonly #node: LocalNode;
   /** By topic: the term in which the replica here follows a leader. */
   readonly #followed = new Map<number, number>();
   readonly #checks = new Map<number, Check>();
 
-  constructor(node: LocalNode) {
+  constructor(node: LocalNode, verdicts: Verdicts) {
     this.#node = node;
-    this.verdicts = new Verdicts(node);
+    this.#verdicts = verdicts;
   }
 
   /** Must be called when a partition's leader changes, before the entries of the new one are applied. */
@@ -71,7 +71,6 @@ export class HistoryChecks {
   async run(signal: AbortSignal): Promise<void> {
     const { clock, replicas, logger } = this.#node;
     const nowMs = clock.monotonicMs();
-    this.verdicts.prune();
     const due = [...this.#checks].filter(
       ([id, { dueMs, differentOffset }]) =>
         dueMs <= nowMs && (this.#followed.has(id) || differentOffset !== undefined),
@@ -150,7 +149,12 @@ export class HistoryChecks {
       }),
     );
     await Promise.all(comparisons);
-    const outvoted = await this.verdicts.decide(replica, { differences, sameIds, absentIds });
+    const outvoted = await this.#verdicts.decide(replica, {
+      subject: "records",
+      differences,
+      sameIds,
+      absentIds,
+    });
     // A leader follows nobody, so it has no other reason to compare this record.
     for (const { nodeId, replicaId } of outvoted.map(({ other }) => other)) {
       const request = { partitionId: entry.id, replicaId, offset };

@@ -2,7 +2,7 @@ import { compareFingerprints, type Fingerprint } from "../../topics/fingerprints
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { callReplicas } from "./replica-calls.ts";
-import { type Difference, type OtherReplica, otherReplicasOf, Verdicts } from "./verdicts.ts";
+import { type Difference, type OtherReplica, otherReplicasOf, type Verdicts } from "./verdicts.ts";
 
 /** The fingerprints of so many partitions are in one response, and in memory together. */
 const BATCH_MAX = 250;
@@ -20,14 +20,14 @@ type Answers = Map<number, readonly Fingerprint[] | undefined>;
  * an entry since their last comparison cost anything.
  */
 export class OutcomeChecks {
-  readonly verdicts: Verdicts;
+  readonly #verdicts: Verdicts;
   readonly #node: LocalNode;
   /** By the ID of the other replica: the last entry at which it agreed with the one here. */
   readonly #agreed = new WeakMap<LocalReplica, Map<number, number>>();
 
-  constructor(node: LocalNode) {
+  constructor(node: LocalNode, verdicts: Verdicts) {
     this.#node = node;
-    this.verdicts = new Verdicts(node);
+    this.#verdicts = verdicts;
   }
 
   /** See `REPLICA_CALLS.fingerprints`. */
@@ -38,13 +38,18 @@ export class OutcomeChecks {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    this.verdicts.prune();
-    const due = this.#node.replicas.list().flatMap((replica) => this.#questionOf(replica) ?? []);
+    this.#verdicts.prune();
+    await this.compare(this.#node.replicas.list(), signal);
+  }
+
+  /** Compares those of the replicas that have changed since they last agreed with all others. */
+  async compare(replicas: readonly LocalReplica[], signal?: AbortSignal): Promise<void> {
+    const due = replicas.flatMap((replica) => this.#questionOf(replica) ?? []);
     const silentNodes = new Set<string>();
-    for (let at = 0; at < due.length && !signal.aborted; at += BATCH_MAX) {
+    for (let at = 0; at < due.length && !signal?.aborted; at += BATCH_MAX) {
       const batch = due.slice(at, at + BATCH_MAX);
       const answers = await this.#ask(batch, silentNodes, signal);
-      await Promise.all(batch.map((question) => this.#compare(question, answers)));
+      await Promise.all(batch.map((question) => this.#judge(question, answers)));
     }
   }
 
@@ -63,7 +68,7 @@ export class OutcomeChecks {
   async #ask(
     batch: readonly Question[],
     silentNodes: Set<string>,
-    signal: AbortSignal,
+    signal: AbortSignal | undefined,
   ): Promise<Answers> {
     const { peers, errors } = this.#node;
     const wanted = batch.flatMap(({ replica, others }) =>
@@ -82,12 +87,13 @@ export class OutcomeChecks {
     return answers;
   }
 
-  async #compare({ replica, others }: Question, answers: Answers): Promise<void> {
+  async #judge({ replica, others }: Question, answers: Answers): Promise<void> {
     const own = this.share(replica.entry.id, replica.entry.replicaId);
     if (own === undefined || replica.checkpointer.isStopped) return;
     const agreed = new Map<number, number>();
     const differences: Difference[] = [];
     const absentIds: number[] = [];
+    let differentIndex = 0;
     for (const other of others) {
       const theirs = answers.get(other.replicaId);
       if (theirs === undefined && answers.has(other.replicaId)) absentIds.push(other.replicaId);
@@ -102,10 +108,12 @@ export class OutcomeChecks {
         const between = compareFingerprints(theirs, answers.get(replicaId) ?? []);
         return between?.isSame === true && between.index >= index;
       };
+      differentIndex = Math.max(differentIndex, index);
       const what = `has other outcomes up to entry ${index}`;
       differences.push({ other, what, agreedOffset, agreesWith });
     }
     this.#agreed.set(replica, agreed);
-    await this.verdicts.decide(replica, { differences, sameIds: [...agreed.keys()], absentIds });
+    const sameIds = [...agreed].flatMap(([id, index]) => (index >= differentIndex ? id : []));
+    await this.#verdicts.decide(replica, { subject: "outcomes", differences, sameIds, absentIds });
   }
 }

@@ -33,11 +33,14 @@ export const REPLICA_PROTOCOL = new PeerProtocol(REPLICA_CALLS);
 /** @throws as `PeerCalls.callReplicas` */
 export function callReplicas<K extends keyof ReplicaCalls>(
   peers: PeerCalls,
-  { nodeId, signal }: { readonly nodeId: string; readonly signal: AbortSignal },
+  { nodeId, signal }: { readonly nodeId: string; readonly signal: AbortSignal | undefined },
   kind: K,
   request: RequestIn<ReplicaCalls, K>,
 ): Promise<ResponseIn<ReplicaCalls, K>> {
   return REPLICA_PROTOCOL.call(kind, request, (encoded) =>
-    peers.callReplicas(nodeId, joinTag(encoded), { timeoutMs: ANSWER_MS, signal }),
+    peers.callReplicas(nodeId, joinTag(encoded), {
+      timeoutMs: ANSWER_MS,
+      ...(signal && { signal }),
+    }),
   );
 }

@@ -3,14 +3,15 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import type { CoreStatus } from "../../raft/core.ts";
 import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
-import { type Behind, type Disagreement, TOPIC_IDS_MAX } from "../cluster-view.ts";
+import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import { splitTag } from "../peers/protocol.ts";
-import type { DamagedReplica } from "../replicas/reconciler.ts";
+import type { DamagedReplica, LocalReplica } from "../replicas/reconciler.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
 import { OutcomeChecks } from "./outcome-checks.ts";
 import { REPLICA_PROTOCOL, type ReplicaHandlers } from "./replica-calls.ts";
+import { Verdicts } from "./verdicts.ts";
 
 /** Topics that one look takes, in turn: each costs a system call. */
 const TOPICS_AT_ONCE = 100;
@@ -29,6 +30,7 @@ const FIRST_WAITING_MS = 15_000;
  * that a power cut took. The control loop calls each method again and again.
  */
 export class ReplicaHealth {
+  readonly verdicts: Verdicts;
   readonly histories: HistoryChecks;
   readonly outcomes: OutcomeChecks;
   readonly catalogue: CatalogueCheck;
@@ -53,15 +55,23 @@ export class ReplicaHealth {
   constructor(node: LocalNode) {
     this.#node = node;
     this.catalogue = new CatalogueCheck(node);
-    this.histories = new HistoryChecks(node);
-    this.outcomes = new OutcomeChecks(node);
+    this.verdicts = new Verdicts(node);
+    this.histories = new HistoryChecks(node, this.verdicts);
+    this.outcomes = new OutcomeChecks(node, this.verdicts);
     this.#waitingDueMs = node.clock.monotonicMs() + FIRST_WAITING_MS;
   }
 
-  /** The topics whose replica here differs from another one that is still in service. */
-  get disagreements(): readonly Disagreement[] {
-    const all = [...this.histories.verdicts.disagreements, ...this.outcomes.verdicts.disagreements];
-    return [...new Map(all.map((one) => [one.topic, one])).values()];
+  /**
+   * Call it before another replica copies this one. The copy would agree with its source, and so turn a wrong outcome into
+   * that of a majority.
+   * @throws NO_QUORUM if the replica differs from another one, and no majority agrees with it
+   */
+  async checkSource(replica: LocalReplica): Promise<void> {
+    const { entry, checkpointer } = replica;
+    await this.outcomes.compare([replica]);
+    if (!this.verdicts.isInDoubt(replica) && !checkpointer.isStopped) return;
+    const message = `Cannot copy topic "${entry.name}": its replicas differ, and no majority agrees with the one on this server`;
+    throw new ProglogError("NO_QUORUM", message, { metadata: { topicId: entry.id } });
   }
 
   /** See `PeerHost.callReplicas`. */
@@ -191,6 +201,8 @@ export class ReplicaHealth {
     this.unserved.delete(partitionId);
     const isWanted = entry.replicas.some((place) => place.replicaId === replicaId);
     if (!isCorrupt || !isWanted || entry.leaving.length > 0) return;
+    // A server that errs again and again would fill its disk with kept copies.
+    if (this.#node.replicas.diverged.countOutvoted(partitionId) > 1) return;
     const { placementVersion, name } = entry;
     this.#node.logger.warn("Replacing a corrupt replica with a new copy from the other replicas", {
       topic: name,

@@ -28,16 +28,21 @@ export interface Difference extends Pick<Contradictor, "differentOffset"> {
 
 /** What one comparison has found. Nothing is known about the replicas that it does not name. */
 export interface Findings {
+  /** Either kind of comparison may find replicas the same that differ in the other. */
+  readonly subject: "records" | "outcomes";
   readonly differences: readonly Difference[];
+  /** The replicas that agree with the one here in all points in which others differ. */
   readonly sameIds: readonly number[];
   /** The replicas that are not in service. */
   readonly absentIds: readonly number[];
 }
 
 interface OpenCase {
-  readonly replica: LocalReplica;
+  readonly subject: Findings["subject"];
   readonly others: readonly OtherReplica[];
   readonly hasMajority: boolean;
+  /** The members when the difference was found. A later one is a copy, and so no independent witness. */
+  readonly witnessIds: ReadonlySet<number>;
 }
 
 /** The other voters and learners of a partition whose servers are known. */
@@ -54,62 +59,73 @@ export function otherReplicasOf({ directory }: LocalNode, { entry, raft }: Local
  */
 export class Verdicts {
   readonly #node: LocalNode;
-  /** By partition ID. */
-  readonly #cases = new Map<number, OpenCase>();
+  /** At most one of each subject. */
+  readonly #cases = new Map<LocalReplica, readonly OpenCase[]>();
 
   constructor(node: LocalNode) {
     this.#node = node;
   }
 
+  /** One for each replica here that differs from another one which is still in service. */
   get disagreements(): Disagreement[] {
-    return [...this.#cases.values()].flatMap((one) => {
-      const nodeIds = this.#remaining(one).map(({ nodeId }) => nodeId);
-      const { replica, hasMajority } = one;
-      return nodeIds.length === 0 ? [] : [{ topic: replica.entry.name, nodeIds, hasMajority }];
+    return [...this.#cases.keys()].flatMap((replica) => {
+      const [first] = this.#casesOf(replica);
+      if (first === undefined) return [];
+      const nodeIds = first.others.map(({ nodeId }) => nodeId);
+      return { topic: replica.entry.name, nodeIds, hasMajority: first.hasMajority };
     });
+  }
+
+  /** Whether the replica differs from another one, and no majority is known to agree with it. */
+  isInDoubt(replica: LocalReplica): boolean {
+    return this.#casesOf(replica).some(({ hasMajority }) => !hasMajority);
   }
 
   /** @returns the replicas that differ from a majority which includes the one here */
   async decide(replica: LocalReplica, findings: Findings): Promise<readonly Difference[]> {
     const { entry, raft } = replica;
-    const { differences, sameIds, absentIds } = findings;
-    const winner = await majorityAmong(replica, differences);
+    const { subject, differences, sameIds, absentIds } = findings;
+    const witnessIds = this.#casesOf(replica)[0]?.witnessIds ?? membersOf(raft.conf);
+    const opponents = differences.filter(({ other }) => witnessIds.has(other.replicaId));
+    const winner = await majorityAmong(replica, opponents);
     if (winner !== undefined) {
-      this.#cases.delete(entry.id);
       await this.#giveUp(replica, winner);
       return [];
     }
-    const known = this.#cases.get(entry.id);
-    const found = differences.map(({ other }) => other);
-    const answered = [...sameIds, ...absentIds, ...found.map(({ replicaId }) => replicaId)];
-    const silent = (known ? this.#remaining(known) : []).filter(
-      ({ replicaId }) => !answered.includes(replicaId),
-    );
-    const others = [...found, ...silent];
+    const known = this.#casesOf(replica);
+    const differing = differences.map(({ other }) => other);
+    const answered = [...sameIds, ...absentIds, ...differing.map(({ replicaId }) => replicaId)];
+    const earlier = known.find((one) => one.subject === subject)?.others ?? [];
+    const others = [...differing, ...earlier.filter((one) => !answered.includes(one.replicaId))];
     const hasMajority = isMajority(
       raft.conf,
       (voter) => voter === entry.replicaId || sameIds.includes(voter),
     );
-    if (others.length === 0) this.#cases.delete(entry.id);
-    else this.#cases.set(entry.id, { replica, others, hasMajority });
-    if (known === undefined && others.length > 0) {
+    const cases = known.filter((one) => one.subject !== subject);
+    if (others.length > 0) cases.push({ subject, others, hasMajority, witnessIds });
+    if (cases.length === 0) this.#cases.delete(replica);
+    else this.#cases.set(replica, cases);
+    if (known.length === 0 && others.length > 0) {
       const servers = others.map(({ nodeId }) => nodeId).join(", ");
-      const fields = { topic: entry.name, servers, hasMajority };
-      this.#node.logger.error(REPLICAS_DIFFER, fields);
+      this.#node.logger.error(REPLICAS_DIFFER, { topic: entry.name, servers, hasMajority });
     }
     return hasMajority ? differences : [];
   }
 
-  /** Forgets the partitions whose replica here has been closed. */
+  /** Forgets the replicas that have been closed, and the differences from those that have left. */
   prune(): void {
-    for (const [partitionId, { replica }] of this.#cases)
-      if (replica.checkpointer.isStopped) this.#cases.delete(partitionId);
+    for (const replica of this.#cases.keys())
+      if (this.#casesOf(replica).length === 0) this.#cases.delete(replica);
   }
 
-  #remaining({ replica, others }: OpenCase): readonly OtherReplica[] {
-    if (replica.checkpointer.isStopped) return [];
+  #casesOf(replica: LocalReplica): OpenCase[] {
+    const cases = this.#cases.get(replica);
+    if (cases === undefined || replica.checkpointer.isStopped) return [];
     const members = membersOf(replica.raft.conf);
-    return others.filter(({ replicaId }) => members.has(replicaId));
+    return cases.flatMap((one) => {
+      const others = one.others.filter(({ replicaId }) => members.has(replicaId));
+      return others.length === 0 ? [] : { ...one, others };
+    });
   }
 
   /** Without a checkpoint, the kept files would show a replay of the journal instead of what the replica has served. */

@@ -86,6 +86,11 @@ export class DivergedReplicas {
     return [...Array.from(this.#pending.values(), (one) => one.divergence), ...this.#kept];
   }
 
+  /** The replicas of that topic that a majority has outvoted, and that the operator has not removed. */
+  countOutvoted(partitionId: number): number {
+    return this.all.filter((one) => one.partitionId === partitionId && one.leader?.outvoted).length;
+  }
+
   /**
    * At a start, before any replica is opened.
    * @returns the replicas that must not be opened
@@ -194,7 +199,8 @@ export class DivergedReplicas {
     this.#kept.add({ ...pending.divergence, dir: keptDir, keptReplicaId: pending.replicaId });
     await syncFolder(fs, TOPICS_DIR);
     const { firstOffset, nextOffset } = lost;
-    const fields = { topic: topic.name, firstOffset, lastOffset: nextOffset - 1, dir: keptDir };
+    const range = firstOffset < nextOffset && { firstOffset, lastOffset: nextOffset - 1 };
+    const fields = { topic: topic.name, ...range, dir: keptDir };
     if (leader?.outvoted) logger.error("Kept the files of a replica that differed", fields);
     else logger.error("Kept records that the other servers have lost", fields);
   }

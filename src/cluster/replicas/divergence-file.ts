@@ -43,6 +43,7 @@ export interface Divergence extends DivergenceFile {
 }
 
 const RUNBOOK = "docs/operations/dead-server.md";
+export const DIFFERENCE_RUNBOOK = `${RUNBOOK}#replicas-that-differ`;
 
 /** Directories that are examined at the same time. */
 const AT_ONCE = 64;
@@ -88,9 +89,9 @@ export function describeDivergence(divergence: Divergence): string {
   if (!leader?.outvoted) return `${what}: ${range}. They are in ${dir}: see ${RUNBOOK}`;
   const effect =
     lost.firstOffset < lost.nextOffset
-      ? `It may have acknowledged or served ${range} wrongly`
+      ? `It may have acknowledged or served ${range} wrongly, and consumers may have skipped records there`
       : "None of its records is wrong, but it may have refused or delivered records wrongly";
-  return `${what}. ${effect}. Its files are in ${dir}: see ${RUNBOOK}`;
+  return `${what}. ${effect}. Its files are in ${dir}: see ${DIFFERENCE_RUNBOOK}`;
 }
 
 /** The error with which a server ends, and refuses to start, when its replica of the catalogue has diverged. */

@@ -13,6 +13,7 @@ import type {
   ServerReport,
   SlowDisk,
 } from "../cluster-view.ts";
+import { DIFFERENCE_RUNBOOK } from "../replicas/divergence-file.ts";
 import type { Quarantine } from "./quarantines.ts";
 
 export const EXPIRES_SOON_MS = 14 * DAY_MS;
@@ -250,7 +251,7 @@ function describeDisagreements(
     }
     const nodeIds = new Set(ofTopic.flatMap(({ reporter, nodeIds }) => [reporter, ...nodeIds]));
     const servers = [...nodeIds].sort().map(nameOf).join(" and ");
-    const message = `The replicas of topic "${topic}" on ${servers} differ, and no majority decides between them: see docs/operations/dead-server.md`;
+    const message = `The replicas of topic "${topic}" on ${servers} differ, and no majority decides between them: see ${DIFFERENCE_RUNBOOK}`;
     return { nodeId: "", message };
   });
 }

@@ -95,7 +95,7 @@ export class Survey {
 
   /** The number of replicas here that differ from another one that is still in service. */
   get disagreementCount(): number {
-    return this.#health.disagreements.length;
+    return this.#health.verdicts.disagreements.length;
   }
 
   async report(): Promise<ServerReport> {
@@ -120,7 +120,7 @@ export class Survey {
       .filter(({ isCorrupt }) => !isCorrupt)
       .map(({ partitionId }) => ({ id: partitionId }));
     const diverged = this.#diverged();
-    const disagreements = this.#health.disagreements.slice(0, DIVERGED_MAX);
+    const disagreements = this.#health.verdicts.disagreements.slice(0, DIVERGED_MAX);
     const tolerance = this.tolerance();
     const catalogue = this.#health.catalogue.fingerprint;
     return {

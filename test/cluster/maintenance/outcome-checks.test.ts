@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { ReplicaHealth } from "../../../src/cluster/maintenance/replica-health.ts";
 import { nodeMetrics } from "../../../src/cluster/status/metrics.ts";
 import type { AppendCommand } from "../../../src/topics/batches.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -59,6 +60,14 @@ async function acceptWrongly(cluster: Several, name: string): Promise<void> {
   await appendAt(cluster, 0, "wrong");
 }
 
+/** A replica that is behind needs a snapshot from that server afterwards. */
+async function dropEntries(cluster: Several, name: string): Promise<void> {
+  const { journal, replicas } = cluster.node(name).work;
+  const { checkpointer, raft } = replicas.find("t");
+  await cluster.run(checkpointer.checkpoint());
+  journal.setCheckpoint(raft.replicaId, raft.appliedIndex, raft.appliedTerm);
+}
+
 async function problemsOf(cluster: Several, kind: string) {
   await cluster.clock.advance(600);
   const [{ node } = assert.fail()] = cluster.running();
@@ -102,6 +111,8 @@ for (const role of ["leader", "follower"] as const) {
       const { cluster, [role]: name } = await start(t);
       await acceptWrongly(cluster, name);
       await cluster.append("t", "r2", "r3");
+      await cluster.until(() => setAside(cluster).length > 0);
+      assert.notEqual(cluster.leader("t"), undefined, "the topic has to wait for an election");
       const report = /acknowledged or served offsets 2 to 4 wrongly/;
       await expectOutvoted(cluster, name, report, ["r0", "r1", "r2", "r3"]);
     },
@@ -184,10 +195,7 @@ test("a follower that gets a snapshot from a wrong leader asks the majority", SL
   await cluster.clock.advance(500);
   cluster.network.partition([NAMES.filter((name) => name !== follower), [follower]]);
   await cluster.append("t", "r3");
-  const { journal, replicas } = cluster.node(leader).work;
-  const { checkpointer, raft } = replicas.find("t");
-  await cluster.run(checkpointer.checkpoint());
-  journal.setCheckpoint(raft.replicaId, raft.appliedIndex, raft.appliedTerm);
+  await dropEntries(cluster, leader);
   cluster.network.heal();
   await expectOutvoted(cluster, leader, /offsets 2 to 4 wrongly/, ["r0", "r1", "r2", "r3"]);
   assert.match(cluster.server(follower).lines.join("\n"), /before a majority decides/);
@@ -206,6 +214,89 @@ test("without a majority, the difference is reported and nothing is set aside", 
   assert.equal(metrics.find(({ name }) => name === "proglog_disagreeing_replicas")?.value, 1);
   await cluster.start(third);
   await expectOutvoted(cluster, follower, /offsets 2 to 3 wrongly/, ["r0", "r1", "r2"]);
+});
+
+test(
+  "a copy does not decide between two replicas, but applying their entries does",
+  SLOW,
+  async (t) => {
+    const { cluster, leader, follower, third } = await start(t);
+    cluster.kill(third);
+    await acceptWrongly(cluster, leader);
+    await dropEntries(cluster, leader);
+    await cluster.start(third);
+    await cluster.clock.advance(2 * ROUND_MS);
+    assert.match(cluster.server(third).lines.join("\n"), /no majority agrees with the one on this/);
+    assert.deepEqual(setAside(cluster), []);
+    await pinLeader(cluster, follower);
+    await cluster.until(() => setAside(cluster).length > 0);
+    assert.deepEqual(setAside(cluster), [leader]);
+  },
+);
+
+test("a new replica is not copied from a leader that has just erred", SLOW, async (t) => {
+  const { cluster, leader, third } = await start(t);
+  await cluster.start("d");
+  await acceptWrongly(cluster, leader);
+  const [sourceNodeId, targetNodeId] = [cluster.server(third).id, cluster.server("d").id];
+  const { node } = await cluster.leads("_cluster");
+  await cluster.run(node.cluster.moveReplica({ topic: "t", sourceNodeId, targetNodeId }, {}));
+  await cluster.clock.advance(3 * ROUND_MS);
+  assert.deepEqual(setAside(cluster), [leader]);
+  assert.deepEqual(await cluster.run(readAll(cluster.node("d"), "t")), ["r0", "r1"]);
+});
+
+test("a copy that an older version has served does not outvote a replica", SLOW, async (t) => {
+  const { cluster, leader, follower, third } = await start(t);
+  withoutFingerprints(t, cluster);
+  t.mock.method(ReplicaHealth.prototype, "checkSource", async () => {});
+  await acceptWrongly(cluster, follower);
+  await cluster.append("t", "r2");
+  await pinLeader(cluster, follower);
+  cluster.node(third).work.replicas.giveUp(cluster.topicId("t"), "it differs from its leader");
+  await cluster.clock.advance(3 * ROUND_MS);
+  assert.deepEqual(await cluster.run(readAll(cluster.node(third), "t")), [
+    "r0",
+    "r1",
+    "wrong",
+    "r2",
+  ]);
+  t.mock.restoreAll();
+  await cluster.clock.advance(2 * ROUND_MS);
+  assert.deepEqual(setAside(cluster), []);
+  assert.deepEqual(await cluster.run(readAll(cluster.node(leader), "t")), ["r0", "r1", "r2"]);
+  assert.notDeepEqual(await problemsOf(cluster, "replicasDiffer"), []);
+});
+
+test(
+  "a server that errs twice gets no third replica until a directory is removed",
+  SLOW,
+  async (t) => {
+    const { cluster, follower } = await start(t);
+    const { diverged } = cluster.node(follower).work.replicas;
+    for (const count of [1, 2]) {
+      await cluster.until(() => cluster.serves(follower, "t") && cluster.isReplicated("t"));
+      await cluster.clock.advance(1_000);
+      await acceptWrongly(cluster, follower);
+      await cluster.until(() => diverged.all.length === count);
+    }
+    await cluster.clock.advance(2 * ROUND_MS);
+    assert.equal(cluster.serves(follower, "t"), false);
+    await cluster.run(cluster.server(follower).fs.removeDir(diverged.all[0]?.dir ?? ""));
+    await cluster.until(() => cluster.serves(follower, "t") && cluster.isReplicated("t"));
+  },
+);
+
+test("a replica that has installed a snapshot raises no alarm", SLOW, async (t) => {
+  const { cluster, leader, follower } = await start(t);
+  await cluster.clock.advance(ROUND_MS);
+  cluster.network.partition([NAMES.filter((name) => name !== follower), [follower]]);
+  await cluster.append("t", "r2");
+  await dropEntries(cluster, leader);
+  cluster.network.heal();
+  await cluster.clock.advance(2 * ROUND_MS);
+  assert.match(cluster.server(follower).lines.join("\n"), /installing a snapshot {"topic":"t"/);
+  assert.deepEqual([setAside(cluster), await problemsOf(cluster, "replicasDiffer")], [[], []]);
 });
 
 test("three replicas that all differ are all kept in service", SLOW, async (t) => {
