@@ -84,8 +84,6 @@ export interface NodeSettings {
   readonly topicInFlightBytesMax: number;
   /** Bytes of entries of all topics that are held in memory until they are applied. Others are read from the journal. */
   readonly unappliedBytesMax: number;
-  /** Replaces other defaults of Raft. Only tests and simulations set it. */
-  readonly raftLimits?: Partial<RaftLimits>;
   /** Segments of all topics whose files are open at a time. */
   readonly openSegmentsMax: number;
   /** The interval at which topics take turns to write small batches to their files, and the memory in which these wait. */
@@ -111,6 +109,17 @@ export interface NodeSettings {
   /** Bytes and calls that wait because of these two; beyond them calls are refused (RATE_LIMITED). */
   readonly waitingBytesMax: number;
   readonly waitingCountMax: number;
+
+  // Only tests and simulations set the following, to reach code that otherwise needs megabytes or minutes.
+  readonly raftLimits?: Partial<RaftLimits>;
+  /** See `LogOptions.pieceBytesMax`. */
+  readonly pieceBytesMax?: number;
+  /** The size from which an open segment is split after most of its records were trimmed. */
+  readonly splitBytesMin?: number;
+  /** The records that the smallest key file covers. */
+  readonly keyFileRecords?: number;
+  /** Between two comparisons of the outcomes of replicas. */
+  readonly comparisonIntervalMs?: number;
 }
 
 export const DEFAULT_NODE_SETTINGS: NodeSettings = {

@@ -45,6 +45,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const cleanup = every(node.settings.retentionIntervalMs);
   // Slightly later, so that a compaction can begin in the round that has planned it.
   const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
+  const comparison = every(node.settings.comparisonIntervalMs ?? 10_000);
   const withProducers = () => node.replicaIndex.using("kafkaProducers");
   return {
     fromRecovery: [
@@ -79,7 +80,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       ),
       task("check replicas that are behind", every(5_000), () => health.checkProgress()),
       task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
-      task("compare the outcomes of replicas", every(10_000), () => health.outcomes.run(signal)),
+      task("compare the outcomes of replicas", comparison, () => health.outcomes.run(signal)),
       task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),
       task("check diverged replicas", every(1_000), () => health.checkDiverged()),
       task("sample the load", { everyMs: 2_000, bugScope: "attempt" }, () => survey.sampleLoad()),

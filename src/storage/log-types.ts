@@ -24,6 +24,8 @@ export interface LogOptions extends SegmentLimits {
   readonly clock: Clock;
   /** Appended bytes that may wait for their write; default 16 MiB. Above it `hasRoom()` is false. */
   readonly pendingBytesMax?: number | undefined;
+  /** Replaces the sizes of the pieces in which copies, compactions and repairs read the log. */
+  readonly pieceBytesMax?: number | undefined;
   /** Shared by the logs of a server. Without it, batches are written at the end of the turn in which they are appended. */
   readonly writeBuffer?: WriteBuffer | undefined;
   /**

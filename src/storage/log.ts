@@ -58,6 +58,8 @@ export class Log {
   compacted: CompactedExtent | undefined;
   /** First offset that was repaired from a peer since the owner has set this. */
   repairedFrom = Number.POSITIVE_INFINITY;
+  /** See `LogOptions.pieceBytesMax`. */
+  readonly pieceBytesMax: number | undefined;
   readonly #home: SegmentHome;
   readonly #segments: SegmentList;
   readonly #writer: LogWriter;
@@ -74,6 +76,7 @@ export class Log {
   private constructor(options: LogOptions, loaded: LoadedLog, isReadOnly = false) {
     const { check } = options;
     this.#home = options;
+    this.pieceBytesMax = options.pieceBytesMax;
     this.recovery = loaded.recovery;
     this.#isReadOnly = isReadOnly;
     this.#segments = new SegmentList(
@@ -371,7 +374,7 @@ export class Log {
   async *stored({
     firstOffset,
     endOffset,
-    bytesMax = MIB,
+    bytesMax = this.pieceBytesMax ?? MIB,
   }: {
     readonly firstOffset: number;
     readonly endOffset: number;

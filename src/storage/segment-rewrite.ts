@@ -48,12 +48,13 @@ async function writeAnew(
   old: readonly Segment[],
   made: Segment,
   rewriting: Rewriting,
+  pieceBytes = PIECE_BYTES,
 ): Promise<void> {
   const writer = new SparseWriter(made);
   const { isRemoved, pace } = rewriting;
   for (const segment of old) {
     while (writer.nextOffset < segment.nextOffset) {
-      const stored = await segment.readStored(toOffset(writer.nextOffset), PIECE_BYTES);
+      const stored = await segment.readStored(toOffset(writer.nextOffset), pieceBytes);
       await writer.write(stored, { isRemoved, pace, end: segment.nextOffset });
     }
   }
@@ -66,13 +67,18 @@ async function writeAnew(
  *
  * @returns the first offset that was damaged; infinity if none was
  */
-async function writeRepaired(old: Segment, made: Segment, repairing: Repairing): Promise<number> {
+async function writeRepaired(
+  old: Segment,
+  made: Segment,
+  repairing: Repairing,
+  pieceBytes = PIECE_BYTES,
+): Promise<number> {
   const writer = new SparseWriter(made);
   const selection = { isRemoved: repairing.isRemoved ?? (() => false), end: old.nextOffset };
   let damagedFrom = Number.POSITIVE_INFINITY;
   while (writer.nextOffset < old.nextOffset) {
     const offset = toOffset(writer.nextOffset);
-    const stored = await ifSound(old.readStored(offset, PIECE_BYTES));
+    const stored = await ifSound(old.readStored(offset, pieceBytes));
     if (stored !== undefined) {
       await writer.write(stored, selection);
       continue;
@@ -133,7 +139,7 @@ export class SegmentReplacer {
       const isThere = old[0]?.base === base && old.at(-1)?.nextOffset === end;
       if (!isThere) throw rewriteStopped();
       const write = async (made: Segment) => {
-        await writeAnew(old, made, rewriting);
+        await writeAnew(old, made, rewriting, this.#home.pieceBytesMax);
         if (!rewriting.mayReplace()) throw rewriteStopped();
       };
       return await this.#replace(old, refuse, write, rewriting.compresses);
@@ -150,7 +156,7 @@ export class SegmentReplacer {
       const segment = this.#segments.find(offset);
       let damagedFrom: number = offset;
       await this.#replace([segment], refuse, async (made) => {
-        damagedFrom = await writeRepaired(segment, made, repairing);
+        damagedFrom = await writeRepaired(segment, made, repairing, this.#home.pieceBytesMax);
         if (!repairing.mayReplace()) throw rewriteStopped();
       });
       return damagedFrom;

@@ -34,6 +34,8 @@ export interface SegmentHome {
   readonly isReadOnly?: boolean | undefined;
   /** The default holds one batch. */
   readonly batchCache?: BatchCache | undefined;
+  /** See `LogOptions.pieceBytesMax`. */
+  readonly pieceBytesMax?: number | undefined;
 }
 
 /**

@@ -364,7 +364,8 @@ export class Compactor {
 
 /** Reads some records from the files, including aborted ones. */
 export function readPiece(topic: StoredPartition, start: number, end: number): Promise<FrameRun> {
-  const limits = { bytesMax: PIECE_BYTES, recordsMax: end - start, end: toOffset(end) };
+  const { pieceBytesMax: bytesMax = PIECE_BYTES } = topic.log;
+  const limits = { bytesMax, recordsMax: end - start, end: toOffset(end) };
   return repairing(topic, async () => {
     const run =
       (await topic.log.readRun(toOffset(start), limits)) ??

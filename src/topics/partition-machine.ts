@@ -80,6 +80,8 @@ interface ReplicaOptions extends StoredPartition {
   /** Values of the settings that the topic does not have itself. */
   readonly defaults: EffectiveSettings;
   readonly keyFiles: KeyFiles;
+  /** Replaces {@link SPLIT_BYTES_MIN}. */
+  readonly splitBytesMin?: number | undefined;
   /** Without it, consumer groups read nothing ahead. */
   readonly backlogMemory?: BacklogMemory;
   /** The pool for the frames of applied entries. */
@@ -436,7 +438,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   get #isMostlyTrimmed(): boolean {
     const open = this.#log.segments().at(-1);
     const { startOffset } = this.state;
-    if (open === undefined || open.storeBytes < SPLIT_BYTES_MIN) return false;
+    const { splitBytesMin = SPLIT_BYTES_MIN } = this.#options;
+    if (open === undefined || open.storeBytes < splitBytesMin) return false;
     const keptCount = open.nextOffset - startOffset;
     return keptCount > 0 && keptCount * SPLIT_SHARE <= open.nextOffset - open.base;
   }

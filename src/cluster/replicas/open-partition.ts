@@ -262,6 +262,7 @@ async function openFound(
     segmentBytesMax: effective.maxSegmentBytes,
     segmentRecordsMax: effective.maxSegmentRecords,
     pendingBytesMax: settings.topicInFlightBytesMax,
+    pieceBytesMax: settings.pieceBytesMax,
     writeBuffer: context.writeBuffer,
     onFailure: (error: unknown) => listener.failed(error, entry.id),
     check: checkFrame,
@@ -284,7 +285,7 @@ async function openFound(
   // The copied records are gone; but until the next checkpoint a power cut may bring them back.
   const nothing = { partitionId, snapshotIndex: 0, extent: emptyExtent(toOffset(0)) };
   const onCutOff = () => insist(partition, context, () => keepCopied(fs, dir, nothing));
-  const keyFiles = new KeyFiles(fs, dir, context.keyMemory, logger);
+  const keyFiles = new KeyFiles(fs, dir, context.keyMemory, logger, settings.keyFileRecords);
   const machine = new PartitionMachine({
     name,
     log,
@@ -302,6 +303,7 @@ async function openFound(
     otherTimesUs: (lifetimeMs) =>
       context.hasLevel(LEVELS.doubtedClock) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
     defaults: settings.topicDefaults,
+    splitBytesMin: settings.splitBytesMin,
   });
   // A version before 0.12.0 may have written key files without the quarantined records.
   if (log.quarantine.ranges.length > 0) await machine.keys.discard();

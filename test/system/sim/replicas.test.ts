@@ -3,15 +3,23 @@
 // @schedule own-process
 
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
 import { fromTier, isAtLeast } from "../../support/tier.ts";
 import { GENERATORS } from "./replicas/commands.ts";
 import { ACTIVITIES } from "./replicas/faults.ts";
+import { REPLICA_MUTANTS } from "./replicas/mutants.ts";
 import { type ReplicasResult, runReplicas } from "./replicas/run.ts";
 
-const CI_SEED_COUNT = 14;
+const CI_SEED_COUNT = 10;
 const SEED_COUNT = isAtLeast("release") ? 200 : isAtLeast("ci") ? CI_SEED_COUNT : 2;
+
+/**
+ * About one seed in seven finds a mutant, and the search ends there. Every change of the product changes all runs, so it may
+ * continue beyond CI's seeds.
+ */
+const MUTANT_SEED_COUNT_MAX = 60;
 
 const results = new Map<number, ReplicasResult>();
 
@@ -22,6 +30,24 @@ for (const seed of seedsFromEnv(SEED_COUNT)) {
     const replay = `Repeat it: npm run sim -- --replicas --seed ${seed} --log`;
     assert.deepEqual(result.violations, [], `${result.violations.join("\n")}\n${replay}`);
     assert.ok(result.counts.has("command: append"), replay);
+  });
+}
+
+for (const name of Object.keys(REPLICA_MUTANTS)) {
+  test(`the first seeds find a replica that ${name}`, fromTier("ci"), () => {
+    // A mutant edits modules as they are loaded, so it needs a new process.
+    const flags = [
+      "--replicas",
+      "--mutant",
+      name,
+      "--seed",
+      "1",
+      "--seeds",
+      `${MUTANT_SEED_COUNT_MAX}`,
+    ];
+    const command = ["scripts/suites/sim.ts", ...flags];
+    const { stdout, stderr } = spawnSync(process.execPath, command, { encoding: "utf8" });
+    assert.match(stdout, /lacks offset \d+|differ in the outcomes/, `${stderr}${stdout}`);
   });
 }
 

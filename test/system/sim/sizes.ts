@@ -18,6 +18,10 @@ const NODE_SIZES: Ranges<NodeSettings> = {
   readAheadBytesMax: [1, 64 * KIB],
   keyBytesMax: [1, MIB],
   compactionKeyBytesMax: [KIB, MIB],
+  pieceBytesMax: [200, 8 * KIB],
+  splitBytesMin: [1, KIB],
+  keyFileRecords: [8, 128],
+  comparisonIntervalMs: [200, 2_000],
 };
 
 const RAFT_SIZES: Ranges<RaftLimits> = {

@@ -80,6 +80,8 @@ export class Ending {
       `${own.offsets}` === `${[...own.frames.keys()]}`,
       () => `${name} serves ${own.offsets}, but its files have ${[...own.frames.keys()]}`,
     );
+    const { disagreementCount } = own.replica.node.work.survey;
+    violations.expect(disagreementCount === 0, () => `False alarm: ${name} reports a disagreement`);
     const kept = own.offsets.filter((offset) => {
       const record = history.at(offset);
       return record !== undefined && history.isRemoved(record);

@@ -1,4 +1,5 @@
 import { KIB } from "../../../../src/base/units.ts";
+import { Scrubber } from "../../../../src/cluster/maintenance/scrubber.ts";
 import { SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
@@ -6,12 +7,11 @@ import type { PartitionMachine } from "../../../../src/topics/partition-machine.
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";
 import { compact, trim } from "./commands.ts";
-import type { Turn } from "./turn.ts";
 import type { Workload } from "./workload.ts";
 
 /** The work that is interrupted at its steps, and the largest number of steps that it is given before that. */
 const STEPS_MAX = {
-  "copied piece": 10,
+  "copied piece": 3,
   copy: 200,
   rewrite: 600,
   repair: 20,
@@ -27,9 +27,13 @@ export const ACTIVITIES = Object.keys(STEPS_MAX) as Activity[];
 /** The files of a segment that compaction, compression, an erasure or a repair has written. */
 const REWRITTEN = /\d\.\d+\.(log|idx)$/;
 
+/** Stands for a path at the step in which a piece of a copy arrives. */
+const PIECE = "a piece";
+
 const ROUND_COUNT = 4;
 /** A round continues after this time, although the cluster has made no progress. */
-const ROUND_MS_MAX = 3_000;
+const ROUND_MS_MAX = 1_500;
+const STEP_MS_MAX = 300;
 
 type Fault = (server: Machine) => void;
 type NamedFaults = readonly (readonly [name: string, inject: Fault])[];
@@ -67,15 +71,15 @@ export class Faults {
     this.#corrupting = draw.one(cluster.servers);
     this.#faults = [
       ...Object.entries(this.#absences),
-      ...draw.some(Object.entries(this.#others), 0.3),
+      ...draw.some(Object.entries(this.#others), 0.35),
     ];
     for (const activity of ACTIVITIES) this.#arm(activity);
     cluster.onStart = (server) =>
       server.life?.fs.onStep((_step, _operation, path) => this.#step(server, path));
     cluster.network.onCopied = (name) => {
       for (const server of cluster.servers)
-        if (server.name === name && cluster.replicaOn(server)?.checkpointer.isInstalling)
-          this.#step(server, "");
+        if (server.name === name && cluster.replicaOn(server)?.machine.mayReplaceFiles === false)
+          this.#step(server, PIECE);
     };
   }
 
@@ -87,16 +91,21 @@ export class Faults {
   };
 
   readonly #leaderChanges: Readonly<Record<string, Fault>> = {
-    transfer: (server) => void this.#transfer(server, "longest"),
-    "loss of the leader": () => {
-      const server = this.#cluster.leader()?.server;
-      if (server) this.#draw.one(Object.values(this.#absences))(server);
+    "change of the leader": (server) => {
+      const leader = this.#cluster.leader()?.server;
+      if (leader && this.#draw.chance(0.25)) this.#draw.one(Object.values(this.#absences))(leader);
+      else void this.#transfer(server, "longest");
     },
   };
 
   /** Each seed has only some of these. */
   readonly #others: Readonly<Record<string, Fault>> = {
-    compaction: () => void this.#workload.generate(compactAtOnce),
+    compaction: () => void this.#compact(),
+    scrubbing: (server) => {
+      const node = this.#cluster.nodeOf(server);
+      const scrub = () => node && new Scrubber(node.work, new AbortController().signal).scrubAll();
+      void this.#cluster.attempt(server, scrub);
+    },
     trim: () => void this.#workload.generate(trim),
     stop: (server) => this.#stop(server, () => void server.close()),
     freeze: (server) => {
@@ -153,12 +162,22 @@ export class Faults {
       if (follower === undefined) continue;
       const { server } = follower;
       this.#inject(server, "for a round", Object.entries(this.#absences));
+      // Corruption would be too rare as one of many faults.
+      if (this.#faults.some(([name]) => name === "corruption")) this.#corrupt();
       const comeBack = this.#absent.get(server);
       comeBack?.keep();
+      // Replicas drop entries and compact at different times, so they offer the follower different ways to catch up.
+      const late = draw.maybe(
+        0.8,
+        () => draw.any(cluster.replicas().filter((one) => one.server !== server))?.server,
+      );
+      const release = late?.life?.fs.hold({ op: "sync", path: /^topics\/[1-9].*checkpoint/ });
       await this.#awaitEntries(draw.integer(8, 24));
-      if (draw.chance(0.7)) await this.#transfer(server, "shortest");
-      if (draw.chance(0.8)) await this.#workload.generate(compactAtOnce);
+      if (draw.chance(0.8)) await this.#compact(late);
+      if (draw.chance(0.8)) await this.#transfer(server, "shortest");
+      this.#arm("copied piece");
       comeBack?.end();
+      if (release) cluster.clock.schedule(ROUND_MS_MAX / 2, release);
       await cluster.until(ROUND_MS_MAX, () => this.#hasCaughtUp(server));
     }
     this.#heal();
@@ -183,6 +202,23 @@ export class Faults {
       for (const server of cluster.servers) if (!this.#absent.has(server)) server.start();
       return cluster.entryCount >= wanted;
     });
+  }
+
+  /** Plans a compaction, and has the replicas carry it out and write checkpoints without waiting for their next round. */
+  async #compact(late?: Machine): Promise<void> {
+    const cluster = this.#cluster;
+    await Promise.race([this.#workload.generate(compact), cluster.wait(STEP_MS_MAX)]);
+    await this.#awaitEntries(1);
+    const runs = cluster
+      .replicas()
+      .filter(({ server }) => server !== late && !this.#absent.has(server))
+      .map(({ server, node, checkpointer }) =>
+        cluster.attempt(server, async () => {
+          await node.work.retention.compactAll(Number.POSITIVE_INFINITY);
+          await checkpointer.checkpoint();
+        }),
+      );
+    await Promise.race([Promise.all(runs), cluster.wait(STEP_MS_MAX)]);
   }
 
   #hasCaughtUp(server: Machine): boolean {
@@ -226,14 +262,20 @@ export class Faults {
   }
 
   #step(server: Machine, path: string): void {
-    if (!this.#isActive || !(path === "" || path.startsWith("topics/"))) return;
-    const activity = path === "" ? "copied piece" : this.#activityOf(server, path);
+    if (!this.#isActive || !(path === PIECE || path.startsWith("topics/"))) return;
+    const activity = path === PIECE ? "copied piece" : this.#activityOf(server, path);
     this.#stepsLeft[activity] -= 1;
     if (this.#stepsLeft[activity] > 0) return;
     this.#arm(activity);
+    // Most copies must be able to finish after an interruption.
+    if (activity === "copied piece") this.#stepsLeft[activity] *= this.#draw.one([1, 10, 20]);
     this.#cluster.count(`interrupted: ${activity}`);
-    const changesLeader = this.#draw.chance(activity === "copied piece" ? 0.7 : 0.2);
+    const changesLeader = this.#draw.chance(activity === "copied piece" ? 0.8 : 0.2);
     const faults = changesLeader ? Object.entries(this.#leaderChanges) : this.#faults;
+    // The work stalls, since it would otherwise be done before a change of the leader takes effect.
+    const release = server.life?.fs.hold({ op: "sync", path: /^topics/ });
+    if (release)
+      this.#cluster.clock.schedule(this.#draw.integer(0, changesLeader ? 400 : 50), release);
     // Not within the operation of the disk.
     queueMicrotask(() => this.#inject(server, `during a ${activity}, at ${path}`, faults));
   }
@@ -287,6 +329,9 @@ export class Faults {
       for (const other of others) {
         network.join(server.name, other);
         network.join(other, server.name);
+        // Otherwise a call whose message was lost would wait for its long timeout.
+        network.port(other)?.broke(server.address);
+        network.port(server.name)?.broke(`${other}:7420`);
       }
     };
     if (this.#leave(server, join)) network.partition([[server.name], others]);
@@ -304,7 +349,7 @@ export class Faults {
       .replicas()
       .filter(({ server }) => !this.#absent.has(server) && (server !== behind || draw.chance(0.1)))
       .sort((one, other) => firstIndexOf(one) - firstIndexOf(other));
-    const target = draw.chance(0.2) ? draw.any(others) : others.at(journal === "longest" ? 0 : -1);
+    const target = draw.chance(0.1) ? draw.any(others) : others.at(journal === "longest" ? 0 : -1);
     const replicaId =
       target?.raft.role === "leader" && journal === "longest" ? undefined : target?.entry.replicaId;
     await this.#workload.generate(({ leader }) => leader.raft.transferLeadership(replicaId));
@@ -329,10 +374,4 @@ export class Faults {
     this.#cluster.corrupted.add(server);
     server.disk.corrupt(path, at);
   }
-}
-
-/** The leader compacts its files before the other replicas do. */
-async function compactAtOnce(turn: Turn): Promise<void> {
-  await compact(turn);
-  await turn.leader.node.work.retention.compactAll(Number.POSITIVE_INFINITY);
 }

@@ -10,7 +10,7 @@ import type { Cluster, PlacedReplica } from "./cluster.ts";
 import type { History, KnownRecord } from "./history.ts";
 import type { Witness } from "./witness.ts";
 
-const WINDOW_CHECK_CHANCE = 0.15;
+const WINDOW_CHECK_CHANCE = 0.25;
 
 type Shows = (record: KnownRecord) => boolean;
 

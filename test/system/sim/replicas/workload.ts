@@ -29,7 +29,7 @@ export class Workload {
       lastNumber: 0,
     };
     this.#generators = Object.entries(GENERATORS).flatMap(([kind, [weight, generate]]) => {
-      const factor = kind === "append" || kind === "compact" ? 2 : draw.one([0, 1, 2, 3]);
+      const factor = kind === "append" ? 2 : draw.one([0, 1, 2, 3]);
       return Array.from({ length: Math.ceil(weight * factor) }, () => generate);
     });
   }
