@@ -89,15 +89,16 @@ export class CatalogueClient {
     const dir = topicDir(partitionId);
     await settlePending(this.#context, { partitionId, replicaId });
     const checkpoint = await loadCheckpoint(this.#context, { partitionId, replicaId });
+    const firstIndex = journal.firstIndex(replicaId);
     if (checkpoint !== undefined && checkpoint !== "damaged") {
       const { appliedIndex, appliedTerm, state } = checkpoint;
+      if (firstIndex > appliedIndex + 1) throw lost(dir, firstIndex);
       const conf = confIn(checkpoint.confState);
       this.state.become(readSaved("the cluster metadata", () => readCatalogue(state)));
       await this.#restoreCommit(replicaId, appliedIndex);
       this.#open({ partitionId, replicaId, appliedIndex, appliedTerm, conf, isUnsaved: false });
       return;
     }
-    const firstIndex = journal.firstIndex(replicaId);
     const begins = beginningOf(replicaId);
     if (firstIndex !== begins.appliedIndex + 1) throw lost(dir, firstIndex);
     logger.warn(
@@ -392,7 +393,7 @@ function beginningOf(replicaId: number): ReplicaBeginning {
 function lost(dir: string, firstIndex: number): ProglogError {
   return new ProglogError(
     "STORE_CORRUPT",
-    `Cannot open the cluster metadata: "${dir}/checkpoint" is missing or corrupt, and the journal only begins at entry ${firstIndex}. ` +
+    `Cannot open the cluster metadata: "${dir}/checkpoint" is missing, corrupt or outdated, and the journal only begins at entry ${firstIndex}. ` +
       'The topic directories are not affected. Restore this file from a backup, or import the topics with "proglog log import"',
     { metadata: { topic: CLUSTER_TOPIC_NAME, offset: "0", file: `${dir}/checkpoint` } },
   );
