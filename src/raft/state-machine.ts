@@ -229,6 +229,8 @@ export interface DurableStateMachine<O, C> extends StateMachine<O, C> {
   readonly canCapture: boolean;
   /** True when its files have changed without an entry, so that a checkpoint is worth while. Absent: they never do. */
   readonly hasNewFiles?: boolean;
+  /** See {@link Captured.usesTransactions}. */
+  readonly usesTransactions?: boolean;
   /**
    * Called before {@link capture}: moves the last records out of files of which nearly everything was trimmed, so
    * that these can be deleted. They must stay until the next capture is durable.

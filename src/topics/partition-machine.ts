@@ -471,6 +471,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     };
   }
 
+  get usesTransactions(): boolean {
+    return this.state.usesTransactions;
+  }
+
   /** True when compaction has done something that no checkpoint has. */
   get hasNewFiles(): boolean {
     return this.#log.compacted !== this.#savedCompacted || this.#log.replaced.length > 0;

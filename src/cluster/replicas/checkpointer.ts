@@ -462,6 +462,9 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
       await this.#turns.idle();
       await this.#freeing;
     }
+    // A follower may have applied its first transaction after the last checkpoint.
+    if (!options.discard && this.machine.usesTransactions)
+      await markTransactions(this.#context.fs, this.#dir);
   }
 }
 
