@@ -6,7 +6,7 @@ import { encodeText } from "../base/bytes.ts";
 import { hasReason, type ProglogError } from "../base/errors.ts";
 import { DAY_MS } from "../base/units.ts";
 import { padded } from "./heads.ts";
-import { archivedTopicIds } from "./restore.ts";
+import { archivedClusters, archivedTopicIds } from "./restore.ts";
 import { type ArchiveStore, isStoreFailure, unlessRefused } from "./store.ts";
 
 const NEW_ARCHIVE_RETENTION_MS = 7 * DAY_MS;
@@ -28,6 +28,8 @@ export interface ArchiveRetention {
   readonly ms: number;
   /** The retention of the whole archive. Undefined if it is unknown, as in an archive of version 0.18.0 or earlier. */
   readonly archiveMs: number | undefined;
+  /** The retention that the archive remembered before, if this writer has changed it. */
+  readonly formerMs?: number;
   /** Why {@link archiveMs} could not be saved. Expiry continues, because it may free the space that is missing. */
   readonly failure?: ProglogError | undefined;
 }
@@ -55,12 +57,13 @@ export async function establishRetention(
     const isNew = (await archivedTopicIds(store, clusterId)).length === 0;
     // Another writer may have begun the archive since the first listing.
     objects = await listRetentions(store, clusterId);
-    archiveMs = objects.at(-1)?.ms ?? (isNew ? NEW_ARCHIVE_RETENTION_MS : undefined);
+    archiveMs = objects.at(-1)?.ms ?? (isNew ? await firstRetention(store) : undefined);
   }
   if (archiveMs === undefined) return { ms: requestedMs ?? RETENTION_MS_MAX, archiveMs };
   archiveMs = Math.max(archiveMs, requestedMs ?? 0);
   const retention = { ms: requestedMs ?? archiveMs, archiveMs };
-  if (archiveMs === objects.at(-1)?.ms) return retention;
+  const formerMs = objects.at(-1)?.ms;
+  if (archiveMs === formerMs) return retention;
   try {
     const number = padded((objects.at(-1)?.number ?? 0) + 1);
     await store.putIfAbsent(
@@ -70,11 +73,22 @@ export async function establishRetention(
     await unlessRefused(async () => {
       for (const { key } of objects) await store.delete(key);
     });
-    return retention;
+    return formerMs === undefined ? retention : { ...retention, formerMs };
   } catch (failure) {
     if (!isStoreFailure(failure) && !hasReason(failure, "DISK_FULL")) throw failure;
     return { ...retention, failure };
   }
+}
+
+/** A cluster that was restored has a new ID, and must not keep less history than the one that it replaces. */
+async function firstRetention(store: ArchiveStore): Promise<number> {
+  let longestMs = NEW_ARCHIVE_RETENTION_MS;
+  // The credentials may cover only this cluster's objects.
+  await unlessRefused(async () => {
+    for (const clusterId of await archivedClusters(store))
+      longestMs = Math.max(longestMs, (await listRetentions(store, clusterId)).at(-1)?.ms ?? 0);
+  });
+  return longestMs;
 }
 
 function prefixOf(clusterId: string): string {

@@ -32,6 +32,15 @@ test("an archive keeps its retention until a request for all topics shortens it"
   }
 });
 
+test("a new cluster begins with the longest retention of the others in its location", async () => {
+  const store = new MemoryStore();
+  for (const [clusterId, days] of Object.entries({ lost: 90, other: 0 })) {
+    await establishRetention(store, clusterId, { requestedMs: days * DAY_MS });
+    await store.put(`${clusterId}/topics/2/heads/0000000000000001`, new Uint8Array());
+  }
+  assert.equal(await establish(store), 90);
+});
+
 test("nothing expires in an archive whose retention is unknown, unless the writer knows it", async () => {
   const store = new MemoryStore();
   await store.put("cluster/topics/2/heads/0000000000000001", new Uint8Array());

@@ -44,4 +44,5 @@ test("only an explicit retention lets a backup remove a topic that was deleted 2
 
   assert.match(await run("backup ARCHIVE --retention 10d"), /has expired/);
   assert.doesNotMatch(await run("backup ARCHIVE"), /Nothing expires/);
+  assert.match(await run("backup ARCHIVE --retention 1d"), /retention has changed from 10d to 1d/);
 });

@@ -4,6 +4,7 @@ import {
   type RetentionRequest,
 } from "../../archive/retention.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
+import { printDuration } from "../../base/units.ts";
 import type { CommandContext } from "../context.ts";
 import { EXIT, endingOf } from "../errors.ts";
 
@@ -18,7 +19,11 @@ export function backupRetention(
 ): BackupRetention {
   const establish = async (clusterId: string) => {
     const retention = await establishRetention(store, clusterId, request);
-    const { archiveMs, failure } = retention;
+    const { archiveMs, formerMs, failure } = retention;
+    if (archiveMs !== undefined && formerMs !== undefined) {
+      const change = `from ${printDuration(formerMs)} to ${printDuration(archiveMs)}`;
+      context.say(`The archive's retention has changed ${change}, also for later backups`);
+    }
     if (archiveMs === undefined && request.requestedMs === undefined) {
       context.say(
         "Nothing expires, because the archive does not record its retention. To set it, back up all topics once with --retention, for example --retention 7d",

@@ -1,6 +1,6 @@
 import { type ArchiveRetention, establishRetention } from "../../archive/retention.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
-import { HOUR_MS } from "../../base/units.ts";
+import { HOUR_MS, printDuration } from "../../base/units.ts";
 import type { LocalNode } from "../local-node.ts";
 
 /** Another server or `proglog backup` may change the retention. Expiry runs at the same interval. */
@@ -40,10 +40,14 @@ export class ContinuousRetention {
     const { catalogue, logger } = this.#node;
     const request = { requestedMs: this.#requestedMs, knownMs: this.#last?.archiveMs };
     const retention = await establishRetention(store, catalogue.state.clusterId, request);
-    const { archiveMs, failure } = retention;
+    const { archiveMs, formerMs, failure } = retention;
     const fields = { archive: store.name };
     if (archiveMs === undefined)
       logger.warn("Nothing expires in the archive until --archive-retention is set", fields);
+    else if (formerMs !== undefined) {
+      const change = { from: printDuration(formerMs), to: printDuration(archiveMs) };
+      logger.info("Changed the retention of the archive", { ...fields, ...change });
+    }
     if (failure !== undefined) {
       if (this.#last?.failure === undefined)
         logger.warn("Failed to save the retention in the archive; retrying", fields, failure);
