@@ -18,7 +18,7 @@ const REQUESTED_CHARACTERS_MAX = 2 * KIB;
 /** A field name in lowercase (RFC 9110, section 5.1), without `*`, which would allow every name. */
 const FIELD_NAME = /^[\w!#$%&'+.^`|~-]+$/;
 /** Fields in which a proxy describes its client. A proxy in front of this server may trust them. */
-const PROXY_FIELD = /^(?:forwarded|x-forwarded-.*|x-real-ip)$/;
+const PROXY_FIELD = /^(?:forwarded|x-forwarded-.*|x-real-ip|via)$/;
 
 const ALLOWED_METHODS: readonly string[] = [...cors.allowedMethods, "HEAD", "PUT", "DELETE"];
 const EXPOSED_HEADERS = [
