@@ -68,7 +68,7 @@ import { ReplicaIndex } from "./replicas/replica-index.ts";
 import { Throttle } from "./replicas/throttle.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
 import { type DataFolder, openDataFolder } from "./startup/data-folder.ts";
-import { isEstablished } from "./startup/first-voters.ts";
+import { awaitFirstVoters } from "./startup/first-voters.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { Survey } from "./status/survey.ts";
 import { TaskRunner } from "./task-runner.ts";
@@ -403,11 +403,8 @@ export class Node implements NodeListener {
 
   /** Resolves when a new cluster has its voters, or this node has failed. */
   async #clusterEstablished(signal: AbortSignal): Promise<void> {
-    if (isEstablished(this.work)) return;
-    this.#options.onWaiting?.("the other servers of the new cluster to become voters");
-    while (!isEstablished(this.work) && this.#failure.reason === undefined)
-      await this.work.changes.changed(callerOf(signal));
-    this.#options.onWaiting?.(undefined);
+    const isOver = () => this.#failure.reason !== undefined;
+    await awaitFirstVoters(this.work, { signal, isOver, onWaiting: this.#options.onWaiting });
   }
 
   get identity(): NodeIdentity {

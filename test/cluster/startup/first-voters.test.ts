@@ -55,8 +55,11 @@ test("The creator of a cluster keeps waiting for the others after a restart", as
   const restarted = begin(cluster, creator, NAMES);
   await cluster.clock.advance(40_000);
   assert.deepEqual(cluster.running(), []);
-
   const others = NAMES.filter((name) => !creator.includes(name));
+  const missing = others.map((name) => cluster.server(name).address).join(", ");
+  const warning = `warn Waiting for the voters of a new cluster {"missing":"${missing}"}`;
+  assert.ok(cluster.server(creator[0] ?? "").lines.includes(warning));
+
   const nodes = await cluster.run(Promise.all([...restarted, ...begin(cluster, others, NAMES)]));
   for (const node of nodes) assertHasVoters(node, 3);
 });
