@@ -27,6 +27,7 @@
  *   --overload    runs only the part of that model in which an import saturates disks or links, and nothing else may fail
  *   --boundary B  with --product, --kafka or --transactions, starts the counters just below 2^B; needs Node.js
  *   --truncate NAME  with --boundary, cuts a counter to 32 bits (test/system/sim/product/boundaries/truncations.ts)
+ *   --sizes       with that model or a part of it, each server draws the sizes of its caches and its journal
  *   --seconds S   the simulated time for which the clients of that model work under faults; default 60
  *   --seed N      the first seed; default: one that nobody had before
  *   --seeds K     so many, one after the other; default 1
@@ -61,6 +62,7 @@ const { values: options } = parseArgs({
     episodes: { type: "string" },
     boundary: { type: "string" },
     truncate: { type: "string", multiple: true },
+    sizes: { type: "boolean" },
     seconds: { type: "string" },
     seed: { type: "string" },
     seeds: { type: "string" },
@@ -181,6 +183,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
   }
   const { violations, counts, digest } = await runProduct(seed, {
     ...run,
+    hasDrawnSizes: options.sizes === true,
     isKafkaOnly,
     isGrowthOnly,
     isQueuesOnly,

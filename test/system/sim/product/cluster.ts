@@ -20,6 +20,8 @@ import { SimHttp, simFetch } from "../../../../src/testing/sim-http.ts";
 import { Machine, type ServerParts } from "../../../../src/testing/sim-machine.ts";
 import { SimNetwork } from "../../../../src/testing/sim-network.ts";
 import { SimPort } from "../../../../src/testing/sim-port.ts";
+import type { Draw } from "../draw.ts";
+import { drawSizes } from "../sizes.ts";
 import { ARCHIVE_DIR, Archives } from "./archives.ts";
 import { grpcTransport } from "./grpc.ts";
 import { SimSocket, type SocketFault } from "./kafka/socket.ts";
@@ -40,6 +42,8 @@ interface ClusterOptions {
   readonly serverCount: number;
   /** Few recent records stay in memory, so that their buffers are reused and readers use the files. */
   readonly hasSmallCache: boolean;
+  /** Each server draws its sizes from it at each start. Without it, all have the same. */
+  readonly sizes?: Draw | undefined;
   /** The servers begin with the version before Kafka's protocol. */
   readonly isOutdated?: boolean;
   /** Each server is in a zone of its own, which has its name. */
@@ -100,6 +104,7 @@ export class Cluster {
   constructor({
     serverCount,
     hasSmallCache,
+    sizes,
     isOutdated,
     isForBulk,
     hasZones = false,
@@ -134,7 +139,8 @@ export class Cluster {
         join,
         bootstrapExpect: join.length,
         makeCore: () => new PassingCore(core),
-        openServer: (parts) => this.#open(parts),
+        openServer: (parts) =>
+          this.#open({ ...parts, settings: { ...parts.settings, ...(sizes && drawSizes(sizes)) } }),
         networkOf: (port) => port,
         settings: {
           retentionIntervalMs,

@@ -4,6 +4,7 @@ import { seededCore } from "../../../../src/testing/open-server.ts";
 import { makeRandom, SeededRandom } from "../../../../src/testing/random.ts";
 import { settle } from "../../../../src/testing/sim-clock.ts";
 import { isRunning } from "../../../../src/testing/sim-machine.ts";
+import { Draw } from "../draw.ts";
 import { Trace } from "../trace.ts";
 import { Violations } from "../violation.ts";
 import { ActorContext, type Feature } from "./actor-context.ts";
@@ -65,6 +66,8 @@ export interface ProductOptions {
   readonly minority?: MinorityOptions | undefined;
   /** Runs only an {@link overload}, on three servers. The seed draws what this leaves out. */
   readonly overload?: Partial<Overload> | undefined;
+  /** Each server draws the sizes of its caches and its journal at each start. */
+  readonly hasDrawnSizes?: boolean;
   /** Replaces {@link WORK_MS}. */
   readonly workMs?: number;
   /** A file that gets every command, fault and violation. */
@@ -111,6 +114,7 @@ export async function runProduct(
     hasZones: options.isKafkaOnly === true,
     isForBulk: options.overload !== undefined,
     hasSmallCache: seed % 4 >= 2,
+    sizes: options.hasDrawnSizes ? new Draw(seed).fork() : undefined,
     verifyIntervalMs: options.attacks === undefined ? DAY_MS : VERIFY_INTERVAL_MS,
     ...(options.isSettingsOnly && { retentionIntervalMs: MAINTENANCE_INTERVAL_MS }),
     trace: (line) => lines.add(line),
