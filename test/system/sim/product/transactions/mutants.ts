@@ -50,7 +50,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
     },
   },
   "a commit is acknowledged although a partition lacks it (Redpanda)": {
-    race: "a participant is unreachable after the decision",
+    race: "calls between the partitions fail after the decision",
     violation: /Lost write/,
     introduce: (mock) =>
       wrap(

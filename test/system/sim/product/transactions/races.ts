@@ -1,4 +1,6 @@
 import assert from "node:assert/strict";
+import { mock } from "node:test";
+import { ProglogError } from "../../../../../src/base/errors.ts";
 import { END_TXN } from "../../../../../src/kafka/gen/messages.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../../../src/topics/names.ts";
 import { CUT_RACES } from "../cuts/races.ts";
@@ -44,6 +46,25 @@ export const RACES = {
       world.cluster.network.cut(coordinator.name, participant.name);
       await world.sleep(9_000);
       world.cluster.network.heal();
+    });
+    await native.commit({
+      appends: [stage.append(left), stage.append(right)],
+      firstTimeoutMs: 20_000,
+    });
+  },
+
+  // A broken link moves leaders, and with luck ends the wait before any call has failed.
+  async "calls between the partitions fail after the decision"(stage) {
+    const { left, right, native, world } = stage;
+    const machines = [await stage.lead(left.name, 0), await stage.lead(right.name, 1)];
+    void stage.at("applied commit", async () => {
+      const unreachable = () => Promise.reject(new ProglogError("SERVER_UNREACHABLE", "No route"));
+      const failures = machines.map((machine) => {
+        const { peers } = world.cluster.nodeOf(machine)?.work ?? assert.fail();
+        return mock.method(peers, "callTransactions", unreachable);
+      });
+      await world.sleep(9_000);
+      for (const failure of failures) failure.mock.restore();
     });
     await native.commit({
       appends: [stage.append(left), stage.append(right)],
