@@ -326,6 +326,8 @@ const PROSE = [
   // These need another program or a decision of the operator.
   "Stop the server and run the backup again",
   "Run another backup",
+  "back up all topics once with --retention",
+  "delete them and choose other topics or another time",
   "start the server and let the transaction end",
   "To wait longer, raise --cut-timeout",
   "To use an earlier cut or none",

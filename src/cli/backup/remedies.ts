@@ -68,9 +68,8 @@ export class RestoreLine {
     return printCommand("topic delete", [topic], this.#serverFlags());
   }
 
-  /** The archive's retention is unknown, so the command has one with which nothing expires. */
   printBackup(topic: string): string {
-    const flags = { verify: true, retention: "36500d", ...this.#serverFlags() };
+    const flags = { verify: true, ...this.#serverFlags() };
     return printCommand("backup", [this.#archive, topic], flags);
   }
 
