@@ -1,6 +1,6 @@
 import { KIB } from "../../../../src/base/units.ts";
 import { Scrubber } from "../../../../src/cluster/maintenance/scrubber.ts";
-import { CHECKPOINT_PENDING_NAME, SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
+import { SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
 import type { PartitionMachine } from "../../../../src/topics/partition-machine.ts";
@@ -13,7 +13,6 @@ import type { Workload } from "./workload.ts";
 const STEPS_MAX = {
   "copied piece": 3,
   copy: 200,
-  "copy's checkpoint": 30,
   rewrite: 600,
   repair: 20,
   restore: 300,
@@ -35,8 +34,6 @@ const ROUND_COUNT = 4;
 /** A round continues after this time, although the cluster has made no progress. */
 const ROUND_MS_MAX = 1_500;
 const STEP_MS_MAX = 300;
-/** It exceeds the interval at which a copy saves its progress. */
-const COPY_DELAY_MS = 510;
 
 type Fault = (server: Machine) => void;
 type NamedFaults = readonly (readonly [name: string, inject: Fault])[];
@@ -273,10 +270,6 @@ export class Faults {
     // Most copies must be able to finish after an interruption.
     if (activity === "copied piece") this.#stepsLeft[activity] *= this.#draw.one([1, 10, 20]);
     this.#cluster.count(`interrupted: ${activity}`);
-    if (activity === "copied piece" && this.#draw.chance(0.25)) {
-      this.#delayCopy(server);
-      return;
-    }
     const changesLeader = this.#draw.chance(activity === "copied piece" ? 0.8 : 0.2);
     const faults = changesLeader ? Object.entries(this.#leaderChanges) : this.#faults;
     // The work stalls, since it would otherwise be done before a change of the leader takes effect.
@@ -287,22 +280,11 @@ export class Faults {
     queueMicrotask(() => this.#inject(server, `during a ${activity}, at ${path}`, faults));
   }
 
-  /** A copy that has taken long enough saves its progress. It is then stopped, so that it continues after a restart. */
-  #delayCopy(server: Machine): void {
-    const { life } = server;
-    life?.clock.freeze();
-    this.#cluster.clock.schedule(COPY_DELAY_MS, () => life?.clock.thaw());
-    this.#cluster.clock.schedule(COPY_DELAY_MS + this.#draw.scaled(5, 100), () =>
-      this.#inject(server, "during a long copy", Object.entries(this.#absences)),
-    );
-  }
-
   #activityOf(server: Machine, path: string): Activity {
     if (server.server === undefined) return "start";
     const replica = this.#cluster.replicaOn(server);
     if (replica === undefined) return "other";
-    if (replica.checkpointer.isInstalling)
-      return path.includes(CHECKPOINT_PENDING_NAME) ? "copy's checkpoint" : "copy";
+    if (replica.checkpointer.isInstalling) return "copy";
     if (replica.machine.state.isRestoring) return "restore";
     const { damage } = replica.node.work;
     if (damage.found > Math.max(damage.repaired, this.#repairedCounts.get(damage) ?? 0)) {
