@@ -79,7 +79,7 @@ const count = integer(options.seeds ?? (options.minutes === undefined ? "1" : "1
 const endMs = performance.now() + integer(options.minutes ?? "1000000", "minutes") * 60_000;
 
 if (options.replicas === true) {
-  const { simulateReplicas } = await import("./sim-replicas.ts");
+  const { simulateReplicas } = await import("../../test/system/sim/replicas/command-line.ts");
   const status = await simulateReplicas({ ...options, first, count, endMs });
   process.stdout.write("", () => process.exit(status));
   await new Promise(() => {});

@@ -1,6 +1,6 @@
 /* `npm run sim -- --replicas`. It loads none of the other simulations, and the product only after a mutant has edited it. */
-import { editSources } from "../../test/support/edited-sources.ts";
-import { REPLICA_MUTANTS } from "../../test/system/sim/replicas/mutants.ts";
+import { editSources } from "../../../support/edited-sources.ts";
+import { REPLICA_MUTANTS } from "./mutants.ts";
 
 const VIOLATIONS_SHOWN = 5;
 
@@ -26,7 +26,7 @@ export async function simulateReplicas(options: Options): Promise<number> {
     }
     editSources(edits);
   }
-  const { runReplicas } = await import("../../test/system/sim/replicas/run.ts");
+  const { runReplicas } = await import("./run.ts");
   const totals = new Map<string, number>();
   let [passed, failed] = [0, 0];
   for (let seed = first; seed < first + count && performance.now() < endMs; seed += 1) {
