@@ -115,7 +115,7 @@ export class KeyIndex implements Evictable {
 
   /**
    * Offsets of records whose key has this hash. It searches at most one file that must first be made, so it may have to be
-   * called again from `resumeOffset`.
+   * called again from `resumeOffset`. It stops at an offset that has been trimmed meanwhile, which the caller must check.
    *
    * @param query within the topic
    * @throws DRAINING
@@ -153,6 +153,7 @@ export class KeyIndex implements Evictable {
       };
       // The record to be searched next.
       const next = newestFirst ? at - 1 : at;
+      if (next < this.#state.startOffset) break;
       const recent = this.#recent;
       if (recent !== undefined && next >= recent.firstOffset) {
         const since = Math.max(rest.from, recent.firstOffset);

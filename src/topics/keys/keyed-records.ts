@@ -172,6 +172,13 @@ export class PartitionKeyedRecords implements KeyedRecords {
     let abortedCount = 0;
     try {
       while ((result.count === 0 || hasMissed) && (newestFirst ? at > from : at < before)) {
+        // A trim may have passed the search, which would make no progress among the removed records.
+        const keptFrom = this.status().firstOffset;
+        if (newestFirst ? at <= keptFrom : at < keptFrom) {
+          if (newestFirst) at = from;
+          else if (result.count === 0) await this.#topic.resolve({ at: "offset", offset: at }); // throws
+          break;
+        }
         const rest = newestFirst ? { from, before: at } : { from: at, before };
         const { count } = result;
         const wanted = Math.min(max + abortedCount, RECORDS_MAX) - count;

@@ -157,6 +157,37 @@ test("a reader that waits for a key goes on after records of others were trimmed
   await topic.replica.close();
 });
 
+for (const [direction, fileRecords] of [
+  ["oldest first", 8],
+  ["oldest first", 1000],
+  ["newest first", 8],
+  ["newest first", 1000],
+] as const) {
+  test(`a read by key ends if a trim passes its search (${direction}, ${fileRecords} a file)`, async (t) => {
+    const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), { fileRecords });
+    topic.append(Array.from({ length: 100 }, () => "b"));
+    await topic.save();
+    const { keys } = topic.replica;
+    const find = keys.find.bind(keys);
+    let searchCount = 0;
+    t.mock.method(keys, "find", async (...query: Parameters<typeof find>) => {
+      searchCount += 1;
+      // A loop of searches without I/O would block the whole process.
+      assert.ok(searchCount < 50, "The search makes no progress");
+      if (searchCount === 1) await topic.trim(60);
+      return await find(...query);
+    });
+    const records = topic.ofKey("a");
+    if (direction === "oldest first") {
+      await assert.rejects(records.readRun(0, MANY), { reason: "OFFSET_OUT_OF_RANGE" });
+    } else {
+      const { count, resumeOffset } = await records.readBack(100, MANY);
+      assert.deepEqual({ count, resumeOffset }, { count: 0, resumeOffset: 0 });
+    }
+    await topic.replica.close();
+  });
+}
+
 for (const fileRecords of [8, 1000]) {
   test(`a damaged record is met where it is, and hides no others (${fileRecords} a file)`, async () => {
     const fs = new SimFileSystem(makeRandom(1));
