@@ -71,7 +71,12 @@ export class Ending {
     const [name, other] = [own.replica.server.name, first.replica.server.name];
     violations.expect(own.state === first.state, () => `${name} and ${other} end in other states`);
     const offsets = [...new Set([...own.frames.keys(), ...first.frames.keys()])];
-    const different = offsets.filter((at) => own.frames.get(at) !== first.frames.get(at));
+    const { startOffset } = own.replica.machine.state;
+    const different = offsets.filter(
+      (at) =>
+        own.frames.get(at) !== first.frames.get(at) &&
+        !(own.frames.has(at) !== first.frames.has(at) && history.isLeftover(at, startOffset)),
+    );
     violations.expect(
       different.length === 0,
       () => `The files of ${name} and ${other} differ at the offsets ${different}`,

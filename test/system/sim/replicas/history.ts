@@ -1,7 +1,7 @@
 import { bytesEqual, type RecordSpans } from "../../../../src/base/bytes.ts";
 import { convertStored } from "../../../../src/storage/batches/batch-frame.ts";
 import type { DecodedEntry } from "../../../../src/topics/commands.ts";
-import { isCopy } from "../../../../src/topics/delays/copies.ts";
+import { findCopy, isCopy } from "../../../../src/topics/delays/copies.ts";
 import { findKey } from "../../../../src/topics/key-hash.ts";
 import { NOT_COMPACTED } from "../../../../src/topics/partition-data.ts";
 import type { CommandOutcome, PartitionState } from "../../../../src/topics/partition-state.ts";
@@ -77,6 +77,17 @@ export class History {
   mayLack(record: KnownRecord, state: Pick<PartitionState, "startOffset" | "gapEnd">): boolean {
     if (record.offset < state.startOffset) return true;
     return record.offset < state.gapEnd && (record.isCopy || this.isRemoved(record));
+  }
+
+  /**
+   * Whether the record is a cancellation or a new time whose original is trimmed. No reader or group gets it, and a replica
+   * has erased it only if it came to that before the trim (`OrphanFinder`).
+   */
+  isLeftover(offset: number, startOffset: number): boolean {
+    const body = this.at(offset)?.body;
+    const copy = { originalOffset: 0, start: 0 };
+    if (body === undefined || !findCopy(body, 0, body.length, copy)) return false;
+    return copy.start === body.length && copy.originalOffset < startOffset;
   }
 
   has(offset: number, timeUs: number, body: Uint8Array): boolean {
