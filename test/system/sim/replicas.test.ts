@@ -55,6 +55,7 @@ test("the seeds apply every kind of command, and interrupt all work", fromTier("
   const wanted = [
     ...Object.keys(GENERATORS).map((kind) => `command: ${kind}`),
     ...ACTIVITIES.map((activity) => `interrupted: ${activity}`),
+    "comparison with an old server",
   ];
   const all = [...results.values()];
   const missing = wanted.filter((name) => !all.some(({ counts }) => counts.has(name)));

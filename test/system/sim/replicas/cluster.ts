@@ -13,6 +13,7 @@ import { SimNetwork } from "../../../../src/testing/sim-network.ts";
 import type { Draw } from "../draw.ts";
 import { drawSizes } from "../sizes.ts";
 import { Violations } from "../violation.ts";
+import { Versions } from "./versions.ts";
 
 const POLL_MS = 20;
 
@@ -42,6 +43,7 @@ export class Cluster {
   /** Called when a server starts, before it uses its disk. */
   onStart = (_server: Machine): void => {};
   readonly #nodes = new WeakMap<object, Node>();
+  readonly #versions: Versions;
   readonly #print: ((line: string) => void) | undefined;
 
   constructor(draw: Draw, core: RaftCore, print?: (line: string) => void) {
@@ -67,6 +69,7 @@ export class Cluster {
       });
       return server;
     });
+    this.#versions = new Versions(names, draw.fork());
   }
 
   nodeOf({ server }: Machine): Node | undefined {
@@ -162,6 +165,7 @@ export class Cluster {
       identity: { bootId: parts.bootId, pid: parts.pid, startTime: `${parts.pid}` },
       isAlive: () => false,
     });
+    this.#versions.start(server.name, node, () => this.count("comparison with an old server"));
     const close = () => node.handOver().then(() => node.close());
     const opened = { topics: node.topics, cluster: node.cluster, close };
     this.#nodes.set(opened, node);
