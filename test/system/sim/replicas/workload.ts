@@ -7,6 +7,8 @@ import { APPEND_FEATURES, type Clients, Turn } from "./turn.ts";
 /** A leader that is cut off does not collect more calls than this. */
 const CALLS_MAX = 32;
 
+const HALVING_MS = 20_000;
+
 /** Sends commands to the leader, and reads from all replicas. Each seed leaves out some features, and stresses others. */
 export class Workload {
   readonly #cluster: Cluster;
@@ -16,6 +18,7 @@ export class Workload {
   /** Each generator is listed as often as its weight says. */
   readonly #generators: ((turn: Turn) => unknown)[];
   #isStopped = false;
+  #easedAtMs = Number.POSITIVE_INFINITY;
 
   constructor(cluster: Cluster, reads: Reads, draw: Draw) {
     this.#cluster = cluster;
@@ -49,8 +52,17 @@ export class Workload {
         add(1);
         void this.generate(draw.one(this.#generators)).then(() => add(-1));
       }
-      await cluster.wait(draw.integer(1, 80));
+      const easedMs = Math.max(0, cluster.clock.monotonicMs() - this.#easedAtMs);
+      await cluster.wait(draw.integer(1, 80) * 2 ** Math.floor(easedMs / HALVING_MS));
     }
+  }
+
+  /**
+   * Halves the rate at intervals from now on. With tiny pieces and a tiny journal, the full rate can fill the leader's journal
+   * during every copy, so that the replica needs the next one.
+   */
+  ease(): void {
+    this.#easedAtMs = this.#cluster.clock.monotonicMs();
   }
 
   /** Runs a generator at the leader, if there is one. */
