@@ -12,6 +12,8 @@ import { STATE_PREFIX } from "./streams.ts";
 /** The directory of a topic on a server that was stopped cleanly. */
 interface StoppedReplica extends Pick<Moment, "firstOffset" | "nextOffset"> {
   readonly files: ReadonlyMap<string, Uint8Array>;
+  /** The first offset when the stop began. A trim that a follower applies during the stop may be only in its journal. */
+  readonly earliestOffset: number;
 }
 
 /** Stops a server, and runs `proglog log import` on the directory of one of its topics. */
@@ -83,6 +85,7 @@ async function stopReplica(
   const { life } = machine;
   const state = world.cluster.nodeOf(machine)?.work.replicas.get(id)?.machine.state;
   if (life?.server === undefined || state === undefined || state.isRestoring) return undefined;
+  const earliestOffset = state.startOffset;
   const isClean = await Promise.race([
     life.server.close().then(
       () => true,
@@ -97,7 +100,7 @@ async function stopReplica(
     if (path.startsWith(dir)) files.set(path.slice(dir.length), bytes);
   machine.kill();
   machine.start();
-  return { files, firstOffset: state.startOffset, nextOffset: state.stableOffset };
+  return { files, earliestOffset, firstOffset: state.startOffset, nextOffset: state.stableOffset };
 }
 
 /** The import has the replica's records, in order within each partition, with new offsets and times. Reads check the state of streams. */
@@ -106,12 +109,12 @@ function findImportDifference(
   replica: StoppedReplica,
   imported: TopicHistory,
 ): string | undefined {
-  const { firstOffset, nextOffset: endOffset } = replica;
-  const originals = source.between(firstOffset, endOffset);
+  const { earliestOffset, firstOffset, nextOffset: endOffset } = replica;
+  const originals = source.between(earliestOffset, endOffset);
   const isState = ({ key }: Entry) => key.startsWith(STATE_PREFIX);
   const matched = originals.filter(isState);
   for (const partition of imported.siblings) {
-    let offset = firstOffset;
+    let offset = earliestOffset;
     for (const entry of partition.between(0, partition.now.nextOffset)) {
       if (isState(entry)) continue;
       const original = originals.find(
@@ -123,6 +126,7 @@ function findImportDifference(
       offset = original.offset + 1;
     }
   }
-  matched.sort((left, right) => left.offset - right.offset);
-  return findDifference(source, matched, { firstOffset, endOffset });
+  const kept = matched.filter(({ offset }) => offset >= firstOffset);
+  kept.sort((left, right) => left.offset - right.offset);
+  return findDifference(source, kept, { firstOffset, endOffset });
 }
