@@ -32,6 +32,8 @@ consumer = Consumer(
         "enable.auto.commit": False,
         "session.timeout.ms": 6_000,
         "heartbeat.interval.ms": 1_000,
+        # The guide advises this for a consumer that may start while a server stops.
+        "topic.metadata.refresh.interval.ms": 30_000,
     }
 )
 pending = []

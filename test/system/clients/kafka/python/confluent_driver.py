@@ -182,6 +182,9 @@ def start(request):
 
     def subscribe():
         options = {"group.id": request["group"], "auto.offset.reset": "earliest"}
+        if not request.get("withoutWorkaround"):
+            # If the Metadata request before its first join is lost, it waits for the next refresh.
+            options["topic.metadata.refresh.interval.ms"] = 30_000
         consumer = Consumer(config | options)
         consumer.subscribe([request["topic"]])
         return consumer

@@ -14,9 +14,12 @@ export const PARTITIONS = 3;
 export const SHARE_LIBRARY = "java-share";
 
 /** The libraries whose consumer can stall or skip a record without the setting that the guide advises. */
-export const LIBRARIES_WITH_DEFAULTS = ["aiokafka", "kafkajs", "platformatic"].map(
-  (name) => `${name}${WITH_DEFAULTS}`,
-);
+export const LIBRARIES_WITH_DEFAULTS = [
+  "aiokafka",
+  "confluent-kafka",
+  "kafkajs",
+  "platformatic",
+].map((name) => `${name}${WITH_DEFAULTS}`);
 
 export function clientOf(library: string): string {
   return library === SHARE_LIBRARY ? "java" : library.replace(WITH_DEFAULTS, "");
