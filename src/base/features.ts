@@ -10,7 +10,7 @@ import type { Codec } from "./codec.ts";
 import { ProglogError } from "./errors.ts";
 
 /** The highest level that this version supports. A released level never gets another feature. */
-export const FEATURE_LEVEL = 21;
+export const FEATURE_LEVEL = 22;
 
 /** The level of each feature, and its description in `docs/reference/compatibility.md`. */
 export const FEATURES = {
@@ -110,6 +110,10 @@ export const FEATURES = {
   permanentFailures: [20, "A permanent failure counts among the attempts of its dead letter."],
   runningCancellation: [21, "Running jobs can be canceled."],
   longRatePeriod: [21, "`rate-period` can exceed an hour."],
+  repeatedReplacement: [
+    22,
+    "A corrupt replica is also replaced while its topic's replicas change.",
+  ],
 } as const;
 
 type Feature = keyof typeof FEATURES;

@@ -508,7 +508,16 @@ export class CatalogueState {
     return { kind: "left" };
   }
 
-  /** The others decide without it, so they must be a majority, and no change may be in progress. */
+  /**
+   * Whether the change that is in progress, if any, allows a replacement. It cannot finish if its new replica is corrupt.
+   * The limit ends the replacements on a server that corrupts every copy.
+   */
+  allowsReplacement({ leaving }: PartitionPlacement): boolean {
+    if (this.featureLevel < LEVELS.repeatedReplacement) return leaving.length === 0;
+    return leaving.length <= REPLICA_COUNT_MAX;
+  }
+
+  /** The others decide without it, so they must be a majority. */
   #replace({ partitionId, placementVersion, replicaId }: CommandOf<"replace">): CatalogueOutcome {
     const entry = this.#data.topics.byId(partitionId);
     const lost = entry?.replicas.find((place) => place.replicaId === replicaId);
@@ -517,7 +526,7 @@ export class CatalogueState {
     }
     const voters = entry.replicas.filter(({ role }) => role === "voter");
     const others = voters.filter((place) => place !== lost);
-    if (entry.leaving.length > 0 || others.length <= voters.length / 2) {
+    if (!this.allowsReplacement(entry) || others.length <= voters.length / 2) {
       return refuse("QUORUM_AT_RISK", { serverId: lost.nodeId, topic: entry.name });
     }
     const partition = replaceReplica(entry, replicaId, this.#giveReplicaId());

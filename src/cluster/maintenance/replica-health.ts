@@ -1,6 +1,6 @@
 import { ProglogError } from "../../base/errors.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
-import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
+import type { PartitionPlacement, ReplicaPlace } from "../../metadata/members.ts";
 import type { CoreStatus } from "../../raft/core.ts";
 import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
 import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
@@ -191,16 +191,21 @@ export class ReplicaHealth {
     { partitionId, replicaId, isCorrupt }: DamagedReplica,
     signal: AbortSignal,
   ): Promise<void> {
-    const entry = this.#node.catalogue.state.byId(partitionId);
+    const { state } = this.#node.catalogue;
+    const entry = state.byId(partitionId);
     if (entry === undefined) return;
+    const isServedBy = (voters: readonly ReplicaPlace[]) =>
+      this.#isServedBy(voters, partitionId, replicaId, signal);
     // Also during a replacement, which cannot finish if the majority is lost meanwhile.
-    if (!(await this.#isServed(entry, replicaId, signal))) {
+    if (!(await isServedBy(votersBeforeChange(entry)))) {
       this.unserved.add(partitionId);
       return;
     }
     this.unserved.delete(partitionId);
     const isWanted = entry.replicas.some((place) => place.replicaId === replicaId);
-    if (!isCorrupt || !isWanted || entry.leaving.length > 0) return;
+    if (!isCorrupt || !isWanted || !state.allowsReplacement(entry)) return;
+    // The change may have taken effect already, and then its new voters have the last records.
+    if (entry.leaving.length > 0 && !(await isServedBy(entry.replicas.filter(isVoter)))) return;
     // A server that errs again and again would fill its disk with kept copies.
     if (this.#node.replicas.diverged.countOutvoted(partitionId) > 1) return;
     const { placementVersion, name } = entry;
@@ -216,17 +221,12 @@ export class ReplicaHealth {
   }
 
   /** A majority of the voters is open elsewhere. */
-  async #isServed(
-    { id: partitionId, replicas, leaving }: CatalogueEntry,
+  async #isServedBy(
+    voters: readonly ReplicaPlace[],
+    partitionId: number,
     fromReplica: number,
     signal: AbortSignal,
   ): Promise<boolean> {
-    const isVoter = ({ role }: (typeof replicas)[number]) => role === "voter";
-    // A replacement is open before it may vote, so the older replica counts until it has left.
-    const voters = [...replicas, ...leaving]
-      .filter(isVoter)
-      .sort((left, right) => left.replicaId - right.replicaId)
-      .slice(0, replicas.filter(isVoter).length);
     const others = voters.filter(({ replicaId }) => replicaId !== fromReplica);
     const answers = await Promise.all(
       others.map(async ({ nodeId, replicaId: toReplica }) => {
@@ -271,4 +271,16 @@ export class ReplicaHealth {
       );
     }
   }
+}
+
+function isVoter({ role }: ReplicaPlace): boolean {
+  return role === "voter";
+}
+
+/** A replacement is open before it may vote, so the older replica counts until it has left. */
+function votersBeforeChange({ replicas, leaving }: PartitionPlacement): ReplicaPlace[] {
+  return [...replicas, ...leaving]
+    .filter(isVoter)
+    .sort((left, right) => left.replicaId - right.replicaId)
+    .slice(0, replicas.filter(isVoter).length);
 }

@@ -183,6 +183,23 @@ test("A server is replaced although some server is killed every two seconds", as
   assert.ok(copied.count < 2 * COUNT, `${copied.count} of ${COUNT} were copied`);
 });
 
+test("A replacement that becomes corrupt during its copy is replaced too", async () => {
+  const cluster = await behind();
+  const copied = new CopyCount(cluster, "c");
+  await cluster.start("c");
+  for (let times = 1; times <= 3; times += 1) {
+    const copiedBefore = copied.count;
+    await cluster.until(() => copied.count >= copiedBefore + 200);
+    cluster.kill("c");
+    const note = cluster.files("c", "events").find((path) => path.endsWith(".pending"));
+    await cluster.damage("c", note ?? assert.fail("no copy is in progress"), 20);
+    const node = await cluster.start("c");
+    assert.throws(() => node.topics.topic("events"), { reason: "STORE_CORRUPT" });
+  }
+  await checkEnd(cluster, "c");
+  await cluster.until(() => cluster.isReplicated("events"));
+});
+
 test("A replica applies its own proposals after a copy that began beyond its records has failed", async () => {
   const { node, failures } = await startNode();
   const machineOf = async (name: string) => {
