@@ -137,6 +137,12 @@ export const NODE_BUDGETS = {
     holds: "Appends that are being replicated and written",
     whenFull: "Appends wait, and topics take turns.",
   },
+  copies: {
+    of: "copyBytesMax",
+    holds:
+      "Partitions that the server is copying, at 8 MiB each, and the snapshots of those that wait",
+    whenFull: "Partitions take turns, first those that can lose the fewest replicas.",
+  },
   dead_letters: {
     of: "deadLetterBytesMax",
     holds: "Dead letters: about 4 bytes each, or 22 to 28 for one that blocks its key",

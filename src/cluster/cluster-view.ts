@@ -31,6 +31,8 @@ export interface Behind {
   readonly replicas: number;
   /** That the one furthest behind lacks. */
   readonly entries: number;
+  /** About how many bytes of records they lack together. Undefined if their node has not told. */
+  readonly bytes?: number | undefined;
   /** The topics of these replicas, as far as there is room. Version 0.3.0 names none. */
   readonly topicIds?: readonly number[];
 }

@@ -84,6 +84,8 @@ export interface NodeSettings {
   readonly topicInFlightBytesMax: number;
   /** Bytes of entries of all topics that are held in memory until they are applied. Others are read from the journal. */
   readonly unappliedBytesMax: number;
+  /** Memory for the copies of partitions that this node receives. */
+  readonly copyBytesMax: number;
   /** Segments of all topics whose files are open at a time. */
   readonly openSegmentsMax: number;
   /** The interval at which topics take turns to write small batches to their files, and the memory in which these wait. */
@@ -133,6 +135,7 @@ export const DEFAULT_NODE_SETTINGS: NodeSettings = {
   inFlightBytesMax: 64 * MIB,
   topicInFlightBytesMax: 16 * MIB,
   unappliedBytesMax: DEFAULT_RAFT_LIMITS.cachesBytesMax,
+  copyBytesMax: DEFAULT_RAFT_LIMITS.copyBytesMax,
   openSegmentsMax: 2_048,
   writeDelayMs: 20,
   writeBufferBytesMax: 16 * MIB,

@@ -15,7 +15,7 @@
  * again from the journal. A topic that is corrupt, or in which an assertion fails, is set aside while the others are served.
  */
 
-import type { BudgetUse } from "../base/budget-table.ts";
+import { type BudgetUse, usesOf } from "../base/budget-table.ts";
 import { poisoningPool } from "../base/buffer-pool.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
@@ -229,7 +229,11 @@ export class Node implements NodeListener {
       clock,
       logger,
       tracer,
-      limits: { ...settings.raftLimits, cachesBytesMax: settings.unappliedBytesMax },
+      limits: {
+        ...settings.raftLimits,
+        cachesBytesMax: settings.unappliedBytesMax,
+        copyBytesMax: settings.copyBytesMax,
+      },
       members: directory,
       fitness,
       listener: this,
@@ -423,8 +427,10 @@ export class Node implements NodeListener {
 
   /** What the budgets of `NODE_BUDGETS` hold now. */
   get budgets(): BudgetUse[] {
-    const { inFlightBytes: bytes, limits } = this.work.raft.options.flowControl;
-    return [{ name: "proposals", bytes, bytesMax: limits.bytesMax }, ...this.work.stateMemory.uses];
+    const { copies, options } = this.work.raft;
+    const { inFlightBytes: bytes, limits } = options.flowControl;
+    const proposals = { bytes, bytesMax: limits.bytesMax };
+    return [...usesOf({ proposals, copies }), ...this.work.stateMemory.uses];
   }
 
   /** True while a write waits for disk space. */

@@ -78,7 +78,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("check for overdue maintenance", every(OVERDUE_CHECK_MS), () =>
         retention.checkOverdue(),
       ),
-      task("check replicas that are behind", every(5_000), () => health.checkProgress()),
+      task("check replicas that are behind", every(5_000), () => health.checkProgress(signal)),
       task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
       task("compare the outcomes of replicas", comparison, () => health.outcomes.run(signal)),
       task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),

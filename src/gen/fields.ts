@@ -673,6 +673,8 @@ export const PEER_BEHIND_ENTRIES_NUMBER = 3;
 export const PEER_BEHIND_ENTRIES_TAG = 0x18;
 export const PEER_BEHIND_TOPIC_IDS_NUMBER = 4;
 export const PEER_BEHIND_TOPIC_IDS_TAG = 0x22;
+export const PEER_BEHIND_BYTES_NUMBER = 5;
+export const PEER_BEHIND_BYTES_TAG = 0x28;
 
 // proglog.internal.v1.PromiseGenesisRequest
 export const PEER_PROMISE_GENESIS_REQUEST_FOUNDER_ID_NUMBER = 1;

@@ -185,11 +185,14 @@ export function isCoreMessage(bytes: Uint8Array): boolean {
   }
 }
 
-/** The rejection of an append by a replica whose log is empty. It makes the leader send a snapshot. */
-export function rejectionOf(append: CoreMessage): CoreMessage {
+/**
+ * The rejection of an append by a replica whose log is empty. It makes the leader send a snapshot.
+ * @param index for the message of a snapshot, the index of that snapshot
+ */
+export function rejectionOf(append: CoreMessage, index = messageIndex(append)): CoreMessage {
   const writer = new CoreWriter(HEAD_BYTES).u8(CoreMessageType.appendResponse).u8(FLAG_REJECT);
   writer.u64(messageFrom(append)).u64(messageTo(append)).u64(messageTerm(append));
-  return writer.u64(0).u64(messageIndex(append)).u64(0).u64(0).u32(0).finish();
+  return writer.u64(0).u64(index).u64(0).u64(0).u32(0).finish();
 }
 
 export function messageType(message: CoreMessage): number {

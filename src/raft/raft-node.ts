@@ -2,6 +2,7 @@ import type { BufferPool } from "../base/buffer-pool.ts";
 import type { Clock, Logger, Tracer } from "../base/environment.ts";
 import { KIB, MIB } from "../base/units.ts";
 import type { ReplicaJournal } from "../journal/types.ts";
+import { CopyQueue } from "./copy-queue.ts";
 import {
   type ConfState,
   type CoreMessage,
@@ -61,6 +62,10 @@ export const DEFAULT_RAFT_LIMITS = {
   readTicksMax: 50,
   /** Ticks without progress after which a snapshot that was sent counts as lost. */
   snapshotTicksMax: 300,
+  /** The memory of the copies that this node receives, and of the snapshots that wait for their turn. */
+  copyBytesMax: 256 * MIB,
+  /** Ticks after which a copy gives way to an equally urgent one. */
+  copyTurnTicks: 100,
 };
 export type RaftLimits = Readonly<typeof DEFAULT_RAFT_LIMITS>;
 
@@ -161,6 +166,7 @@ const TICK_STRIDE_MAX = 4;
 export class RaftNode implements RaftReceiver {
   readonly limits: RaftLimits;
   readonly cacheBudget: EntryCacheBudget;
+  readonly copies: CopyQueue;
   readonly entryTiming: EntryTiming;
   readonly options: RaftNodeOptions;
   /** Committed entries that no server can read. They have changed nothing. */
@@ -194,6 +200,8 @@ export class RaftNode implements RaftReceiver {
     this.entryTiming = new EntryTiming(options.journal, options.clock);
     this.limits = { ...DEFAULT_RAFT_LIMITS, ...options.limits };
     this.cacheBudget = { bytesMax: this.limits.cachesBytesMax, bytes: 0 };
+    const { copyBytesMax: bytesMax, copyTurnTicks: turnTicks } = this.limits;
+    this.copies = new CopyQueue({ bytesMax, turnTicks, tick: () => this.tick });
   }
 
   /** etcd's core, which is loaded when it is first needed. */

@@ -199,7 +199,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     this.#journal = journal;
     this.#machine = machine;
     this.#space = start.space && new SpaceGuard(node, start.space, this);
-    this.#installer = new SnapshotInstaller(this, snapshots, node.options.logger);
+    this.#installer = new SnapshotInstaller(this, snapshots, node);
     this.sentSnapshots = new SentSnapshots(node, start.partitionId);
     this.#mayHaveLost = start.mayHaveLost === true;
     this.#mayBeOverwritten = start.mayBeOverwritten === true;
@@ -882,6 +882,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (this.#writer.isHeld && (this.#writer.mayUseReserve || !this.#journal.isDiskFull))
       this.#writer.retry();
     this.#reads.tick();
+    this.#installer.tick();
     if (this.#isOnlyVoter) this.freshness.confirm();
     else this.freshness.tick();
     for (const replicaId of this.sentSnapshots.takeSilent()) {
@@ -992,7 +993,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /** Nothing is being written, applied, read or installed. */
   get #isIdle(): boolean {
     const isDone = this.#writer.isIdle && this.#applier.isIdle && this.#reads.isIdle;
-    return isDone && !this.#installer.isBusy && this.sentSnapshots.isIdle;
+    return isDone && this.#installer.isIdle && this.sentSnapshots.isIdle;
   }
 
   /**
@@ -1029,6 +1030,15 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (isNews) this.#installer.take(fromNode, envelope, snapshot);
     // The core rejects it, and tells the leader.
     else this.#step((core) => core.step(message));
+  }
+
+  receiveSnapshotAgain(fromNode: string, envelope: RaftEnvelope): void {
+    if (this.#slot.liveCore === undefined) return;
+    try {
+      this.#receiveSnapshot(fromNode, envelope);
+    } catch (error) {
+      this.fail(error);
+    }
   }
 
   whenApplied(): Promise<void> | undefined {

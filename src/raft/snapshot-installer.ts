@@ -1,19 +1,26 @@
 import { concat } from "../base/bytes.ts";
 import type { Logger } from "../base/environment.ts";
 import { assert } from "../base/errors.ts";
+import { type CopyingReplica, CopyTurn } from "./copy-turn.ts";
 import type { CoreMessage, CoreSnapshot } from "./core.ts";
+import type { RaftNode } from "./raft-node.ts";
 import type { OfferedSnapshot, RaftEnvelope, SnapshotStore } from "./state-machine.ts";
 
-/** A snapshot that a leader has sent. It waits, or is being installed. */
+interface ReceivedSnapshot {
+  readonly fromNode: string;
+  readonly envelope: RaftEnvelope;
+  readonly snapshot: CoreSnapshot;
+}
+
+/** A snapshot that is being installed. */
 interface SnapshotOffer extends OfferedSnapshot {
   readonly message: CoreMessage;
-  /** Aborted when another leader has sent one. */
+  /** Aborted when another leader has sent one, or its turn is over. */
   readonly abort: AbortController;
 }
 
 /** The part of a replica that is needed here. */
-export interface InstallingReplica {
-  readonly partitionId: number;
+export interface InstallingReplica extends CopyingReplica {
   attemptFailed(error: unknown): void;
   /** Resolves when no entry is being applied. */
   whenApplied(): Promise<void> | undefined;
@@ -26,6 +33,7 @@ export interface InstallingReplica {
 /**
  * Installs the snapshots that leaders send to a replica that is behind, one at a time:
  *
+ *     wait      until the node has room for another copy
  *     copy      the records that belong to it are copied from another replica, and synced
  *     step      only then the core sees it: a replica never acknowledges data that it has not stored
  *     mark      the core wants it persisted, so the journal writes a mark
@@ -35,22 +43,32 @@ export class SnapshotInstaller {
   readonly #replica: InstallingReplica;
   readonly #store: SnapshotStore;
   readonly #logger: Logger;
+  readonly #turn: CopyTurn;
   #current: SnapshotOffer | undefined;
   /** A snapshot of another leader. It is installed when {@link #current} has been aborted. */
-  #next: SnapshotOffer | undefined;
+  #next: ReceivedSnapshot | undefined;
   /** {@link #current} is on disk and cannot be aborted any more. */
   #isPrepared = false;
-  #isStopped = false;
 
-  constructor(replica: InstallingReplica, store: SnapshotStore, logger: Logger) {
+  constructor(replica: InstallingReplica, store: SnapshotStore, node: RaftNode) {
     this.#replica = replica;
     this.#store = store;
-    this.#logger = logger;
+    this.#logger = node.options.logger;
+    this.#turn = new CopyTurn(node, replica);
   }
 
   /** True while a snapshot is being installed: nothing is applied meanwhile. */
   get isBusy(): boolean {
     return this.#current !== undefined;
+  }
+
+  /** False while a snapshot is being installed, or waits for its turn. */
+  get isIdle(): boolean {
+    return !this.isBusy && this.#turn.isIdle;
+  }
+
+  tick(): void {
+    this.#turn.tick();
   }
 
   /**
@@ -59,18 +77,30 @@ export class SnapshotInstaller {
    * were copied are kept.
    */
   take(fromNode: string, envelope: RaftEnvelope, snapshot: CoreSnapshot): void {
+    const { fromReplica, payloads = [] } = envelope;
+    const current = this.#current;
+    if (current === undefined) this.#begin({ fromNode, envelope, snapshot });
+    else if (current.fromReplica !== fromReplica && !this.#isPrepared) {
+      // Pooled payloads are valid only in this call.
+      const kept = { ...envelope, payloads: payloads.length === 0 ? [] : [concat(payloads)] };
+      this.#next = { fromNode, envelope: kept, snapshot };
+      current.abort.abort();
+    }
+  }
+
+  #begin({ fromNode, envelope, snapshot }: ReceivedSnapshot): void {
+    const needsTurn = this.#store.isSelfContained !== true;
+    if (needsTurn && !this.#turn.tryBegin(fromNode, envelope, snapshot)) return;
     const { fromReplica, message, payloads: beside = [] } = envelope;
     const { index, term, conf } = snapshot;
     const data = beside.length === 0 ? snapshot.data : concat(beside);
     const abort = new AbortController();
-    const offer = { index, term, conf, data, fromNode, fromReplica, message, abort };
-    const current = this.#current;
-    if (current === undefined) {
-      void this.#install(offer);
-    } else if (current.fromReplica !== fromReplica && !this.#isPrepared) {
-      this.#next = offer;
-      current.abort.abort();
-    }
+    const onProgress = () => {
+      this.#turn.progressed();
+      if (this.#turn.isOver) abort.abort();
+    };
+    const offer = { index, term, conf, data, fromNode, fromReplica, message, abort, onProgress };
+    void this.#install(offer);
   }
 
   async #install(offer: SnapshotOffer): Promise<void> {
@@ -79,21 +109,24 @@ export class SnapshotInstaller {
     const { signal } = offer.abort;
     const fields = { topicId: this.#replica.partitionId, index, fromNode };
     this.#logger.info("A replica is behind; installing a snapshot", fields);
+    let hasFailed = false;
     try {
       await this.#replica.whenApplied();
       signal.throwIfAborted();
       await this.#store.prepare(offer, signal);
       signal.throwIfAborted();
       this.#isPrepared = true;
+      this.#turn.end();
       // From here on the journal's mark decides: then `commit` is called.
       if (this.#replica.stepSnapshot(message) || signal.aborted) return;
       this.#isPrepared = false;
       await this.#store.abandon();
     } catch (error) {
       this.#replica.attemptFailed(error);
-      if (!signal.aborted) this.#logger.warn("Failed to install a snapshot", fields, error);
+      hasFailed = !signal.aborted;
+      if (hasFailed) this.#logger.warn("Failed to install a snapshot", fields, error);
     }
-    this.end();
+    this.end(hasFailed);
   }
 
   /** The journal has the snapshot's mark: the next start begins with it. */
@@ -108,18 +141,20 @@ export class SnapshotInstaller {
   }
 
   /** The snapshot is installed, or was aborted. */
-  end(): void {
+  end(hasFailed = false): void {
     const next = this.#next;
     this.#current = undefined;
     this.#next = undefined;
     this.#isPrepared = false;
-    if (next === undefined) this.#replica.installEnded();
-    else if (!this.#isStopped) void this.#install(next);
+    if (next !== undefined) this.#begin(next);
+    else if (hasFailed) this.#turn.failed();
+    else this.#turn.end();
+    if (!this.isBusy) this.#replica.installEnded();
   }
 
   stop(): void {
-    this.#isStopped = true;
     this.#next = undefined;
     this.#current?.abort.abort();
+    this.#turn.end();
   }
 }

@@ -148,6 +148,8 @@ export interface OfferedSnapshot {
   /** The node that has the records that are missing here. */
   readonly fromNode: string;
   readonly fromReplica: number;
+  /** Call it between two pieces of the copy. It may abort the installation, so that another replica gets its turn. */
+  onProgress(): void;
 }
 
 /**
@@ -156,6 +158,8 @@ export interface OfferedSnapshot {
  * so the prepared files are left for the next start.
  */
 export interface SnapshotStore {
+  /** True if its snapshots come without records, and therefore wait for no copy. */
+  readonly isSelfContained?: boolean;
   /**
    * Copies and syncs the missing records. Readers do not see them. Rejects when that fails, or when `signal` is
    * aborted: the state has not changed then.

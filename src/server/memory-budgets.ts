@@ -79,6 +79,7 @@ export function budgetMemory(limitBytes: number, requestBytesMax: number) {
       // These are the bytes of requests, which the budget for requests has counted already.
       waitingBytesMax: Math.min(node.waitingBytesMax, bodyBytesMax / 2),
       unappliedBytesMax: scaled(node.unappliedBytesMax),
+      copyBytesMax: scaled(node.copyBytesMax),
       writeBufferBytesMax: scaled(node.writeBufferBytesMax),
       recentBytesMax: scaled(node.recentBytesMax),
       decodedBytesMax: scaled(node.decodedBytesMax),

@@ -102,6 +102,11 @@ export function printSize(bytes) {
     const unit = SIZE_UNITS.find(([, factor]) => bytes % factor === 0);
     return unit === undefined ? String(bytes) : `${bytes / unit[1]}${unit[0]}`;
 }
+/** Rounds to two or more digits: `1500000` becomes `1465KiB`, and `15000000` becomes `14MiB`. */
+export function printRoundedSize(bytes) {
+    const unit = [GIB, MIB, KIB].find((factor) => bytes >= 10 * factor);
+    return unit === undefined ? `${bytes} bytes` : printSize(Math.round(bytes / unit) * unit);
+}
 /** A setting's value for people. Names that end in `Ms` have durations. */
 export function printSetting(name, value) {
     return name.endsWith("Ms") ? printDuration(value) : String(value);

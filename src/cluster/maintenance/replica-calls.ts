@@ -18,6 +18,8 @@ const REPLICA_CALLS = {
   },
   /** Asks a replica to compare its record at that offset with the others. The response is false if it is not in service. */
   checkRecord: { tag: 2, request: struct({ ...REPLICA, offset: INTEGER }), response: FLAG },
+  /** Where the files of each of these replicas end, with the records of an unfinished copy; nothing if it is not in service. */
+  endOffsets: { tag: 3, request: listOf(struct(REPLICA)), response: listOf(optional(INTEGER)) },
 };
 
 type ReplicaCalls = typeof REPLICA_CALLS;

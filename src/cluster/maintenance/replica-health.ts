@@ -9,6 +9,7 @@ import { splitTag } from "../peers/protocol.ts";
 import type { DamagedReplica, LocalReplica } from "../replicas/reconciler.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
+import { type LaggingReplica, missingBytesOf } from "./missing-bytes.ts";
 import { OutcomeChecks } from "./outcome-checks.ts";
 import { REPLICA_PROTOCOL, type ReplicaHandlers } from "./replica-calls.ts";
 import { Verdicts } from "./verdicts.ts";
@@ -81,6 +82,11 @@ export class ReplicaHealth {
         replicas.map(({ partitionId, replicaId }) => this.outcomes.share(partitionId, replicaId)),
       checkRecord: ({ partitionId, replicaId, offset }) =>
         this.histories.checkRecord(partitionId, replicaId, offset),
+      endOffsets: (replicas) =>
+        replicas.map(({ partitionId, replicaId }) => {
+          const here = this.#node.replicas.get(partitionId);
+          return here?.entry.replicaId === replicaId ? here.machine.history.nextOffset : undefined;
+        }),
     };
     return REPLICA_PROTOCOL.serve(splitTag(request), (kind, fields) => handlers[kind](fields));
   }
@@ -131,14 +137,16 @@ export class ReplicaHealth {
    * Finds followers that are stuck: their servers are up, and all the same there is one copy less of what is new. A replica
    * that gets nothing further between two looks is stuck, or copies records.
    */
-  async checkProgress(): Promise<void> {
+  async checkProgress(signal: AbortSignal): Promise<void> {
     const { directory, raft: raftNode } = this.#node;
     const behind = new Map<string, number>();
     const stuck = new Set<number>();
     const committed = new Map<number, number>();
     const quiesced = new Map<number, CoreStatus>();
     const nodes = new Map<string, Behind & { readonly topicIds: number[] }>();
-    for (const { entry, raft } of this.#node.replicas.list()) {
+    const lagging: (LaggingReplica & { readonly nodeId: string })[] = [];
+    for (const leader of this.#node.replicas.list()) {
+      const { entry, raft } = leader;
       const mayLack = raftNode.isAwake(raft) || raftNode.isAwaiting(raft);
       if (!raft.isLeaderReady || !mayLack) continue;
       const known = this.#quiesced.get(entry.id);
@@ -159,6 +167,7 @@ export class ReplicaHealth {
         const { replicas = 0, entries = 0, topicIds = [] } = nodes.get(nodeId) ?? {};
         const lag = (status?.hardState.commit ?? 0) - match;
         if (topicIds.length < TOPIC_IDS_MAX) topicIds.push(entry.id);
+        lagging.push({ leader, replicaId, nodeId });
         nodes.set(nodeId, {
           nodeId,
           replicas: replicas + 1,
@@ -170,8 +179,15 @@ export class ReplicaHealth {
     this.#behind = behind;
     this.#committed = committed;
     this.#quiesced = quiesced;
-    this.behind = [...nodes.values()];
     this.stuck = stuck;
+    // The restart gate must not wait for the followers' responses, so their last ones count meanwhile.
+    const lastBytes = new Map(this.behind.map(({ nodeId, bytes }) => [nodeId, bytes]));
+    this.behind = [...nodes.values()].map((one) => ({ ...one, bytes: lastBytes.get(one.nodeId) }));
+    const measured = this.behind.map(async (one) => {
+      const followers = lagging.filter(({ nodeId }) => nodeId === one.nodeId);
+      return { ...one, bytes: await missingBytesOf(this.#node, one.nodeId, followers, signal) };
+    });
+    this.behind = await Promise.all(measured);
   }
 
   /**

@@ -33,7 +33,7 @@ interface Options extends BudgetOptions {
   readonly hasLevel: HasLevel;
 }
 
-type StateBudgetName = Exclude<NodeBudgetName, "proposals" | keyof CoordinatorMemory>;
+type StateBudgetName = Exclude<NodeBudgetName, "proposals" | "copies" | keyof CoordinatorMemory>;
 
 /**
  * Bounds the memory of the offsets, producers, transactions, jobs and dead letters that clients leave in partitions. That

@@ -31,6 +31,7 @@ import {
   RESTORING_NAME,
   topicDir,
 } from "../../storage/layout.ts";
+import { endOfFrames } from "../../storage/peer-frames.ts";
 import type { NodeContext } from "../context.ts";
 import type { CopyRequest } from "../peers/peers.ts";
 import { insist, orDiskFull } from "../waiting.ts";
@@ -118,6 +119,10 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   /** True if applying the journal to the last checkpoint would not restore the state and its files. */
   get hasUnjournalledChanges(): boolean {
     return this.isUnsaved || this.machine.hasNewFiles === true;
+  }
+
+  get isSelfContained(): boolean {
+    return this.partitionId === CATALOGUE_PARTITION_ID;
   }
 
   get isInstalling(): boolean {
@@ -378,6 +383,19 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     }
   }
 
+  async *#copy(
+    offered: OfferedSnapshot,
+    firstOffset: number,
+    endOffset: number,
+    signal: AbortSignal,
+  ): AsyncGenerator<StoredFrames> {
+    const range = { firstOffset, endOffset, snapshotIndex: offered.index };
+    for await (const piece of this.#readFromSender(offered, range, signal)) {
+      yield piece;
+      if (endOfFrames(piece) < endOffset) offered.onProgress();
+    }
+  }
+
   #copySource(offered: OfferedSnapshot, signal: AbortSignal): CopySource {
     const { fs, clock, space } = this.#context;
     const { partitionId } = this;
@@ -386,8 +404,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     return {
       signal,
       snapshotIndex,
-      copy: (firstOffset, endOffset) =>
-        this.#readFromSender(offered, { firstOffset, endOffset, snapshotIndex }, signal),
+      copy: (firstOffset, endOffset) => this.#copy(offered, firstOffset, endOffset, signal),
       async checkSpace(bytes, makesRoom) {
         if (!(await space.canCopy(bytes, makesRoom))) throw diskFull("copy the leader's records");
       },

@@ -1,7 +1,7 @@
 import { parsePartitionName } from "../../base/partitions.ts";
 import { serverName } from "../../base/server-names.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
-import { DAY_MS } from "../../base/units.ts";
+import { DAY_MS, printRoundedSize } from "../../base/units.ts";
 import type { CatalogueState } from "../../metadata/catalogue-state.ts";
 import { longestRetention } from "../../metadata/retention-defaults.ts";
 import type {
@@ -99,17 +99,18 @@ export function problemsOf(
       add("serversSeparated", `${name} and ${otherName} cannot reach each other`, nodeId);
     }
   }
-  for (const { nodeId, replicas, entries } of behindOf(answers, quarantines)) {
+  for (const { nodeId, replicas, entries, bytes } of behindOf(answers, quarantines)) {
     if (!answers.has(nodeId)) continue;
     const [what, name] = [
       replicas === 1 ? "replica is" : "replicas are",
       names.get(nodeId) ?? nodeId,
     ];
-    add(
-      "replicasBehind",
-      `${replicas} ${what} catching up on ${name}, up to ${entries} entries behind`,
-      nodeId,
-    );
+    // The number of entries does not fall while records are copied. Some entries have no records.
+    const rest =
+      bytes === undefined || bytes === 0
+        ? `up to ${entries} entries behind`
+        : `with about ${printRoundedSize(bytes)} of records left`;
+    add("replicasBehind", `${replicas} ${what} catching up on ${name}, ${rest}`, nodeId);
   }
   if (topicsUnderReplicated > 0) {
     const { partitionsUnderReplicated: count } = status;
@@ -301,16 +302,18 @@ export function behindOf(
   const found = new Map<string, Behind>();
   for (const answer of answers.values()) {
     if (typeof answer !== "object") continue;
-    for (const { nodeId, replicas: all, entries, topicIds } of answer.behind) {
+    for (const { nodeId, replicas: all, entries, bytes, topicIds } of answer.behind) {
       const named = new Set(topicIds);
       const replicas =
         all - except.filter((one) => one.nodeId === nodeId && named.has(one.topicId)).length;
       if (replicas === 0) continue;
       const known = found.get(nodeId);
+      const knownBytes = known === undefined ? 0 : known.bytes;
       found.set(nodeId, {
         nodeId,
         replicas: (known?.replicas ?? 0) + replicas,
         entries: Math.max(known?.entries ?? 0, entries),
+        bytes: knownBytes === undefined || bytes === undefined ? undefined : knownBytes + bytes,
       });
     }
   }

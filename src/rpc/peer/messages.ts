@@ -558,10 +558,11 @@ export function fromServerReport(report: ServerReport) {
     downServerIds: [...downNodes],
     leaderless: fromTopicSet(report.leaderless),
     underReplicated: fromTopicSet(report.underReplicated),
-    behind: behind.map(({ nodeId, replicas, entries, topicIds = [] }) => ({
+    behind: behind.map(({ nodeId, replicas, entries, bytes, topicIds = [] }) => ({
       serverId: nodeId,
       replicas,
       entries: BigInt(entries),
+      ...(bytes !== undefined && { bytes: BigInt(bytes) }),
       topicIds: topicIds.map(BigInt),
     })),
     catalogueIndex: BigInt(report.catalogue?.index ?? 0),
@@ -602,10 +603,11 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     downNodes: downServerIds,
     leaderless: toTopicSet(message.leaderless),
     underReplicated: toTopicSet(message.underReplicated),
-    behind: behind.map(({ serverId, replicas, entries, topicIds }) => ({
+    behind: behind.map(({ serverId, replicas, entries, bytes, topicIds }) => ({
       nodeId: serverId,
       replicas,
       entries: Number(entries),
+      ...(bytes !== undefined && { bytes: Number(bytes) }),
       ...(topicIds.length > 0 && { topicIds: topicIds.map(toSafe) }),
     })),
     ...(message.catalogueHash !== "" && {

@@ -8,6 +8,7 @@ type Ranges<Settings> = { readonly [Name in keyof Settings]?: readonly [min: num
 /** No outcome may depend on these sizes, and no call is refused because of them. */
 const NODE_SIZES: Ranges<NodeSettings> = {
   unappliedBytesMax: [1, 64 * KIB],
+  copyBytesMax: [1, 4 * KIB],
   topicInFlightBytesMax: [KIB, 256 * KIB],
   openSegmentsMax: [1, 16],
   writeDelayMs: [1, 100],
@@ -32,6 +33,7 @@ const RAFT_SIZES: Ranges<RaftLimits> = {
   messageDescriptorBytesMax: [64, KIB],
   messagePayloadBytesMax: [256, 16 * KIB],
   appendHoldMs: [1, 20],
+  copyTurnTicks: [1, 20],
 };
 
 /**

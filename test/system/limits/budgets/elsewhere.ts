@@ -42,6 +42,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [
     "cluster/memory",
     "many writers on slow files",
   ],
+  [["copyBytesMax", "copies"], "cluster/replicas/copy-turns", "copied one at a time"],
   [["waitingBytesMax"], "kafka/memory", "do not overflow the queue of proposals"],
   [["writeBufferBytesMax"], "storage/log-delay", "does not fit into the buffer"],
   [["streamWindowBytes", "receiveBufferBytes"], "system/limits/matrix", "stays within the budgets"],
