@@ -167,6 +167,13 @@ export class Machine {
     this.life.fs.failNext({ op, path }, "EIO");
   }
 
+  /** The next write finds no space, even within a file, as on a file system that copies on write. */
+  refuseWrite(path: RegExp): void {
+    this.#trace(`disk will have no room to write ${path}`);
+    this.#isDiskFull = true;
+    this.life?.fs.failNext({ op: "write", path }, "ENOSPC");
+  }
+
   /** Leaves the disk so many bytes; undefined: all that it wants. */
   setRoom(bytes: number | undefined): void {
     this.#trace(`has room for ${bytes}`);

@@ -56,6 +56,8 @@ test("the seeds apply every kind of command, and interrupt all work", fromTier("
     ...Object.keys(GENERATORS).map((kind) => `command: ${kind}`),
     ...ACTIVITIES.map((activity) => `interrupted: ${activity}`),
     "comparison with an old server",
+    "repeated snapshot",
+    "offline quarantine",
   ];
   const all = [...results.values()];
   const missing = wanted.filter((name) => !all.some(({ counts }) => counts.has(name)));

@@ -41,7 +41,8 @@ export class Cluster {
   /** The entries that any replica has applied. */
   entryCount = 0;
   /** Called when a server starts, before it uses its disk. */
-  onStart = (_server: Machine): void => {};
+  onStart = async (_server: Machine): Promise<void> => {};
+  onOpen = (_node: Node): void => {};
   readonly #nodes = new WeakMap<object, Node>();
   readonly #versions: Versions;
   readonly #print: ((line: string) => void) | undefined;
@@ -148,7 +149,7 @@ export class Cluster {
   }
 
   async #open(server: Machine, parts: ServerParts, draw: Draw) {
-    this.onStart(server);
+    await this.onStart(server);
     const sizes = drawSizes(draw);
     // Maintenance writes checkpoints too, so a long journal stays long only if that is rare.
     const isRare = (sizes.checkpointBytes ?? 0) >= MIB;
@@ -166,6 +167,7 @@ export class Cluster {
       isAlive: () => false,
     });
     this.#versions.start(server.name, node, () => this.count("comparison with an old server"));
+    this.onOpen(node);
     const close = () => node.handOver().then(() => node.close());
     const opened = { topics: node.topics, cluster: node.cluster, close };
     this.#nodes.set(opened, node);

@@ -36,7 +36,11 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   open: [1, (turn) => openProducer(turn, "at level 1")],
   "open-above": [2, openProducer],
   trim: [1, trim],
-  settings: [2, ({ draw, leader }) => leader.handle.update(drawTopicChanges(draw), [])],
+  settings: [
+    2,
+    ({ draw, leader }) =>
+      leader.handle.update(drawTopicChanges(draw), draw.some(["segment.ms"] as const, 0.2)),
+  ],
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
   compact: [8, compact],
@@ -205,7 +209,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
 
 export function trim({ draw, leader, state }: Turn): Promise<unknown> {
   const { startOffset, stableOffset } = state;
-  const part = draw.one([0.05, 0.1, 0.2, 0.5, 0.9, 1]);
+  const part = draw.one([0.05, 0.1, 0.2, 0.5, 0.9, 0.97, 1]);
   return leader.handle.trim(startOffset + Math.floor(part * (stableOffset - startOffset)));
 }
 

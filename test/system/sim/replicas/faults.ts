@@ -1,18 +1,21 @@
 import { KIB } from "../../../../src/base/units.ts";
+import { repairFolder } from "../../../../src/cli/commands/log-verify.ts";
 import { Scrubber } from "../../../../src/cluster/maintenance/scrubber.ts";
-import { SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
+import { CHECKPOINT_PENDING_NAME, SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
 import type { PartitionMachine } from "../../../../src/topics/partition-machine.ts";
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";
 import { compact, trim } from "./commands.ts";
+import { LateSnapshots } from "./late-snapshots.ts";
 import type { Workload } from "./workload.ts";
 
 /** The work that is interrupted at its steps, and the largest number of steps that it is given before that. */
 const STEPS_MAX = {
   "copied piece": 3,
   copy: 200,
+  "copy's checkpoint": 30,
   rewrite: 600,
   repair: 20,
   restore: 300,
@@ -34,6 +37,8 @@ const ROUND_COUNT = 4;
 /** A round continues after this time, although the cluster has made no progress. */
 const ROUND_MS_MAX = 1_500;
 const STEP_MS_MAX = 300;
+/** It exceeds the interval at which a copy saves its progress. */
+const COPY_DELAY_MS = 510;
 
 type Fault = (server: Machine) => void;
 type NamedFaults = readonly (readonly [name: string, inject: Fault])[];
@@ -62,6 +67,8 @@ export class Faults {
   readonly #corrupting: Machine;
   readonly #repairedCounts = new WeakMap<object, number>();
   readonly #evictionChances = new WeakMap<PartitionMachine, number>();
+  /** Some seeds mostly stop a server during its copies. The others mostly change the leader, which ends a copy too early for that. */
+  readonly #prefersRestarts: boolean;
   #isActive = false;
 
   constructor(cluster: Cluster, workload: Workload, draw: Draw) {
@@ -74,8 +81,14 @@ export class Faults {
       ...draw.some(Object.entries(this.#others), 0.35),
     ];
     for (const activity of ACTIVITIES) this.#arm(activity);
-    cluster.onStart = (server) =>
+    this.#prefersRestarts = draw.chance(0.35);
+    cluster.onStart = async (server) => {
       server.life?.fs.onStep((_step, _operation, path) => this.#step(server, path));
+      if (this.#isActive && cluster.corrupted.has(server) && draw.chance(0.5))
+        await this.#repairOffline(server);
+    };
+    const late = new LateSnapshots(draw.fork(), () => cluster.count("repeated snapshot"));
+    if (this.#prefersRestarts) cluster.onOpen = (node) => late.attach(node);
     cluster.network.onCopied = (name) => {
       for (const server of cluster.servers)
         if (server.name === name && cluster.replicaOn(server)?.machine.mayReplaceFiles === false)
@@ -127,6 +140,7 @@ export class Faults {
       if (this.#leave(server, () => server.setRoom(undefined)))
         server.setRoom(this.#draw.scaled(1, 64 * KIB));
     },
+    "refused journal write": (server) => server.refuseWrite(/^journal/),
     "slow files": (server) => {
       server.fileDelayMs = this.#draw.one([0, 5, 30]);
     },
@@ -269,7 +283,16 @@ export class Faults {
     this.#arm(activity);
     // Most copies must be able to finish after an interruption.
     if (activity === "copied piece") this.#stepsLeft[activity] *= this.#draw.one([1, 10, 20]);
+    if (activity === "copy's checkpoint" && !this.#prefersRestarts) return;
     this.#cluster.count(`interrupted: ${activity}`);
+    if (activity === "copy's checkpoint") {
+      queueMicrotask(() => this.#inject(server, `at ${path}`, Object.entries(this.#absences)));
+      return;
+    }
+    if (activity === "copied piece" && this.#prefersRestarts) {
+      this.#delayCopy(server);
+      return;
+    }
     const changesLeader = this.#draw.chance(activity === "copied piece" ? 0.8 : 0.2);
     const faults = changesLeader ? Object.entries(this.#leaderChanges) : this.#faults;
     // The work stalls, since it would otherwise be done before a change of the leader takes effect.
@@ -280,11 +303,30 @@ export class Faults {
     queueMicrotask(() => this.#inject(server, `during a ${activity}, at ${path}`, faults));
   }
 
+  /** A copy that has taken long enough saves its progress. It is then stopped, so that it continues after a restart. */
+  #delayCopy(server: Machine): void {
+    const { life } = server;
+    life?.clock.freeze();
+    this.#cluster.clock.schedule(COPY_DELAY_MS, () => life?.clock.thaw());
+    this.#cluster.clock.schedule(COPY_DELAY_MS + this.#draw.scaled(5, 100), () =>
+      this.#inject(server, "during a long copy", Object.entries(this.#absences)),
+    );
+  }
+
+  /** Runs `log repair --quarantine`, as an operator may before a start. */
+  async #repairOffline({ name, disk: fs }: Machine): Promise<void> {
+    for await (const { done } of repairFolder({ fs, name, kind: "data" }, true)) {
+      this.#cluster.trace(() => `${name} is repaired offline: ${done}`);
+      if (`${done}`.includes("quarantined")) this.#cluster.count("offline quarantine");
+    }
+  }
+
   #activityOf(server: Machine, path: string): Activity {
     if (server.server === undefined) return "start";
     const replica = this.#cluster.replicaOn(server);
     if (replica === undefined) return "other";
-    if (replica.checkpointer.isInstalling) return "copy";
+    if (replica.checkpointer.isInstalling)
+      return path.includes(CHECKPOINT_PENDING_NAME) ? "copy's checkpoint" : "copy";
     if (replica.machine.state.isRestoring) return "restore";
     const { damage } = replica.node.work;
     if (damage.found > Math.max(damage.repaired, this.#repairedCounts.get(damage) ?? 0)) {

@@ -25,7 +25,8 @@ export async function restoreTopic(cluster: Cluster, draw: Draw): Promise<void> 
     let result: T | undefined;
     const isDone = await cluster.until(STEP_MS_MAX, async () => {
       result = await step();
-      return result !== undefined;
+      // A client repeats a step whose response was lost.
+      return result !== undefined && draw.chance(0.85);
     });
     if (!isDone || result === undefined) throw new Error(`A restore cannot ${what}`);
     return result;

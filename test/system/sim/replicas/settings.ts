@@ -8,7 +8,10 @@ export function drawTopicSettings(draw: Draw): TopicSettings {
     maxSegmentBytes: draw.scaled(KIB, 32 * KIB),
     maxSegmentRecords: draw.scaled(6, 100),
     compaction: Number(draw.chance(0.85)),
+    compactionMinLagMs: draw.chance(0.1) ? 1_000 : 0,
     compactionMaxLagMs: 1_000,
+    // With one of Kafka's settings, a compaction reaches into the window of conditions.
+    ...(draw.chance(0.15) && { "segment.ms": "500" }),
     deletionRetentionMs: draw.one([0, 1_000]),
     conflictWindowRecords: draw.scaled(4, 40),
     deduplicationWindowMs: draw.scaled(1_000, 10_000),

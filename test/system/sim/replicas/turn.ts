@@ -60,7 +60,9 @@ export class Turn {
   }
 
   key(): Buffer {
-    return Buffer.from(`k${this.draw.scaled(1, this.clients.keyCount)}`);
+    const number = this.draw.scaled(1, this.clients.keyCount);
+    // Long keys fill the memory of a compaction, which then spills them.
+    return Buffer.from(`k${number}`.padEnd(number % 3 === 0 ? 100 : 0, "."));
   }
 
   /** A consumer group, which exists if there is any. */
