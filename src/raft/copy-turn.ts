@@ -9,6 +9,8 @@ export interface CopyingReplica {
   readonly partitionId: number;
   readonly replicaId: number;
   readonly term: number;
+  /** A write of its files has found no space, and waits for some. */
+  readonly isWaitingForSpace: boolean;
   /** Processes the message of a snapshot as if it arrived now. Must not throw. */
   receiveSnapshotAgain(fromNode: string, envelope: RaftEnvelope): void;
   send(to: number, message: CoreMessage, carried: undefined): boolean;
@@ -43,7 +45,7 @@ export class CopyTurn implements QueuedCopy {
   #kept: { readonly fromNode: string; readonly envelope: RaftEnvelope } | undefined;
   /** The snapshot that is being installed has waited. */
   #isDelayed = false;
-  #progressTick = 0;
+  #askedTick = 0;
 
   constructor(node: RaftNode, replica: CopyingReplica) {
     this.#node = node;
@@ -73,7 +75,6 @@ export class CopyTurn implements QueuedCopy {
     this.#updateUrgency(this.#offer);
     if (copies.tryBegin(this)) {
       this.#phase = "installing";
-      this.progressed();
       return true;
     }
     this.#phase = "waiting";
@@ -95,10 +96,6 @@ export class CopyTurn implements QueuedCopy {
     if (this.#phase === "waiting") this.end();
   }
 
-  progressed(): void {
-    this.#progressTick = this.#node.tick;
-  }
-
   /** The installation has failed. Unless its snapshot had waited, the leader sends a new one when it notices that. */
   failed(): void {
     if (this.#isDelayed) this.#ask();
@@ -118,15 +115,17 @@ export class CopyTurn implements QueuedCopy {
     const offer = this.#offer;
     if (offer === undefined) return;
     this.#updateUrgency(offer);
+    if (this.#shouldGiveUp(offer)) this.end();
+  }
+
+  #shouldGiveUp(offer: Offer): boolean {
     const node = this.#node;
-    const { partitionId, term } = this.#replica;
-    // A copy that waits for a full disk must not hold up the one whose snapshot would free space.
-    const isStuck =
-      this.#phase !== "waiting" && node.tick - this.#progressTick > node.limits.snapshotTicksMax;
-    const isLeaderGone =
-      this.#phase !== "installing" &&
-      (term > offer.term || node.isDown(partitionId, offer.fromReplica));
-    if (isStuck || isLeaderGone) this.end();
+    const { partitionId, term, isWaitingForSpace } = this.#replica;
+    // A copy that waits for room on the disk must not hold up the one whose snapshot would free some.
+    if (this.#phase === "installing") return isWaitingForSpace;
+    const isUnanswered =
+      this.#phase === "asking" && node.tick - this.#askedTick > node.limits.snapshotTicksMax;
+    return isUnanswered || term > offer.term || node.isDown(partitionId, offer.fromReplica);
   }
 
   #ask(): void {
@@ -134,7 +133,7 @@ export class CopyTurn implements QueuedCopy {
     if (offer === undefined) return;
     this.#phase = "asking";
     this.#isDelayed = false;
-    this.progressed();
+    this.#askedTick = this.#node.tick;
     this.#replica.send(offer.fromReplica, offer.rejection, undefined);
   }
 

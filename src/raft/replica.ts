@@ -1032,6 +1032,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     else this.#step((core) => core.step(message));
   }
 
+  get isWaitingForSpace(): boolean {
+    return this.#machine.isDiskFull;
+  }
+
   receiveSnapshotAgain(fromNode: string, envelope: RaftEnvelope): void {
     if (this.#slot.liveCore === undefined) return;
     try {

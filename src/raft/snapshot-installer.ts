@@ -96,7 +96,6 @@ export class SnapshotInstaller {
     const data = beside.length === 0 ? snapshot.data : concat(beside);
     const abort = new AbortController();
     const onProgress = () => {
-      this.#turn.progressed();
       if (this.#turn.isOver) abort.abort();
     };
     const offer = { index, term, conf, data, fromNode, fromReplica, message, abort, onProgress };

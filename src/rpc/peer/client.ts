@@ -67,6 +67,8 @@ export class GrpcStream implements ResponseReader {
   #waiting: Uint8Array[] = [];
   #waitingBytes = 0;
   #isPaused = false;
+  /** Of the response, including an incomplete message. */
+  receivedBytes = 0;
   /** Nothing is sent any more. */
   isOver = false;
   /** Why it ended; undefined when it ended well, or has not. */
@@ -153,6 +155,7 @@ export class GrpcStream implements ResponseReader {
   }
 
   onData(bytes: Uint8Array): void {
+    this.receivedBytes += bytes.length;
     const before = this.#waiting.length;
     const unreadable = this.#reader.read(bytes, this.#waiting);
     if (unreadable !== undefined) {

@@ -16,7 +16,7 @@ import type {
 import { type Hello, PeerService } from "../../gen/proglog/internal/v1/peer_service_pb.ts";
 import { fromLoadSamples } from "../messages/load-messages.ts";
 import { decodeRequest } from "../protobuf.ts";
-import { openGrpc, toCallError } from "./client.ts";
+import { type GrpcStream, openGrpc, toCallError } from "./client.ts";
 import { helloOf } from "./identity.ts";
 import {
   decodeCopyPiece,
@@ -210,14 +210,23 @@ export class OutboundCalls implements PeerCalls {
     const caller = new AbortSource();
     const giveUp = () => caller.abort(new ProglogError("CANCELED", "The call was canceled"));
     const leave = [this.#closing.whenAborted(giveUp), signal && onAbort(signal, giveUp)];
-    const waitOn = () =>
-      clock.schedule(timeoutMs, () => {
+    let stream: GrpcStream | undefined;
+    const waitOn = (): (() => void) => {
+      const bytesBefore = stream?.receivedBytes ?? 0;
+      return clock.schedule(timeoutMs, () => {
+        // On a slow link, one piece of a copy can take longer than the timeout.
+        const isArriving = (stream?.receivedBytes ?? 0) > bytesBefore;
+        if (isArriving && method.methodKind === "server_streaming") {
+          cancelWait = waitOn();
+          return;
+        }
         const late = `The server at ${address} did not respond within ${timeoutMs} ms`;
         caller.abort(new ProglogError("DEADLINE_EXCEEDED", late));
       });
+    };
     let cancelWait = waitOn();
     try {
-      const stream = await openGrpc(client, {
+      stream = await openGrpc(client, {
         address,
         caller,
         method: `${PeerService.typeName}/${method.name}`,

@@ -245,6 +245,40 @@ test("who takes a copy slowly is sent no more than can wait", async (t) => {
   await eventually("the source to be closed", () => state.isLeft);
 });
 
+test("a copy over a slow link lasts while bytes arrive, however long a piece takes", async (t) => {
+  const [world, clock] = [new PeerWorld(t), new SimClock()];
+  const one = await world.start("one", { network: { clock } });
+  const two = await world.start("two");
+  two.host.copy = source(2, 1, 200_000).copy;
+  let waiting = Buffer.alloc(0);
+  let receiver: net.Socket | undefined;
+  const link = net.createServer((socket) => {
+    const sender = net.connect(two.listener.port, "127.0.0.1").on("error", () => {});
+    receiver = socket.on("error", () => {}).on("close", () => sender.destroy());
+    socket.pipe(sender).on("data", (bytes: Buffer) => {
+      waiting = Buffer.concat([waiting, bytes]);
+    });
+  });
+  await new Promise<void>((resolve) => link.listen(0, "127.0.0.1", resolve));
+  t.after(() => void link.close());
+  world.places.set("two", `127.0.0.1:${(link.address() as net.AddressInfo).port}`);
+
+  const pieces = one.network.peers.copyRange("two", COPY)[Symbol.asyncIterator]();
+  const first = pieces.next();
+  for (let passedBytes = 0; passedBytes < 250_000; ) {
+    await eventually("the sender's bytes", () => waiting.length > 0);
+    const passed = waiting.subarray(0, 10_000);
+    waiting = waiting.subarray(passed.length);
+    await new Promise((resolve) => receiver?.write(passed, () => setTimeout(resolve, 5)));
+    passedBytes += passed.length;
+    if (passedBytes > 10_000) await clock.advance(5_000);
+  }
+  assert.equal((await first).value?.frames[0]?.length, 200_000);
+  const second = assert.rejects(pieces.next(), reason("DEADLINE_EXCEEDED"));
+  await clock.advance(61_000);
+  await second;
+});
+
 test("who leaves a copy frees what it was read from", async (t) => {
   const [one, two] = await pair(t);
   const { state, copy } = source(Number.MAX_SAFE_INTEGER, 1, 10_000);
