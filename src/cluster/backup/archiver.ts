@@ -177,16 +177,21 @@ export class Archiver {
     );
   }
 
-  /** Retention has removed records of a topic. Those that were not in the archive had to go: the disk was full. */
-  removed(topic: LocalReplica, startOffset: number, beforeOffset: number): void {
+  /** Retention has removed records of a topic. Reports those that are not in the archive. */
+  removed(
+    topic: LocalReplica,
+    startOffset: number,
+    beforeOffset: number,
+    isOutOfSpace: boolean,
+  ): void {
     const from = Math.max(startOffset, this.offsets.of(topic));
     if (beforeOffset <= from) return;
     this.skippedRecords += beforeOffset - from;
-    this.#node.logger.error("The disk is full; removed records that were not yet archived", {
-      topic: topic.entry.name,
-      firstOffset: from,
-      endOffset: beforeOffset,
-    });
+    const { logger } = this.#node;
+    const fields = { topic: topic.entry.name, firstOffset: from, endOffset: beforeOffset };
+    if (isOutOfSpace)
+      logger.error("The disk is full; removed records that were not yet archived", fields);
+    else logger.warn("The archive changed during a trim, and lacks the removed records", fields);
   }
 
   get #reportsCuts(): boolean {

@@ -145,7 +145,7 @@ export class Trimmer {
       return;
     if (!isOutOfSpace && replica.machine.copies.holdsTrims) return;
     await replica.handle.trim(beforeOffset, {}, cause);
-    this.#archiver.removed(replica, startOffset, beforeOffset);
+    this.#archiver.removed(replica, startOffset, beforeOffset, isOutOfSpace);
   }
 
   /** Records from here on stay, because consumer groups have not finished them or the archive does not have them. */
