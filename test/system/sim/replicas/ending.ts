@@ -71,11 +71,11 @@ export class Ending {
     const [name, other] = [own.replica.server.name, first.replica.server.name];
     violations.expect(own.state === first.state, () => `${name} and ${other} end in other states`);
     const offsets = [...new Set([...own.frames.keys(), ...first.frames.keys()])];
-    const { startOffset } = own.replica.machine.state;
+    const { state } = own.replica.machine;
     const different = offsets.filter(
       (at) =>
         own.frames.get(at) !== first.frames.get(at) &&
-        !(own.frames.has(at) !== first.frames.has(at) && history.isLeftover(at, startOffset)),
+        !(own.frames.has(at) !== first.frames.has(at) && history.isLeftover(at, state)),
     );
     violations.expect(
       different.length === 0,

@@ -80,14 +80,15 @@ export class History {
   }
 
   /**
-   * Whether the record is a cancellation or a new time whose original is trimmed. No reader or group gets it, and a replica
-   * has erased it only if it came to that before the trim (`OrphanFinder`).
+   * Whether a replica has erased the record only if it came to that before its original was trimmed (`OrphanFinder`). A
+   * cancellation or a new time then stays, and no reader or group gets it. Another copy stays until the next erasure.
    */
-  isLeftover(offset: number, startOffset: number): boolean {
+  isLeftover(offset: number, state: Pick<PartitionState, "startOffset" | "erasure">): boolean {
     const body = this.at(offset)?.body;
     const copy = { originalOffset: 0, start: 0 };
     if (body === undefined || !findCopy(body, 0, body.length, copy)) return false;
-    return copy.start === body.length && copy.originalOffset < startOffset;
+    if (copy.originalOffset >= state.startOffset) return false;
+    return copy.start === body.length || copy.originalOffset >= state.erasure.startOffset;
   }
 
   has(offset: number, timeUs: number, body: Uint8Array): boolean {
