@@ -58,6 +58,7 @@ test("the seeds apply every kind of command, and interrupt all work", fromTier("
     "comparison with an old server",
     "repeated snapshot",
     "offline quarantine",
+    "power cut before an adoption",
   ];
   const all = [...results.values()];
   const missing = wanted.filter((name) => !all.some(({ counts }) => counts.has(name)));

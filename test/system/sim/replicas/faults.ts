@@ -2,6 +2,7 @@ import { KIB } from "../../../../src/base/units.ts";
 import { repairFolder } from "../../../../src/cli/commands/log-verify.ts";
 import { Scrubber } from "../../../../src/cluster/maintenance/scrubber.ts";
 import { CHECKPOINT_PENDING_NAME, SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
+import { SimCrash } from "../../../../src/testing/sim-faults.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
 import type { PartitionMachine } from "../../../../src/topics/partition-machine.ts";
@@ -83,7 +84,11 @@ export class Faults {
     for (const activity of ACTIVITIES) this.#arm(activity);
     this.#prefersRestarts = draw.chance(0.35);
     cluster.onStart = async (server) => {
-      server.life?.fs.onStep((_step, _operation, path) => this.#step(server, path));
+      server.life?.fs.onStep((_step, operation, path) => {
+        if (operation === "rename" && path.endsWith(CHECKPOINT_PENDING_NAME))
+          this.#interruptAdoption(server);
+        this.#step(server, path);
+      });
       if (this.#isActive && cluster.corrupted.has(server) && draw.chance(0.5))
         await this.#repairOffline(server);
     };
@@ -311,6 +316,16 @@ export class Faults {
     this.#cluster.clock.schedule(COPY_DELAY_MS + this.#draw.scaled(5, 100), () =>
       this.#inject(server, "during a long copy", Object.entries(this.#absences)),
     );
+  }
+
+  /** The journal has a snapshot's mark. After a power cut at this one step, the next start must adopt the snapshot. */
+  #interruptAdoption(server: Machine): void {
+    if (!this.#isActive || !this.#prefersRestarts || !this.#draw.chance(0.25)) return;
+    this.#stop(server, () => {
+      this.#cluster.count("power cut before an adoption");
+      queueMicrotask(() => server.crash());
+      throw new SimCrash();
+    });
   }
 
   /** Runs `log repair --quarantine`, as an operator may before a start. */
