@@ -1,6 +1,7 @@
 import { Code, ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { CONNECTION_LIMIT_TEXT } from "../../base/connection-limit.ts";
+import { withBlockCalls } from "./block-calls.ts";
 import { unsentError } from "./failure.ts";
 
 /**
@@ -59,13 +60,15 @@ export function connect(
     if (found !== undefined) request.header.set("authorization", `Bearer ${found}`);
     return await next(request);
   };
-  const transport = createGrpcTransport({
+  const interceptors = token === undefined ? [] : [authorize];
+  const library = createGrpcTransport({
     baseUrl: url,
     sessionManager: manager,
     // Batches are written once and read once: compressing them costs more than it saves here.
     acceptCompression: [],
-    interceptors: token === undefined ? [] : [authorize],
+    interceptors,
   });
+  const transport = withBlockCalls(library, manager, url, interceptors);
   return { transport, close: () => manager.abort() };
 }
 
