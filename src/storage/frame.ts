@@ -311,6 +311,38 @@ export function encodeBatch(input: BatchInput, buffers?: BufferPool): EncodedBat
   return { bytes, ends, count, firstOffset, headBytes, buffer };
 }
 
+/** The bytes of a frame before its body. */
+export function headBytesOf({ raftIndex, appendTimeUs }: EnvelopeInput): number {
+  return HEADER_BYTES + RAFT_INDEX_AT + varintSize(raftIndex) + varintSize(appendTimeUs);
+}
+
+/**
+ * Writes every byte of the frame of one record, for records that differ in their append times.
+ * @param at where it begins in `target`, which has room for it
+ * @returns where it ends
+ * @throws RECORD_TOO_LARGE
+ */
+export function writeRecordFrame(
+  target: Uint8Array,
+  at: number,
+  mark: EntryMark & { readonly offset: Offset },
+  { bytes, starts, ends }: RecordSpans,
+  record: number,
+): number {
+  const start = at + HEADER_BYTES;
+  writeU32(target, at + 4, 0);
+  target[start + VERSION_AT] = VERSION;
+  target[start + KIND_AT] = KIND_RECORD;
+  target[start + FLAGS_AT] = mark.lastOfEntry ? FLAG_LAST_OF_ENTRY : 0;
+  const timeAt = writeVarint(target, start + RAFT_INDEX_AT, mark.raftIndex);
+  const bodyAt = writeVarint(target, timeAt, mark.appendTimeUs);
+  const end = bodyAt + ends[record]! - starts[record]!;
+  if (end - start > RECORD_BYTES_MAX) throw recordTooLarge(record, end - start);
+  copyBytes(bytes, starts[record]!, ends[record]!, target, bodyAt);
+  sealFrame(target, at, end, mark.offset);
+  return end;
+}
+
 /**
  * Frames a stored batch.
  * @param mark that of its last record, with the offset of the first

@@ -1,5 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 
+import type { BufferPool } from "../base/buffer-pool.ts";
 import {
   ByteWriter,
   concat,
@@ -9,14 +10,22 @@ import {
   readU32,
   readVarint,
   type Varint,
+  varintSize,
   writeU32,
 } from "../base/bytes.ts";
 import type { Generations } from "../base/generations.ts";
 import { KIB, MIB, type Offset } from "../base/units.ts";
 import { decompressOwnZstd } from "../platform/codecs/decompress.ts";
 import { compressZstd, withoutEmptyFrame } from "../platform/codecs/zstd.ts";
+import { copyBytes } from "../platform/copy-bytes.ts";
 import { crc32 } from "../platform/crc32.ts";
-import { encodeBatch, encodeRemoved, encodeRun, type FrameBatch } from "./frame.ts";
+import {
+  encodeRemoved,
+  encodeRun,
+  type FrameBatch,
+  headBytesOf,
+  writeRecordFrame,
+} from "./frame.ts";
 
 /** All of a partition but its records, at one moment: what a backup begins with. */
 export interface CapturedPartition {
@@ -138,7 +147,7 @@ function toZigzag(value: number): number {
 }
 
 function fromZigzag(value: number): number {
-  return value % 2 === 1 ? -(value + 1) / 2 : value / 2;
+  return (value & 1) === 1 ? -(value + 1) / 2 : value / 2;
 }
 
 function beginBlock(
@@ -182,9 +191,8 @@ export function encodeBlock(block: BlockRecords & BlockRange): Uint8Array {
   result.set(head);
   let end = head.length;
   for (let at = 0; at < count; at += 1) {
-    const body = bytes.subarray(starts[at], ends[at]);
-    result.set(body, end);
-    end += body.length;
+    copyBytes(bytes, starts[at]!, ends[at]!, result, end);
+    end += ends[at]! - starts[at]!;
   }
   return withChecksum(result);
 }
@@ -226,6 +234,13 @@ export function startsLikeBlock(
 
 /** Reads the number at `varint.next`. */
 function nextNumber(bytes: Uint8Array): number {
+  const first = bytes[varint.next] ?? 128;
+  if (first >= 128) return nextLongNumber(bytes);
+  varint.next += 1;
+  return first;
+}
+
+function nextLongNumber(bytes: Uint8Array): number {
   readVarint(bytes, varint.next, varint);
   if (varint.next < 0)
     throw new MalformedBytesError("A block of records is truncated inside a number");
@@ -372,71 +387,76 @@ export function hasRemovedRecords({
 /**
  * The frames of a block, which a topic's log takes as one batch.
  * @param usesRuns consecutive offsets without a record share one frame
+ * @param buffers the pool for the frames. The caller holds the batch's `buffer`
  */
-export function framesOfBlock(block: RecordBlock, raftIndex: number, usesRuns = false): FrameBatch {
+export function framesOfBlock(
+  block: RecordBlock,
+  raftIndex: number,
+  usesRuns = false,
+  buffers?: BufferPool,
+): FrameBatch {
   const { offsets, appendTimesUs, count, firstOffset, endOffset } = block;
-  const parts: Uint8Array[] = [];
+  const bytesMax = frameBytesMaxOf(block, raftIndex, usesRuns);
+  const buffer = buffers?.take(bytesMax);
+  const bytes = buffer?.bytes ?? new Uint8Array(bytesMax);
+  const hasRuns = usesRuns && count < endOffset - firstOffset;
   const [frameOffsets, ends]: [number[], number[]] = [[firstOffset], []];
+  // Describes the next frame.
+  const mark = { offset: firstOffset as Offset, raftIndex, appendTimeUs: 0, lastOfEntry: false };
   let end = 0;
-  let next = firstOffset;
-  const removeTo = (offset: number, appendTimeUs: number) => {
-    while (next < offset) {
-      const after = usesRuns ? offset : next + 1;
-      const mark = {
-        offset: next as Offset,
-        raftIndex,
-        appendTimeUs,
-        lastOfEntry: after === endOffset,
-      };
-      const frame = usesRuns ? encodeRun({ ...mark, count: after - next }) : encodeRemoved(mark)!;
-      parts.push(frame);
+  const advanceTo = (offset: number) => {
+    mark.offset = offset as Offset;
+    ends.push(end);
+    if (hasRuns) frameOffsets.push(offset);
+  };
+  const removeTo = (offset: number) => {
+    while (mark.offset < offset) {
+      const after = usesRuns ? offset : mark.offset + 1;
+      mark.lastOfEntry = after === endOffset;
+      const frame = usesRuns
+        ? encodeRun({ ...mark, count: after - mark.offset })
+        : encodeRemoved(mark)!;
+      bytes.set(frame, end);
       end += frame.length;
-      next = after;
-      ends.push(end);
-      frameOffsets.push(next);
+      advanceTo(after);
     }
   };
-  for (let at = 0; at < count; ) {
+  for (let at = 0; at < count; at += 1) {
     const offset = offsets[at]!;
-    const appendTimeUs = appendTimesUs[at]!;
-    removeTo(offset, appendTimeUs);
-    let after = at + 1;
-    while (
-      after < count &&
-      offsets[after] === offset + after - at &&
-      appendTimesUs[after] === appendTimeUs
-    ) {
-      after += 1;
-    }
-    const batch = encodeBatch({
-      firstOffset: offset as Offset,
-      raftIndex,
-      appendTimeUs,
-      records: {
-        ...block,
-        starts: block.starts.subarray(at, after),
-        ends: block.ends.subarray(at, after),
-        count: after - at,
-      },
-      isContinued: offset + after - at < endOffset,
-    });
-    parts.push(batch.bytes);
-    for (const frameEnd of batch.ends) {
-      next += 1;
-      ends.push(end + frameEnd);
-      frameOffsets.push(next);
-    }
-    end += batch.bytes.length;
-    at = after;
+    mark.appendTimeUs = appendTimesUs[at]!;
+    removeTo(offset);
+    mark.lastOfEntry = offset + 1 === endOffset;
+    end = writeRecordFrame(bytes, end, mark, block, at);
+    advanceTo(offset + 1);
   }
-  removeTo(endOffset, appendTimesUs[count - 1] ?? 0);
-  const frames = {
-    bytes: concat(parts),
+  removeTo(endOffset);
+  return {
+    bytes: bytes.subarray(0, end),
     ends,
     count: endOffset - firstOffset,
     firstOffset: firstOffset as Offset,
+    ...(hasRuns && { offsets: frameOffsets }),
+    ...(buffer && { buffer }),
   };
-  return usesRuns && count < frames.count ? { ...frames, offsets: frameOffsets } : frames;
+}
+
+/** The room for {@link framesOfBlock}. It is exact unless the block has runs, or times of different lengths. */
+function frameBytesMaxOf(block: RecordBlock, raftIndex: number, usesRuns: boolean): number {
+  const { starts, ends, offsets, appendTimesUs, count, firstOffset, endOffset } = block;
+  let [bodyBytes, gapCount, appendTimeUs, next] = [0, 0, 0, firstOffset];
+  for (let at = 0; at < count; at += 1) {
+    bodyBytes += ends[at]! - starts[at]!;
+    if (appendTimesUs[at]! > appendTimeUs) appendTimeUs = appendTimesUs[at]!;
+    if (offsets[at]! > next) gapCount += 1;
+    next = offsets[at]! + 1;
+  }
+  if (endOffset > next) gapCount += 1;
+  const headBytes = headBytesOf({ raftIndex, appendTimeUs });
+  const removedCount = endOffset - firstOffset - count;
+  const gapBytes = usesRuns
+    ? gapCount * (headBytes + varintSize(removedCount))
+    : removedCount * headBytes;
+  return count * headBytes + bodyBytes + gapBytes;
 }
 
 /** Encodes the records of a block from `firstOffset` to before `endOffset`, compressed if it was, and counts them. */

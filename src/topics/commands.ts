@@ -303,7 +303,7 @@ export interface DecodedEntry {
  * Encodes one command, or several for which {@link canShare} is true, into one new array: an entry's payload.
  * @param commands one at least
  * @param atMs the leader's monotonic clock
- * @param allocate is used only for entries that have nothing but appends, because no view of those outlives `apply`
+ * @param allocate is used only for entries that have nothing but appends or a restored block, because no view of those outlives `apply`
  * @param otherTimesUs what the time may be if `clockUs` is wrong
  */
 export function encodeEntry(
@@ -318,8 +318,17 @@ export function encodeEntry(
   if (first !== undefined && !isSharing(first)) {
     const [tag, fields]: CommandFormat = SINGLE_COMMANDS[first.kind];
     const writer = head(tag, clockUs, new ByteWriter().raw(before));
-    fields.write(writer, first);
-    return writer.finish();
+    if (!("block" in first)) {
+      fields.write(writer, first);
+      return writer.finish();
+    }
+    // The block is the rest of the entry.
+    fields.write(writer, { ...first, block: EMPTY_BYTES });
+    const byteCount = writer.size + first.block.length;
+    const payload = allocate?.(byteCount) ?? new Uint8Array(byteCount);
+    payload.set(writer.bytes);
+    payload.set(first.block, writer.size);
+    return payload;
   }
   const appends = commands.filter(isAppend);
   if (appends.length < commands.length)
@@ -481,6 +490,12 @@ export function mayNeedKeys(payload: Uint8Array): boolean {
 /** True for an entry with only appends. The payload may be malformed. */
 export function hasOnlyAppends(payload: Uint8Array): boolean {
   return payload[0] === COMMAND_VERSION && CONDITIONS_BY_KIND[payload[1] ?? 0] !== undefined;
+}
+
+/** True for an entry with a block of a restore. The payload may be malformed. */
+export function hasRestoredBlock(payload: Uint8Array): boolean {
+  const { restore, "restore-sparse": sparse } = SINGLE_COMMANDS;
+  return payload[0] === COMMAND_VERSION && (payload[1] === restore[0] || payload[1] === sparse[0]);
 }
 
 /** The kinds of commands that a leader may propose while its disk is full. */

@@ -30,6 +30,7 @@ import {
   canShare,
   encodeEntry,
   hasOnlyAppends,
+  hasRestoredBlock,
   makesRoom,
   mayNeedKeys,
   type PartitionCommand,
@@ -218,7 +219,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   keepsNoView(payload: Uint8Array): boolean {
-    return hasOnlyAppends(payload);
+    return hasOnlyAppends(payload) || hasRestoredBlock(payload);
   }
 
   makesRoom(payload: Uint8Array): boolean {
@@ -344,9 +345,15 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const firstOffset = block?.firstOffset ?? this.state.startOffset;
     if (log.nextOffset < firstOffset) log.beginAt(toOffset(firstOffset));
     if (block !== undefined) {
-      const frames = framesOfBlock(block, raftIndex, usesRuns);
+      const frames = framesOfBlock(
+        block,
+        raftIndex,
+        usesRuns,
+        block.isCompressed ? undefined : this.#options.buffers,
+      );
       // The restored topic must not need several times the space of its original until it is compressed.
       for (const part of block.isCompressed ? compressFrames(frames) : [frames]) log.append(part);
+      frames.buffer?.release();
     } else if (!this.state.isRestoring) {
       this.effectiveSettings = this.#configure();
       this.keys.reset();

@@ -165,6 +165,11 @@ export function headerOf(
   return undefined;
 }
 
+/** False if no record in these bytes has a reserved header. One search costs much less than reading each record. */
+export function mayHaveReservedHeaders({ buffer, byteOffset, length }: Uint8Array): boolean {
+  return Buffer.from(buffer, byteOffset, length).includes(RESERVED_HEADER_PREFIX);
+}
+
 /** A stored record as its client sent it, without the headers that the server has added at its end. */
 export function withoutServerHeaders(bytes: Uint8Array): Uint8Array {
   let length = bytes.length;

@@ -3,6 +3,7 @@
  * if it is too large for one entry, and then the end. Like all of `PartitionState.apply`, this is deterministic.
  */
 import { elementAt } from "../base/errors.ts";
+import type { RecordBlock } from "../storage/record-block.ts";
 import type { CommandOf } from "./commands.ts";
 import { restoredErasure } from "./delays/erasure.ts";
 import { TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "./delays/table.ts";
@@ -14,6 +15,7 @@ import {
   NOT_COMPACTED,
   type PartitionData,
 } from "./partition-data.ts";
+import { mayHaveReservedHeaders } from "./record.ts";
 import {
   epochFloorAfter,
   type RestoredOutcome,
@@ -45,20 +47,24 @@ export function restoreBlock(
     return { kind: "restored", nextOffset: data.nextOffset, isDone };
   }
   if (data.delays.waiting.count > WAITING_RECORDS_MAX) return TOO_MANY_DELAYED;
-  const { bytes, starts, ends, offsets } = block;
+  if (mayHaveReservedHeaders(block.bytes)) noteServerHeaders(data, block);
+  data.nextOffset = endOffset;
+  if (count > 0) data.lastAppendTimeUs = elementAt(appendTimesUs, count - 1);
+  const hasGap = count < endOffset - firstOffset;
+  if (hasGap) data.restore = { ...data.restore, gapEnd: endOffset };
+  return { kind: "restored", nextOffset: endOffset, isDone, block };
+}
+
+function noteServerHeaders(data: PartitionData, block: RecordBlock): void {
+  const { bytes, starts, ends, offsets, appendTimesUs, count } = block;
   for (let at = 0; at < count; at += 1) {
     data.delays.note(bytes, elementAt(starts, at), elementAt(ends, at), elementAt(offsets, at));
   }
-  data.nextOffset = endOffset;
-  if (count > 0) data.lastAppendTimeUs = elementAt(appendTimesUs, count - 1);
   // The archived state may be older than the last of these records.
   for (const { index, hash } of storedIdsOf(block)) {
     const timeUs = elementAt(appendTimesUs, index);
     data.ids.add(hash, { offset: elementAt(offsets, index), timeUs, owner: 0 });
   }
-  const hasGap = count < endOffset - firstOffset;
-  if (hasGap) data.restore = { ...data.restore, gapEnd: endOffset };
-  return { kind: "restored", nextOffset: endOffset, isDone, block };
 }
 
 export function restoreStatePiece(

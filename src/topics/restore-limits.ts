@@ -43,7 +43,8 @@ export function checkRestoredBlock(block: RecordBlock, usesRuns = false): void {
   const offsetsMax = usesRuns && count === 0 ? EMPTY_BLOCK_OFFSETS_MAX : BLOCK_OFFSETS_MAX;
   checkRange("number of offsets", endOffset - firstOffset, offsetsMax);
   checkRange("end offset", endOffset);
-  for (const timeUs of appendTimesUs) checkRange("append time", timeUs, TIME_US_MAX);
+  for (let at = 0; at < count; at += 1)
+    checkRange("append time", appendTimesUs[at] ?? 0, TIME_US_MAX);
 }
 
 /** @throws MalformedBytesError; SETTING_INVALID */

@@ -3,11 +3,12 @@
 import assert from "node:assert/strict";
 import { randomFillSync } from "node:crypto";
 import { test } from "node:test";
+import { poisoningPool } from "../../src/base/buffer-pool.ts";
 import { concat, MalformedBytesError, spansOf } from "../../src/base/bytes.ts";
 import { toOffset } from "../../src/base/units.ts";
 import { compressZstd } from "../../src/platform/codecs/zstd.ts";
 import { crc32 } from "../../src/platform/crc32.ts";
-import { decodeRecord } from "../../src/storage/frame.ts";
+import { decodeRecord, encodeBatch, encodeRemoved, encodeRun } from "../../src/storage/frame.ts";
 import {
   blockRecordCount,
   COMPRESSED_CONTENT_BYTES_MAX,
@@ -74,6 +75,41 @@ test("a block gives back what was put in, and its frames are those of a log", ()
         at += 1;
       }
       assert.equal(at, all.length);
+    }),
+  );
+});
+
+test("frames in a reused buffer are those that an append or a compaction would write", () => {
+  const buffers = poisoningPool();
+  fc.assert(
+    fc.property(rows, fc.nat({ max: 300 }), fc.boolean(), (all, gapAfter, usesRuns) => {
+      const block = blockOf(5, all, gapAfter);
+      const expected: Uint8Array[] = [];
+      const offsets = [5];
+      const removeTo = (end: number, appendTimeUs: number) => {
+        for (let next = offsets.at(-1) ?? 0; next < end; next = offsets.at(-1) ?? 0) {
+          const count = usesRuns ? end - next : 1;
+          const lastOfEntry = next + count === block.endOffset;
+          const mark = { offset: toOffset(next), raftIndex: 300, appendTimeUs, lastOfEntry };
+          const frame = usesRuns ? encodeRun({ ...mark, count }) : encodeRemoved(mark);
+          expected.push(frame ?? assert.fail());
+          offsets.push(next + count);
+        }
+      };
+      for (const [at, { timeUs: appendTimeUs, body }] of all.entries()) {
+        const firstOffset = toOffset(block.offsets[at] ?? -1);
+        removeTo(firstOffset, appendTimeUs);
+        const isContinued = firstOffset + 1 < block.endOffset;
+        const batch = { firstOffset, raftIndex: 300, appendTimeUs, isContinued };
+        expected.push(encodeBatch({ ...batch, records: spansOf([body]) }).bytes);
+        offsets.push(firstOffset + 1);
+      }
+      removeTo(block.endOffset, all.at(-1)?.timeUs ?? 0);
+      const frames = framesOfBlock(decodeBlock(encodeBlock(block)), 300, usesRuns, buffers);
+      assert.deepEqual(frames.bytes, concat(expected));
+      const hasRuns = usesRuns && all.length < frames.count;
+      assert.deepEqual(frames.offsets, hasRuns ? offsets : undefined);
+      frames.buffer?.release();
     }),
   );
 });

@@ -1,8 +1,13 @@
-import { READ_BLOCK_RESPONSE_BLOCK_NUMBER } from "../../gen/fields.ts";
+import { ByteWriter } from "../../base/bytes.ts";
+import {
+  READ_BLOCK_RESPONSE_BLOCK_NUMBER,
+  READ_BLOCK_RESPONSE_BLOCK_TAG,
+} from "../../gen/fields.ts";
 import {
   BackupService,
   type CaptureTopicRequest,
   type ReadBlockRequest,
+  ReadBlockResponseSchema,
 } from "../../gen/proglog/v1/backup_service_pb.ts";
 import {
   BEGIN_RESTORE,
@@ -18,13 +23,14 @@ import {
   TAKE_CUT,
 } from "../../service/backups.ts";
 import {
+  type ArchivedBlock,
   blockRecordCount,
   type CapturedTransactions,
   decompressedBytesOf,
 } from "../../storage/record-block.ts";
 import { toTopicRequest } from "../fields.ts";
-import { messages } from "../message-method.ts";
-import type { Method } from "../method.ts";
+import { encodeMessage, messages } from "../message-method.ts";
+import type { Encoded, Method } from "../method.ts";
 import { blockAt } from "../record-count.ts";
 
 /** A decoded block has two positions, an offset and a time for each record. */
@@ -56,6 +62,26 @@ function fromTransactions({ openSinceUs, heldSinceUs, ...captured }: CapturedTra
     ...(openSinceUs !== undefined && { openSinceUnixUs: BigInt(openSinceUs) }),
     ...(heldSinceUs !== undefined && { heldSinceUnixUs: BigInt(heldSinceUs) }),
   };
+}
+
+/** All fields but the block. */
+function fromBlock(read: ArchivedBlock) {
+  const { endOffset, marksBefore, cleanOffset, abortedCount = 0, removedEnd = 0 } = read;
+  return {
+    abortedRecords: abortedCount,
+    removedEnd: BigInt(removedEnd),
+    endOffset: BigInt(endOffset),
+    marksBefore: BigInt(marksBefore),
+    ...(cleanOffset !== undefined && { cleanOffset: BigInt(cleanOffset) }),
+  };
+}
+
+/** The block is the first field. The protobuf library would copy it three times. */
+function encodeReadBlock(read: ArchivedBlock): Encoded {
+  const { block } = read;
+  const head = new ByteWriter(16).u8(READ_BLOCK_RESPONSE_BLOCK_TAG).varint(block.length).bytes;
+  const { parts, byteLength } = encodeMessage(ReadBlockResponseSchema, fromBlock(read));
+  return { parts: [head, block, ...parts], byteLength: head.length + block.length + byteLength };
 }
 
 /** `proglog.v1.BackupService`, by the local names of its methods. */
@@ -94,15 +120,9 @@ export function backupService(): Readonly<Record<string, Method>> {
           firstOffset: Number(message.firstOffset),
           endOffset: Number(message.endOffset),
         }),
-        ({ block, endOffset, marksBefore, cleanOffset, abortedCount = 0, removedEnd = 0 }) => ({
-          block,
-          abortedRecords: abortedCount,
-          removedEnd: BigInt(removedEnd),
-          endOffset: BigInt(endOffset),
-          marksBefore: BigInt(marksBefore),
-          ...(cleanOffset !== undefined && { cleanOffset: BigInt(cleanOffset) }),
-        }),
+        fromBlock,
       ),
+      encode: encodeReadBlock,
       countRelayed: blockAt(READ_BLOCK_RESPONSE_BLOCK_NUMBER),
     },
 
@@ -163,6 +183,7 @@ export function backupService(): Readonly<Record<string, Method>> {
         (message) => ({ ...toTopicRequest(message), source: message.source, part: message.block }),
         ({ nextOffset, isDone }) => ({ nextOffset: BigInt(nextOffset), isDone }),
       ),
+      releasesBody: true,
       workBytes: ({ part }: { readonly part: Uint8Array }) => decodingBytesOf(part),
     },
 
