@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { link, mkdir, readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { ifThere, isNoSpace, ProglogError, platformCode } from "../base/errors.ts";
-import { DAY_MS, toPosition } from "../base/units.ts";
+import { DAY_MS, MIB, toPosition } from "../base/units.ts";
 import { untilAbandoned } from "../platform/abandon.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
 import type { FileSystem } from "../platform/file-system.ts";
@@ -30,6 +30,21 @@ const NO_LINKS = /^(ENOTSUP|EOPNOTSUPP|ENOSYS|EPERM)$/;
 
 /** Codes that need an operator, besides those for permissions. Others may go away by themselves. */
 const LASTING = /^(ENOTDIR|EEXIST|EISDIR|EXDEV|ELOOP|ENAMETOOLONG|EFBIG)$/;
+
+/** Pieces are written together up to this size, because each write is a job of the thread pool. */
+const WRITE_BYTES = 2 * MIB;
+
+async function* inWrites(body: Uint8Array | AsyncIterable<Uint8Array>) {
+  let write = { pieces: [] as Uint8Array[], bytes: 0 };
+  for await (const piece of body instanceof Uint8Array ? [body] : body) {
+    write.pieces.push(piece);
+    write.bytes += piece.length;
+    if (write.bytes < WRITE_BYTES) continue;
+    yield write;
+    write = { pieces: [], bytes: 0 };
+  }
+  if (write.bytes > 0) yield write;
+}
 
 /** An archive in a folder: an object is a file with the key as its path. */
 export class FolderStore implements ArchiveStore {
@@ -143,10 +158,10 @@ export class FolderStore implements ArchiveStore {
     try {
       try {
         let at = 0;
-        for await (const piece of body instanceof Uint8Array ? [body] : body) {
+        for await (const { pieces, bytes } of inWrites(body)) {
           this.#signal?.throwIfAborted();
-          await file.write([piece], toPosition(at));
-          at += piece.length;
+          await file.write(pieces, toPosition(at));
+          at += bytes;
         }
         await file.sync();
       } finally {

@@ -36,6 +36,7 @@ import {
   type StoredRecords,
   stateOf,
 } from "./heads.ts";
+import { PartDraft } from "./part-draft.ts";
 import { encodeList, endsList, findEntries, fromStored, toStored } from "./part-lists.ts";
 import { StateObjects } from "./state-objects.ts";
 import { type ArchiveStore, type StoredObject, unlessRefused } from "./store.ts";
@@ -275,15 +276,18 @@ export class PartitionArchive {
     return [{ ...records, nextOffset, timeUs, replacedUs: next.timeUs }];
   }
 
-  /** @param blocks of the offsets from `first` to `end` */
+  /** @param content the blocks of the offsets from `first` to `end` */
   async putPart(
-    blocks: readonly Uint8Array[],
+    content: readonly Uint8Array[] | PartDraft,
     { first, end }: Pick<ArchivedPart, "first" | "end">,
   ): Promise<ArchivedPart> {
+    const isDraft = content instanceof PartDraft;
+    const blocks = isDraft ? content.blocks : content;
     this.hasCompressedBlocks ||= blocks.some(isCompressedBlock);
     const pieces = encodePart(blocks);
     const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
-    const part = { first, end, bytes, sha256: await hashInSteps(pieces) };
+    const sha256 = await (isDraft ? content.digest() : hashInSteps(pieces));
+    const part = { first, end, bytes, sha256 };
     await putHashed(this.store, this.keyOf(part), pieces, this.#mayExpire);
     return part;
   }

@@ -21,6 +21,7 @@ import {
   PART_BYTES,
 } from "./heads.ts";
 import { firstToMerge } from "./merge-choice.ts";
+import { PartDraft } from "./part-draft.ts";
 import { PartitionArchive } from "./partition-archive.ts";
 import type { PartitionSource } from "./partition-source.ts";
 import { readBackTopic } from "./read-back.ts";
@@ -336,7 +337,7 @@ export class Upload {
   async #uploadPart(first: number, records: ArchivedRecords): Promise<ArchivedRecords | undefined> {
     const { nextOffset } = this.#captured;
     const offsets = nextOffset - first + this.#doneOffsets;
-    const blocks: Uint8Array[] = [];
+    const draft = new PartDraft();
     let { marksBefore, life, compacted } = records;
     const { timeUs, state } = this.#captured;
     const isFirst = records.parts.length === 0;
@@ -345,25 +346,24 @@ export class Upload {
       const { compactedTo, erasureId } = orderOf(state, nextOffset);
       read = { timeUs, cleanOffset: compactedTo, ...(erasureId !== undefined && { erasureId }) };
     }
-    let bytes = 0;
     let end = first;
     let sparse: Uint8Array | undefined;
-    while (end < nextOffset && bytes <= PART_BYTES - BLOCK_BYTES_MAX) {
+    while (end < nextOffset && draft.bytes <= PART_BYTES - BLOCK_BYTES_MAX) {
       const next = await this.#source.read(end, nextOffset);
-      if (isFirst && blocks.length === 0) marksBefore = next.marksBefore;
+      if (isFirst && draft.blocks.length === 0) marksBefore = next.marksBefore;
       if (next.marksBefore > Math.max(marksBefore, end)) return undefined;
       const { cleanOffset = Number.POSITIVE_INFINITY } = next;
       if (read !== undefined && cleanOffset < read.cleanOffset) read = { ...read, cleanOffset };
-      blocks.push(next.block);
+      await draft.add(next.block);
       if (hasRemovedRecords(next)) sparse ??= next.block;
-      bytes += next.block.length;
       end = next.endOffset;
       for (const empty of emptyBlocks({ first: end, end: next.removedEnd ?? end })) {
-        if (bytes > PART_BYTES - BLOCK_BYTES_MAX) break;
-        blocks.push(empty);
-        bytes += empty.length;
+        if (draft.bytes > PART_BYTES - BLOCK_BYTES_MAX) break;
+        await draft.add(empty);
         end = blockHeader(empty).endOffset;
       }
+      const doneOffsets = this.#doneOffsets + end - first;
+      this.#onProgress({ offsets, doneOffsets });
     }
     this.#doneOffsets += end - first;
     if (sparse !== undefined) {
@@ -373,9 +373,8 @@ export class Upload {
       const rangeEnd = supersededTo(orderOf(now.state, now.nextOffset), removed);
       if (removed < rangeEnd) compacted = withRange(compacted, [removed, rangeEnd]);
     }
-    const part = await this.#archive.putPart(blocks, { first, end });
+    const part = await this.#archive.putPart(draft, { first, end });
     this.uploadedBytes += part.bytes;
-    this.#onProgress({ offsets, doneOffsets: this.#doneOffsets });
     return { parts: [...records.parts, part], marksBefore, life, compacted, read };
   }
 }
