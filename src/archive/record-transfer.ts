@@ -10,8 +10,10 @@ import { orderOf } from "./compacted-ranges.ts";
 import type { ArchivedState } from "./heads.ts";
 import type { PartitionArchive } from "./partition-archive.ts";
 import type { PartitionSource } from "./partition-source.ts";
+import { type ProgressListener, type RestoreStep, SliceMeter } from "./progress.ts";
 import {
   compareAvailable,
+  type ExpectedRange,
   ExpectedRecords,
   mismatch,
   type RecordCheck,
@@ -61,7 +63,7 @@ export interface PlannedRestore {
 export interface TransferOptions {
   /** Restores what there is when the archive lacks records of that time, or is damaged. */
   readonly mayBeInexact?: boolean | undefined;
-  readonly onProgress?: ((progress: RestoredPartition) => void) | undefined;
+  readonly progress?: ProgressListener<RestoreStep> | undefined;
 }
 
 export interface RestoredPartition
@@ -117,6 +119,7 @@ export class RecordTransfer {
   readonly #options: TransferOptions;
   readonly #lost = new Map<number, LostRange>();
   readonly #notes: string[];
+  readonly #meter: SliceMeter;
   #nextOffset = 0;
   #wasRestored = false;
   #restoredRecords = 0;
@@ -135,6 +138,7 @@ export class RecordTransfer {
     this.#target = target;
     this.#options = options;
     this.#notes = [...planned.plan.notes];
+    this.#meter = new SliceMeter(planned.plan.slices);
   }
 
   /**
@@ -148,7 +152,7 @@ export class RecordTransfer {
     const { nextOffset, isDone } = await this.#target.restore(source, emptyBlock(startOffset));
     this.#nextOffset = nextOffset;
     this.#wasRestored = isDone;
-    if (isDone) return;
+    if (isDone) return this.#report("verified", endOffset);
     if (nextOffset > endOffset) throw this.#wrongEnd();
     const nothing = { firstOffset: nextOffset, endOffset: nextOffset, checksum: 0 };
     const begun = await this.#compare({ ...nothing, ignored: EMPTY_BYTES });
@@ -158,14 +162,16 @@ export class RecordTransfer {
     const expected = new ExpectedRecords(startOffset, nextOffset);
     for await (const sliced of this.#read(startOffset, nextOffset)) {
       expected.add(sliced);
-      await this.#compareAll(expected);
+      await this.#compareAll(expected.take());
+      this.#report("resumed", sliced.end, expected.total.count, nextOffset);
     }
+    this.#report("restored", nextOffset, 0);
     const { hasExactEnd = false, takesWideBlocks = false } = begun ?? {};
     this.#takesSizes = takesWideBlocks;
     await this.#sendRest(expected, hasExactEnd, takesWideBlocks);
     if (this.#nextOffset < endOffset) throw this.#wrongEnd();
     expected.close();
-    await this.#compareAll(expected);
+    await this.#verifyRest(expected);
     if (this.#isChecking) this.#check = { ...expected.total, removedCount: 0 };
     if (!hasExactEnd) this.#noteOldEnd(storedStart, expected.gapEnd);
   }
@@ -185,12 +191,20 @@ export class RecordTransfer {
     const stored = this.#check === undefined ? await this.#target.open?.() : undefined;
     if (stored !== undefined) {
       const archived = this.#read(plan.startOffset, plan.endOffset);
-      this.#check = await compareAvailable(name, stored, archived, plan.endOffset);
+      this.#check = await compareAvailable(name, stored, archived, plan.endOffset, (end, count) =>
+        this.#report("compared", end, count),
+      );
     }
-    return this.#progress();
+    return this.#result();
   }
 
-  #progress(): RestoredPartition {
+  /** @param offset the step is done up to here, and ends at `end` */
+  #report(step: RestoreStep, offset: number, count?: number, end?: number): void {
+    const { name } = this.#planned;
+    this.#options.progress?.report(name, step, this.#meter.shareAt(offset, end), count);
+  }
+
+  #result(): RestoredPartition {
     const { name, archive, plan, newestTimeUs } = this.#planned;
     const { startOffset, savedStartOffset, flaw, isAtEnd, state } = plan;
     const isWhole = flaw === undefined && this.#lost.size === 0;
@@ -268,7 +282,7 @@ export class RecordTransfer {
       if (this.#nextOffset < block.endOffset) return false;
       this.#restoredRecords += block.count;
       this.#restoredBytes += block.bytes.length;
-      this.#options.onProgress?.(this.#progress());
+      this.#report("restored", this.#nextOffset, this.#restoredRecords);
       return true;
     };
     const sendFrom = async (from: number): Promise<void> => {
@@ -304,11 +318,30 @@ export class RecordTransfer {
     return undefined;
   }
 
-  async #compareAll(expected: ExpectedRecords): Promise<void> {
-    await forEachOf(expected.take(), SENT_MAX, async (range) => {
+  async #compareAll(
+    ranges: ExpectedRange[],
+    onEqual?: (range: ExpectedRange) => void,
+  ): Promise<void> {
+    await forEachOf(ranges, SENT_MAX, async (range) => {
       const verdict = await this.#compare(range);
-      if (verdict === undefined || (verdict.isEqual && verdict.recordCount === range.count)) return;
-      throw rangeMismatch(this.#planned.name, range, verdict.recordCount);
+      if (verdict === undefined) return;
+      if (!verdict.isEqual || verdict.recordCount !== range.count)
+        throw rangeMismatch(this.#planned.name, range, verdict.recordCount);
+      onEqual?.(range);
+    });
+  }
+
+  /** Compares the ranges that are left when all records have been sent. */
+  async #verifyRest(expected: ExpectedRecords): Promise<void> {
+    const { endOffset } = this.#planned.plan;
+    const ranges = expected.take();
+    let offset = ranges[0]?.firstOffset ?? endOffset;
+    let count = ranges.reduce((rest, range) => rest - range.count, expected.total.count);
+    if (this.#isChecking) this.#report("verified", offset, count);
+    await this.#compareAll(ranges, (range) => {
+      offset = Math.max(offset, range.endOffset);
+      count += range.count;
+      this.#report("verified", offset, count);
     });
   }
 

@@ -138,6 +138,7 @@ export function rangeMismatch(
 /**
  * Compares a topic that is available. It may lack a record only where it has been trimmed or compacted.
  * @param archived the blocks that were restored, up to `endOffset`
+ * @param onProgress gets the offset up to which the topic has been compared, and the count of its records below it
  * @throws RESTORE_MISMATCH; what the source and the archive throw
  */
 export async function compareAvailable(
@@ -145,6 +146,7 @@ export async function compareAvailable(
   stored: PartitionSource,
   archived: AsyncIterable<SlicedBlock>,
   endOffset: number,
+  onProgress?: (offset: number, count: number) => void,
 ): Promise<RecordCheck> {
   const cursor = new StoredCursor(stored, endOffset);
   const sum = new RecordSum();
@@ -165,6 +167,7 @@ export async function compareAvailable(
       } else if (checksum === checksumOfRecord(block, at)) sum.add(checksum);
       else throw mismatch(topic, `it has another record at offset ${offset}`);
     }
+    onProgress?.(end, sum.count);
   }
   return { ...sum, removedCount };
 }

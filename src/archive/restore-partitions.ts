@@ -21,6 +21,7 @@ import {
   printPartitions,
   type WholeTopic,
 } from "./partitioned-topics.ts";
+import { SliceMeter } from "./progress.ts";
 import { RecordTransfer } from "./record-transfer.ts";
 import {
   forAnotherName,
@@ -72,7 +73,7 @@ interface FoundPartition {
 }
 
 /**
- * As `restoreTopic`, for a partitioned topic. `onProgress` is called for each partition.
+ * As `restoreTopic`, for a partitioned topic.
  * @throws ARCHIVE_INCOMPLETE, which names the missing partitions, before the target is changed
  */
 export async function restorePartitions(
@@ -91,6 +92,9 @@ export async function restorePartitions(
     (states.length > 0 ? states : [stateOf(store, topic)]).map(withCount),
   );
   const source = partitionedSourceOf(topic, untilUs);
+  const sizeOf = ({ partition, plan }: FoundPartition) =>
+    [partitionName(name, partition), new SliceMeter(plan?.slices ?? []).bytes] as const;
+  options.progress?.expect(new Map(found.map(sizeOf)));
   const stepsOf = await target.begin(name, shared.empty, source);
   const restored: AlignedPartition[] = [];
   const endings: (() => Promise<void>)[] = [];

@@ -99,6 +99,7 @@ export async function restoreTopic(
   const own = archive.head?.generations ? withPartitionCount(topic, plan.state, 1) : plan.state;
   const state = name === topic.name ? own : forAnotherName(own);
   if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
+  options.progress?.expect(new Map([[name, 1]]));
   await target.begin(name, state);
   const planned = { name, archive, plan, newestTimeUs: planner.newestUs };
   const steps = name === topic.name ? underSameName(target, state) : target;

@@ -4,6 +4,7 @@ import { DAY_MS } from "../base/units.ts";
 import {
   BLOCK_BYTES_MAX,
   blockHeader,
+  blockRecordCount,
   type CapturedPartition,
   decodeBlock,
   hasRemovedRecords,
@@ -37,6 +38,7 @@ interface UploadProgress {
   /** Offsets that there are to upload, and those that are done. */
   readonly offsets: number;
   readonly doneOffsets: number;
+  readonly doneRecords: number;
 }
 
 export interface BackedUpPartition {
@@ -204,6 +206,7 @@ export class Upload {
   readonly #onProgress: (progress: UploadProgress) => void;
   readonly #withoutList: boolean;
   #doneOffsets = 0;
+  #doneRecords = 0;
 
   /** @param retentionMs how long records stay in the archive that the topic has removed */
   constructor(
@@ -362,8 +365,9 @@ export class Upload {
         await draft.add(empty);
         end = blockHeader(empty).endOffset;
       }
+      this.#doneRecords += blockRecordCount(next.block);
       const doneOffsets = this.#doneOffsets + end - first;
-      this.#onProgress({ offsets, doneOffsets });
+      this.#onProgress({ offsets, doneOffsets, doneRecords: this.#doneRecords });
     }
     this.#doneOffsets += end - first;
     if (sparse !== undefined) {

@@ -1,5 +1,6 @@
 /* The verification of a whole archive by a reader, as `proglog archive verify` runs it. */
 
+import { forEachOf } from "../base/for-each.ts";
 import { ownIdOf, topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { type AccessLack, findAccess } from "./archived-access.ts";
@@ -39,7 +40,8 @@ export interface VerifyOptions {
   /** Topics or partitions; empty: all. */
   readonly names: readonly string[];
   readonly cuts?: Pick<VerifiedCuts, "latest" | "topicIds">;
-  onProgress?(name: string, doneBytes: number, bytes: number): void;
+  /** Is called after each read. @param partBytes 0 unless it has read records for the first time */
+  onRead?(name: string, partBytes: number): void;
 }
 
 export interface VerifiedLists {
@@ -100,6 +102,21 @@ export async function* verifyTopics(
   }
 }
 
+/** The size of the parts that a full verification would read now. @throws what the store throws */
+export async function partBytesOf(
+  store: ArchiveStore,
+  clusterId: string,
+  options: VerifyOptions,
+): Promise<number> {
+  let bytes = 0;
+  await forEachOf(await archivedTopicIds(store, clusterId), READS_MAX, async (topicId) => {
+    const { head, parts } = await PartitionCheck.open(store, clusterId, topicId);
+    if (head === undefined || !isNamed(head.name, options)) return;
+    for (const part of parts) bytes += part.bytes;
+  });
+  return bytes;
+}
+
 export function isNamed(name: string, { names }: VerifyOptions): boolean {
   const topic = parsePartitionName(name)?.topic;
   return names.length === 0 || names.some((one) => one === name || one === topic);
@@ -123,13 +140,10 @@ async function verifyTopic(
   };
   // Before the heads are listed: it names one that existed.
   const last = await loadVerification(store, folder);
-  let [doneBytes, bytes] = [0, 0];
+  let [isReadingParts, bytes] = [false, 0];
   const check = await PartitionCheck.open(store, clusterId, topicId, {
     concurrency: READS_MAX,
-    onRead(count) {
-      doneBytes += count;
-      options.onProgress?.(name ?? `${topicId}`, Math.min(doneBytes, bytes), bytes);
-    },
+    onRead: (count) => options.onRead?.(name ?? `${topicId}`, isReadingParts ? count : 0),
   });
   const { head, parts, archive } = check;
   const name: string | undefined = head?.name ?? (expected.get(topicId) || undefined);
@@ -160,8 +174,10 @@ async function verifyTopic(
     ...(await check.checkHeads(() => true)),
     ...(await check.checkStates(options.isFull)),
     ...(await check.checkListing()),
-    ...(options.isFull ? await check.checkParts(readable) : []),
   ];
+  isReadingParts = true;
+  if (options.isFull) for (const one of await check.checkParts(readable)) suspects.push(one);
+  isReadingParts = false;
   // A listing does not show the modified parts that a writer has found.
   const confirmed = await check.confirm([...suspects, ...(last?.damage ?? [])]);
   const damage = [...confirmed, ...cold, ...(await findLostHead(check, last))];

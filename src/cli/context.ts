@@ -108,7 +108,10 @@ export class CommandContext {
     const isReading = use === "output" && this.#isStdoutTerminal;
     if (!this.isStderrTerminal || isTyping || isReading) return () => {};
     const timer = setInterval(() => {
-      this.#write(`${CLEAR_LINE}${text()}`);
+      const line = visibleText(text());
+      // A line that wraps cannot be written over. Its figures are at its end.
+      const width = (process.stderr.columns || COLUMNS) - 1;
+      this.#write(`${CLEAR_LINE}${line.length > width ? `…${line.slice(1 - width)}` : line}`);
       this.#hasProgress = true;
     }, PROGRESS_INTERVAL_MS);
     timer.unref();

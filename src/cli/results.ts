@@ -102,28 +102,40 @@ const WINDOW_MS = 5_000;
 const GUESS_AFTER_MS = 1_000;
 
 /** Says how far a command is. @param share of the whole, 0 to 1; undefined when nobody knows how much there is */
-type Progress = (count: number, share?: number, nowMs?: number) => string;
+export type Progress = (count: number, share?: number, nowMs?: number) => string;
+
+interface ProgressOptions {
+  /** What was already done at the start, and says nothing about the rate. */
+  readonly count?: number;
+  readonly share?: number | undefined;
+  /** Writes a count, or a rate. */
+  readonly print?: ((count: number) => string) | undefined;
+}
 
 /**
  * Measures a long command, for lines such as `120000 records checked, 40000/s, 25%, 9s left`.
  * @param what is counted, behind its number: `records checked`
  */
-export function progressOf(what: string, startMs = performance.now()): Progress {
-  const seen = [{ atMs: startMs, count: 0 }];
+export function progressOf(
+  what: string,
+  startMs = performance.now(),
+  { count: startCount = 0, share: startShare = 0, print = String }: ProgressOptions = {},
+): Progress {
+  const seen = [{ atMs: startMs, count: startCount }];
   return (count, share, nowMs = performance.now()) => {
     while ((seen[1]?.atMs ?? nowMs) <= nowMs - WINDOW_MS) seen.shift();
     const [first = { atMs: nowMs, count }] = seen;
     seen.push({ atMs: nowMs, count });
-    const parts = [`${count} ${what}`];
+    const parts = [`${print(count)} ${what}`];
     if (nowMs > first.atMs) {
-      parts.push(`${Math.round(((count - first.count) * 1_000) / (nowMs - first.atMs))}/s`);
+      parts.push(`${print(Math.round(((count - first.count) * 1_000) / (nowMs - first.atMs)))}/s`);
     }
     if (share !== undefined) {
       const part = Math.min(1, Math.max(0, share));
       parts.push(`${Math.floor(part * 100)}%`);
       const elapsedMs = nowMs - startMs;
-      if (part > 0 && elapsedMs >= GUESS_AFTER_MS) {
-        parts.push(`${printRoughly((elapsedMs * (1 - part)) / part)} left`);
+      if (part > startShare && elapsedMs >= GUESS_AFTER_MS) {
+        parts.push(`${printRoughly((elapsedMs * (1 - part)) / (part - startShare))} left`);
       }
     }
     return parts.join(", ");

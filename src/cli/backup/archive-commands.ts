@@ -7,6 +7,7 @@ import { relieveMemory } from "../../platform/memory-relief.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import type { CommandContext } from "../context.ts";
 import { EXIT, endingOf, UsageError } from "../errors.ts";
+import type { TopicTurn } from "./topic-progress.ts";
 
 export const ARCHIVE_HELP = "A local directory, or an S3 bucket as s3://BUCKET/PREFIX.";
 
@@ -35,11 +36,11 @@ export async function withStore<T>(
 export async function each(
   topics: readonly string[],
   context: CommandContext,
-  work: (topic: string) => Promise<void>,
+  work: (topic: string, turn: TopicTurn) => Promise<void>,
 ): Promise<void> {
-  for (const topic of topics) {
+  for (const [at, topic] of topics.entries()) {
     try {
-      await work(topic);
+      await work(topic, { topic, number: at + 1, count: topics.length });
       await context.stdout.flush();
     } catch (thrown) {
       if (topics.length === 1 || context.interrupted.aborted) throw thrown;

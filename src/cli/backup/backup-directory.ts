@@ -26,6 +26,12 @@ import { printTime } from "../time.ts";
 import { printSaved } from "./backup-output.ts";
 import type { BackupRetention } from "./backup-retention.ts";
 import { advise, RestoreLine } from "./remedies.ts";
+import {
+  BACKUP_STEPS,
+  type BackupProgress,
+  type TopicTurn,
+  withProgress,
+} from "./topic-progress.ts";
 
 const RUNBOOK = "docs/operations/corruption.md";
 
@@ -37,7 +43,11 @@ interface DirectoryBackup {
   readonly names: readonly string[];
   readonly retention: BackupRetention;
   /** Uploads one topic or partition. */
-  save(name: string, source: PartitionSource): Promise<BackedUpPartition>;
+  save(
+    name: string,
+    source: PartitionSource,
+    progress?: BackupProgress,
+  ): Promise<BackedUpPartition>;
 }
 
 /**
@@ -110,8 +120,10 @@ async function backUpServer(
   /** The next offset of each saved topic, by its id. */
   const saved = new Map<number, number>();
   const byTopic = Map.groupBy(server.topics.filter(isWanted), (topic) => topicOf(topic).topicId);
-  for (const partitions of byTopic.values()) {
-    for (const done of await backUpPartitions(partitions, save, context))
+  for (const [at, partitions] of [...byTopic.values()].entries()) {
+    const topic = topicOfName(partitions[0]?.name ?? "");
+    const turn = { topic, number: at + 1, count: byTopic.size };
+    for (const done of await backUpPartitions(turn, partitions, save, context))
       saved.set(done.topicId, done.nextOffset);
   }
   await saveCut(store, server, saved, context);
@@ -169,6 +181,7 @@ async function saveCut(
 
 /** Saves one topic, and prints the result. @param partitions the topic itself, if it is not partitioned */
 async function backUpPartitions(
+  turn: TopicTurn,
   partitions: readonly StoppedPartition[],
   save: DirectoryBackup["save"],
   context: CommandContext,
@@ -179,13 +192,10 @@ async function backUpPartitions(
     notes.push(`Topic ${name} is not in the backup: ${why}`);
     context.exitCode = EXIT.failed;
   };
-  for (const topic of partitions.toSorted((left, right) => left.topicId - right.topicId)) {
-    if ("missing" in topic) {
-      noteMissing(topic.name, topic.missing);
-      continue;
-    }
+  const saveOne = async (topic: StoppedPartition, progress: BackupProgress | undefined) => {
+    if ("missing" in topic) return noteMissing(topic.name, topic.missing);
     try {
-      const done = await save(topic.name, topic.source);
+      const done = await save(topic.name, topic.source, progress);
       saved.push(done);
       if (done.transactions?.heldCount) {
         notes.push(
@@ -208,8 +218,15 @@ async function backUpPartitions(
       if (!hasReason(error, "STORE_CORRUPT")) throw error;
       noteMissing(topic.name, `${error.message}. Repair a copy of the directory: ${RUNBOOK}`);
     }
-  }
-  printSaved(topicOfName(partitions[0]?.name ?? ""), saved, context);
+  };
+  await withProgress(turn, BACKUP_STEPS, context, async (progress) => {
+    progress?.expect(
+      new Map(partitions.map((one) => [one.name, "source" in one ? one.diskBytes : 0])),
+    );
+    for (const topic of partitions.toSorted((left, right) => left.topicId - right.topicId))
+      await saveOne(topic, progress);
+  });
+  printSaved(turn.topic, saved, context);
   await context.stdout.flush();
   for (const note of notes) context.say(note);
   return saved;

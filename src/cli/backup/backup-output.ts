@@ -14,27 +14,8 @@ import type { BackedUpPartition } from "../../archive/upload.ts";
 import { ownIdOf } from "../../base/generations.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import type { CommandContext } from "../context.ts";
-import { type Cell, countRecords, printSizeRoughly, progressOf, table } from "../results.ts";
+import { type Cell, countRecords, printSizeRoughly, table } from "../results.ts";
 import { printTime } from "../time.ts";
-
-/** Shows on the terminal how far `work` is with a topic. @param counted `records copied` */
-export async function withProgress<T>(
-  topic: string,
-  counted: string,
-  context: CommandContext,
-  work: (show: (count: number, share?: number) => void) => Promise<T>,
-): Promise<T> {
-  const progress = progressOf(counted);
-  let line = "";
-  const endProgress = context.showProgress("none", () => `${topic}: ${line}`);
-  try {
-    return await work((count, share) => {
-      line = progress(count, share);
-    });
-  } finally {
-    endProgress();
-  }
-}
 
 /** As the API writes JSON: numbers of 64 bits are texts. */
 function toJson(fields: Readonly<Record<string, string | number | undefined>>): string {

@@ -5,6 +5,7 @@ import type { ArchiveStore } from "../../archive/store.ts";
 import { type Damage, describeDamage } from "../../archive/verify.ts";
 import {
   isNamed,
+  partBytesOf,
   type VerifiedPartition,
   type VerifyOptions,
   verifyLists,
@@ -16,7 +17,14 @@ import { ARCHIVE_HELP, withStore } from "../backup/archive-commands.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT } from "../errors.ts";
-import { type Cell, plural, printSizeRoughly, table } from "../results.ts";
+import {
+  type Cell,
+  type Progress,
+  plural,
+  printSizeRoughly,
+  progressOf,
+  table,
+} from "../results.ts";
 import { printRoughly, printTime } from "../time.ts";
 
 /** Damaged objects of one topic that are named in the text. JSON has all of them. */
@@ -91,11 +99,17 @@ async function verifyCluster(
   const mode = options.isFull ? "full" : "quick";
   const [rows, names, problems]: [Cell[][], string[], string[]] = [[], [], []];
   const notes: string[] = [];
-  let progress = `Listing cluster ${clusterId}`;
-  const endProgress = context.showProgress("none", () => progress);
-  const onProgress = (name: string, doneBytes: number, bytes: number) => {
-    const read = `: ${printSizeRoughly(doneBytes)} of ${printSizeRoughly(bytes)} read`;
-    progress = `${rows.length} verified; ${name}${options.isFull ? read : ""}`;
+  let current: string | undefined;
+  let meter: Progress | undefined;
+  let [doneBytes, bytes] = [0, 0];
+  const endProgress = context.showProgress("none", () => {
+    if (current === undefined) return `Listing cluster ${clusterId}`;
+    if (meter === undefined) return `${rows.length} verified; ${current}`;
+    return `${current}: ${meter(doneBytes, doneBytes / bytes)}`;
+  });
+  const onRead = (name: string, partBytes: number) => {
+    current = name;
+    doneBytes += partBytes;
   };
   let cuts: VerifiedCuts;
   let hasTransactions = false;
@@ -105,7 +119,11 @@ async function verifyCluster(
       isFull: options.isFull,
       ...(options.names.length > 0 && { isWanted }),
     });
-    for await (const topic of verifyTopics(store, clusterId, { ...options, cuts, onProgress })) {
+    if (options.isFull && context.isStderrTerminal)
+      bytes = await partBytesOf(store, clusterId, options);
+    const what = `of ${printSizeRoughly(bytes)} verified`;
+    if (bytes > 0) meter = progressOf(what, performance.now(), { print: printSizeRoughly });
+    for await (const topic of verifyTopics(store, clusterId, { ...options, cuts, onRead })) {
       hasTransactions ||= topic.hasTransactions === true;
       rows.push(rowOf(topic));
       if (topic.name !== undefined) names.push(topic.name);

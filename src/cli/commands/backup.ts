@@ -19,8 +19,9 @@ import { ARCHIVE_HELP, each, withStore } from "../backup/archive-commands.ts";
 import { remoteTopic, repeating } from "../backup/backup-client.ts";
 import { BackupCut } from "../backup/backup-cut.ts";
 import { backUpDirectory, openBackupSource } from "../backup/backup-directory.ts";
-import { printSaved, withProgress } from "../backup/backup-output.ts";
+import { printSaved } from "../backup/backup-output.ts";
 import { type BackupRetention, backupRetention } from "../backup/backup-retention.ts";
+import { BACKUP_STEPS, type BackupProgress, withProgress } from "../backup/topic-progress.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
@@ -106,8 +107,8 @@ export const backupCommand: Command = {
     await withStore(target, context, (store) => {
       const { requestedMs, withoutList: isPartial } = options;
       const retention = backupRetention(store, { requestedMs, isPartial }, context);
-      const save = (topic: string, source: PartitionSource) =>
-        saveTopic(store, topic, source, { ...options, retention }, context);
+      const save = (topic: string, source: PartitionSource, progress?: BackupProgress) =>
+        saveTopic(store, topic, source, { ...options, retention, progress }, context);
       return backUpDirectory(folder, { store, target, names: given, retention, save }, context);
     });
   },
@@ -123,6 +124,7 @@ interface BackupOptions {
 
 interface SaveOptions extends BackupOptions {
   readonly retention: BackupRetention;
+  readonly progress?: BackupProgress | undefined;
 }
 
 /** @param given empty: all topics */
@@ -166,14 +168,16 @@ async function saveTopics(
   context: CommandContext,
 ): Promise<BackedUpPartition[]> {
   const all: BackedUpPartition[] = [];
-  await each(names, context, async (topic) => {
+  await each(names, context, async (topic, turn) => {
     const byId = new Map<number, BackedUpPartition>();
     try {
-      await withPartitions(topic, server, context, async (name, topicId) => {
-        const source = remoteTopic(server.transport, name, server.callOptions, topicId);
-        const done = await saveTopic(store, name, source, options, context);
-        byId.set(done.topicId, done);
-      });
+      await withProgress(turn, BACKUP_STEPS, context, (progress) =>
+        withPartitions(topic, server, context, progress, async (name, topicId) => {
+          const source = remoteTopic(server.transport, name, server.callOptions, topicId);
+          const done = await saveTopic(store, name, source, { ...options, progress }, context);
+          byId.set(done.topicId, done);
+        }),
+      );
     } catch (thrown) {
       if (options.isNamed || !isGone(thrown)) throw thrown;
       context.say(`Topic ${topic} was deleted during the backup`);
@@ -198,12 +202,27 @@ function isGone(thrown: unknown): boolean {
   return GONE.includes(failureOf(thrown).reason ?? "");
 }
 
-/** The partitions that have no leader now; none if that cannot be found out. */
-async function findLeaderless(server: ServerConnection, topic: string): Promise<Set<number>> {
+/** None if the server does not say. */
+async function findPartitions(server: ServerConnection, topic: string) {
   const request = { topic, includePartitions: true };
-  const found = await server.topics.getTopic(request).catch(() => undefined);
-  const leaderless = found?.partitions.filter(({ status }) => status === undefined);
-  return new Set(leaderless?.map(({ partition }) => partition));
+  return (await server.topics.getTopic(request).catch(() => undefined))?.partitions ?? [];
+}
+
+async function findLeaderless(server: ServerConnection, topic: string): Promise<Set<number>> {
+  const leaderless = (await findPartitions(server, topic)).filter(
+    ({ status }) => status === undefined,
+  );
+  return new Set(leaderless.map(({ partition }) => partition));
+}
+
+/** The sizes of all partitions by their names; none if one is unknown. */
+async function findSizes(server: ServerConnection, topic: string): Promise<Map<string, number>> {
+  const sizes = new Map<string, number>();
+  for (const { partition, status } of await findPartitions(server, topic)) {
+    if (status === undefined) return new Map();
+    sizes.set(partitionName(topic, partition), Number(status.diskBytes));
+  }
+  return sizes;
 }
 
 /** Runs `save` for a topic, or for each of its partitions. A partition that fails does not stop the others. */
@@ -211,6 +230,7 @@ async function withPartitions(
   topic: string,
   server: ServerConnection,
   context: CommandContext,
+  progress: BackupProgress | undefined,
   save: (name: string, topicId: bigint) => Promise<void>,
 ): Promise<void> {
   const metadata = await save(topic, 0n).catch((thrown) => {
@@ -219,6 +239,7 @@ async function withPartitions(
     return failure.metadata;
   });
   if (metadata === undefined) return;
+  progress?.expect(await findSizes(server, topic));
   const failed: number[] = [];
   let ending: ReturnType<typeof endingOf> | undefined;
   // After one partition has waited for a leader in vain, the others without one do not each wait again.
@@ -241,7 +262,7 @@ async function withPartitions(
   await forEachOf([...Array(last).keys()], CONCURRENT_PARTITIONS_MAX, savePartition);
   // After all others, because its time stands for the whole backup (`RestorePlanner.planPartition`).
   await savePartition(last);
-  if (hasGrown) return await withPartitions(topic, server, context, save);
+  if (hasGrown) return await withPartitions(topic, server, context, progress, save);
   failed.sort((left, right) => left - right);
   if (ending === undefined) return;
   const lines = [`Cannot back up ${printPartitions(failed)} of topic "${topic}"`, ...ending.lines];
@@ -253,22 +274,24 @@ async function saveTopic(
   store: ArchiveStore,
   name: string,
   source: PartitionSource,
-  { retention, verifiesAll, withoutList }: SaveOptions,
+  { retention, verifiesAll, withoutList, progress }: SaveOptions,
   context: CommandContext,
 ): Promise<BackedUpPartition> {
-  const done = await withProgress(name, "records copied", context, (show) =>
-    backUpTopic(
-      store,
-      source,
-      retention,
-      ({ doneOffsets, offsets }) => show(doneOffsets, doneOffsets / Math.max(1, offsets)),
-      {
-        verifiesAll,
-        withoutList,
-        onReadBack: (doneBytes, bytes) => show(0, doneBytes / Math.max(1, bytes)),
+  const done = await backUpTopic(
+    store,
+    source,
+    retention,
+    ({ doneOffsets, offsets, doneRecords }) =>
+      progress?.report(name, "copied", doneOffsets / offsets, doneRecords),
+    {
+      verifiesAll,
+      withoutList,
+      onReadBack(doneBytes, bytes) {
+        if (bytes > 0) progress?.report(name, "verified", doneBytes / bytes, doneBytes);
       },
-    ),
+    },
   );
+  progress?.report(name, "copied", 1);
   const held = describeHeld(done);
   if (held !== undefined) context.say(`Topic ${name} was saved without ${held}`);
   if (done.fault !== undefined) {

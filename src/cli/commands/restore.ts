@@ -31,12 +31,7 @@ import { parsePartitionName, partitionName, topicOfName } from "../../base/parti
 import { splitList } from "../../base/text.ts";
 import { ARCHIVE_HELP, each, withStore } from "../backup/archive-commands.ts";
 import { remotePartitions, remoteTarget } from "../backup/backup-client.ts";
-import {
-  describePartitions,
-  printArchive,
-  printRestored,
-  withProgress,
-} from "../backup/backup-output.ts";
+import { describePartitions, printArchive, printRestored } from "../backup/backup-output.ts";
 import { advise, flagsOf, RestoreLine } from "../backup/remedies.ts";
 import { refuseOpenRestore, restoreAccess } from "../backup/restore-access.ts";
 import {
@@ -58,6 +53,7 @@ import {
 import { adviseKeeping, adviseRename, withRemedies } from "../backup/restore-remedies.ts";
 import { describeDifferences, describeRetention } from "../backup/restore-report.ts";
 import { TargetCluster } from "../backup/target-cluster.ts";
+import { RESTORE_STEPS, type TopicTurn, withProgress } from "../backup/topic-progress.ts";
 import { COUNT, type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
@@ -218,7 +214,7 @@ async function restoreCluster(
     ? await chooseCut(await findWanted(names, request), topics, lastId, request, context)
     : undefined;
   const restored: RestoredPartition[] = [];
-  await each(names, context, async (named) => {
+  await each(names, context, async (named, turn) => {
     let topic: ChosenTopic | undefined;
     try {
       topic = await chooseTopic(named, request);
@@ -233,7 +229,7 @@ async function restoreCluster(
       const only = wantedPartitions(topic, request);
       if (only?.length === 0) return;
       const cut = chosen?.topicIds.has(topic.topicId) ? chosen.cut : undefined;
-      restored.push(...(await restoreChosen(topic, { ...request, only, cut }, context)));
+      restored.push(...(await restoreChosen(topic, { ...request, only, cut, turn }, context)));
     } catch (thrown) {
       const { aborted } = context.interrupted;
       if (topic !== undefined && (aborted || endingOf(thrown).exitCode === EXIT.unavailable)) {
@@ -301,6 +297,7 @@ interface Restore extends Request, ClusterRequest {
   /** See {@link wantedPartitions}. */
   readonly only: readonly number[] | undefined;
   readonly cut: ArchivedCut | undefined;
+  readonly turn: TopicTurn;
 }
 
 /** As {@link namedPartitions}, without those of `--except`. */
@@ -365,10 +362,9 @@ async function restorePlain(
 ): Promise<RestoredPartition[]> {
   const { store, server, keepsRecords, lostIds } = restore;
   const target = remoteTarget(server.transport, keepsRecords, server.callOptions, lostIds);
-  return await withProgress(topic.name, "records restored", context, async (show) => {
-    const onProgress = (progress: RestoredPartition) => show(progress.restoredRecords);
-    return [await restoreTopic(store, topic, target, { ...restore, onProgress })];
-  });
+  return await withProgress(restore.turn, RESTORE_STEPS, context, async (progress) => [
+    await restoreTopic(store, topic, target, { ...restore, progress }),
+  ]);
 }
 
 async function restorePartitioned(
@@ -378,16 +374,9 @@ async function restorePartitioned(
 ): Promise<RestoredPartition[]> {
   const { store, server, keepsRecords, lostIds, only, name = topic.name } = restore;
   const target = remotePartitions(server.transport, keepsRecords, server.callOptions, lostIds);
-  const partitions = await withProgress(topic.name, "records restored", context, (show) => {
-    const counts = new Map<string, number>();
-    let total = 0;
-    const onProgress = ({ name: partition, restoredRecords }: RestoredPartition) => {
-      total += restoredRecords - (counts.get(partition) ?? 0);
-      counts.set(partition, restoredRecords);
-      show(total);
-    };
-    return restorePartitions(store, topic, target, { ...restore, onProgress });
-  });
+  const partitions = await withProgress(restore.turn, RESTORE_STEPS, context, (progress) =>
+    restorePartitions(store, topic, target, { ...restore, progress }),
+  );
   for (const line of describePartitions(name, partitions)) context.say(line);
   if (only !== undefined && only.length !== topic.partitionCount) {
     context.say(

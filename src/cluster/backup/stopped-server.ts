@@ -35,6 +35,7 @@ export type StoppedPartition = {
   | { readonly missing: string }
   | {
       readonly source: PartitionSource;
+      readonly diskBytes: number;
       /** The source lacks these records, although another replica may have them. */
       readonly quarantined: readonly QuarantinedRange[];
       /** Why it may differ from what clients have seen, apart from what holds for the whole server. */
@@ -215,6 +216,7 @@ async function recoverTopic(
   return {
     ...topic,
     source,
+    diskBytes: machine.status.diskBytes,
     quarantined,
     doubts,
     lastEntry: hasOthers ? { term, index } : undefined,
