@@ -1,16 +1,18 @@
 /**
- * Measures the time and the peak memory of a backup, both kinds of verification, and a restore.
+ * Measures the time and the peak memory of an import, a backup, both kinds of verification, and a restore.
  *
- *   node bench/archive.ts [--bytes 10GiB] [--bucket] [--publish]     default 1 GiB in a directory; records of 1 KiB
+ *   node bench/archive.ts [--bytes 10GiB] [--json] [--bucket] [--publish]     default 1 GiB in a directory
  *
- * The servers run with `--memory-limit 256MiB`. With `--bucket`, the archive is in Garage on this machine. Prints JSON
- * lines. Needs `npm run build:exe`, Linux, and free disk space of about twice the size. `--publish` also replaces
- * the published results.
+ * The records are lines of 1 KiB in base64, or with `--json` objects of about 100 bytes. The servers run with
+ * `--memory-limit 256MiB`. With `--bucket`, the archive is in Garage on this machine. Prints JSON lines, in which
+ * `rateToImport` is the import's time divided by that of the step, and `cpuRateToImport` the same for the CPU time of the
+ * command and the server. Needs `npm run build:exe`, Linux, and free disk space of about twice the size. `--publish` also
+ * replaces the published results.
  */
 import { spawn } from "node:child_process";
-import { randomFillSync } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { appendFileSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { findMissing, TEST_PATH } from "../scripts/test/programs.ts";
@@ -29,17 +31,19 @@ import { encodeResults, type Measurement, measurementOf } from "./compare/result
 import { ARCHIVE_RESULTS_PATH } from "./report/archive.ts";
 import { describeMachine, printBanner } from "./support/banner.ts";
 
-const BATCH_RECORDS = 1_000;
+const WRITTEN_LINES = 1_000;
 const SAMPLE_MS = 50;
 
 const { values } = parseArgs({
   options: {
     bytes: { type: "string", default: "1GiB" },
+    json: { type: "boolean" },
     bucket: { type: "boolean" },
     publish: { type: "boolean" },
   },
 });
 const measurements: Measurement[] = [];
+let imported: { readonly seconds: number; readonly cpuSeconds: number } | undefined;
 
 /** The memory that counts against a limit, and the CPU time. Undefined when the process has ended. */
 function usageOf(pid: number | undefined) {
@@ -68,11 +72,25 @@ async function measure(what: string, args: readonly string[], server?: ServerPro
   const [code] = await once(child, "exit");
   clearInterval(sampling);
   if (code !== 0) throw new Error(`${what} exited with ${code}`);
-  const seconds = Math.round((performance.now() - beganMs) / 100) / 10;
-  const serverCpuSeconds = Math.round((usageOf(server?.pid)?.seconds ?? 0) - serverBegan);
-  const row = { what: "archive", step: what, bytes: values.bytes, seconds, ...command };
-  console.log(JSON.stringify(server ? { ...row, serverMib, serverCpuSeconds } : row));
-  measurements.push(measurementOf(what, "proglog", [{ seconds, ...command, serverMib }]));
+  const seconds = (performance.now() - beganMs) / 1_000;
+  const serverCpuSeconds = (usageOf(server?.pid)?.seconds ?? 0) - serverBegan;
+  const cpuSeconds = command.commandCpuSeconds + serverCpuSeconds;
+  const ratios = server &&
+    imported && {
+      rateToImport: imported.seconds / seconds,
+      cpuRateToImport: imported.cpuSeconds / cpuSeconds,
+    };
+  const figures = {
+    seconds,
+    ...command,
+    ...(server && { serverMib, serverCpuSeconds }),
+    ...ratios,
+  };
+  const rounded = Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(2))]);
+  const row = { what: "archive", step: what, bytes: values.bytes };
+  console.log(JSON.stringify({ ...row, ...Object.fromEntries(rounded) }));
+  measurements.push(measurementOf(what, "proglog", [figures]));
+  return { seconds, cpuSeconds };
 }
 
 function publish(disk: string): void {
@@ -83,7 +101,9 @@ function publish(disk: string): void {
     machine: describeMachine(disk),
     rounds: 1,
     seconds: 0,
-    notes: [`The topic has ${values.bytes}, and the archive is ${place} on the server's disk`],
+    notes: [
+      `The topic has ${values.bytes}${values.json ? " of small JSON records" : ""}, and the archive is ${place} on the server's disk`,
+    ],
     systems: [
       { name: "proglog", title: "proglog", version, configuration: "`--memory-limit 256MiB`" },
     ],
@@ -91,7 +111,7 @@ function publish(disk: string): void {
   writeFiles(new Map([[ARCHIVE_RESULTS_PATH, encodeResults({ run, measurements })]]));
 }
 
-async function withServer(dir: string, use: (server: ServerProcess) => Promise<void>) {
+async function withServer(dir: string, use: (server: ServerProcess) => Promise<unknown>) {
   const server = await ServerProcess.start(dir, { flags: ["--memory-limit", "256MiB"] });
   try {
     await use(server);
@@ -101,13 +121,17 @@ async function withServer(dir: string, use: (server: ServerProcess) => Promise<v
   }
 }
 
-async function fill(server: ServerProcess): Promise<void> {
-  const { log } = server.clients();
-  const records = Array.from({ length: BATCH_RECORDS }, () => ({
-    value: randomFillSync(new Uint8Array(KIB)),
-  }));
-  for (let left = parseSize(values.bytes); left > 0; left -= BATCH_RECORDS * KIB) {
-    await log.produce({ topic: "default", records });
+function lineOf(id: number): string {
+  if (!values.json) return `${randomBytes((KIB * 3) / 4).toString("base64")}\n`;
+  const order = { id, customer: `c-${randomInt(1e6)}`, amount: randomInt(1e4), currency: "EUR" };
+  return `${JSON.stringify({ ...order, status: "paid", at: "2027-01-01" })}\n`;
+}
+
+function writeInput(path: string): void {
+  for (let [left, id] = [parseSize(values.bytes), 0]; left > 0; id += WRITTEN_LINES) {
+    const text = Array.from({ length: WRITTEN_LINES }, (_, at) => lineOf(id + at)).join("");
+    appendFileSync(path, text);
+    left -= text.length;
   }
 }
 
@@ -126,7 +150,10 @@ try {
   printBanner({ disk: dir, sync: "always" });
   const archive = garage ? `s3://${garage.bucket}/bench` : join(dir, "archive");
   await withServer(join(dir, "source"), async (server) => {
-    await fill(server);
+    const input = join(dir, "input");
+    writeInput(input);
+    imported = await measure("produce", ["produce", "default", input], server);
+    rmSync(input);
     await measure("backup", ["backup", archive], server);
   });
   await measure("archive verify", ["archive", "verify", archive]);

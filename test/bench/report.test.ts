@@ -86,6 +86,15 @@ test("the README compares each workload with the fastest other system, and omits
   assert.throws(() => headlineTableOf({ ...all, jobs: INVENTED }), /no comparison/);
 });
 
+test("a run with an import shows the rates of the other commands in relation to it", () => {
+  const measurements = [
+    measurementOf("produce", "proglog", [{ seconds: 4 }]),
+    measurementOf("restore", "proglog", [{ seconds: 5, rateToImport: 0.8 }]),
+  ];
+  const table = archiveTableOf({ ...INVENTED, measurements });
+  assert.match(table, /\| 4\.0 \| – \| – \| – \|\n.*\| 5\.0 \| 0\.80 \| – \| – \|$/);
+});
+
 test("memory that was not sampled is not shown as zero", () => {
   const sample = { seconds: 2, commandMib: 25, serverMib: 0 };
   const measurements = [measurementOf("archive verify", "proglog", [sample])];
