@@ -177,11 +177,20 @@ func (t *Topic) AddPartitions(ctx context.Context, total int, partitioning Parti
 }
 
 // Delete permanently deletes the topic, its records and its consumer groups. It is not retried after an unknown
-// outcome, because a retry could delete a new topic of the same name.
+// outcome, because a retry could delete a new topic of the same name. A warning is logged if the cluster's archive may
+// lack the topic's last changes.
 func (t *Topic) Delete(ctx context.Context) error {
-	c := newCall("TopicService/DeleteTopic", &pb.DeleteTopicRequest{Topic: t.name}, &pb.DeleteTopicResponse{})
+	var response pb.DeleteTopicResponse
+	c := newCall("TopicService/DeleteTopic", &pb.DeleteTopicRequest{Topic: t.name}, &response)
 	c.isUnsafe = true
-	return t.client.admin(ctx, t.checkWhole(), c).orNil()
+	if err := t.client.admin(ctx, t.checkWhole(), c); err != nil {
+		return err
+	}
+	if len(response.UnarchivedPartitions) > 0 {
+		t.client.logger.Warn("proglog: the topic was deleted, but the archive may lack the last changes of these partitions",
+			"topic", t.name, "partitions", response.UnarchivedPartitions)
+	}
+	return nil
 }
 
 // Topics lists the topics that the caller may see, sorted by name. An error is the last element.

@@ -1,6 +1,6 @@
 /* How the command line and the console describe the verification and the cuts of the continuous archive. */
 
-import { printFirst } from "./text.ts";
+import { printFirst, printNames } from "./text.ts";
 
 /** `ArchiveVerification` of the API. */
 interface Verification {
@@ -90,4 +90,10 @@ export function describeCut(cut: Cut | undefined, printTime: PrintTime): string 
     return `${state === CUT_STATE.missing ? "none" : "unknown"}${delay}`;
   const lag = state === CUT_STATE.current ? "current" : `${age.seconds || 1}s behind`;
   return `${number} (${printTime(timeUnixUs)}), ${lag}${delay}`;
+}
+
+/** @param partitions the `unarchived_partitions` of a deletion */
+export function describeUnarchived(partitions: readonly string[]): string {
+  const names = printNames(partitions.map((name) => ({ name })));
+  return `The archive may lack the last changes of ${names}, because the upload before the deletion failed or did not finish in time`;
 }

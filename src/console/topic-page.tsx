@@ -1,5 +1,9 @@
-import { useMemo } from "preact/hooks";
-import { describeArchiveDamage, describeVerified } from "../base/archive-status.ts";
+import { useMemo, useState } from "preact/hooks";
+import {
+  describeArchiveDamage,
+  describeUnarchived,
+  describeVerified,
+} from "../base/archive-status.ts";
 import { namePartitions } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import {
@@ -14,7 +18,7 @@ import { placeOf, usePolled } from "./hooks.ts";
 import { DelayedRecords } from "./job-kinds.tsx";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { PartitionsPart } from "./partitions-part.tsx";
-import { Deletion, Failure, Figures, Heading, Tabs } from "./parts.tsx";
+import { Deletion, Dialog, Failure, Figures, Heading, Tabs } from "./parts.tsx";
 import { RecordsPart } from "./records-part.tsx";
 import { SchedulesPart } from "./schedules-part.tsx";
 import { may, topics } from "./session.ts";
@@ -149,6 +153,10 @@ function LoadPart({ topic }: { readonly topic: string }) {
 
 function SettingsPart(props: { readonly found: Topic; readonly onChange: () => void }) {
   const { name: topic, id: topicId, settings, effectiveSettings } = props.found;
+  const [unarchived, setUnarchived] = useState<readonly string[]>();
+  const leave = () => {
+    location.hash = placeOf();
+  };
   return (
     <>
       <SettingsForm
@@ -165,10 +173,16 @@ function SettingsPart(props: { readonly found: Topic; readonly onChange: () => v
         name={topic}
         effect="This permanently deletes the topic's records and consumer groups from all servers."
         onDelete={async () => {
-          await topics.deleteTopic({ topic, topicId });
-          location.hash = placeOf();
+          const { unarchivedPartitions } = await topics.deleteTopic({ topic, topicId });
+          if (unarchivedPartitions.length === 0) leave();
+          else setUnarchived(unarchivedPartitions);
         }}
       />
+      {unarchived !== undefined && (
+        <Dialog title={`Deleted ${topic}`} onClose={leave}>
+          <p class="warning">{describeUnarchived(unarchived)}.</p>
+        </Dialog>
+      )}
     </>
   );
 }

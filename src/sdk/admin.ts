@@ -2,6 +2,7 @@
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.
  */
+import { describeUnarchived } from "../base/archive-status.ts";
 import { warnExtra } from "../base/option-names.ts";
 import { partitionName, topicOfName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
@@ -32,6 +33,7 @@ import type { Admin, DeadLetterRef, Limits, ListOptions, Position } from "./admi
 import { readStart } from "./arguments.ts";
 import { checkKnown, invalid, toCount, toName } from "./input.ts";
 import type { LogError } from "./log-error.ts";
+import { report } from "./logging.ts";
 import { partitionRequired } from "./partition-errors.ts";
 import type { Session } from "./session.ts";
 import { createTopic, getTopic, topicOf, updateTopic } from "./topic-calls.ts";
@@ -48,7 +50,7 @@ export function createAdmin(log: Log, extra?: unknown): Admin {
   }
   const calls = new AdminCalls(log as Log & Session);
   const admin: Admin = {
-    ...topicMethods(calls),
+    ...topicMethods(calls, log as Log & Session),
     ...groupMethods(calls),
     ...jobMethods(calls),
     ...scheduleMethods(calls),
@@ -104,7 +106,7 @@ const PARAMETER_COUNTS: {
 
 type Methods<Suffix extends string> = Pick<Admin, keyof Admin & `${string}${Suffix}`>;
 
-function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics" | "Partitions"> {
+function topicMethods(calls: AdminCalls, log: Session): Methods<"Topic" | "Topics" | "Partitions"> {
   return {
     createTopic: (name, options = {}) => createTopic(calls, name, options),
     getTopic: async (name) => decodeTopicDetails(await getTopic(calls, name)),
@@ -124,7 +126,11 @@ function topicMethods(calls: AdminCalls): Methods<"Topic" | "Topics" | "Partitio
       await calls.repeatable("TopicService/AddPartitions", request);
     },
     async deleteTopic(name) {
-      await calls.once("TopicService/DeleteTopic", topicOf(name));
+      const response = await calls.once("TopicService/DeleteTopic", topicOf(name));
+      const unarchived = response["unarchivedPartitions"] as string[] | undefined;
+      if (!unarchived?.length) return;
+      const text = `the topic ${name} was deleted. ${describeUnarchived(unarchived)}`;
+      report(log, "warn", text, { topic: name });
     },
     async trimTopic(name, before, options = {}) {
       checkKnown(options, { partition: 1 });

@@ -1,8 +1,11 @@
 import { durationMs, timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
-import { describeArchiveDamage, describeVerified } from "../../base/archive-status.ts";
+import {
+  describeArchiveDamage,
+  describeUnarchived,
+  describeVerified,
+} from "../../base/archive-status.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
-import { printNames } from "../../base/text.ts";
 import { printSize } from "../../base/units.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { type Group, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
@@ -250,10 +253,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       await context.confirm(`Delete topic ${topic} ${content}`, input.has("yes"));
       const { unarchivedPartitions } = await server.topics.deleteTopic({ topic, topicId });
       context.say(`Deleted topic ${topic}, id ${topicId}`);
-      if (unarchivedPartitions.length === 0) return;
-      context.say(
-        `The archive may lack the last changes of ${printNames(unarchivedPartitions.map((name) => ({ name })))}, because the upload before the deletion failed or did not finish in time`,
-      );
+      if (unarchivedPartitions.length > 0) context.say(describeUnarchived(unarchivedPartitions));
     },
   }),
   trimCommand,

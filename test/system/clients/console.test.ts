@@ -26,6 +26,7 @@ import {
 import { ConsumeResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { type Record as LogRecord, RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import {
+  DeleteTopicResponseSchema,
   FindOffsetResponseSchema,
   GetSchemaResponseSchema,
   GetTopicResponseSchema,
@@ -644,6 +645,21 @@ describe("the console", () => {
     await dialog.getByRole("button", { name: "Delete" }).click();
     await page.getByRole("link", { name: "orders", exact: true }).waitFor();
     assert.equal(await page.getByRole("link", { name: "short-lived" }).count(), 0);
+  });
+
+  test("a deletion that the archive has missed is reported before the topic's page is left", async (t) => {
+    const { topics } = server.clients();
+    await topics.createTopic({ topic: "unsaved" });
+    t.after(() => page.goto("about:blank").then(() => topics.deleteTopic({ topic: "unsaved" })));
+    await respond(DeleteTopicResponseSchema, { unarchivedPartitions: ["unsaved~1"] });
+    await visit("#/topics/unsaved/settings");
+    await button("Delete topic…").click();
+    await page.getByLabel("Enter the topic name to confirm").fill("unsaved");
+    await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+    const report = page.getByRole("dialog", { name: "Deleted unsaved" });
+    await report.getByText("may lack the last changes of unsaved~1,").waitFor();
+    await report.getByRole("button", { name: "Close" }).click();
+    await page.getByRole("link", { name: "orders", exact: true }).waitFor();
   });
 
   const WIDE = `_Events.${"X".repeat(241)}`;

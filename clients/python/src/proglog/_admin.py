@@ -282,12 +282,16 @@ class TopicAdmin:
         await self._transport.call(method, request, topics.AddPartitionsResponse)
 
     async def delete(self) -> None:
-        await self._transport.call(
+        response = await self._transport.call(
             "TopicService/DeleteTopic",
             topics.DeleteTopicRequest(topic=self.name),
             topics.DeleteTopicResponse,
             is_repeatable=False,
         )
+        if response.unarchived_partitions:
+            message = 'Topic "%s" was deleted, but the archive may lack the last changes of %s'
+            names = ", ".join(response.unarchived_partitions)
+            await asyncio.wrap_future(self._transport.warn(message, self.name, names))
 
     async def list_groups(self) -> list[GroupInfo]:
         request = groups.ListGroupsRequest(topic=self.name, include_partitions=True)

@@ -268,6 +268,7 @@ class Run {
     const { urls } = this.#proxies;
     if (via === "addresses") return this.#listed?.urls ?? [];
     if (via === "tls") return [await this.#servers.tlsUrl()];
+    if (via === "unarchived") return [await this.#servers.unarchivedUrl()];
     if (via === "proxy-first") return [...urls, ...this.#servers.urls];
     if (via === "stale" || via === "stale-first") {
       this.#stale ??= await startStaleServer(

@@ -1,7 +1,7 @@
 /** The servers that all scenarios share, and the faults that they share. */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, type Log } from "proglog";
 import { type Admin, createAdmin } from "proglog/admin";
@@ -34,6 +34,7 @@ export class Servers {
   /** The server that `kill` ends. Clients list it first. */
   readonly #first: ClusterNode;
   #tls: Promise<ServerProcess> | undefined;
+  #unarchived: Promise<ServerProcess> | undefined;
   #other: Promise<ServerProcess> | undefined;
 
   private constructor(cluster: ClusterProcesses) {
@@ -115,6 +116,17 @@ export class Servers {
   async tlsUrl(): Promise<string> {
     this.#tls ??= this.#startTls();
     return `https://${(await this.#tls).address}`;
+  }
+
+  /** Another server, which requires no token, and whose uploads to its archive fail. */
+  async unarchivedUrl(): Promise<string> {
+    const archive = join(this.#cluster.dir, "lost-archive");
+    mkdirSync(archive, { recursive: true });
+    const flags = ["--sync", "none", "--archive", archive, "--archive-interval", "1s"];
+    this.#unarchived ??= ServerProcess.start(join(this.#cluster.dir, "data-unarchived"), { flags });
+    const { address } = await this.#unarchived;
+    await eventually("the archive to be blocked", async () => blockArchive(archive));
+    return `http://${address}`;
   }
 
   /** @returns the address of another cluster, which has this topic and requires no token */
@@ -201,7 +213,9 @@ export class Servers {
 
   async close(): Promise<void> {
     await this.log.close();
-    const killed = [this.#tls, this.#other].map((one) => one?.then((server) => server.kill()));
+    const killed = [this.#tls, this.#other, this.#unarchived].map((one) =>
+      one?.then((server) => server.kill()),
+    );
     await Promise.all([this.#cluster.close(), ...killed]);
     if (this.hasFailures) console.log(`The logs of the servers are in ${this.#cluster.dir}/logs`);
     else removeFolder(this.#cluster.dir);
@@ -215,6 +229,22 @@ export class Servers {
       ...["--tls-client-ca", this.tlsFiles.caFile],
     ];
     return await ServerProcess.start(join(this.#cluster.dir, "data-tls"), { flags });
+  }
+}
+
+/** Puts a file in place of the directory through which every object is written. @returns false until the archive is in use */
+function blockArchive(archive: string): boolean {
+  const unfinished = join(archive, ".unfinished");
+  const keys = readdirSync(archive, { recursive: true, encoding: "utf8" });
+  if (!keys.some((key) => key.includes("topics"))) return false;
+  try {
+    if (statSync(unfinished).isFile()) return true;
+    rmSync(unfinished, { recursive: true });
+    writeFileSync(unfinished, "");
+    return true;
+  } catch {
+    // The server has written to it meanwhile.
+    return false;
   }
 }
 

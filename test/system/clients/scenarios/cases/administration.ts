@@ -41,6 +41,20 @@ export const ADMINISTRATION: readonly Scenario[] = [
     ],
   },
   {
+    name: "a deletion whose last upload fails succeeds, and is logged",
+    topic: false,
+    connect: { via: "unarchived", token: null },
+    steps: [
+      { op: "createTopic", ifExists: "fail", settings: {} },
+      { op: "append", record: { value: "a" } },
+      { op: "deleteTopic" },
+      {
+        op: "logs",
+        ok: { entries: [{ level: "warning", text: { contains: "may lack the last changes" } }] },
+      },
+    ],
+  },
+  {
     name: "a group is created, configured and deleted",
     steps: [
       { given: plain("a", "b", "c") },
