@@ -3,6 +3,7 @@
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.
  */
+import { describeUnarchived } from "../base/archive-status.js";
 import { warnExtra } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
@@ -12,6 +13,7 @@ import { countOf, decodeAccess, decodeCaller, decodeGroup, decodeKafkaGroups, de
 import { scheduleMethods } from "./admin/schedules.js";
 import { readStart } from "./arguments.js";
 import { checkKnown, invalid, toCount, toName } from "./input.js";
+import { report } from "./logging.js";
 import { partitionRequired } from "./partition-errors.js";
 import { createTopic, getTopic, topicOf, updateTopic } from "./topic-calls.js";
 export function createAdmin(log, extra) {
@@ -21,7 +23,7 @@ export function createAdmin(log, extra) {
     }
     const calls = new AdminCalls(log);
     const admin = {
-        ...topicMethods(calls),
+        ...topicMethods(calls, log),
         ...groupMethods(calls),
         ...jobMethods(calls),
         ...scheduleMethods(calls),
@@ -71,7 +73,7 @@ const PARAMETER_COUNTS = {
     whoAmI: 0,
     createTicket: 3,
 };
-function topicMethods(calls) {
+function topicMethods(calls, log) {
     return {
         createTopic: (name, options = {}) => createTopic(calls, name, options),
         getTopic: async (name) => decodeTopicDetails(await getTopic(calls, name)),
@@ -91,7 +93,12 @@ function topicMethods(calls) {
             await calls.repeatable("TopicService/AddPartitions", request);
         },
         async deleteTopic(name) {
-            await calls.once("TopicService/DeleteTopic", topicOf(name));
+            const response = await calls.once("TopicService/DeleteTopic", topicOf(name));
+            const unarchived = response["unarchivedPartitions"];
+            if (!unarchived?.length)
+                return;
+            const text = `the topic ${name} was deleted. ${describeUnarchived(unarchived)}`;
+            report(log, "warn", text, { topic: name });
         },
         async trimTopic(name, before, options = {}) {
             checkKnown(options, { partition: 1 });

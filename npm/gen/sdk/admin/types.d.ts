@@ -270,7 +270,7 @@ export interface Admin {
     addPartitions(name: string, total: number, options?: {
         readonly partitioning?: "client";
     }): Promise<void>;
-    /** Permanently deletes a topic with its records and consumer groups. */
+    /** Permanently deletes a topic with its records and consumer groups. Logs a warning if the archive may lack its last changes. */
     deleteTopic(name: string): Promise<void>;
     /**
      * Permanently removes the records before a position.
