@@ -114,6 +114,7 @@ export const FEATURES = {
     22,
     "A corrupt replica is also replaced while its topic's replicas change.",
   ],
+  keyIndex: [22, "All replicas of a topic that is read by key keep its index."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

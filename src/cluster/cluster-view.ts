@@ -138,6 +138,13 @@ export interface ServerReport {
   readonly oldTransactions?: readonly string[];
   /** The ends of sentences about the server, on maintenance that makes no progress. It is absent if there are none. */
   readonly overdueMaintenance?: readonly string[];
+  /** The largest key indexes that it is building. It is absent if there are none. */
+  readonly keyIndexBuilds?: readonly KeyIndexBuild[];
+}
+
+export interface KeyIndexBuild {
+  readonly topic: string;
+  readonly remainingRecords: number;
 }
 
 /** What a server has found in the archives of the partitions that it leads. */
@@ -195,6 +202,8 @@ export function topicSetOf(entries: readonly { readonly id: number }[]): TopicSe
  */
 export interface PartitionAddress {
   readonly topic: string;
+  /** The call reads by key, so a follower that is still building its key index leaves it to the leader. */
+  readonly isByKey?: boolean | undefined;
 }
 
 /** Which replicas can serve a call on a topic. */

@@ -90,6 +90,8 @@ export interface NodeListener extends ReplicaListener {
   contain(error: unknown, partitionId: number): boolean;
   /** A checkpoint of this replica would let files go. */
   checkpointWanted(replicaId: number): void;
+  /** The replica here has been read by key for the first time since it was opened. */
+  readByKey(partitionId: number): void;
   /** Another replica has another record at this offset than the one here. */
   recordDiffers(partitionId: number, replicaId: number, offset: number): void;
 }

@@ -134,7 +134,7 @@ export class NodeView implements ClusterView {
     return summary?.count === 0 ? undefined : summary;
   }
 
-  routePartition({ topic: name }: PartitionAddress, need: TopicNeed): PartitionRoute {
+  routePartition({ topic: name, isByKey }: PartitionAddress, need: TopicNeed): PartitionRoute {
     const { catalogue, replicas } = this.#node;
     const { state, replica } = catalogue;
     if (name === CLUSTER_TOPIC_NAME) return this.#routeReplica(replica, "leader");
@@ -143,7 +143,8 @@ export class NodeView implements ClusterView {
     if (entry === undefined)
       return state.members().length > 1 && !state.partitioned(name) ? MISSING : HERE;
     const partition = replicas.get(entry.id)?.checkpointer;
-    if (partition !== undefined) return this.#routeReplica(partition, need);
+    if (partition !== undefined)
+      return this.#routeReplica(partition, need, isByKey && partition.machine.keys.isBehind);
     // What is wrong with it is told here, unless others have it too.
     if (replicas.damage(entry.id) !== undefined && entry.replicas.length < 2) return HERE;
     return this.#routeAway(entry);
@@ -383,6 +384,7 @@ export class NodeView implements ClusterView {
   #routeReplica(
     partition: CatalogueCheckpointer | PartitionCheckpointer,
     need: TopicNeed,
+    lacksKeys = false,
   ): PartitionRoute {
     const { raft, replicaId } = partition;
     const { voters } = raft.conf;
@@ -394,7 +396,7 @@ export class NodeView implements ClusterView {
     // After a start with many partitions, its election may not have begun yet.
     if (raft.leaderReplicaId === undefined) raft.wake();
     const isReadable = need === "replica" && raft.appliedIndex > 0;
-    if (isReadable && !raft.freshness.isStale) return HERE;
+    if (isReadable && !raft.freshness.isStale && !lacksKeys) return HERE;
     const leader = this.#node.directory.leaderOf(partition);
     // Without a leader, a stale replica still returns the records that it has.
     if (leader === undefined || leader.nodeId === this.nodeId) return isReadable ? HERE : UNKNOWN;

@@ -577,6 +577,10 @@ export class Node implements NodeListener {
     this.work.checkpoints.want(replicaId);
   }
 
+  readByKey(partitionId: number): void {
+    this.work.replicaIndex.changed(partitionId);
+  }
+
   recordDiffers(partitionId: number, replicaId: number, offset: number): void {
     this.#health.histories.checkRecord(partitionId, replicaId, offset);
   }

@@ -8,6 +8,7 @@
 
 import type { ControlLoop } from "./control/control-loop.ts";
 import { announceReplicationFactors } from "./control/replication-factors.ts";
+import { KeyIndexer } from "./maintenance/key-indexer.ts";
 import { OVERDUE_CHECK_MS } from "./maintenance/overdue.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { WORKER_SIZE_FACTORS } from "./maintenance/retention.ts";
@@ -24,6 +25,7 @@ const CONTROL: Options = { everyMs: 500, firstMs: SOON_MS, followsChanges: true 
 const SAMPLING: Options = { ...CONTROL, bugScope: "attempt" };
 /** A request to a silent file server may never end, so the archiver limits its own wait at a stop. */
 const ARCHIVE: Options = { everyMs: 1_000, bugScope: "attempt", isDetached: true };
+const INDEXING: Options = { everyMs: 500, firstMs: SOON_MS };
 export const SCRUBBING: Options = { everyMs: 7 * 24 * 3_600_000, firstMs: 600_000 };
 
 export interface NodeTasks {
@@ -42,6 +44,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const { archiver, control, health, retention, survey, view } = node;
   const { producers } = node.stateMemory;
   const scrubber = new Scrubber(node, signal);
+  const indexer = new KeyIndexer(node, signal);
   const cleanup = every(node.settings.retentionIntervalMs);
   // Slightly later, so that a compaction can begin in the round that has planned it.
   const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
@@ -82,6 +85,9 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
       task("compare the outcomes of replicas", comparison, () => health.outcomes.run(signal)),
       task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),
+      task("announce reads by key", INDEXING, () => indexer.announce()),
+      task("index keys", INDEXING, () => indexer.catchUp()),
+      task("move leaders without a key index", INDEXING, () => control.leaders.leaveUnindexed()),
       task("check diverged replicas", every(1_000), () => health.checkDiverged()),
       task("sample the load", { everyMs: 2_000, bugScope: "attempt" }, () => survey.sampleLoad()),
       task("sample the lag of groups", SAMPLING, () => survey.sampleLag()),

@@ -38,7 +38,11 @@ export const GET_STATUS = operation(ANYWHERE, async (node, _request: unknown, co
   const isVisible = (name: string) => caller === undefined || mayKnow(caller, topicOfName(name));
   let { tolerance } = survey;
   if (tolerance && !isVisible(tolerance.limitedBy)) tolerance = { ...tolerance, limitedBy: "" };
-  return { ...survey, problems, tolerance, missingTopics, archive: archiveOf(survey, isVisible) };
+  const keyIndexBuilds = [...survey.reports]
+    .flatMap(([nodeId, report]) => (report.keyIndexBuilds ?? []).map((one) => ({ ...one, nodeId })))
+    .filter(({ topic }) => isVisible(topic));
+  const archive = archiveOf(survey, isVisible);
+  return { ...survey, problems, tolerance, missingTopics, keyIndexBuilds, archive };
 });
 
 /** Sums up what the leaders know. A partition whose leader has not reported is unverified. */

@@ -11,7 +11,7 @@ import type { Offset } from "../base/units.ts";
  *     topics/17/                 the log of topic 17
  *       00000000000000000000.log   store of the segment that begins at offset 0
  *       00000000000000000000.idx   its index
- *       00000000000000000000-0.keys  which of 65,536 records have which keys; 1 and 2: of 16 and 256 times as many
+ *       00000000000000000000-0.keys  which of 65,536 records have which keys; higher levels cover more
  *       00000000000000000000.2.log a later generation of the same segment: see `storeName`
  *       00000000000000000000.log.quarantined-5-8  empty; see `quarantine.ts`
  *       checkpoint                 what of the topic is synced

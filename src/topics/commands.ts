@@ -243,6 +243,8 @@ const SINGLE_COMMANDS = {
     struct({ seenOffset: INTEGER, copies: listOf(BYTES), effects: JOB_EFFECTS }),
     LEVELS.queues,
   ],
+  /** Notes that the topic is read by key, so that every replica keeps its key index. */
+  "index-keys": [32, struct({}), LEVELS.keyIndex],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

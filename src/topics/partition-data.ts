@@ -11,6 +11,7 @@ import {
   type Codec,
   codecOf,
   type Decoded,
+  FLAG,
   INTEGER,
   listOf,
   struct,
@@ -111,6 +112,8 @@ interface SectionData {
   jobRequests: RecentRequests;
   schedules: ScheduleTable;
   staged: StagedEffects;
+  /** No outcome depends on it, and no command resets it. */
+  isReadByKey: boolean;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -148,6 +151,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     jobRequests: new RecentRequests(),
     schedules: new ScheduleTable(),
     staged: new StagedEffects(),
+    isReadByKey: false,
   };
 }
 
@@ -338,6 +342,13 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     what: "staged effects of transactions",
     codec: codecOf(StagedEffects),
     ...OF_TRANSACTIONS,
+  },
+  isReadByKey: {
+    tag: 26,
+    level: LEVELS.keyIndex,
+    what: "a key index",
+    codec: FLAG,
+    isUsed: (isRead) => isRead,
   },
 };
 

@@ -513,6 +513,11 @@ export class PartitionHandle implements Partition {
     await this.#propose({ kind: "sizes", sizes }, "sizes", { caller });
   }
 
+  /** Makes all replicas keep the key index. */
+  async indexKeys({ caller }: Waiting = {}): Promise<void> {
+    await this.#propose({ kind: "index-keys" }, "index-keys", { caller });
+  }
+
   /** Makes all replicas erase copies of delayed records. */
   async eraseCopies(range: ErasureRange): Promise<void> {
     await this.#propose({ kind: "erase-copies", ...range }, "compacted");

@@ -81,6 +81,8 @@ interface ReplicaOptions extends StoredPartition {
   /** Values of the settings that the topic does not have itself. */
   readonly defaults: EffectiveSettings;
   readonly keyFiles: KeyFiles;
+  /** Called at the first `KeyIndex.noteRead`. */
+  readonly onFirstKeyRead?: () => void;
   /** Replaces {@link SPLIT_BYTES_MIN}. */
   readonly splitBytesMin?: number | undefined;
   /** Without it, consumer groups read nothing ahead. */
@@ -159,7 +161,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#received = new ReceivedCopy(log, options.unfinishedCopy, options.onCutOff);
     this.reader = new PartitionReader(options);
     this.uncommitted = new PartitionReader(options, "uncommitted");
-    this.keys = new KeyIndex(keyFiles, this.uncommitted, state);
+    const { onFirstKeyRead: onFirstRead } = options;
+    this.keys = new KeyIndex({ files: keyFiles, reader: this.uncommitted, state, onFirstRead });
     this.conflicts = new ConflictWindow(this.uncommitted, state, keyFiles.memory);
     const mayReplace = () => this.mayReplaceFiles;
     this.compactor = new Compactor(options, mayReplace);

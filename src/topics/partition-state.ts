@@ -62,6 +62,7 @@ export type CommandOutcome =
   | { readonly kind: "forgotten" }
   | { readonly kind: "archived" }
   | { readonly kind: "sizes" }
+  | { readonly kind: "index-keys" }
   | TransactionOutcome
   | ScheduleOutcome
   | RestoredOutcome
@@ -250,6 +251,11 @@ export class PartitionState {
     return this.#data.sizes;
   }
 
+  /** Whether every replica is to keep the key index. */
+  get isReadByKey(): boolean {
+    return this.#data.isReadByKey;
+  }
+
   get erasure(): Erasure {
     return this.#data.erasure;
   }
@@ -435,6 +441,9 @@ export class PartitionState {
         for (const { state } of data.groups.all()) state.jobs.wasChanged ||= state.jobs.isStarted;
         return outcome;
       }
+      case "index-keys":
+        data.isReadByKey = true;
+        return { kind: "index-keys" };
       case "forget-kafka-producers":
         data.kafkaProducers.forgetIdle(command.beforeUs, data.transactions);
         return { kind: "forgotten" };

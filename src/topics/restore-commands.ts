@@ -154,6 +154,7 @@ function merged(end: RestoreEnd): PartitionData {
     kafkaProducers: archived.kafkaProducers.restored(nextOffset),
     kafkaOffsets: archived.kafkaOffsets.restored(nextOffset, clockUs),
     schedules: archived.schedules.restored(nextOffset),
+    isReadByKey: archived.isReadByKey,
     archived: own.archived,
     sizes: own.sizes,
     jobRequests: own.jobRequests,

@@ -74,6 +74,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
     mayRevert: false,
   },
   "delete-schedule": { kind: "delete-schedule", name: "report" },
+  "index-keys": { kind: "index-keys" },
   sizes: {
     kind: "sizes",
     sizes: [{ first: 0, end: 3, bytes: 200 }],

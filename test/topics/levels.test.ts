@@ -48,6 +48,7 @@ const COMMANDS: readonly (readonly [number, ProposedCommand])[] = [
   [16, { kind: "transaction", command: { kind: "barrier", keepsFences: true } }],
   [18, { kind: "delete-schedule", name: "s" }],
   [19, { kind: "transaction", command: { kind: "pack-producers", countMax: 1 } }],
+  [22, { kind: "index-keys" }],
 ];
 
 test("a partition replicates a command only from its level on", async (t) => {
@@ -95,7 +96,7 @@ test("a leader whose catalogue lags continues with the features that the partiti
 });
 
 test("a restored state needs the levels of its sections and of their content", async (t) => {
-  const { groups, machine, propose } = await start(t, 14);
+  const { cluster, groups, machine, propose } = await start(t, 14);
   const assertNeeds = (needed: number) => {
     needLevelOfState((level) => level <= needed, machine.state);
     assert.throws(
@@ -109,4 +110,7 @@ test("a restored state needs the levels of its sections and of their content", a
   assertNeeds(12);
   await groups.update("g", { attemptsMax: 101 }, []);
   assertNeeds(14);
+  cluster.level = 22;
+  await propose({ kind: "index-keys" });
+  assertNeeds(22);
 });

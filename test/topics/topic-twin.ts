@@ -57,6 +57,7 @@ export class TopicTwin {
       case "register-schedule":
       case "delete-schedule":
       case "sizes":
+      case "index-keys":
       case "compact":
       case "restore":
       case "restore-state":

@@ -472,6 +472,10 @@ function describeStatus(
       : [["topics", counts(topics, topicsLeaderless, topicsUnderReplicated)]]),
     ["can lose", describeTolerance(answer.failureTolerance)],
     ["feature level", `${featureLevel}${hint}`],
+    ...answer.keyIndexBuilds.map(({ topic, serverId, remainingRecords }) => [
+      "indexing keys",
+      `${topic} on ${serverId}, ${plural(Number(remainingRecords), "record")} left`,
+    ]),
     ...(answer.archive === undefined
       ? []
       : [

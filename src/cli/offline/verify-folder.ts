@@ -36,7 +36,9 @@ import {
 import { Segment } from "../../storage/segment.ts";
 import { listSegmentFiles } from "../../storage/segment-index.ts";
 import { EMPTY, sizeOfExtent } from "../../storage/segment-size.ts";
-import { DamagedKeyFileError, KeyFile } from "../../topics/keys/key-file.ts";
+import { KeyFile } from "../../topics/keys/key-file.ts";
+import { DamagedKeyFileError, ForeignKeyFileError } from "../../topics/keys/key-format.ts";
+import { KeyMemory } from "../../topics/keys/memory.ts";
 import { plural } from "../results.ts";
 import { type DataFolder, topicIds } from "./data-folder.ts";
 import { type Finding, type Fix, STOPS, type VerifyCounts } from "./findings.ts";
@@ -486,13 +488,14 @@ export async function* verifyKeyFiles(fs: FileSystem, dir: string): AsyncGenerat
 
 async function faultOf(fs: FileSystem, path: string): Promise<string | undefined> {
   try {
-    const file = await KeyFile.open(await fs.open(path, { mode: "read" }));
+    const file = await KeyFile.open(await fs.open(path, { mode: "read" }), new KeyMemory(0));
     try {
       await file.check();
     } finally {
       await file.close();
     }
   } catch (error) {
+    if (error instanceof ForeignKeyFileError) return undefined;
     if (error instanceof DamagedKeyFileError) return error.message;
     // A running server merges and removes them at any time.
     if (platformCode(error) !== "ENOENT") throw error;

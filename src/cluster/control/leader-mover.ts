@@ -5,6 +5,7 @@ import { scatter, smallest } from "../../metadata/placement-model.ts";
 import { planLeaders } from "../../metadata/rebalance.ts";
 import { isMajority } from "../../raft/core.ts";
 import type { LocalNode } from "../local-node.ts";
+import { hasKeyIndex } from "../maintenance/key-indexer.ts";
 import { Fitness } from "../peers/vitals.ts";
 import type { CatalogueCheckpointer } from "../replicas/catalogue-replica.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
@@ -55,6 +56,8 @@ export class LeaderMover {
       const status = this.#node.errors.isolate(partitionId, () => partition.raft.status());
       const progress = status?.progress.find((one) => one.replicaId === target);
       if (progress?.state !== "replicate") return;
+      const isReadByKey = replicas.get(partitionId)?.machine.state.isReadByKey === true;
+      if (isReadByKey && !(await hasKeyIndex(this.#node, partitionId, targetNodeId))) return;
       if (!this.#balanced.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) return;
       await this.#node.shareDeliveries.pauseFor(partitionId, () =>
         this.transfer(partition, target),
@@ -81,6 +84,35 @@ export class LeaderMover {
       await this.transfer(partition, target.replicaId);
       if (raft.leaderReplicaId === target.replicaId) this.#evacuated.forget(partitionId);
     });
+  }
+
+  /** An election may choose a replica that is still building its key index. It then gives way to one that has the index. */
+  async leaveUnindexed(): Promise<void> {
+    const { clock, errors, pins, replicaIndex, shareDeliveries } = this.#node;
+    for (const { entry, machine, raft, checkpointer } of replicaIndex.using("keyIndex")) {
+      if (!raft.isLeaderReady || !machine.state.isReadByKey || !machine.keys.isFarBehind) continue;
+      if (this.#isStopping() || pins.has(entry.id, raft.term)) continue;
+      const target = await this.#indexedVoter(checkpointer).catch(errors.tolerate(entry.id));
+      if (target === undefined) continue;
+      if (!this.#evacuated.mayTransfer(entry.id, target.nodeId, clock.monotonicMs())) continue;
+      await shareDeliveries.pauseFor(entry.id, () => this.transfer(checkpointer, target.replicaId));
+    }
+  }
+
+  async #indexedVoter({ partitionId, replicaId: own, raft }: Partition) {
+    const { catalogue, directory, fitness } = this.#node;
+    for (const { replicaId, state } of raft.status()?.progress ?? []) {
+      if (replicaId === own || state !== "replicate") continue;
+      const nodeId = directory.nodeOf(partitionId, replicaId) ?? "";
+      const isFit =
+        raft.conf.voters.includes(replicaId) &&
+        directory.isUp(nodeId) === true &&
+        fitness.isEligible(nodeId) &&
+        catalogue.state.member(nodeId)?.state === "active";
+      if (isFit && (await hasKeyIndex(this.#node, partitionId, nodeId)))
+        return { replicaId, nodeId };
+    }
+    return undefined;
   }
 
   /** Never rejects: the caller repeats a transfer that fails. @param toReplica default: the best follower */

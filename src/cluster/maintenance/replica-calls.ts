@@ -20,6 +20,10 @@ const REPLICA_CALLS = {
   checkRecord: { tag: 2, request: struct({ ...REPLICA, offset: INTEGER }), response: FLAG },
   /** Where the files of each of these replicas end, with the records of an unfinished copy; nothing if it is not in service. */
   endOffsets: { tag: 3, request: listOf(struct(REPLICA)), response: listOf(optional(INTEGER)) },
+  /** Tells the leader of a partition that another replica has been read by key. Since feature level 22. */
+  readByKey: { tag: 8, request: INTEGER, response: struct({}) },
+  /** Whether the replica of that partition can be read by key without a scan. Since feature level 22. */
+  hasKeyIndex: { tag: 9, request: INTEGER, response: FLAG },
 };
 
 type ReplicaCalls = typeof REPLICA_CALLS;

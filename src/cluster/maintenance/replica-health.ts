@@ -9,6 +9,7 @@ import { splitTag } from "../peers/protocol.ts";
 import type { DamagedReplica, LocalReplica } from "../replicas/reconciler.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
+import { keyIndexHandlers } from "./key-indexer.ts";
 import { type LaggingReplica, missingBytesOf } from "./missing-bytes.ts";
 import { OutcomeChecks } from "./outcome-checks.ts";
 import { REPLICA_PROTOCOL, type ReplicaHandlers } from "./replica-calls.ts";
@@ -87,6 +88,7 @@ export class ReplicaHealth {
           const here = this.#node.replicas.get(partitionId);
           return here?.entry.replicaId === replicaId ? here.machine.history.nextOffset : undefined;
         }),
+      ...keyIndexHandlers(this.#node),
     };
     return REPLICA_PROTOCOL.serve(splitTag(request), (kind, fields) => handlers[kind](fields));
   }

@@ -285,7 +285,14 @@ async function openFound(
   // The copied records are gone; but until the next checkpoint a power cut may bring them back.
   const nothing = { partitionId, snapshotIndex: 0, extent: emptyExtent(toOffset(0)) };
   const onCutOff = () => insist(partition, context, () => keepCopied(fs, dir, nothing));
-  const keyFiles = new KeyFiles(fs, dir, context.keyMemory, logger, settings.keyFileRecords);
+  const keyFiles = new KeyFiles({
+    fs,
+    dir,
+    memory: context.keyMemory,
+    logger,
+    fileRecords: settings.keyFileRecords,
+    spareBytes: 2 * settings.journalFileBytes,
+  });
   const machine = new PartitionMachine({
     name,
     log,
@@ -293,6 +300,7 @@ async function openFound(
     state,
     recent,
     keyFiles,
+    onFirstKeyRead: () => listener.readByKey(partitionId),
     backlogMemory: context.backlogMemory,
     repair,
     clock,
@@ -305,7 +313,7 @@ async function openFound(
     defaults: settings.topicDefaults,
     splitBytesMin: settings.splitBytesMin,
   });
-  // A version before 0.12.0 may have written key files without the quarantined records.
+  // Key files may have been written without the quarantined records.
   if (log.quarantine.ranges.length > 0) await machine.keys.discard();
   const partition: PartitionCheckpointer = new Checkpointer(context, machine, {
     partitionId,

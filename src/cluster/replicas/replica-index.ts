@@ -2,7 +2,7 @@ import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import type { PartitionMachine } from "../../topics/partition-machine.ts";
 import type { LocalReplica, Reconciler } from "./reconciler.ts";
 
-/** Whether a partition uses a feature. Only an applied entry or a snapshot may make a result true. */
+/** Whether a partition uses a feature. Only an applied entry, a snapshot or a first read by key may make a result true. */
 const USES = {
   groups: ({ state }) => !state.groups.isEmpty,
   kafkaOffsets: ({ state }) => state.kafkaOffsets.count > 0,
@@ -18,6 +18,7 @@ const USES = {
     state.transactions.erasedEnd > 0 ||
     !state.transactions.isUnused ||
     state.erasure.id > 0,
+  keyIndex: ({ keys }) => keys.isWanted,
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

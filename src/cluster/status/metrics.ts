@@ -233,6 +233,10 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     "Records that were removed before they were archived, because the disk was full or their topic was deleted.",
     ({ archiver }) => archiver.skippedRecords,
   ),
+  proglog_key_index_waits_total: counter(
+    "Times that a read by key has waited for a scan, because a part of the key index was missing.",
+    ({ keyMemory }) => keyMemory.scanWaitCount,
+  ),
   proglog_raft_entries_applied_total: counter(
     "Committed Raft entries that the replicas on this server have applied.",
     ({ raft }) => raft.counts.appliedEntries,

@@ -18,6 +18,7 @@ import {
   topicSetOf,
 } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
+import { keyIndexBuildsOf } from "../maintenance/key-indexer.ts";
 import type { OverdueMaintenance } from "../maintenance/overdue.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
@@ -41,6 +42,7 @@ const KEPT_MS = 500;
 const DISK_WAIT_MS = 250;
 const STOPPED_GROUPS_MAX = 20;
 const DIVERGED_MAX = 20;
+const KEY_INDEX_BUILDS_MAX = 20;
 
 /** Reports the state of this server, and collects the reports of all members. */
 export class Survey {
@@ -114,6 +116,7 @@ export class Survey {
     const missingTopics = this.#view.kafka.missingTopics.list();
     const oldTransactions = reportOldTransactions(this.#node);
     const overdueMaintenance = this.#overdue.describe();
+    const keyIndexBuilds = keyIndexBuildsOf(this.#node).slice(0, KEY_INDEX_BUILDS_MAX);
     const failedGroups = this.#ledGroups(({ name }, { handle }) => handle.groups.isFailed(name));
     const quarantined = this.#node.replicas
       .damagedReplicas()
@@ -151,6 +154,7 @@ export class Survey {
       ...(missingTopics.length > 0 && { missingTopics }),
       ...(oldTransactions.length > 0 && { oldTransactions }),
       ...(overdueMaintenance.length > 0 && { overdueMaintenance }),
+      ...(keyIndexBuilds.length > 0 && { keyIndexBuilds }),
     };
   }
 

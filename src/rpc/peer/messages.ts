@@ -587,6 +587,10 @@ export function fromServerReport(report: ServerReport) {
     ...(report.tolerance && { tolerance: report.tolerance }),
     oldTransactions: [...(report.oldTransactions ?? [])],
     overdueMaintenance: [...(report.overdueMaintenance ?? [])],
+    keyIndexBuilds: (report.keyIndexBuilds ?? []).map(({ topic, remainingRecords }) => ({
+      topic,
+      remainingRecords: BigInt(remainingRecords),
+    })),
   };
 }
 
@@ -639,6 +643,12 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.oldTransactions.length > 0 && { oldTransactions: message.oldTransactions }),
     ...(message.overdueMaintenance.length > 0 && {
       overdueMaintenance: message.overdueMaintenance,
+    }),
+    ...(message.keyIndexBuilds.length > 0 && {
+      keyIndexBuilds: message.keyIndexBuilds.map(({ topic, remainingRecords }) => ({
+        topic,
+        remainingRecords: Number(remainingRecords),
+      })),
     }),
   };
 }

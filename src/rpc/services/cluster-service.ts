@@ -42,7 +42,7 @@ export function clusterService(): Readonly<Record<string, Method>> {
       method.getStatus,
       GET_STATUS,
       () => ({}),
-      ({ status, problems, missingTopics, archive, tolerance }) => {
+      ({ status, problems, missingTopics, keyIndexBuilds, archive, tolerance }) => {
         const { clusterId, nodeId: serverId, leader, featureLevel, members, membersDown } = status;
         const { topics, topicsLeaderless, topicsUnderReplicated } = status;
         const { partitions, partitionsLeaderless, partitionsUnderReplicated } = status;
@@ -65,6 +65,11 @@ export function clusterService(): Readonly<Record<string, Method>> {
             serverId: nodeId,
           })),
           missingTopics,
+          keyIndexBuilds: keyIndexBuilds.map(({ topic, nodeId, remainingRecords }) => ({
+            topic,
+            serverId: nodeId,
+            remainingRecords: BigInt(remainingRecords),
+          })),
           ...(tolerance && { failureTolerance: tolerance }),
           ...(archive && {
             archive: {

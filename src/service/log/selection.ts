@@ -40,9 +40,10 @@ export interface Selection extends StartRequest, ConsistentRead {
 export const BY_SELECTION: Rule<Selection> = {
   ...withUse(FROM_REPLICA, ({ key }: Selection) => useOfKeys([key])),
   partitionOf: ({ key }, topic) => partitionOfKeys([key], topic),
-  targetOf({ topic, start, isNewestFirst, consistency }) {
+  targetOf({ topic, start, isNewestFirst, consistency, key }) {
     const isFromEnd = start === undefined ? isNewestFirst : start.at === "last";
-    return { topic, need: consistency ?? (isFromEnd ? "leader" : "replica") };
+    const need = consistency ?? (isFromEnd ? "leader" : "replica");
+    return { topic, need, isByKey: key.length > 0 };
   },
 };
 

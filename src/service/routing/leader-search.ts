@@ -121,7 +121,7 @@ export class LeaderSearch {
       this.#told = undefined;
       const route: PartitionRoute =
         told === undefined
-          ? view.routePartition({ topic }, this.need)
+          ? view.routePartition(this.#target, this.need)
           : { kind: "there", leader: told };
       if (route.kind === "here") return undefined;
       const leader = route.kind === "there" ? route.leader : undefined;

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { KeyFileWriter, type KeyRange } from "./key-file.ts";
-import { FILE_HASH_BITS } from "./key-filter.ts";
+import { KeyFileWriter } from "./key-file-writer.ts";
+import { FILE_HASH_BITS, type KeyRange } from "./key-format.ts";
 
 const DIGIT_BITS = 11;
 const DIGIT = 2 ** DIGIT_BITS - 1;
@@ -49,6 +49,15 @@ export class KeyEntries {
     this.#count = count + 1;
   }
 
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Removes the entries that were added after the first `count`. */
+  truncate(count: number): void {
+    this.#count = count;
+  }
+
   /** Sorts the entries, and encodes a key file of them. They must not be used afterwards. */
   toFile(range: KeyRange): readonly Uint8Array[] {
     const count = this.#count;
@@ -58,7 +67,7 @@ export class KeyEntries {
     distribute(other.lows, 22, count, other, one);
     distribute(one.highs, 0, count, one, other);
     distribute(other.highs, 11, count, other, one);
-    const writer = new KeyFileWriter(range, count);
+    const writer = new KeyFileWriter(range);
     const { highs, lows, places } = one;
     const { first } = range;
     for (let at = 0; at < count; at += 1) {

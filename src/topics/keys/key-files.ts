@@ -1,38 +1,42 @@
-// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
-
-import { concat, readVarint, type Varint } from "../../base/bytes.ts";
+import { concat } from "../../base/bytes.ts";
 import type { Logger } from "../../base/environment.ts";
-import { ProglogError } from "../../base/errors.ts";
-import { toPosition } from "../../base/units.ts";
+import { elementAt, ProglogError } from "../../base/errors.ts";
+import { MIB, toPosition } from "../../base/units.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { joinPath, KEYS_SUFFIX, keyFileName, parseKeyFileName } from "../../storage/layout.ts";
-import {
-  BLOCK_BYTES,
-  BLOCK_HEAD_BYTES,
-  bytesInMemory,
-  checkBlock,
-  DamagedKeyFileError,
-  KeyFile,
-  KeyFileWriter,
-  type KeyQuery,
-  type KeyRange,
-} from "./key-file.ts";
+import { bytesInMemory, KeyFile, type KeyQuery } from "./key-file.ts";
+import { DamagedKeyFileError, STORED_BLOCK_BYTES } from "./key-format.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
+import { mergeKeyFiles } from "./merge.ts";
 
 /** Records that a file of level 0 covers. */
 const FILE_RECORDS = 2 ** 16;
 
-/** So many neighbours of one level become one file of the next. */
-const MERGED_FILES = 16;
-const LEVELS = 3;
+/**
+ * The files of level 0 that a file of each level covers. Filters make small files cheap to search, so many of them are merged
+ * at once. A large file costs every look-up a read, so a level has at most three. The largest covers 2^32 records.
+ */
+const LEVEL_SIZES = [1, 16, 64, 256, 1_024, 4_096, 16_384, 65_536];
 
 const TEMPORARY_SUFFIX = ".tmp";
 
-/** What an open file counts at least, so that the number of open files is limited, too. */
-const OPEN_FILE_BYTES = 256 * 1024;
+/** A large file is synced in parts of this size, so that the journal's syncs do not wait for all of it. */
+const SYNC_BYTES = 16 * MIB;
 
-/** Writes the content of a file by calls of `write`. */
-type Fill = (write: (parts: readonly Uint8Array[]) => Promise<void>) => Promise<void>;
+/** The content of a file, in pieces. */
+type Content = Iterable<readonly Uint8Array[]> | AsyncIterable<readonly Uint8Array[]>;
+
+export interface KeyFilesOptions {
+  readonly fs: FileSystem;
+  /** The topic's directory. */
+  readonly dir: string;
+  readonly memory: KeyMemory;
+  readonly logger: Logger;
+  /** The records that a file of level 0 covers. */
+  readonly fileRecords?: number | undefined;
+  /** Disk space that key files leave free for appends. */
+  readonly spareBytes?: number;
+}
 
 /** A key file, which is opened when it is needed. */
 export class StoredKeyFile implements Evictable {
@@ -40,19 +44,21 @@ export class StoredKeyFile implements Evictable {
   readonly end: number;
   readonly level: number;
   readonly #files: KeyFiles;
+  /** The number of records that it lists. Undefined until the file has been compared with the log, unless it is new. */
+  listedCount: number | undefined;
   /** False when records in its range are damaged: it is never written to the disk. */
-  readonly isWhole: boolean;
-  /** What is not on the disk. */
-  readonly #unsaved: Uint8Array | undefined;
+  isWhole = true;
+  /** It serves readers only until it has been made again. */
+  isOutdated = false;
+  /** Its bytes, if they are not on the disk. */
+  unsaved: Uint8Array | undefined;
   #opened: Promise<KeyFile> | undefined;
 
-  constructor(files: KeyFiles, first: number, level: number, unsaved?: Uint8Array, isWhole = true) {
+  constructor(files: KeyFiles, first: number, level: number) {
     this.#files = files;
-    this.isWhole = isWhole;
     this.first = first;
     this.end = first + files.recordsOf(level);
     this.level = level;
-    this.#unsaved = unsaved;
   }
 
   /**
@@ -61,13 +67,15 @@ export class StoredKeyFile implements Evictable {
    */
   async use(): Promise<KeyFile> {
     for (;;) {
-      this.#opened ??= this.#files.open(this, this.#unsaved);
+      this.#opened ??= this.#files.open(this);
       const opened = this.#opened;
       try {
         const file = await opened;
         if (!file.use()) continue; // it was evicted meanwhile
-        const bytes = file.memoryBytes + OPEN_FILE_BYTES + (this.#unsaved?.length ?? 0);
-        if (this.#opened === opened) this.#files.memory.used(this, bytes);
+        const { memory } = this.#files;
+        if (this.#opened !== opened) return file;
+        if (this.unsaved === undefined) memory.usedFile(this, file.memoryBytes);
+        else memory.used(this, this.unsaved.length);
         return file;
       } catch (error) {
         if (this.#opened === opened) this.#opened = undefined;
@@ -87,7 +95,7 @@ export class StoredKeyFile implements Evictable {
   }
 
   evict(): void {
-    if (this.#unsaved !== undefined) this.#files.forget(this);
+    if (this.unsaved !== undefined) this.#files.forget(this);
     void this.close();
   }
 
@@ -101,46 +109,47 @@ export class StoredKeyFile implements Evictable {
   }
 }
 
+/** A file that was made of records. */
+interface NewFile {
+  readonly first: number;
+  readonly level: number;
+  readonly parts: readonly Uint8Array[];
+  readonly listedCount: number;
+  /** See `StoredKeyFile`. */
+  readonly isWhole: boolean;
+}
+
 /**
- * The key files of one topic. Their ranges are aligned: a file of level 0 begins at a multiple of {@link FILE_RECORDS},
- * and 16 of them are merged to one of level 1. So there is no list of the files, and they need not be complete.
+ * The key files of one topic. Their ranges are aligned: a file begins at a multiple of the number of records that it covers.
+ * So there is no list of the files, and they need not be complete.
  */
 export class KeyFiles {
   readonly memory: KeyMemory;
-  readonly #fs: FileSystem;
-  readonly #dir: string;
-  readonly #logger: Logger;
+  readonly levelCount = LEVEL_SIZES.length;
+  isLoaded = false;
+  readonly #options: KeyFilesOptions;
   readonly #fileRecords: number;
-  /** By level, and then by first offset. */
-  readonly #levels: readonly Map<number, StoredKeyFile>[];
+  /** By level, and then by first offset. Most topics have none. */
+  readonly #levels: Map<number, StoredKeyFile>[] = [];
   #loading: Promise<void> | undefined;
-  #merging: Promise<void> = Promise.resolve();
-  /** Files that are being written. */
-  readonly #writes = new Set<Promise<boolean>>();
+  /** Merges that run or wait for their turn, by the name of their result. */
+  readonly #merges = new Map<string, Promise<void>>();
+  /** Files that are being written, by name. */
+  readonly #writes = new Map<string, Promise<unknown>>();
+  /** Files that were begun at a lower value are given up. */
+  #generation = 0;
+  #hasWarned = false;
   #isClosed = false;
 
-  /**
-   * @param dir the topic's directory
-   * @param fileRecords of a file of level 0
-   */
-  constructor(
-    fs: FileSystem,
-    dir: string,
-    memory: KeyMemory,
-    logger: Logger,
-    fileRecords = FILE_RECORDS,
-  ) {
-    this.#fs = fs;
-    this.#dir = dir;
-    this.memory = memory;
-    this.#logger = logger;
-    this.#fileRecords = fileRecords;
-    this.#levels = Array.from({ length: LEVELS }, () => new Map());
+  constructor(options: KeyFilesOptions) {
+    this.#options = options;
+    this.memory = options.memory;
+    this.#fileRecords = options.fileRecords ?? FILE_RECORDS;
   }
 
   /** How many records a file covers. */
   recordsOf(level: number): number {
-    return this.#fileRecords * MERGED_FILES ** level;
+    return this.#fileRecords * elementAt(LEVEL_SIZES, level);
   }
 
   /** Where the file of a level begins that covers `offset`. */
@@ -150,12 +159,21 @@ export class KeyFiles {
   }
 
   /** The largest file that covers `offset`. {@link load} must have resolved. */
-  at(offset: number): StoredKeyFile | undefined {
-    for (let level = LEVELS - 1; level >= 0; level -= 1) {
+  at(offset: number, outdated?: "skip"): StoredKeyFile | undefined {
+    for (let level = this.#levels.length - 1; level >= 0; level -= 1) {
       const file = this.#levels[level]?.get(this.firstOf(offset, level));
-      if (file !== undefined) return file;
+      if (file !== undefined && !(outdated && file.isOutdated)) return file;
     }
     return undefined;
+  }
+
+  all(): StoredKeyFile[] {
+    return this.#levels.flatMap((files) => [...files.values()]);
+  }
+
+  /** The files that readers use: those that no larger one covers. */
+  visible(): StoredKeyFile[] {
+    return this.all().filter((file) => this.at(file.first) === file);
   }
 
   /** Finds the files that are there. */
@@ -168,29 +186,32 @@ export class KeyFiles {
   }
 
   async #load(): Promise<void> {
-    for (const name of await this.#fs.list(this.#dir)) {
+    const { fs, dir } = this.#options;
+    for (const name of await fs.list(dir)) {
       if (name.endsWith(KEYS_SUFFIX + TEMPORARY_SUFFIX)) await this.#remove(name);
       const found = parseKeyFileName(name);
       if (found === undefined) continue;
       const { first, level } = found;
-      const isAligned = level < LEVELS && first === this.firstOf(first, level);
-      if (isAligned) this.#levels[level]?.set(first, new StoredKeyFile(this, first, level));
+      const isAligned = level < this.levelCount && first === this.firstOf(first, level);
+      if (isAligned) this.#filesOf(level).set(first, new StoredKeyFile(this, first, level));
       else await this.#remove(name);
     }
     // A crash may have left the parts of a merged file.
-    for (const file of this.#all()) if (this.at(file.first) !== file) await this.drop(file);
+    for (const file of this.all()) if (this.at(file.first) !== file) await this.drop(file);
+    this.isLoaded = true;
   }
 
   /** @throws DamagedKeyFileError */
-  async open(file: StoredKeyFile, unsaved?: Uint8Array): Promise<KeyFile> {
-    const { first, end, level } = file;
+  async open(file: StoredKeyFile): Promise<KeyFile> {
+    const { first, end, level, unsaved } = file;
+    const { fs, dir } = this.#options;
     if (this.#isClosed) throw new ProglogError("DRAINING", "Cannot read a key file: it was closed");
-    const path = joinPath(this.#dir, keyFileName(first, level));
+    if (!this.#has(file)) throw new DamagedKeyFileError("it was removed");
+    const path = joinPath(dir, keyFileName(first, level));
     try {
       const isSaved = unsaved === undefined;
-      const opened = await KeyFile.open(
-        isSaved ? await this.#fs.open(path, { mode: "read" }) : bytesInMemory(unsaved),
-      );
+      const bytes = isSaved ? await fs.open(path, { mode: "read" }) : bytesInMemory(unsaved);
+      const opened = await KeyFile.open(bytes, this.memory);
       if (opened.footer.first === first && opened.footer.end === end) return opened;
       await opened.close();
       throw new DamagedKeyFileError("it indexes different records");
@@ -201,276 +222,237 @@ export class KeyFiles {
   }
 
   /**
-   * Adds a file of level 0. If it is not written, it stays in memory as long as there is room.
-   * @param parts of the encoded file
-   * @param isWhole see `StoredKeyFile`
+   * Adds a file, in place of those that it covers. If it is not written, it stays in memory as long as there is room.
+   * @returns false if there was no place for it, or the disk has refused it
    */
-  async add(first: number, parts: readonly Uint8Array[], isWhole = true): Promise<void> {
-    const isSaved = isWhole && (await this.#write(first, 0, async (write) => write(parts)));
-    if (this.#isClosed) return;
-    const unsaved = isSaved ? undefined : concat(parts);
-    this.#levels[0]?.set(first, new StoredKeyFile(this, first, 0, unsaved, isWhole));
+  async add({ first, level, parts, listedCount, isWhole }: NewFile): Promise<boolean> {
+    const generation = this.#generation;
+    const file = new StoredKeyFile(this, first, level);
+    file.listedCount = listedCount;
+    file.isWhole = isWhole;
+    const sizeBytes = parts.reduce((sum, part) => sum + part.length, 0);
+    if (isWhole && (await this.#save(file, sizeBytes, [parts]))) return true;
+    if (generation !== this.#generation || (this.at(first)?.level ?? -1) >= level) return false;
+    file.unsaved = concat(parts);
+    const installing = this.#install(file);
+    this.memory.used(file, sizeBytes);
+    await installing;
+    return !isWhole;
   }
 
   /**
-   * Merges the files around `first`, if all of them are there. Resolves when nothing is left to merge.
+   * Starts every merge whose parts are there, and those that become possible by them.
    * @param startOffset of the topic: older files are not needed
    */
-  merge(first: number, startOffset: number): Promise<void> {
-    const merged = this.#merging.then(async () => {
-      for (let level = 1; level < LEVELS; level += 1) {
-        const merge = () => this.#mergeTo(level, this.firstOf(first, level), startOffset);
-        if (!(await this.memory.build(merge))) return;
-      }
-    });
-    this.#merging = merged.catch((error: unknown) => {
-      if (!this.#isClosed) this.#logger.warn("Failed to merge key files", {}, error);
-    });
-    return this.#merging;
+  merge(startOffset: number): void {
+    for (const last of this.all()) {
+      const level = last.level + 1;
+      if (level === this.levelCount || last.end !== this.firstOf(last.end, level)) continue;
+      const first = this.firstOf(last.first, level);
+      const name = keyFileName(first, level);
+      if (this.#merges.has(name) || !this.#partsOf(first, level, startOffset)) continue;
+      const merging = this.memory
+        .merge(level, () => this.#mergeTo(first, level, startOffset))
+        .catch((error: unknown) => {
+          if (!this.#isClosed) this.#options.logger.warn("Failed to merge key files", {}, error);
+        })
+        .then((isMerged) => {
+          this.#merges.delete(name);
+          if (isMerged) this.merge(startOffset);
+        });
+      this.#merges.set(name, merging);
+    }
+  }
+
+  /** The files to be merged into one of that level. Undefined if one of them is missing or not fit. */
+  #partsOf(first: number, level: number, startOffset: number): StoredKeyFile[] | undefined {
+    const [end, step] = [first + this.recordsOf(level), this.recordsOf(level - 1)];
+    const parts: StoredKeyFile[] = [];
+    for (let at = Math.max(first, this.firstOf(startOffset, level - 1)); at < end; at += step) {
+      const part = this.#levels[level - 1]?.get(at);
+      if (part?.listedCount === undefined || !part.isWhole || part.isOutdated) return undefined;
+      parts.push(part);
+    }
+    return parts.length === 0 || this.#isClosed ? undefined : parts;
   }
 
   /** @returns false when there is nothing to merge, or it has failed */
-  async #mergeTo(level: number, first: number, startOffset: number): Promise<boolean> {
-    const end = first + this.recordsOf(level);
-    const parts: StoredKeyFile[] = [];
-    for (let at = first; at < end; at += this.recordsOf(level - 1)) {
-      const part = this.#levels[level - 1]?.get(at);
-      if (part?.isWhole === false) return false;
-      if (part !== undefined) parts.push(part);
-      else if (at + this.recordsOf(level - 1) > startOffset) return false;
-    }
-    if (parts.length === 0 || parts.at(-1)?.end !== end || this.#isClosed) return false;
+  async #mergeTo(first: number, level: number, startOffset: number): Promise<boolean> {
+    const generation = this.#generation;
+    const parts = this.#partsOf(first, level, startOffset);
+    if (parts === undefined) return false;
     const files: KeyFile[] = [];
     try {
       for (const part of parts) files.push(await part.use());
-      const range: KeyRange = {
-        first,
-        end,
-        lastTimeUs: files.at(-1)?.footer.lastTimeUs ?? 0,
-        lacksCopies: files.some(({ footer }) => footer.lacksCopies),
-      };
-      const isSaved = await this.#write(first, level, async (write) => {
-        for await (const bytes of mergeKeyFiles(files, range, startOffset)) {
-          if (this.#isClosed) throw new Error("The topic was closed");
-          await write(bytes);
-        }
-      });
-      if (!isSaved || this.#isClosed) return false;
+      if (generation !== this.#generation) return false;
+      const merged = new StoredKeyFile(this, first, level);
+      // Without the trimmed records, it may list fewer.
+      merged.listedCount = files.reduce((sum, { footer }) => sum + footer.records, 0);
+      const lastTimeUs = files.findLast(({ footer }) => footer.lastTimeUs > 0)?.footer.lastTimeUs;
+      const range = { first, end: merged.end, lastTimeUs: lastTimeUs ?? 0 };
+      const blocks = files.reduce((sum, { footer }) => sum + footer.blocks, 0);
+      const content = mergeKeyFiles(files, range, startOffset);
+      return await this.#save(merged, blocks * STORED_BLOCK_BYTES, content);
     } catch (error) {
       if (!(error instanceof DamagedKeyFileError)) throw error;
-      return false; // the next reader finds out which one it is
+      for (const part of parts) await this.inspect(part, (file) => file.check());
+      return false;
     } finally {
       for (const file of files) await file.release();
     }
-    this.#levels[level]?.set(first, new StoredKeyFile(this, first, level));
-    for (const part of parts) await this.drop(part);
-    return true;
+  }
+
+  /** Calls `check` with the open file. If either fails with DamagedKeyFileError, it drops the file and returns false. */
+  async inspect(file: StoredKeyFile, check: (opened: KeyFile) => Promise<void>): Promise<boolean> {
+    try {
+      const opened = await file.use();
+      await check(opened).finally(() => opened.release());
+      return true;
+    } catch (error) {
+      if (!(error instanceof DamagedKeyFileError)) throw error;
+      await this.drop(file);
+      return false;
+    }
   }
 
   /** Removes a file: it is damaged, or a larger one covers it. */
   async drop(file: StoredKeyFile): Promise<void> {
+    // Otherwise its name may belong to a newer file.
+    const isListed = this.#has(file);
     this.forget(file);
-    await file.close();
-    await this.#remove(keyFileName(file.first, file.level));
+    const name = keyFileName(file.first, file.level);
+    await Promise.all([file.close(), isListed && this.#remove(name)]);
   }
 
   forget(file: StoredKeyFile): void {
-    const level = this.#levels[file.level];
-    if (level?.get(file.first) === file) level.delete(file.first);
+    if (this.#has(file)) this.#filesOf(file.level).delete(file.first);
   }
 
   /** Removes the files of which all records are below `offset`. */
   async dropBefore(offset: number): Promise<void> {
     await this.load().catch(() => undefined); // the next time
-    for (const file of this.#all()) if (file.end <= offset) await this.drop(file);
+    await this.#dropAll(this.all().filter(({ end }) => end <= offset));
+  }
+
+  /** Removes all files, also those that are being written. */
+  async discard(): Promise<void> {
+    await this.load().catch(() => undefined);
+    await Promise.all([this.#giveUpWrites(), this.#dropAll(this.all())]);
+    // A write may have been too far to be given up.
+    await this.#dropAll(this.all());
   }
 
   /** Resolves when no files are being merged. */
   async idle(): Promise<void> {
-    await this.#merging;
+    while (this.#merges.size > 0) await Promise.all(this.#merges.values());
   }
 
   /** Ends what is being written, and closes all files. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.allSettled(this.#writes);
-    for (const file of this.#all()) await file.close();
+    await this.#giveUpWrites();
+    for (const file of this.all()) await file.close();
   }
 
-  #all(): StoredKeyFile[] {
-    return this.#levels.flatMap((files) => [...files.values()]);
+  async #giveUpWrites(): Promise<void> {
+    this.#generation += 1;
+    await Promise.allSettled(this.#writes.values());
+  }
+
+  #filesOf(level: number): Map<number, StoredKeyFile> {
+    while (this.#levels.length <= level) this.#levels.push(new Map());
+    return elementAt(this.#levels, level);
+  }
+
+  #has(file: StoredKeyFile): boolean {
+    return this.#levels[file.level]?.get(file.first) === file;
+  }
+
+  async #dropAll(files: readonly StoredKeyFile[]): Promise<void> {
+    await Promise.all(files.map((file) => this.drop(file)));
+  }
+
+  /** Lists a new file at once, and removes those that are no longer needed. */
+  async #install(file: StoredKeyFile): Promise<void> {
+    const { first, end, level } = file;
+    const replaced = this.#filesOf(level).get(first);
+    this.#filesOf(level).set(first, file);
+    const isCovered = (one: StoredKeyFile) =>
+      one.level < level && one.first >= first && one.end <= end;
+    const needless = this.at(first, "skip") === file ? this.all().filter(isCovered) : [file];
+    await this.#dropAll(replaced === undefined ? needless : [replaced, ...needless]);
   }
 
   /**
-   * Writes a file under a temporary name, and renames it.
-   *
+   * Writes a file under a temporary name, renames it, and lists it.
+   * @param sizeBytes about the size of `content`
    * @returns false when that failed. The topic does not need the file, so the server continues
    */
-  #write(first: number, level: number, fill: Fill): Promise<boolean> {
-    const write = this.#writeNew(first, level, fill).finally(() => this.#writes.delete(write));
-    this.#writes.add(write);
-    return write;
+  async #save(file: StoredKeyFile, sizeBytes: number, content: Content): Promise<boolean> {
+    const name = keyFileName(file.first, file.level);
+    if (this.#isClosed || this.#writes.has(name)) return false;
+    const generation = this.#generation;
+    const save = async () => {
+      try {
+        // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
+        await this.#write(name, sizeBytes, content, file.level > 0);
+      } catch (error) {
+        await this.#remove(name + TEMPORARY_SUFFIX);
+        if (error instanceof DamagedKeyFileError) throw error;
+        if (generation === this.#generation) this.#warn(name, error);
+        return false;
+      }
+      this.#hasWarned = false;
+      await this.#install(file);
+      return true;
+    };
+    const saving = save().finally(() => this.#writes.delete(name));
+    this.#writes.set(name, saving);
+    return await saving;
   }
 
-  async #writeNew(first: number, level: number, fill: Fill): Promise<boolean> {
-    if (this.#isClosed) return false;
-    const name = keyFileName(first, level);
-    const temporary = joinPath(this.#dir, name + TEMPORARY_SUFFIX);
-    // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
-    const isSynced = level > 0;
-    try {
-      const file = await this.#fs.open(temporary, { mode: "create" });
-      try {
-        let size = 0;
-        await file.truncate(0);
-        await fill(async (parts) => {
-          await file.write(parts, toPosition(size));
-          for (const part of parts) size += part.length;
-        });
-        if (isSynced) await file.sync();
-      } finally {
-        await file.close();
-      }
-      await this.#fs.rename(temporary, joinPath(this.#dir, name));
-      if (isSynced) await this.#fs.syncDir(this.#dir);
-      return true;
-    } catch (error) {
-      if (error instanceof DamagedKeyFileError) throw error;
-      if (!this.#isClosed) {
-        this.#logger.warn(
-          "Failed to write a key file; reads by key will be slower",
-          { name },
-          error,
-        );
-      }
-      await this.#remove(name + TEMPORARY_SUFFIX);
-      return false;
+  #warn(name: string, error: unknown): void {
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    const { logger } = this.#options;
+    logger.warn("Failed to write a key file; reads by key will be slower", { name }, error);
+  }
+
+  async #write(name: string, sizeBytes: number, content: Content, isSynced: boolean) {
+    const { fs, dir, spareBytes = 0 } = this.#options;
+    const generation = this.#generation;
+    const freeBytes = (await fs.space())?.freeBytes ?? Number.POSITIVE_INFINITY;
+    if (freeBytes < sizeBytes + spareBytes) {
+      const message = `The disk has ${freeBytes} bytes free, but ${sizeBytes + spareBytes} are needed`;
+      throw new ProglogError("DISK_FULL", message);
     }
+    const temporary = joinPath(dir, name + TEMPORARY_SUFFIX);
+    const file = await fs.open(temporary, { mode: "create" });
+    try {
+      let [size, syncedSize] = [0, 0];
+      await file.truncate(0);
+      for await (const parts of content) {
+        await file.write(parts, toPosition(size));
+        if (generation !== this.#generation)
+          throw new ProglogError("DRAINING", "The key file is no longer needed");
+        for (const part of parts) size += part.length;
+        if (size - syncedSize < SYNC_BYTES) continue;
+        await file.sync();
+        syncedSize = size;
+      }
+      if (isSynced) await file.sync();
+    } finally {
+      await file.close();
+    }
+    await fs.rename(temporary, joinPath(dir, name));
+    if (isSynced) await fs.syncDir(dir);
   }
 
   /** What cannot be removed now is removed after the next start. */
   async #remove(name: string): Promise<void> {
-    await this.#fs.remove(joinPath(this.#dir, name)).catch((error: unknown) => {
-      this.#logger.debug("Failed to delete a key file", { name, error: `${error}` });
+    const { fs, dir, logger } = this.#options;
+    await fs.remove(joinPath(dir, name)).catch((error: unknown) => {
+      logger.debug("Failed to delete a key file", { name, error: `${error}` });
     });
-  }
-}
-
-const CHUNK_BLOCKS = 64;
-
-/** Shared by all calls, which are synchronous. */
-const varint: Varint = { value: 0, next: -1 };
-
-/**
- * Encodes one key file in place of several neighbouring ones, oldest first. The lists of each hash are joined, so
- * nothing is sorted. Gives the file in pieces, so that other work is done while each is written. The files must stay
- * open.
- *
- * @param startOffset offsets below it are left out: the records were trimmed
- * @throws DamagedKeyFileError
- */
-async function* mergeKeyFiles(
-  files: readonly KeyFile[],
-  range: KeyRange,
-  startOffset: number,
-): AsyncGenerator<readonly Uint8Array[], void, void> {
-  const keysMax = files.reduce((sum, { footer }) => sum + footer.keys, 0);
-  const writer = new KeyFileWriter(range, keysMax);
-  const hashes = new Float64Array(files.length);
-  const cursors = files.map((file, at) => new Cursor(file, hashes, at));
-  for (const cursor of cursors) await cursor.fill();
-  for (;;) {
-    const least = placeOfLeast(hashes);
-    const cursor = cursors[least];
-    if (cursor === undefined || hashes[least] === Number.POSITIVE_INFINITY) break;
-    cursor.moveTo(writer, startOffset);
-    if (cursor.isAtEnd) await cursor.fill();
-    const parts = writer.take();
-    if (parts.length > 0) yield parts;
-  }
-  yield writer.finish();
-}
-
-/** Among equal hashes it chooses the first, which belongs to the oldest file. */
-function placeOfLeast(hashes: Float64Array): number {
-  let place = 0;
-  let least = hashes[0] ?? 0;
-  for (let at = 1; at < hashes.length; at += 1) {
-    const hash = hashes[at]!;
-    if (hash < least) {
-      least = hash;
-      place = at;
-    }
-  }
-  return place;
-}
-
-/** Reads the lists of a key file, one after the other. */
-class Cursor {
-  readonly #file: KeyFile;
-  /** For each cursor, the hash of its current list. It is infinite at the end of the file. */
-  readonly #hashes: Float64Array;
-  readonly #place: number;
-  readonly #chunk = new Uint8Array(CHUNK_BLOCKS * BLOCK_BYTES);
-  /** The next block to be read. */
-  #block = 0;
-  #chunkEnd = 0;
-  #blockAt = 0;
-  #blockEnd = 0;
-  #at = 0;
-
-  constructor(file: KeyFile, hashes: Float64Array, place: number) {
-    this.#file = file;
-    this.#hashes = hashes;
-    this.#place = place;
-  }
-
-  /** True when {@link fill} must be called before the next list. */
-  get isAtEnd(): boolean {
-    return this.#at === this.#chunkEnd;
-  }
-
-  async fill(): Promise<void> {
-    const blocks = Math.min(CHUNK_BLOCKS, this.#file.footer.blocks - this.#block);
-    if (blocks === 0) {
-      this.#hashes[this.#place] = Number.POSITIVE_INFINITY;
-      return;
-    }
-    await this.#file.readBlocks(this.#chunk.subarray(0, blocks * BLOCK_BYTES), this.#block);
-    this.#block += blocks;
-    this.#chunkEnd = blocks * BLOCK_BYTES;
-    this.#enter(0);
-  }
-
-  /** Passes the list to `writer`, and goes to the next one. */
-  moveTo(writer: KeyFileWriter, startOffset: number): void {
-    const hash = this.#hashes[this.#place]!;
-    const chunk = this.#chunk;
-    let offset = this.#file.footer.first - 1;
-    let at = this.#at;
-    while (chunk[at] !== 0) {
-      readVarint(chunk, at, varint);
-      if (varint.next < 0) throw new DamagedKeyFileError("an offset list is truncated");
-      offset += varint.value;
-      at = varint.next;
-      if (offset >= startOffset) writer.add(hash, offset);
-    }
-    this.#at = at + 1;
-    if (this.#at < this.#blockEnd) this.#readHash(hash);
-    else if (this.#blockAt + BLOCK_BYTES < this.#chunkEnd) this.#enter(this.#blockAt + BLOCK_BYTES);
-    else this.#at = this.#chunkEnd;
-  }
-
-  #enter(blockAt: number): void {
-    this.#blockAt = blockAt;
-    this.#blockEnd = blockAt + checkBlock(this.#chunk.subarray(blockAt, blockAt + BLOCK_BYTES));
-    this.#at = blockAt + BLOCK_HEAD_BYTES;
-    this.#readHash(0);
-  }
-
-  #readHash(before: number): void {
-    readVarint(this.#chunk, this.#at, varint);
-    this.#hashes[this.#place] = before + varint.value;
-    this.#at = varint.next;
   }
 }

@@ -2,7 +2,7 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { MIB, toOffset } from "../../base/units.ts";
+import { MIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { HASHED_RECORDS, KEYLESS, type KeyHash } from "../key-hash.ts";
 import { KeyWaiters } from "../key-waiters.ts";
@@ -12,8 +12,10 @@ import { emptyRun } from "../runs.ts";
 import type { RecordRun } from "../topics.ts";
 import { hashIndexed } from "./indexed-hashes.ts";
 import { KeyEntries } from "./key-entries.ts";
-import { DamagedKeyFileError, type KeyQuery, toFileHash } from "./key-file.ts";
+import type { KeyQuery } from "./key-file.ts";
 import type { KeyFiles, StoredKeyFile } from "./key-files.ts";
+import { DamagedKeyFileError, toFileHash } from "./key-format.ts";
+import { fitsLog, lastTimeIn, type Source } from "./last-record.ts";
 import type { Evictable } from "./memory.ts";
 import { RecentKeys } from "./recent-keys.ts";
 import { UnindexedOffsets } from "./unindexed-offsets.ts";
@@ -24,14 +26,20 @@ const READS_MAX = 8;
 /** The limits of one read while a key file is built. */
 const READ_BYTES = MIB;
 
-/** The keys of as many records as so many files cover stay in memory while a topic is read by key: up to 7 MB. */
-const FILES_IN_MEMORY = 8;
+/** See {@link KeyIndex.isFarBehind}. */
+const FAR_FILES = 4;
+
+/** If files are written more slowly than records arrive, the keys in memory are dropped at this number: 4 to 7 MB. */
+const RECENT_RECORDS_MAX = 2 ** 19;
+
+/** The memory of a record's key, with its place in a table. */
+const RECENT_RECORD_BYTES = 14;
 
 /**
- * When nobody has read by key for as many records as so many files cover, the keys in memory are dropped. Reading the
- * last records again then costs the next reader about as much as appends have paid for their keys since.
+ * The files are made again if the topic has fewer bytes than this for each record that they list. No record is smaller than
+ * twice this size, so at least half of them have been removed.
  */
-const UNUSED_FILES_MAX = 8;
+const LISTED_RECORD_BYTES_MIN = 14;
 
 /** Shared by all calls, which are synchronous. */
 const hashes = new Int32Array(2 * HASHED_RECORDS);
@@ -43,45 +51,96 @@ export interface KeyMatches {
   readonly resumeOffset: number;
 }
 
+interface KeyIndexOptions extends Source {
+  readonly files: KeyFiles;
+  /** Called at the first search. */
+  readonly onFirstRead?: (() => void) | undefined;
+}
+
+/** Called after each read of records in the background. It may pause, or end the work by throwing. */
+export type Pace = () => Promise<void>;
+
 /**
  * Finds the records of a key in one topic. It may name records that are gone, open or aborted, or that have another key,
  * so readers compare the keys in the records. It never misses one.
  *
- * The keys of the newest records are in memory, those of others in key files. Both exist only while the topic is read by
- * key: a file is made when a reader needs it.
+ * The keys of the newest records are in memory, and become a key file when there are enough. Other files are made of the
+ * log: by {@link catchUp}, or by a reader that needs one earlier. A topic that is not read by key has neither.
  */
 export class KeyIndex implements Evictable {
   readonly waiters = new KeyWaiters();
+  readonly #options: KeyIndexOptions;
   readonly #files: KeyFiles;
   readonly #reader: PartitionReader;
   readonly #state: PartitionState;
-  /** All records from its first offset to the end of the topic; undefined while the topic is not read by key. */
+  /** All records from its first offset to the end of the topic; undefined until it is needed, and after an eviction. */
   #recent: RecentKeys | undefined;
   #loadingRecent: Promise<void> | undefined;
-  /** Files that are being made, or will be when other topics' are done, by first offset. */
-  readonly #builds = new Map<number, Promise<void>>();
+  /** Files that are being made, or will be when other topics' are done, by first offset. False: it was not saved. */
+  readonly #builds = new Map<number, Promise<boolean>>();
   /** Those that are being made. */
-  readonly #running = new Set<Promise<void>>();
-  /** Files whose last record was compared with the log. */
-  readonly #checked = new WeakSet<StoredKeyFile>();
-  /** Where the file begins that would be made next of the records in memory. */
-  #keptFrom = 0;
-  /** At this offset {@link #shrink} is called again. */
-  #shrinkAt = 0;
-  #shrinking: Promise<void> | undefined;
-  /** How often {@link #shrink} was called since the topic was read by key. */
-  #unusedFiles = 0;
-  /** The same for records that are older than those in memory. */
-  #needsFiles = false;
+  readonly #running = new Set<Promise<boolean>>();
+  /** Readers that wait for records to be indexed. Work in the background does not pause meanwhile. */
+  #waitingCount = 0;
+  /** Where the file begins that is made next of the records in memory. */
+  #nextFirst = 0;
+  /** What was read at a lower value may be of other records. */
+  #generation = 0;
+  #hasCaughtUp = false;
   #isClosed = false;
   readonly #unindexed = new UnindexedOffsets();
   /** Offset of the first record that was passed to the last {@link appended}. */
   appendedFrom = 0;
+  /** Whether a read by key has become known since the replica was opened. */
+  #wasRead = false;
 
-  constructor(files: KeyFiles, reader: PartitionReader, state: PartitionState) {
-    this.#files = files;
-    this.#reader = reader;
-    this.#state = state;
+  constructor(options: KeyIndexOptions) {
+    this.#options = options;
+    this.#files = options.files;
+    this.#reader = options.reader;
+    this.#state = options.state;
+  }
+
+  /** Whether the index is to be kept current. */
+  get isWanted(): boolean {
+    return this.#wasRead || this.#state.isReadByKey;
+  }
+
+  /** This replica or another one has been read by key. */
+  noteRead(): void {
+    if (this.#wasRead) return;
+    this.#wasRead = true;
+    this.#options.onFirstRead?.();
+  }
+
+  /**
+   * The number of offsets that a search would first have to scan, apart from the newest, which fill no file yet. It is
+   * undefined while the files are not known.
+   */
+  get missingCount(): number | undefined {
+    const [start, end] = [this.#state.startOffset, this.#filesEnd];
+    if (start >= end) return 0;
+    if (!this.#files.isLoaded) return undefined;
+    let count = end - start;
+    for (const file of this.#files.visible())
+      count -= Math.max(0, Math.min(end, file.end) - Math.max(start, file.first));
+    return count;
+  }
+
+  /** Whether the index has not been complete since the replica was opened or copied, or lost a file. Others serve readers better. */
+  get isBehind(): boolean {
+    if (this.#hasCaughtUp || !this.isWanted) return false;
+    return this.#state.startOffset < this.#files.firstOf(this.#state.nextOffset);
+  }
+
+  /** Whether so much is missing that a change of the leader takes less time than the scan. */
+  get isFarBehind(): boolean {
+    return this.isBehind && (this.missingCount ?? 0) > FAR_FILES * this.#files.recordsOf(0);
+  }
+
+  /** Below this offset, only files can have the keys. */
+  get #filesEnd(): number {
+    return this.#recent?.firstOffset ?? this.#files.firstOf(this.#state.nextOffset);
   }
 
   /** Hot: called for the records of every applied entry, when they are in the log. */
@@ -93,15 +152,79 @@ export class KeyIndex implements Evictable {
       return;
     }
     recent.add(records, this.waiters.isEmpty ? undefined : this.waiters);
-    if (recent.nextOffset !== firstOffset + records.count) {
-      this.evict(); // it must not miss any
+    const hasMissed = recent.nextOffset !== firstOffset + records.count;
+    if (hasMissed || recent.nextOffset - recent.firstOffset > RECENT_RECORDS_MAX) {
+      this.evict();
       return;
     }
-    if (recent.nextOffset < this.#shrinkAt) return;
-    this.#shrinkAt = recent.nextOffset + this.#files.recordsOf(0);
-    this.#shrinking ??= this.#shrink(recent).finally(() => {
-      this.#shrinking = undefined;
-    });
+    this.#files.memory.resized(this, recent.bytes);
+    this.#saveRecent(recent);
+  }
+
+  /** Makes files of the keys in memory, as far as they fill one. */
+  #saveRecent(recent: RecentKeys): void {
+    const records = this.#files.recordsOf(0);
+    while (this.#recent === recent && this.#nextFirst + records <= recent.nextOffset) {
+      const first = this.#nextFirst;
+      this.#nextFirst += records;
+      void this.#make(first)
+        .catch(() => undefined) // `catchUp` meets the reason
+        .then(() => {
+          if (this.#recent !== recent) return;
+          const unsaved = [...this.#builds.keys()].filter((one) => one >= recent.firstOffset);
+          recent.dropBefore(unsaved.reduce((low, one) => Math.min(low, one), this.#nextFirst));
+          this.#files.memory.resized(this, recent.bytes);
+        });
+    }
+  }
+
+  /**
+   * Takes one step toward an index that needs no scan: it checks a file, loads the newest keys, or makes a file.
+   * @param topicBytes the decoded size of the topic
+   * @returns "stuck" if a file could not be saved
+   */
+  async catchUp(topicBytes: number, pace: Pace): Promise<"current" | "advanced" | "stuck"> {
+    const [files, state] = [this.#files, this.#state];
+    await files.load();
+    // After a restart, the log may not have reached the end of a file again.
+    const unchecked = files
+      .all()
+      .find(({ listedCount, end }) => listedCount === undefined && end <= state.nextOffset);
+    if (unchecked !== undefined) {
+      await this.#check(unchecked);
+      return "advanced";
+    }
+    const recentBytes = (state.nextOffset - this.#filesEnd + 1) * RECENT_RECORD_BYTES;
+    if (this.#recent === undefined && files.memory.canSpare(recentBytes))
+      await this.#loadRecent(pace);
+    this.#outdateIfMostlyGone(topicBytes);
+    const first = this.#firstMissing();
+    this.#hasCaughtUp ||= first === undefined || this.missingCount === 0;
+    if (first === undefined) return "current";
+    return (await this.#make(first, pace)) ? "advanced" : "stuck";
+  }
+
+  /** Files keep listing the records that compaction removes, so they would outgrow a topic with few keys. */
+  #outdateIfMostlyGone(topicBytes: number): void {
+    const all = this.#files.all().filter(({ end }) => end > this.#state.startOffset);
+    if (all.some(({ isOutdated }) => isOutdated)) return;
+    const listedCount = all.reduce((sum, file) => sum + (file.listedCount ?? 0), 0);
+    if (listedCount <= topicBytes / LISTED_RECORD_BYTES_MIN + this.#files.recordsOf(1)) return;
+    for (const file of all) file.isOutdated = true;
+  }
+
+  /** The oldest range whose file is missing or outdated. One with corrupt records could not be saved, and is left to readers. */
+  #firstMissing(): number | undefined {
+    const files = this.#files;
+    const filesEnd = files.firstOf(this.#state.nextOffset);
+    for (let first = files.firstOf(this.#state.startOffset); first < filesEnd; ) {
+      const end = first + files.recordsOf(0);
+      const file = files.at(first, "skip");
+      const isPassed = end <= this.#state.startOffset || this.#unindexed.hasAnyBetween(first, end);
+      if (file === undefined && !isPassed) return first;
+      first = file?.end ?? end;
+    }
+    return undefined;
   }
 
   /** False when no record at or after `offset` has this hash. True also when that is not known at once. */
@@ -138,7 +261,7 @@ export class KeyIndex implements Evictable {
   }
 
   async #find(wanted: KeyHash, query: KeyQuery): Promise<KeyMatches> {
-    this.#unusedFiles = 0;
+    this.noteRead();
     await this.#files.load();
     const offsets: number[] = [];
     const { newestFirst, from, before, max } = query;
@@ -165,7 +288,6 @@ export class KeyIndex implements Evictable {
         this.#files.memory.used(this, recent.bytes);
         continue;
       }
-      this.#needsFiles ||= recent !== undefined;
       const files = this.#filesFrom(next, rest);
       if (files.length > 0) {
         const found = await this.#findIn(files, toFileHash(wanted), rest);
@@ -177,23 +299,32 @@ export class KeyIndex implements Evictable {
       }
       const first = this.#files.firstOf(next);
       if (first + this.#files.recordsOf(0) > this.#state.nextOffset) {
-        this.#loadingRecent ??= this.#loadRecent().finally(() => {
-          this.#loadingRecent = undefined;
-        });
-        await this.#loadingRecent;
+        await this.#waitFor(this.#loadRecent());
         continue;
       }
       if (hasMade) break;
       hasMade = true;
-      await this.#make(first);
+      this.#files.memory.scanWaitCount += 1;
+      await this.#waitFor(this.#make(first));
     }
     const last = offsets.at(-1);
     if (offsets.length < max || last === undefined) return { offsets, resumeOffset: at };
     return { offsets, resumeOffset: newestFirst ? last : last + 1 };
   }
 
+  async #waitFor(work: Promise<unknown>): Promise<void> {
+    this.#waitingCount += 1;
+    try {
+      await work;
+    } finally {
+      this.#waitingCount -= 1;
+    }
+  }
+
   /** Another server's snapshot has replaced the state. */
   reset(): void {
+    this.#generation += 1;
+    this.#hasCaughtUp = false;
     this.evict();
     this.waiters.wakeAll();
   }
@@ -206,9 +337,8 @@ export class KeyIndex implements Evictable {
 
   /** Forgets all keys, also those in files. They are read again when they are needed. */
   async discard(): Promise<void> {
-    await this.idle();
     this.reset();
-    await this.#files.dropBefore(Number.POSITIVE_INFINITY);
+    await this.#files.discard();
   }
 
   /** All records below `offset` are gone. */
@@ -219,7 +349,7 @@ export class KeyIndex implements Evictable {
 
   /** Resolves when no file is being made or merged. */
   async idle(): Promise<void> {
-    await Promise.allSettled([this.#shrinking, this.#loadingRecent, ...this.#builds.values()]);
+    await Promise.allSettled([this.#loadingRecent, ...this.#builds.values()]);
     await this.#files.idle();
   }
 
@@ -227,7 +357,7 @@ export class KeyIndex implements Evictable {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.evict();
-    await Promise.allSettled([this.#shrinking, this.#loadingRecent, ...this.#running]);
+    await Promise.allSettled([this.#loadingRecent, ...this.#running]);
     await this.#files.close();
   }
 
@@ -258,12 +388,13 @@ export class KeyIndex implements Evictable {
     query: KeyQuery,
   ): Promise<number[] | undefined> {
     const search = async (file: StoredKeyFile): Promise<number[] | undefined> => {
+      if (file.listedCount === undefined && !(await this.#check(file))) return undefined;
       try {
-        // A file that is not whole has never been on the disk, so it cannot be older than the log.
-        if (file.isWhole && !this.#checked.has(file)) await this.#check(file);
         return await file.find(fileHash, query);
       } catch (error) {
         if (!(error instanceof DamagedKeyFileError)) throw error;
+        // A file that a merge has replaced meanwhile is no loss.
+        if (this.#files.at(file.first) === file) this.#hasCaughtUp = false;
         await this.#files.drop(file);
         return undefined;
       }
@@ -276,67 +407,58 @@ export class KeyIndex implements Evictable {
     return found;
   }
 
-  /**
-   * Compares the append time of the file's last record with that in the log. They differ when the log has lost its end
-   * since the file was made, as after a power cut with `--sync none`.
-   */
-  async #check(file: StoredKeyFile): Promise<void> {
-    const opened = await file.use();
-    try {
-      const isThere = file.end <= this.#state.nextOffset;
-      const isKept = file.end > this.#state.startOffset;
-      const timeUs = isThere && isKept ? await this.#timeBefore(file.end) : undefined;
-      if (!isThere || (isKept && timeUs !== opened.footer.lastTimeUs)) {
+  /** Compares a file that was found on the disk with the log. @returns false if it was dropped */
+  #check(file: StoredKeyFile): Promise<boolean> {
+    return this.#files.inspect(file, async ({ footer }) => {
+      if (!(await ifSound(fitsLog(this.#options, footer))))
         throw new DamagedKeyFileError("it indexes different records");
-      }
-      const { copies } = this.#state.delays;
-      if (opened.footer.lacksCopies && copies.mayHaveBetween(file.first, file.end)) {
-        throw new DamagedKeyFileError("it lacks the copies of delayed records");
-      }
-    } finally {
-      await opened.release();
-    }
-    this.#checked.add(file);
-  }
-
-  /** Undefined if that record is corrupt. */
-  #timeBefore(end: number): Promise<number | undefined> {
-    return ifSound(this.#reader.appendTimeAt(toOffset(end - 1)));
+      file.listedCount = footer.records;
+      this.#files.merge(this.#state.startOffset);
+    });
   }
 
   /** Reads the records that no complete file can cover yet, and keeps up with appends from then on. */
-  async #loadRecent(): Promise<void> {
-    for (;;) {
-      this.#refuseClosed();
-      const recent = new RecentKeys(this.#files.firstOf(this.#state.nextOffset), hashIndexed);
-      recent.skipTo(this.#state.startOffset);
-      if (await this.#readInto(recent)) return;
-    }
+  #loadRecent(pace?: Pace): Promise<void> {
+    this.#loadingRecent ??= this.#readRecent(pace).finally(() => {
+      this.#loadingRecent = undefined;
+    });
+    return this.#loadingRecent;
   }
 
-  /** @returns false when some of the records were trimmed meanwhile */
-  async #readInto(recent: RecentKeys): Promise<boolean> {
-    while (recent.nextOffset < this.#state.nextOffset) {
-      const run = await this.#read(recent.nextOffset, this.#state.nextOffset);
-      if (run === undefined) return false;
-      recent.addRun(run);
-      run.giveBack?.();
+  /** Loads nothing if some of the records are trimmed or replaced meanwhile. */
+  async #readRecent(pace: Pace | undefined): Promise<void> {
+    const [files, state, generation] = [this.#files, this.#state, this.#generation];
+    const recent = new RecentKeys(files.firstOf(state.nextOffset), hashIndexed);
+    recent.skipTo(state.startOffset);
+    // With pauses, it might never catch up with appends.
+    const pacedEnd = state.nextOffset;
+    while (recent.nextOffset < state.nextOffset) {
+      const run = await this.#read(recent.nextOffset, state.nextOffset);
+      if (run !== undefined) recent.addRun(run);
+      run?.giveBack?.();
+      await this.#pace(recent.nextOffset < pacedEnd ? pace : undefined);
+      if (run === undefined || generation !== this.#generation) return;
     }
+    this.#refuseClosed();
     // In the same turn, so that no record is appended in between.
     this.#recent = recent;
-    this.#keptFrom = this.#files.firstOf(recent.firstOffset);
-    this.#shrinkAt = this.#keptFrom + this.#files.recordsOf(0);
-    this.#files.memory.used(this, recent.bytes);
-    return true;
+    this.#nextFirst = recent.firstOffset;
+    files.memory.used(this, recent.bytes);
+    this.#saveRecent(recent);
   }
 
-  /** Makes the key file of records that are not in memory any more. */
-  #make(first: number): Promise<void> {
+  async #pace(pace: Pace | undefined): Promise<void> {
+    if (this.#waitingCount === 0) await pace?.();
+    this.#refuseClosed();
+  }
+
+  /** Makes a key file that begins at `first`, unless there is one. @returns false if it could not be saved */
+  #make(first: number, pace?: Pace): Promise<boolean> {
     const known = this.#builds.get(first);
     if (known !== undefined) return known;
     const build = this.#files.memory
       .build(() => {
-        const running = this.#readAndAdd(first).finally(() => this.#running.delete(running));
+        const running = this.#build(first, pace).finally(() => this.#running.delete(running));
         this.#running.add(running);
         return running;
       })
@@ -345,79 +467,83 @@ export class KeyIndex implements Evictable {
     return build;
   }
 
-  async #readAndAdd(first: number): Promise<void> {
+  async #build(first: number, pace: Pace | undefined): Promise<boolean> {
+    const [files, state, generation] = [this.#files, this.#state, this.#generation];
     this.#refuseClosed();
-    const end = first + this.#files.recordsOf(0);
-    const entries = new KeyEntries(end - first);
-    let next = Math.max(first, this.#state.startOffset);
-    while (next < end) {
-      this.#refuseClosed();
-      const run = await this.#read(next, end);
-      if (run === undefined) {
-        next = this.#state.startOffset;
-        continue;
-      }
-      for (let from = 0; from < run.count; from += HASHED_RECORDS) {
-        const to = Math.min(run.count, from + HASHED_RECORDS);
-        hashIndexed(run, from, to, hashes);
-        for (let record = from, at = 0; record < to; record += 1, at += 2) {
-          const high = hashes[at] ?? KEYLESS;
-          if (high === KEYLESS) continue;
-          entries.add(high, hashes[at + 1]!, run.offsets[record]! - first);
-        }
-      }
-      next = run.resumeOffset;
-      run.giveBack?.();
-    }
-    await this.#add(first, entries);
+    if (files.at(first, "skip") !== undefined) return true;
+    const entries = new KeyEntries(files.recordsOf(0));
+    const recent = this.#recent;
+    let level = 0;
+    if (recent !== undefined && first >= recent.firstOffset) {
+      const add = (high: number, low: number, offset: number) =>
+        entries.add(high, low, offset - first);
+      recent.visit(first, first + files.recordsOf(0), add);
+    } else level = await this.#gather(entries, first, pace);
+    const end = first + files.recordsOf(level);
+    const lastTimeUs = await ifSound(lastTimeIn(this.#options, first, end));
+    this.#refuseClosed();
+    if (generation !== this.#generation || end <= state.startOffset) return true;
+    const isWhole = lastTimeUs !== undefined && !this.#unindexed.hasAnyBetween(first, end);
+    const listedCount = entries.count;
+    const parts = entries.toFile({ first, end, lastTimeUs: lastTimeUs ?? 0 });
+    const isSaved = await files.add({ first, level, parts, listedCount, isWhole });
+    if (isSaved) files.merge(state.startOffset);
+    return isSaved;
   }
 
   /**
-   * Drops the oldest keys when there are many in memory. A file is made of them if readers have looked for even older
-   * records meanwhile: so appends cost nothing more for files that are not needed.
+   * Adds the keys of the records from `first` on. Where compaction has left few records, it continues to the end of a
+   * higher level, so that the work depends on the number of records and not of offsets.
+   * @returns the level of the file that they make
    */
-  async #shrink(recent: RecentKeys): Promise<void> {
-    if (this.#unusedFiles >= UNUSED_FILES_MAX) this.evict();
-    this.#unusedFiles += 1;
-    const needsFiles = this.#needsFiles;
-    this.#needsFiles = false;
-    const records = this.#files.recordsOf(0);
-    const keptRecords = FILES_IN_MEMORY * records;
-    while (this.#recent === recent) {
-      const first = this.#keptFrom;
-      const end = first + records;
-      if (recent.nextOffset < end + keptRecords) return;
-      if (needsFiles) {
-        const entries = new KeyEntries(records);
-        recent.visit(first, end, (high, low, offset) => entries.add(high, low, offset - first));
-        await this.#add(first, entries).catch(() => undefined); // a reader meets the reason
+  async #gather(entries: KeyEntries, first: number, pace: Pace | undefined): Promise<number> {
+    const [files, state] = [this.#files, this.#state];
+    const capacity = files.recordsOf(0);
+    let [next, recordCount] = [first, 0];
+    for (let level = 0; ; level += 1) {
+      const end = first + files.recordsOf(level);
+      const countBefore = entries.count;
+      while (next < end) {
+        const run = await this.#read(next, end);
+        next = run?.resumeOffset ?? Math.min(end, state.startOffset);
+        recordCount += run?.count ?? 0;
+        if (run !== undefined && recordCount <= capacity) addKeys(entries, run, first);
+        run?.giveBack?.();
+        if (recordCount > capacity) {
+          entries.truncate(countBefore);
+          return level - 1;
+        }
+        await this.#pace(pace);
       }
-      this.#keptFrom = end;
-      recent.dropBefore(end);
+      if (level + 1 === files.levelCount) return level;
+      const records = files.recordsOf(level + 1);
+      const mayFit = (recordCount * records) / (end - first) <= capacity;
+      const isAligned = first % records === 0 && first + records <= state.gapEnd;
+      if (!mayFit || !isAligned || this.#unindexed.hasAnyBetween(first, end)) return level;
     }
-  }
-
-  async #add(first: number, entries: KeyEntries): Promise<void> {
-    const end = first + this.#files.recordsOf(0);
-    const lastTimeUs = await this.#timeBefore(end);
-    if (this.#isClosed || end <= this.#state.startOffset) return;
-    const isWhole = lastTimeUs !== undefined && !this.#unindexed.hasAnyBetween(first, end);
-    await this.#files.add(
-      first,
-      entries.toFile({ first, end, lastTimeUs: lastTimeUs ?? 0 }),
-      isWhole,
-    );
-    if (isWhole) void this.#files.merge(first, this.#state.startOffset);
   }
 
   /** As `PartitionReader.readKept`. A damaged frame is noted, and left out. */
   async #read(offset: number, endOffset: number): Promise<RecordRun | undefined> {
-    const limits = { recordsMax: endOffset - offset, bytesMax: READ_BYTES, endOffset };
+    const recordsMax = Math.min(endOffset - offset, this.#files.recordsOf(0));
+    const limits = { recordsMax, bytesMax: READ_BYTES, endOffset };
     try {
       return await this.#reader.readKept(offset, { ...limits, givesBack: true });
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;
       return emptyRun(this.#unindexed.add(offset, await this.#reader.frameEnd(offset), endOffset));
+    }
+  }
+}
+
+/** @param first the offset from which places are counted */
+function addKeys(entries: KeyEntries, run: RecordRun, first: number): void {
+  for (let from = 0; from < run.count; from += HASHED_RECORDS) {
+    const to = Math.min(run.count, from + HASHED_RECORDS);
+    hashIndexed(run, from, to, hashes);
+    for (let record = from, at = 0; record < to; record += 1, at += 2) {
+      const high = hashes[at] ?? KEYLESS;
+      if (high !== KEYLESS) entries.add(high, hashes[at + 1]!, run.offsets[record]! - first);
     }
   }
 }

@@ -6,8 +6,8 @@
  * | 1 | `service/log/selection.ts` | The service reads from `Topic.ofKey` instead of the whole topic. |
  * | 2 | this file | The reader asks the index for the offsets of records with the key's hash. |
  * | 3 | `key-index.ts` | `find` searches recent offsets in memory (`recent-keys.ts`), and older ones in key files. |
- * | 4 | `key-index.ts` | If a range has no key file, `#make` reads its records and sorts their hashes. |
- * | 5 | `key-files.ts` | The new key file is written, and merged with its neighbours. |
+ * | 4 | `key-index.ts` | If a range has no key file yet, `#make` reads its records and sorts their hashes. `cluster/maintenance/key-indexer.ts` normally does that earlier. |
+ * | 5 | `key-files.ts` | The new key file is written, and merged with its neighbours (`merge.ts`). |
  * | 6 | `key-file.ts` | A key file returns the offsets of a hash from one of its blocks. |
  * | 7 | this file | The reader fetches those records and keeps the ones with the key, since hashes can collide. |
  */

@@ -1,42 +1,118 @@
+import { Serial } from "../../base/serial.ts";
+
 /** Something in memory that can be read again, or made again. */
 export interface Evictable {
   /** Called when others need the memory. */
   evict(): void;
 }
 
-/** So many key files are read, and made, at the same time: each takes a few megabytes. */
+/** So many key files are made of records at the same time: each takes a few megabytes. */
 const BUILDS_MAX = 2;
 
-/** The memory for finding keys in all topics of a node. What was used least recently is dropped first. */
-export class KeyMemory {
-  readonly #bytesMax: number;
-  /** In the order of their last use. */
-  readonly #sizes = new Map<Evictable, number>();
-  #bytes = 0;
-  #buildCount = 0;
-  readonly #waitingBuilds: (() => void)[] = [];
+const OPEN_FILES_MAX = 256;
 
-  constructor(bytesMax: number) {
-    this.#bytesMax = bytesMax;
+/** The tables of key files can use all memory that keys leave, and keep this part of it in any case. */
+const TABLES_PART = 1 / 4;
+
+/** Items with their sizes, in the order of their last use. */
+class Pool {
+  readonly #sizes = new Map<Evictable, number>();
+  size = 0;
+
+  /** A known item keeps its place. */
+  set(item: Evictable, size: number): void {
+    this.size += size - (this.#sizes.get(item) ?? 0);
+    this.#sizes.set(item, size);
   }
 
-  /** `item` was used, and takes so many bytes. The item itself stays, whatever its size. */
-  used(item: Evictable, bytes: number): void {
-    this.#bytes += bytes - (this.#sizes.get(item) ?? 0);
+  use(item: Evictable, size: number): void {
+    this.delete(item);
+    this.set(item, size);
+  }
+
+  delete(item: Evictable): void {
+    this.size -= this.#sizes.get(item) ?? 0;
     this.#sizes.delete(item);
-    this.#sizes.set(item, bytes);
-    if (this.#bytes <= this.#bytesMax) return;
+  }
+
+  /** @returns false if there is no item but `kept` */
+  evictOldest(kept: Evictable): boolean {
     for (const oldest of this.#sizes.keys()) {
-      if (this.#bytes <= this.#bytesMax || oldest === item) return;
-      this.forget(oldest);
+      if (oldest === kept) continue;
+      this.delete(oldest);
       oldest.evict();
+      return true;
     }
+    return false;
+  }
+}
+
+/**
+ * What all topics of a node share for finding keys: memory, open files, and turns for making files. What was used least
+ * recently is dropped first. Tables go before keys, because one read brings a table back, whereas keys need a scan of records.
+ */
+export class KeyMemory {
+  readonly bytesMax: number;
+  /** How often a read has waited for a key file to be made. */
+  scanWaitCount = 0;
+  readonly #keys = new Pool();
+  readonly #tables = new Pool();
+  readonly #openFiles = new Pool();
+  #buildCount = 0;
+  readonly #waitingBuilds: (() => void)[] = [];
+  readonly #merges: Serial[] = [];
+
+  constructor(bytesMax: number) {
+    this.bytesMax = bytesMax;
+  }
+
+  get bytes(): number {
+    return this.#keys.size + this.#tables.size;
+  }
+
+  /** Whether keys that no reader has asked for may take so many bytes. Half stays free, so that they displace no others. */
+  canSpare(bytes: number): boolean {
+    return this.#keys.size + bytes <= this.bytesMax / 2;
+  }
+
+  /** `item` holds keys, was used, and takes so many bytes. The item itself stays, whatever its size. */
+  used(item: Evictable, bytes: number): void {
+    this.#keys.use(item, bytes);
+    this.#makeRoom(item);
+  }
+
+  /** As {@link used}, but it does not count as a use. */
+  resized(item: Evictable, bytes: number): void {
+    this.#keys.set(item, bytes);
+    this.#makeRoom(item);
+  }
+
+  /** As {@link used}, for a table that was read from a key file. */
+  usedTable(item: Evictable, bytes: number): void {
+    this.#tables.use(item, bytes);
+    this.#makeRoom(item);
+  }
+
+  /** As {@link usedTable}, for one that keeps a file open. */
+  usedFile(item: Evictable, bytes: number): void {
+    this.#openFiles.use(item, 1);
+    if (this.#openFiles.size > OPEN_FILES_MAX) this.#openFiles.evictOldest(item);
+    this.usedTable(item, bytes);
   }
 
   /** `item` is not in memory any more. */
   forget(item: Evictable): void {
-    this.#bytes -= this.#sizes.get(item) ?? 0;
-    this.#sizes.delete(item);
+    this.#keys.delete(item);
+    this.#tables.delete(item);
+    this.#openFiles.delete(item);
+  }
+
+  #makeRoom(kept: Evictable): void {
+    const [keys, tables] = [this.#keys, this.#tables];
+    while (this.bytes > this.bytesMax) {
+      if (tables.size > TABLES_PART * this.bytesMax && tables.evictOldest(kept)) continue;
+      if (!keys.evictOldest(kept) && !tables.evictOldest(kept)) return;
+    }
   }
 
   /** Runs `build` when fewer than {@link BUILDS_MAX} others run. */
@@ -50,5 +126,11 @@ export class KeyMemory {
       if (next === undefined) this.#buildCount -= 1;
       else next();
     }
+  }
+
+  /** Runs one merge of each level at a time, so that small files do not pile up behind a large merge. */
+  merge<T>(level: number, merge: () => Promise<T>): Promise<T> {
+    this.#merges[level] ??= new Serial();
+    return this.#merges[level].run(merge);
   }
 }

@@ -6,7 +6,6 @@ import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
-import { KeyEntries } from "../../../src/topics/keys/key-entries.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { append, drain, jobsOf, readValues, settle, withTime } from "../delays/jobs.ts";
@@ -151,7 +150,7 @@ test("a wait follows a delayed job through its copy, and ends with the job", asy
   await queue.stop();
 });
 
-test("an old copy is found in key files, also after retention has removed its original", async (t) => {
+test("an old copy is found in key files, also after retention has removed its original", async () => {
   const queue = await Queue.start();
   await queue.append("k", "", { delayMs: 60_000 });
   await queue.reschedule(0, { delayMs: 9_000 });
@@ -159,16 +158,9 @@ test("an old copy is found in key files, also after retention has removed its or
   await queue.clock.advance(1_000);
   await assert.rejects(queue.cancel(1), { reason: "FIELD_INVALID" });
   await queue.topic.produce({ records: new Array(70_000).fill(keyed("", "x")) });
-  // An older version has written the key file, without the copy.
-  const { toFile } = KeyEntries.prototype;
-  const older: typeof toFile = (range) =>
-    toFile.call(new KeyEntries(1), { ...range, lacksCopies: true });
-  const { mock } = t.mock.method(KeyEntries.prototype, "toFile");
-  mock.mockImplementationOnce(older);
   await queue.topic.trim(1);
   await queue.restart(false);
   assert.equal((await withTime(queue.clock, queue.get(0))).offset, 3);
-  assert.equal(mock.callCount(), 2);
   assert.equal(await queue.cancel(0), "canceled");
   assert.equal(jobsOf(await queue.receive(1))[0]?.offset, 4);
   await queue.stop();

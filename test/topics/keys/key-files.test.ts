@@ -1,16 +1,22 @@
 // @runtimes bun node
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
+import { viewOf } from "../../../src/base/bytes.ts";
 import { toPosition } from "../../../src/base/units.ts";
 import { verifyKeyFiles } from "../../../src/cli/offline/verify-folder.ts";
+import { crc32 } from "../../../src/platform/crc32.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { BLOCK_BYTES, DamagedKeyFileError, KeyFile } from "../../../src/topics/keys/key-file.ts";
+import { KeyFile } from "../../../src/topics/keys/key-file.ts";
+import { BLOCK_BYTES, DamagedKeyFileError } from "../../../src/topics/keys/key-format.ts";
+import { KeyMemory } from "../../../src/topics/keys/memory.ts";
+import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
 
 const SMALL = { fileRecords: 10 };
+const ROOMY = { ...SMALL, keyBytesMax: 1_000_000 };
 const MANY = { recordsMax: 1_000, bytesMax: 1_000_000 };
 
 function nameOf(first: number, level: number): string {
@@ -66,35 +72,141 @@ test("key files are made for readers, merged, and removed with their records", a
   await topic.replica.close();
 });
 
-test("appended records get key files when readers look for older ones, and not otherwise", async () => {
+/** Counts the reads of the log's records from now on. */
+function countLogReads(t: TestContext, topic: KeyedTopic): () => number {
+  const { mock } = t.mock.method(topic.replica.uncommitted, "readKept");
+  return () => mock.calls.filter(({ arguments: [, limits] }) => limits.recordsMax > 1).length;
+}
+
+test("appended records get key files without a read of the log, once the topic is read by key", async (t) => {
   const fs = new SimFileSystem(makeRandom(1));
-  const topic = await KeyedTopic.open(fs, { ...SMALL, keyBytesMax: 1_000_000 });
-  const append = async (count: number) => {
-    topic.append(Array.from({ length: count }, () => "a"));
-    await topic.replica.keys.idle();
-  };
-  const readLast = async () => {
-    await topic.ofKey("a").readRun(topic.status().nextOffset - 1, MANY);
-  };
-  await append(25);
+  const topic = await KeyedTopic.open(fs, ROOMY);
+  topic.append(Array(25).fill("a"));
+  await topic.replica.keys.idle();
   assert.deepEqual(await keyFiles(fs), []);
-  // The keys of 80 records and more stay in memory, and older ones go without a file.
-  for (let round = 0; round < 12; round += 1) {
-    await readLast();
-    await append(10);
-  }
-  assert.deepEqual(await keyFiles(fs), []);
-  await topic.ofKey("none").readBack(topic.status().nextOffset, MANY);
-  const [newest = ""] = (await keyFiles(fs)).reverse();
-  assert.ok(newest < nameOf(70, 0), newest);
-  await append(20);
-  assert.ok((await keyFiles(fs)).includes(nameOf(60, 0)));
-  // Nobody reads any more: all keys are dropped.
-  const count = (await keyFiles(fs)).length;
-  for (let round = 0; round < 12; round += 1) await append(10);
-  assert.equal((await keyFiles(fs)).length, count);
-  assert.deepEqual(await offsetsOf(topic, "none"), []);
-  assert.equal((await offsetsOf(topic, "a")).length, topic.status().nextOffset);
+  await topic.ofKey("a").readRun(24, MANY);
+  assert.deepEqual([topic.replica.keys.missingCount, topic.replica.keys.isBehind], [20, true]);
+  await topic.catchUp();
+  assert.deepEqual([topic.replica.keys.missingCount, topic.replica.keys.isBehind], [0, false]);
+  const logReads = countLogReads(t, topic);
+  for (let round = 0; round < 30; round += 1) topic.append(Array(5).fill("a"));
+  await topic.replica.keys.idle();
+  assert.deepEqual(await keyFiles(fs), [nameOf(0, 1), nameOf(160, 0)]);
+  assert.equal(logReads(), 0);
+  topic.replica.keys.evict();
+  assert.equal((await offsetsOf(topic, "a")).length, 175);
+  await topic.replica.close();
+});
+
+test("key files stay in use after compaction has removed their last records, and a restart", async (t) => {
+  const fs = new SimFileSystem(makeRandom(1));
+  let topic = await KeyedTopic.open(fs, ROOMY);
+  topic.append(["once", "other"]);
+  for (let round = 0; round < 168; round += 1) topic.append(["often"]);
+  await topic.catchUp();
+  await topic.compact();
+  const saved = await topic.save();
+  await topic.replica.close();
+  topic = await KeyedTopic.open(fs, ROOMY, saved);
+  const logReads = countLogReads(t, topic);
+  assert.deepEqual(await offsetsOf(topic, "once"), [0]);
+  assert.equal(logReads(), 0);
+  await topic.replica.close();
+});
+
+test("a key file of lost records is not used after compaction has removed its last offset", async () => {
+  const fs = new SimFileSystem(makeRandom(1));
+  let topic = await openWith(fs, 15);
+  const saved = await topic.save();
+  topic.append(Array(5).fill("lost"));
+  await topic.catchUp();
+  await topic.replica.close();
+  topic = await KeyedTopic.open(fs, SMALL, saved);
+  topic.append(["x", "new", "y", "y", "y", "y"]);
+  await topic.compact();
+  assert.deepEqual(await offsetsOf(topic, "new"), [16]);
+  await topic.replica.close();
+});
+
+test("a key file of lost records is not merged with others", async () => {
+  const fs = new SimFileSystem(makeRandom(1));
+  let topic = await openWith(fs, 15);
+  const saved = await topic.save();
+  topic.append(Array(5).fill("lost"));
+  await topic.catchUp();
+  await topic.replica.close();
+  topic = await KeyedTopic.open(fs, ROOMY, saved);
+  topic.append(["new", ...Array(144).fill("other")]);
+  await topic.ofKey("none").readRun(20, MANY);
+  for (let first = 30; first < 160; first += 10) await topic.ofKey("none").readRun(first, MANY);
+  await topic.replica.keys.idle();
+  assert.deepEqual(await offsetsOf(topic, "new"), [15]);
+  await topic.replica.close();
+});
+
+async function keyFileBytes(fs: FileSystem): Promise<number> {
+  let bytes = 0;
+  for (const name of await keyFiles(fs)) bytes += (await readFile(fs, `log/${name}`)).length;
+  return bytes;
+}
+
+test("the index of a compacted topic shrinks with it, in a few steps, and answers meanwhile", async (t) => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await KeyedTopic.open(fs, { ...ROOMY, fileRecords: 100, segmentRecords: 50_000 });
+  await topic.catchUp();
+  topic.append(["once"]);
+  for (let batch = 0; batch < 257; batch += 1) topic.append(Array(100).fill(`${batch % 3}`));
+  await topic.catchUp();
+  assert.ok((await keyFileBytes(fs)) > 25_000);
+  await topic.compact();
+  topic.replica.keys.evict();
+  const found: number[][] = [];
+  const { decodedBytes } = topic.status();
+  await topic.replica.keys.catchUp(decodedBytes, async () => {
+    if (found.length === 0) found.push([...(await topic.ofKey("once").readRun(0, MANY)).offsets]);
+  });
+  assert.deepEqual(found, [[0]]);
+  assert.ok((await topic.catchUp()) < 30);
+  assert.deepEqual(await keyFiles(fs), [nameOf(0, 3), nameOf(25_600, 0)]);
+  assert.ok((await keyFileBytes(fs)) < 10_000);
+  const logReads = countLogReads(t, topic);
+  assert.deepEqual(await offsetsOf(topic, "once"), [0]);
+  assert.deepEqual(await offsetsOf(topic, "0"), [25_600]);
+  assert.deepEqual([await topic.catchUp(), logReads()], [0, 0]);
+  await topic.replica.close();
+});
+
+test("a merge that meets a damaged file has it made again", async () => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await openWith(fs, 150);
+  await topic.catchUp();
+  await flipBit(fs, `log/${nameOf(20, 0)}`, 9);
+  topic.append(Array.from({ length: 10 }, (_, at) => `${at}`));
+  await topic.catchUp();
+  await topic.catchUp();
+  assert.deepEqual(await keyFiles(fs), [nameOf(0, 1)]);
+  assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, 160));
+  await topic.replica.close();
+});
+
+test("a key file of another version is no damage, and is made again in the background", async () => {
+  const fs = new SimFileSystem(makeRandom(1));
+  let topic = await openWith(fs, 10);
+  await topic.catchUp();
+  const saved = await topic.save();
+  await topic.replica.close();
+  const path = `log/${nameOf(0, 0)}`;
+  const sound = Uint8Array.from(await readFile(fs, path));
+  const footer = sound.slice(-64);
+  viewOf(footer).setUint32(4, 2, true);
+  viewOf(footer).setUint32(60, crc32(footer.subarray(0, 60)), true);
+  const file = await fs.open(path, { mode: "write" });
+  await file.write([footer], toPosition(sound.length - 64));
+  await file.close();
+  for await (const { what } of verifyKeyFiles(fs, "log")) assert.fail(what);
+  topic = await KeyedTopic.open(fs, SMALL, saved);
+  await topic.catchUp();
+  assert.deepEqual(Uint8Array.from(await readFile(fs, path)), sound);
   await topic.replica.close();
 });
 
@@ -112,7 +224,9 @@ test("a damaged or foreign key file is made again, wherever the damage is", asyn
   await file.read(sound, toPosition(0));
   for (let at = 0; at < sound.length; at += 101) {
     await file.write([Uint8Array.of((sound[at] ?? 0) ^ 1)], toPosition(at));
-    topic = await KeyedTopic.open(fs, SMALL, saved);
+    topic = await KeyedTopic.open(fs, ROOMY, saved);
+    // This makes it read the filters.
+    assert.deepEqual(await offsetsOf(topic, "none"), []);
     assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, 300), `byte ${at}`);
     await topic.replica.close();
     await fs.remove(`log/${name}`);
@@ -145,6 +259,7 @@ test("without room for key files the same records are found", async () => {
   fs.setCapacity(0);
   assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, 300));
   assert.deepEqual(await keyFiles(fs), []);
+  assert.equal(await topic.replica.keys.catchUp(1_000_000, async () => {}), "stuck");
   await topic.replica.close();
 });
 
@@ -168,7 +283,7 @@ test("a key file that is truncated while it is open is reported as damaged", asy
   await offsetsOf(topic, "3");
   await topic.replica.close();
   const file = await fs.open(`log/${nameOf(10, 0)}`, { mode: "write" });
-  const keyFile = await KeyFile.open(file);
+  const keyFile = await KeyFile.open(file, new KeyMemory(0));
   // A merge reuses its buffer, so after a short read it would find an earlier block with a valid checksum.
   const buffer = new Uint8Array(BLOCK_BYTES);
   await keyFile.readBlocks(buffer, 0);
@@ -177,14 +292,14 @@ test("a key file that is truncated while it is open is reported as damaged", asy
   await file.close();
 });
 
-test("files are merged twice, and answer as before", async () => {
+test("files are merged again and again, and answer as before", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   const topic = await openWith(fs, 10 * 16 * 16 + 30);
   const { nextOffset } = topic.status();
   assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, nextOffset));
   await topic.replica.keys.idle();
   const last = [nextOffset - 30, nextOffset - 20, nextOffset - 10].map((first) => nameOf(first, 0));
-  assert.deepEqual(await keyFiles(fs), [nameOf(0, 2), ...last]);
+  assert.deepEqual(await keyFiles(fs), [nameOf(0, 3), ...last]);
   assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, nextOffset));
   assert.deepEqual(await offsetsOf(topic, "none"), []);
   await topic.replica.close();

@@ -45,7 +45,10 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 20 : 7)) {
   test(`reads by key return what a search of all records does (SEED=${seed})`, async () => {
     const random = integersFrom(seed);
     let fs = new SimFileSystem(makeRandom(seed));
-    const options = { fileRecords: [4, 32, 1000][random(3)] ?? 4 };
+    const options = {
+      fileRecords: [4, 32, 1000][random(3)] ?? 4,
+      keyBytesMax: [0, 20_000, 5_000_000][seed % 3] ?? 0,
+    };
     let topic = await KeyedTopic.open(fs, options);
     const twin: string[] = [];
     let first = 0;
@@ -74,7 +77,8 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 20 : 7)) {
         );
         topic.append(keys);
         twin.push(...keys);
-      } else if (choice < 17) await check();
+      } else if (choice < 15) await check();
+      else if (choice < 17) await topic.catchUp();
       else if (choice === 17) topic.replica.keys.evict();
       else if (choice === 18) {
         first += random(Math.ceil((twin.length - first) / 3) + 1);

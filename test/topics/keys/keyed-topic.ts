@@ -61,6 +61,7 @@ class StoppedClock extends SimClock {
 /** A topic's replica without Raft. */
 export class KeyedTopic implements RecordSource {
   readonly replica: PartitionMachine;
+  readonly memory: KeyMemory;
   readonly usage = new PartitionUsage();
   readonly #fs: FileSystem;
   readonly #clock: Clock;
@@ -68,7 +69,8 @@ export class KeyedTopic implements RecordSource {
 
   private constructor(fs: FileSystem, log: Log, saved: Saved, options: KeyedTopicOptions) {
     const { fileRecords, segmentRecords = 150, keyBytesMax = 0, clock } = options;
-    const keyMemory = new KeyMemory(keyBytesMax);
+    const memory = new KeyMemory(keyBytesMax);
+    this.memory = memory;
     this.#fs = fs;
     this.#clock = clock ?? new StoppedClock();
     this.replica = new PartitionMachine({
@@ -80,7 +82,7 @@ export class KeyedTopic implements RecordSource {
       defaults: { ...DEFAULT_TOPIC_SETTINGS, maxSegmentRecords: segmentRecords },
       buffers: poisoningPool(),
       recent: new RecentRecords(new RecentRecordsMemory(2_000), 2_000),
-      keyFiles: new KeyFiles(fs, "log", keyMemory, SILENT_LOGGER, fileRecords),
+      keyFiles: new KeyFiles({ fs, dir: "log", memory, logger: SILENT_LOGGER, fileRecords }),
       onCutOff: () => Promise.resolve(),
       onCheckpointDue: () => {},
     });
@@ -127,6 +129,16 @@ export class KeyedTopic implements RecordSource {
     const { extent, state } = this.replica.capture();
     await this.replica.sync();
     return { extent, state };
+  }
+
+  /** As the background work of a node does. @returns the number of steps */
+  async catchUp(): Promise<number> {
+    const { keys } = this.replica;
+    let stepCount = 0;
+    while ((await keys.catchUp(this.status().decodedBytes, async () => {})) === "advanced")
+      stepCount += 1;
+    await keys.idle();
+    return stepCount;
   }
 
   ofKey(key: string): PartitionKeyedRecords {

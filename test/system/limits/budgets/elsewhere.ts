@@ -54,7 +54,7 @@ export const TESTED_ELSEWHERE: readonly (readonly [
   [["recentBytesMax"], "topics/recent-records", "without memory nothing is kept"],
   [["decodedBytesMax"], "storage/batches/batch-cache", "a full cache"],
   [["readAheadBytesMax"], "topics/groups/read-ahead", "caches share their budget"],
-  [["keyBytesMax"], "topics/keys/key-files", "key files are made for readers"],
+  [["keyBytesMax"], "topics/keys/key-file", "without memory for its tables"],
   [["compactionKeyBytesMax"], "topics/compaction/spilling", "memory and room to spill"],
   [["kafka_offset_cache"], "kafka/groups/offset-keeper", "a full cache"],
   [["kafka_finished_producers"], "kafka/state-memory", "stay within their budget"],

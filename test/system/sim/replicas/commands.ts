@@ -45,6 +45,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
   compact: [8, compact],
   sizes: [1, async ({ leader }) => leader.handle.recordSizes(await leader.machine.sizes.measure())],
+  "index-keys": [0.3, ({ leader }) => leader.handle.indexKeys()],
   archived: [
     1,
     (turn) => turn.propose({ kind: "archived", generation: 1, endOffset: turn.offset() }),

@@ -1,0 +1,129 @@
+// @runtimes bun node
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { concat } from "../../../src/base/bytes.ts";
+import { KIB, MIB } from "../../../src/base/units.ts";
+import { bytesInMemory, KeyFile } from "../../../src/topics/keys/key-file.ts";
+import { KeyFileWriter } from "../../../src/topics/keys/key-file-writer.ts";
+import { DamagedKeyFileError, SECTION_BLOCKS } from "../../../src/topics/keys/key-format.ts";
+import { KeyMemory } from "../../../src/topics/keys/memory.ts";
+import { mergeKeyFiles } from "../../../src/topics/keys/merge.ts";
+
+const ALL = { from: 0, before: 2 ** 32, max: 1_000_000, newestFirst: false };
+const KEYS = 300_000;
+
+/** Rising, and with varying low bits. */
+const hashOf = (key: number) => key * 2 ** 23 + (Math.imul(key + 1, 0x2c1b3c6d) >>> 10);
+
+function encode(first: number, end: number, fill: (writer: KeyFileWriter) => void): Uint8Array {
+  const writer = new KeyFileWriter({ first, end, lastTimeUs: 1 });
+  fill(writer);
+  return concat(writer.finish());
+}
+
+const distinct = (first: number) =>
+  encode(first, first + KEYS, (writer) => {
+    for (let key = 0; key < KEYS; key += 1) writer.add(hashOf(key), first + key);
+  });
+
+const DISTINCT = distinct(0);
+
+async function openCounted(content: Uint8Array, memory: KeyMemory) {
+  const bytes = bytesInMemory(content);
+  const read = { bytes: 0 };
+  const counting: typeof bytes.read = (target, at) => {
+    read.bytes += target.length;
+    return bytes.read(target, at);
+  };
+  return { file: await KeyFile.open({ ...bytes, read: counting }, memory), read };
+}
+
+test("without memory for its tables, a look-up reads one block and its fences", async () => {
+  const memory = new KeyMemory(4 * KIB);
+  const { file, read } = await openCounted(DISTINCT, memory);
+  assert.ok(file.footer.blocks > 4 * SECTION_BLOCKS && read.bytes < KIB);
+  for (let key = 1; key < KEYS; key += 997) {
+    for (const isThere of [true, false]) {
+      read.bytes = 0;
+      const query = { ...ALL, max: 1, newestFirst: true };
+      const found = await file.find(hashOf(key) + Number(!isThere), query);
+      assert.deepEqual(found, isThere ? [key] : []);
+      assert.ok(read.bytes <= 6 * KIB, `${read.bytes} bytes`);
+      assert.ok(memory.bytes <= memory.bytesMax);
+    }
+  }
+});
+
+test("with memory, filters save most reads for absent keys, and hide no key", async () => {
+  const memory = new KeyMemory(2 * MIB);
+  const { file, read } = await openCounted(DISTINCT, memory);
+  for (let round = 1; round <= 2; round += 1) {
+    read.bytes = 0;
+    for (let key = 0; key < KEYS; key += 100)
+      assert.deepEqual(await file.find(hashOf(key) + round, ALL), []);
+  }
+  assert.ok(read.bytes < (KEYS / 100) * 400, `${read.bytes} bytes`);
+  for (let key = 0; key < KEYS; key += 61)
+    assert.deepEqual(await file.find(hashOf(key), ALL), [key]);
+  await file.close();
+  assert.equal(memory.bytes, 0);
+});
+
+test("a list that spans sections is searched in both directions", async () => {
+  const count = 1_200_000;
+  const content = encode(0, count + 2, (writer) => {
+    writer.add(5, count);
+    for (let offset = 0; offset < count; offset += 1) writer.add(7, offset);
+    writer.add(9, count + 1);
+  });
+  const { file } = await openCounted(content, new KeyMemory(MIB));
+  assert.ok(file.footer.blocks > 2 * SECTION_BLOCKS);
+  for (let from = 0; from < count; from += 100_000) {
+    const query = { ...ALL, from, before: from + 100_000 };
+    const isAll = (found: number[]) =>
+      found.length === 100_000 && found.every((offset, at) => offset === from + at);
+    assert.ok(isAll(await file.find(7, query)), `from ${from}`);
+    assert.ok(isAll((await file.find(7, { ...query, newestFirst: true })).reverse()));
+  }
+  const others = await Promise.all([4, 5, 6, 8, 9, 10].map((hash) => file.find(hash, ALL)));
+  assert.deepEqual(others, [[], [count], [], [], [count + 1], []]);
+});
+
+test("a merge of files with several sections keeps every offset that is not trimmed", async () => {
+  const memory = new KeyMemory(0);
+  const open = async (content: Uint8Array) => (await openCounted(content, memory)).file;
+  const files = [await open(DISTINCT), await open(distinct(KEYS))];
+  const parts: Uint8Array[] = [];
+  const range = { first: 0, end: 2 * KEYS, lastTimeUs: 1 };
+  for await (const some of mergeKeyFiles(files, range, 1_000)) parts.push(...some);
+  const merged = await open(concat(parts));
+  await merged.check();
+  assert.deepEqual([merged.footer.records, merged.footer.keys], [2 * KEYS - 1_000, KEYS]);
+  for (let key = 0; key < KEYS; key += 499) {
+    const wanted = [key, KEYS + key].filter((offset) => offset >= 1_000);
+    assert.deepEqual(await merged.find(hashOf(key), ALL), wanted);
+  }
+});
+
+test("a check finds damage in every part of a file", async () => {
+  const content = encode(0, 2, (writer) => writer.add(1, 1));
+  for (let at = 0; at < content.length; at += 7) {
+    const damaged = content.with(at, (content[at] ?? 0) ^ 1);
+    const check = async () => (await openCounted(damaged, new KeyMemory(0))).file.check();
+    await assert.rejects(check, DamagedKeyFileError, `byte ${at}`);
+  }
+});
+
+test("tables give way to keys, but keep a quarter of the memory; few files stay open", () => {
+  const memory = new KeyMemory(1_000);
+  const evicted: string[] = [];
+  const item = (name: string) => ({ evict: () => evicted.push(name) });
+  memory.used(item("old keys"), 400);
+  for (const name of ["a", "b", "c", "d"]) memory.usedTable(item(name), 200);
+  assert.deepEqual(evicted, ["a"]);
+  memory.used(item("new keys"), 500);
+  assert.deepEqual(evicted.splice(0), ["a", "b", "c", "old keys"]);
+  for (let file = 0; file <= 256; file += 1) memory.usedFile(item(`file ${file}`), 0);
+  assert.deepEqual(evicted, ["file 0"]);
+});
