@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/cluster_service.proto.
  */
 export const file_proglog_v1_cluster_service: GenFile = /*@__PURE__*/
-  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3Qi6QMKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkSKwoHYXJjaGl2ZRgPIAEoCzIaLnByb2dsb2cudjEuQXJjaGl2ZVN1bW1hcnkSNwoRZmFpbHVyZV90b2xlcmFuY2UYECABKAsyHC5wcm9nbG9nLnYxLkZhaWx1cmVUb2xlcmFuY2UiVQoQRmFpbHVyZVRvbGVyYW5jZRIPCgdzZXJ2ZXJzGAEgASgNEhIKBXpvbmVzGAIgASgNSACIAQESEgoKbGltaXRlZF9ieRgDIAEoCUIICgZfem9uZXMiuAEKDkFyY2hpdmVTdW1tYXJ5Eh0KFXVudmVyaWZpZWRfcGFydGl0aW9ucxgBIAEoDRInChpvbGRlc3RfdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhoKEmRhbWFnZWRfcGFydGl0aW9ucxgDIAEoDRIjCgNjdXQYBCABKAsyFi5wcm9nbG9nLnYxLkFyY2hpdmVDdXRCHQobX29sZGVzdF92ZXJpZnlfdGltZV91bml4X3VzIuQBCgpBcmNoaXZlQ3V0EiMKBXN0YXRlGAEgASgOMhQucHJvZ2xvZy52MS5DdXRTdGF0ZRITCgZudW1iZXIYAiABKARIAIgBARIZCgx0aW1lX3VuaXhfdXMYAyABKANIAYgBARImCgNhZ2UYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGwoTZGVsYXlpbmdfcGFydGl0aW9ucxgFIAMoCRIgChhkZWxheWluZ19wYXJ0aXRpb25fY291bnQYBiABKA1CCQoHX251bWJlckIPCg1fdGltZV91bml4X3VzIlAKEkxpc3RTZXJ2ZXJzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRITCgtpc19kZXRhaWxlZBgDIAEoCCJTChNMaXN0U2VydmVyc1Jlc3BvbnNlEiMKB3NlcnZlcnMYASADKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiXgoTTGlzdFJlcGxpY2FzUmVxdWVzdBIRCglwYWdlX3NpemUYASABKAUSEgoKcGFnZV90b2tlbhgCIAEoCRINCgV0b3BpYxgDIAEoCRIRCglzZXJ2ZXJfaWQYBCABKAkiVgoUTGlzdFJlcGxpY2FzUmVzcG9uc2USJQoIcmVwbGljYXMYASADKAsyEy5wcm9nbG9nLnYxLlJlcGxpY2ESFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIiYKFUdldExvYWRIaXN0b3J5UmVxdWVzdBINCgV0b3BpYxgBIAEoCSIuCgpMb2FkU2FtcGxlEiAKBXJhdGVzGAEgASgLMhEucHJvZ2xvZy52MS5SYXRlcyJuChZHZXRMb2FkSGlzdG9yeVJlc3BvbnNlEisKCGludGVydmFsGAEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEicKB3NhbXBsZXMYAiADKAsyFi5wcm9nbG9nLnYxLkxvYWRTYW1wbGUiIwoQQWRkU2VydmVyUmVxdWVzdBIPCgdhZGRyZXNzGAEgASgJIjcKEUFkZFNlcnZlclJlc3BvbnNlEiIKBnNlcnZlchgBIAEoCzISLnByb2dsb2cudjEuU2VydmVyImoKE1VwZGF0ZVNlcnZlclJlcXVlc3QSIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXISLwoLdXBkYXRlX21hc2sYAiABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrIjoKFFVwZGF0ZVNlcnZlclJlc3BvbnNlEiIKBnNlcnZlchgBIAEoCzISLnByb2dsb2cudjEuU2VydmVyIjcKE1JlbW92ZVNlcnZlclJlcXVlc3QSEQoJc2VydmVyX2lkGAEgASgJEg0KBWZvcmNlGAIgASgIIhYKFFJlbW92ZVNlcnZlclJlc3BvbnNlIj0KGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSDQoFdG9waWMYASABKAkSEQoJc2VydmVyX2lkGAIgASgJIkQKGlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEiYKBmxlYWRlchgBIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludCJXChJNb3ZlUmVwbGljYVJlcXVlc3QSDQoFdG9waWMYASABKAkSGAoQc291cmNlX3NlcnZlcl9pZBgCIAEoCRIYChB0YXJnZXRfc2VydmVyX2lkGAMgASgJIhUKE01vdmVSZXBsaWNhUmVzcG9uc2UiKQoQUmViYWxhbmNlUmVxdWVzdBIVCg12YWxpZGF0ZV9vbmx5GAEgASgIInwKEVJlYmFsYW5jZVJlc3BvbnNlEi0KBW1vdmVzGAEgAygLMh4ucHJvZ2xvZy52MS5Nb3ZlUmVwbGljYVJlcXVlc3QSOAoJdHJhbnNmZXJzGAIgAygLMiUucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0IjEKGFJhaXNlRmVhdHVyZUxldmVsUmVxdWVzdBIVCg1mZWF0dXJlX2xldmVsGAEgASgNIjIKGVJhaXNlRmVhdHVyZUxldmVsUmVzcG9uc2USFQoNZmVhdHVyZV9sZXZlbBgBIAEoDSpfCgtTZXJ2ZXJTdGF0ZRIcChhTRVJWRVJfU1RBVEVfVU5TUEVDSUZJRUQQABIXChNTRVJWRVJfU1RBVEVfQUNUSVZFEAESGQoVU0VSVkVSX1NUQVRFX0RSQUlOSU5HEAIqWwoMU2VydmVySGVhbHRoEh0KGVNFUlZFUl9IRUFMVEhfVU5TUEVDSUZJRUQQABIUChBTRVJWRVJfSEVBTFRIX1VQEAESFgoSU0VSVkVSX0hFQUxUSF9ET1dOEAIq7QYKC1Byb2JsZW1LaW5kEhwKGFBST0JMRU1fS0lORF9VTlNQRUNJRklFRBAAEhwKGFBST0JMRU1fS0lORF9TRVJWRVJfRE9XThABEiIKHlBST0JMRU1fS0lORF9TRVJWRVJTX1NFUEFSQVRFRBACEiEKHVBST0JMRU1fS0lORF9TRVJWRVJfTk9UX1JFQURZEAMSIwofUFJPQkxFTV9LSU5EX0NMVVNURVJfTEVBREVSTEVTUxAEEiIKHlBST0JMRU1fS0lORF9UT1BJQ1NfTEVBREVSTEVTUxAFEigKJFBST0JMRU1fS0lORF9UT1BJQ1NfVU5ERVJfUkVQTElDQVRFRBAGEiAKHFBST0JMRU1fS0lORF9SRVBMSUNBU19CRUhJTkQQBxIaChZQUk9CTEVNX0tJTkRfRElTS19GVUxMEAgSJAogUFJPQkxFTV9LSU5EX0NFUlRJRklDQVRFX0VYUElSRVMQCRIeChpQUk9CTEVNX0tJTkRfR1JPVVBfU1RPUFBFRBAKEiAKHFBST0JMRU1fS0lORF9BUkNISVZFX0ZBSUxJTkcQCxIlCiFQUk9CTEVNX0tJTkRfUkVQTElDQVNfUVVBUkFOVElORUQQDBIgChxQUk9CTEVNX0tJTkRfQVJDSElWRV9EQU1BR0VEEA0SHQoZUFJPQkxFTV9LSU5EX1JFQ09SRFNfTE9TVBAOEiEKHVBST0JMRU1fS0lORF9UUkFOU0FDVElPTl9PUEVOEA8SIgoeUFJPQkxFTV9LSU5EX1JFVEVOVElPTl9ESUZGRVJTEBASIwofUFJPQkxFTV9LSU5EX1JFUExJQ0FTX01JU1BMQUNFRBAUEhoKFlBST0JMRU1fS0lORF9ESVNLX1NMT1cQFRIpCiVQUk9CTEVNX0tJTkRfRVhURVJOQUxfQUREUkVTU19NSVNTSU5HEBYSHgoaUFJPQkxFTV9LSU5EX0FERFJFU1NfVEFLRU4QFxIgChxQUk9CTEVNX0tJTkRfQUREUkVTU19DTEFJTUVEEBgSHQoZUFJPQkxFTV9LSU5EX0pPSU5fTUlTU0lORxAZEiQKIFBST0JMRU1fS0lORF9NQUlOVEVOQU5DRV9PVkVSRFVFEBoSIAocUFJPQkxFTV9LSU5EX1JFUExJQ0FTX0RJRkZFUhAbKnYKC1JlcGxpY2FSb2xlEhwKGFJFUExJQ0FfUk9MRV9VTlNQRUNJRklFRBAAEhgKFFJFUExJQ0FfUk9MRV9MRUFSTkVSEAESFgoSUkVQTElDQV9ST0xFX1ZPVEVSEAISFwoTUkVQTElDQV9ST0xFX0xFQURFUhADKoEBCghDdXRTdGF0ZRIZChVDVVRfU1RBVEVfVU5TUEVDSUZJRUQQABIWChJDVVRfU1RBVEVfVU5ORUVERUQQARIVChFDVVRfU1RBVEVfTUlTU0lORxACEhQKEENVVF9TVEFURV9CRUhJTkQQAxIVChFDVVRfU1RBVEVfQ1VSUkVOVBAEMrsHCg5DbHVzdGVyU2VydmljZRJNCglHZXRTdGF0dXMSHC5wcm9nbG9nLnYxLkdldFN0YXR1c1JlcXVlc3QaHS5wcm9nbG9nLnYxLkdldFN0YXR1c1Jlc3BvbnNlIgOQAgESUwoLTGlzdFNlcnZlcnMSHi5wcm9nbG9nLnYxLkxpc3RTZXJ2ZXJzUmVxdWVzdBofLnByb2dsb2cudjEuTGlzdFNlcnZlcnNSZXNwb25zZSIDkAIBElYKDExpc3RSZXBsaWNhcxIfLnByb2dsb2cudjEuTGlzdFJlcGxpY2FzUmVxdWVzdBogLnByb2dsb2cudjEuTGlzdFJlcGxpY2FzUmVzcG9uc2UiA5ACARJcCg5HZXRMb2FkSGlzdG9yeRIhLnByb2dsb2cudjEuR2V0TG9hZEhpc3RvcnlSZXF1ZXN0GiIucHJvZ2xvZy52MS5HZXRMb2FkSGlzdG9yeVJlc3BvbnNlIgOQAgESSAoJQWRkU2VydmVyEhwucHJvZ2xvZy52MS5BZGRTZXJ2ZXJSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5BZGRTZXJ2ZXJSZXNwb25zZRJRCgxVcGRhdGVTZXJ2ZXISHy5wcm9nbG9nLnYxLlVwZGF0ZVNlcnZlclJlcXVlc3QaIC5wcm9nbG9nLnYxLlVwZGF0ZVNlcnZlclJlc3BvbnNlElEKDFJlbW92ZVNlcnZlchIfLnByb2dsb2cudjEuUmVtb3ZlU2VydmVyUmVxdWVzdBogLnByb2dsb2cudjEuUmVtb3ZlU2VydmVyUmVzcG9uc2USYwoSVHJhbnNmZXJMZWFkZXJzaGlwEiUucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0GiYucHJvZ2xvZy52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRJOCgtNb3ZlUmVwbGljYRIeLnByb2dsb2cudjEuTW92ZVJlcGxpY2FSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5Nb3ZlUmVwbGljYVJlc3BvbnNlEkgKCVJlYmFsYW5jZRIcLnByb2dsb2cudjEuUmViYWxhbmNlUmVxdWVzdBodLnByb2dsb2cudjEuUmViYWxhbmNlUmVzcG9uc2USYAoRUmFpc2VGZWF0dXJlTGV2ZWwSJC5wcm9nbG9nLnYxLlJhaXNlRmVhdHVyZUxldmVsUmVxdWVzdBolLnByb2dsb2cudjEuUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("CiBwcm9nbG9nL3YxL2NsdXN0ZXJfc2VydmljZS5wcm90bxIKcHJvZ2xvZy52MSK2AgoGU2VydmVyEgoKAmlkGAEgASgJEg8KB2FkZHJlc3MYAiABKAkSDAoEem9uZRgDIAEoCRImCgVzdGF0ZRgEIAEoDjIXLnByb2dsb2cudjEuU2VydmVyU3RhdGUSKAoGaGVhbHRoGAUgASgOMhgucHJvZ2xvZy52MS5TZXJ2ZXJIZWFsdGgSDwoHdmVyc2lvbhgGIAEoCRIVCg1mZWF0dXJlX2xldmVsGAcgASgNEiQKBGRpc2sYCSABKAsyFi5wcm9nbG9nLnYxLlNlcnZlckRpc2sSJAoEbG9hZBgKIAEoCzIWLnByb2dsb2cudjEuU2VydmVyTG9hZBI7ChdjZXJ0aWZpY2F0ZV9leHBpcmVfdGltZRgLIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5UaW1lc3RhbXAiRgoKU2VydmVyRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhMKC3RvdGFsX2J5dGVzGAIgASgEEg8KB2lzX2Z1bGwYAyABKAgi5AEKBVJhdGVzEg8KB2FwcGVuZHMYASABKAESGAoQYXBwZW5kZWRfcmVjb3JkcxgCIAEoARIWCg5hcHBlbmRlZF9ieXRlcxgDIAEoARIUCgxyZWFkX3JlY29yZHMYBCABKAESEgoKcmVhZF9ieXRlcxgFIAEoARIfChJhcHBlbmRfcDUwX3NlY29uZHMYBiABKAFIAIgBARIfChJhcHBlbmRfcDk5X3NlY29uZHMYByABKAFIAYgBAUIVChNfYXBwZW5kX3A1MF9zZWNvbmRzQhUKE19hcHBlbmRfcDk5X3NlY29uZHMihQEKClNlcnZlckxvYWQSGAoQY2FsbHNfcGVyX3NlY29uZBgBIAEoARIgCgVyYXRlcxgCIAEoCzIRLnByb2dsb2cudjEuUmF0ZXMSEwoLbGFnX2VudHJpZXMYAyABKAQSJgoGdG9waWNzGAQgAygLMhYucHJvZ2xvZy52MS5Ub3BpY1JhdGVzIlIKClRvcGljUmF0ZXMSDQoFdG9waWMYASABKAkSIAoFcmF0ZXMYAiABKAsyES5wcm9nbG9nLnYxLlJhdGVzEhMKC2xhZ19lbnRyaWVzGAMgASgEImwKB1Byb2JsZW0SJQoEa2luZBgBIAEoDjIXLnByb2dsb2cudjEuUHJvYmxlbUtpbmQSEQoJc2VydmVyX2lkGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSFgoOYmxvY2tzX3Jlc3RhcnQYBCABKAgijgEKB1JlcGxpY2ESDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJc2VydmVyX2lkGAMgASgJEiUKBHJvbGUYBCABKA4yFy5wcm9nbG9nLnYxLlJlcGxpY2FSb2xlEhgKC2xhZ19lbnRyaWVzGAUgASgESACIAQFCDgoMX2xhZ19lbnRyaWVzIhIKEEdldFN0YXR1c1JlcXVlc3QingQKEUdldFN0YXR1c1Jlc3BvbnNlEhIKCmNsdXN0ZXJfaWQYASABKAkSEQoJc2VydmVyX2lkGAIgASgJEiYKBmxlYWRlchgDIAEoCzIWLnByb2dsb2cudjEuTGVhZGVySGludBIVCg1mZWF0dXJlX2xldmVsGAQgASgNEg8KB3NlcnZlcnMYBSABKA0SFAoMc2VydmVyc19kb3duGAYgASgNEg4KBnRvcGljcxgHIAEoDRIZChF0b3BpY3NfbGVhZGVybGVzcxgIIAEoDRIfChd0b3BpY3NfdW5kZXJfcmVwbGljYXRlZBgJIAEoDRIlCghwcm9ibGVtcxgKIAMoCzITLnByb2dsb2cudjEuUHJvYmxlbRISCgpwYXJ0aXRpb25zGAsgASgNEh0KFXBhcnRpdGlvbnNfbGVhZGVybGVzcxgMIAEoDRIjChtwYXJ0aXRpb25zX3VuZGVyX3JlcGxpY2F0ZWQYDSABKA0SFgoObWlzc2luZ190b3BpY3MYDiADKAkSKwoHYXJjaGl2ZRgPIAEoCzIaLnByb2dsb2cudjEuQXJjaGl2ZVN1bW1hcnkSNwoRZmFpbHVyZV90b2xlcmFuY2UYECABKAsyHC5wcm9nbG9nLnYxLkZhaWx1cmVUb2xlcmFuY2USMwoQa2V5X2luZGV4X2J1aWxkcxgUIAMoCzIZLnByb2dsb2cudjEuS2V5SW5kZXhCdWlsZCJMCg1LZXlJbmRleEJ1aWxkEg0KBXRvcGljGAEgASgJEhEKCXNlcnZlcl9pZBgCIAEoCRIZChFyZW1haW5pbmdfcmVjb3JkcxgDIAEoBCJVChBGYWlsdXJlVG9sZXJhbmNlEg8KB3NlcnZlcnMYASABKA0SEgoFem9uZXMYAiABKA1IAIgBARISCgpsaW1pdGVkX2J5GAMgASgJQggKBl96b25lcyK4AQoOQXJjaGl2ZVN1bW1hcnkSHQoVdW52ZXJpZmllZF9wYXJ0aXRpb25zGAEgASgNEicKGm9sZGVzdF92ZXJpZnlfdGltZV91bml4X3VzGAIgASgDSACIAQESGgoSZGFtYWdlZF9wYXJ0aXRpb25zGAMgASgNEiMKA2N1dBgEIAEoCzIWLnByb2dsb2cudjEuQXJjaGl2ZUN1dEIdChtfb2xkZXN0X3ZlcmlmeV90aW1lX3VuaXhfdXMi5AEKCkFyY2hpdmVDdXQSIwoFc3RhdGUYASABKA4yFC5wcm9nbG9nLnYxLkN1dFN0YXRlEhMKBm51bWJlchgCIAEoBEgAiAEBEhkKDHRpbWVfdW5peF91cxgDIAEoA0gBiAEBEiYKA2FnZRgEIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIbChNkZWxheWluZ19wYXJ0aXRpb25zGAUgAygJEiAKGGRlbGF5aW5nX3BhcnRpdGlvbl9jb3VudBgGIAEoDUIJCgdfbnVtYmVyQg8KDV90aW1lX3VuaXhfdXMiUAoSTGlzdFNlcnZlcnNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEhMKC2lzX2RldGFpbGVkGAMgASgIIlMKE0xpc3RTZXJ2ZXJzUmVzcG9uc2USIwoHc2VydmVycxgBIAMoCzISLnByb2dsb2cudjEuU2VydmVyEhcKD25leHRfcGFnZV90b2tlbhgCIAEoCSJeChNMaXN0UmVwbGljYXNSZXF1ZXN0EhEKCXBhZ2Vfc2l6ZRgBIAEoBRISCgpwYWdlX3Rva2VuGAIgASgJEg0KBXRvcGljGAMgASgJEhEKCXNlcnZlcl9pZBgEIAEoCSJWChRMaXN0UmVwbGljYXNSZXNwb25zZRIlCghyZXBsaWNhcxgBIAMoCzITLnByb2dsb2cudjEuUmVwbGljYRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkiJgoVR2V0TG9hZEhpc3RvcnlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJIi4KCkxvYWRTYW1wbGUSIAoFcmF0ZXMYASABKAsyES5wcm9nbG9nLnYxLlJhdGVzIm4KFkdldExvYWRIaXN0b3J5UmVzcG9uc2USKwoIaW50ZXJ2YWwYASABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SJwoHc2FtcGxlcxgCIAMoCzIWLnByb2dsb2cudjEuTG9hZFNhbXBsZSIjChBBZGRTZXJ2ZXJSZXF1ZXN0Eg8KB2FkZHJlc3MYASABKAkiNwoRQWRkU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiagoTVXBkYXRlU2VydmVyUmVxdWVzdBIiCgZzZXJ2ZXIYASABKAsyEi5wcm9nbG9nLnYxLlNlcnZlchIvCgt1cGRhdGVfbWFzaxgCIAEoCzIaLmdvb2dsZS5wcm90b2J1Zi5GaWVsZE1hc2siOgoUVXBkYXRlU2VydmVyUmVzcG9uc2USIgoGc2VydmVyGAEgASgLMhIucHJvZ2xvZy52MS5TZXJ2ZXIiNwoTUmVtb3ZlU2VydmVyUmVxdWVzdBIRCglzZXJ2ZXJfaWQYASABKAkSDQoFZm9yY2UYAiABKAgiFgoUUmVtb3ZlU2VydmVyUmVzcG9uc2UiPQoZVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzZXJ2ZXJfaWQYAiABKAkiRAoaVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2USJgoGbGVhZGVyGAEgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50IlcKEk1vdmVSZXBsaWNhUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIYChBzb3VyY2Vfc2VydmVyX2lkGAIgASgJEhgKEHRhcmdldF9zZXJ2ZXJfaWQYAyABKAkiFQoTTW92ZVJlcGxpY2FSZXNwb25zZSIpChBSZWJhbGFuY2VSZXF1ZXN0EhUKDXZhbGlkYXRlX29ubHkYASABKAgifAoRUmViYWxhbmNlUmVzcG9uc2USLQoFbW92ZXMYASADKAsyHi5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVxdWVzdBI4Cgl0cmFuc2ZlcnMYAiADKAsyJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QiMQoYUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0EhUKDWZlYXR1cmVfbGV2ZWwYASABKA0iMgoZUmFpc2VGZWF0dXJlTGV2ZWxSZXNwb25zZRIVCg1mZWF0dXJlX2xldmVsGAEgASgNKl8KC1NlcnZlclN0YXRlEhwKGFNFUlZFUl9TVEFURV9VTlNQRUNJRklFRBAAEhcKE1NFUlZFUl9TVEFURV9BQ1RJVkUQARIZChVTRVJWRVJfU1RBVEVfRFJBSU5JTkcQAipbCgxTZXJ2ZXJIZWFsdGgSHQoZU0VSVkVSX0hFQUxUSF9VTlNQRUNJRklFRBAAEhQKEFNFUlZFUl9IRUFMVEhfVVAQARIWChJTRVJWRVJfSEVBTFRIX0RPV04QAirtBgoLUHJvYmxlbUtpbmQSHAoYUFJPQkxFTV9LSU5EX1VOU1BFQ0lGSUVEEAASHAoYUFJPQkxFTV9LSU5EX1NFUlZFUl9ET1dOEAESIgoeUFJPQkxFTV9LSU5EX1NFUlZFUlNfU0VQQVJBVEVEEAISIQodUFJPQkxFTV9LSU5EX1NFUlZFUl9OT1RfUkVBRFkQAxIjCh9QUk9CTEVNX0tJTkRfQ0xVU1RFUl9MRUFERVJMRVNTEAQSIgoeUFJPQkxFTV9LSU5EX1RPUElDU19MRUFERVJMRVNTEAUSKAokUFJPQkxFTV9LSU5EX1RPUElDU19VTkRFUl9SRVBMSUNBVEVEEAYSIAocUFJPQkxFTV9LSU5EX1JFUExJQ0FTX0JFSElORBAHEhoKFlBST0JMRU1fS0lORF9ESVNLX0ZVTEwQCBIkCiBQUk9CTEVNX0tJTkRfQ0VSVElGSUNBVEVfRVhQSVJFUxAJEh4KGlBST0JMRU1fS0lORF9HUk9VUF9TVE9QUEVEEAoSIAocUFJPQkxFTV9LSU5EX0FSQ0hJVkVfRkFJTElORxALEiUKIVBST0JMRU1fS0lORF9SRVBMSUNBU19RVUFSQU5USU5FRBAMEiAKHFBST0JMRU1fS0lORF9BUkNISVZFX0RBTUFHRUQQDRIdChlQUk9CTEVNX0tJTkRfUkVDT1JEU19MT1NUEA4SIQodUFJPQkxFTV9LSU5EX1RSQU5TQUNUSU9OX09QRU4QDxIiCh5QUk9CTEVNX0tJTkRfUkVURU5USU9OX0RJRkZFUlMQEBIjCh9QUk9CTEVNX0tJTkRfUkVQTElDQVNfTUlTUExBQ0VEEBQSGgoWUFJPQkxFTV9LSU5EX0RJU0tfU0xPVxAVEikKJVBST0JMRU1fS0lORF9FWFRFUk5BTF9BRERSRVNTX01JU1NJTkcQFhIeChpQUk9CTEVNX0tJTkRfQUREUkVTU19UQUtFThAXEiAKHFBST0JMRU1fS0lORF9BRERSRVNTX0NMQUlNRUQQGBIdChlQUk9CTEVNX0tJTkRfSk9JTl9NSVNTSU5HEBkSJAogUFJPQkxFTV9LSU5EX01BSU5URU5BTkNFX09WRVJEVUUQGhIgChxQUk9CTEVNX0tJTkRfUkVQTElDQVNfRElGRkVSEBsqdgoLUmVwbGljYVJvbGUSHAoYUkVQTElDQV9ST0xFX1VOU1BFQ0lGSUVEEAASGAoUUkVQTElDQV9ST0xFX0xFQVJORVIQARIWChJSRVBMSUNBX1JPTEVfVk9URVIQAhIXChNSRVBMSUNBX1JPTEVfTEVBREVSEAMqgQEKCEN1dFN0YXRlEhkKFUNVVF9TVEFURV9VTlNQRUNJRklFRBAAEhYKEkNVVF9TVEFURV9VTk5FRURFRBABEhUKEUNVVF9TVEFURV9NSVNTSU5HEAISFAoQQ1VUX1NUQVRFX0JFSElORBADEhUKEUNVVF9TVEFURV9DVVJSRU5UEAQyuwcKDkNsdXN0ZXJTZXJ2aWNlEk0KCUdldFN0YXR1cxIcLnByb2dsb2cudjEuR2V0U3RhdHVzUmVxdWVzdBodLnByb2dsb2cudjEuR2V0U3RhdHVzUmVzcG9uc2UiA5ACARJTCgtMaXN0U2VydmVycxIeLnByb2dsb2cudjEuTGlzdFNlcnZlcnNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5MaXN0U2VydmVyc1Jlc3BvbnNlIgOQAgESVgoMTGlzdFJlcGxpY2FzEh8ucHJvZ2xvZy52MS5MaXN0UmVwbGljYXNSZXF1ZXN0GiAucHJvZ2xvZy52MS5MaXN0UmVwbGljYXNSZXNwb25zZSIDkAIBElwKDkdldExvYWRIaXN0b3J5EiEucHJvZ2xvZy52MS5HZXRMb2FkSGlzdG9yeVJlcXVlc3QaIi5wcm9nbG9nLnYxLkdldExvYWRIaXN0b3J5UmVzcG9uc2UiA5ACARJICglBZGRTZXJ2ZXISHC5wcm9nbG9nLnYxLkFkZFNlcnZlclJlcXVlc3QaHS5wcm9nbG9nLnYxLkFkZFNlcnZlclJlc3BvbnNlElEKDFVwZGF0ZVNlcnZlchIfLnByb2dsb2cudjEuVXBkYXRlU2VydmVyUmVxdWVzdBogLnByb2dsb2cudjEuVXBkYXRlU2VydmVyUmVzcG9uc2USUQoMUmVtb3ZlU2VydmVyEh8ucHJvZ2xvZy52MS5SZW1vdmVTZXJ2ZXJSZXF1ZXN0GiAucHJvZ2xvZy52MS5SZW1vdmVTZXJ2ZXJSZXNwb25zZRJjChJUcmFuc2ZlckxlYWRlcnNoaXASJS5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJi5wcm9nbG9nLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEk4KC01vdmVSZXBsaWNhEh4ucHJvZ2xvZy52MS5Nb3ZlUmVwbGljYVJlcXVlc3QaHy5wcm9nbG9nLnYxLk1vdmVSZXBsaWNhUmVzcG9uc2USSAoJUmViYWxhbmNlEhwucHJvZ2xvZy52MS5SZWJhbGFuY2VSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5SZWJhbGFuY2VSZXNwb25zZRJgChFSYWlzZUZlYXR1cmVMZXZlbBIkLnByb2dsb2cudjEuUmFpc2VGZWF0dXJlTGV2ZWxSZXF1ZXN0GiUucHJvZ2xvZy52MS5SYWlzZUZlYXR1cmVMZXZlbFJlc3BvbnNlQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Server describes a member of the cluster.
@@ -521,6 +521,14 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
    * @generated from field: proglog.v1.FailureTolerance failure_tolerance = 16;
    */
   failureTolerance?: FailureTolerance | undefined;
+
+  /**
+   * Key indexes that are being built, without those of topics that the caller may not see. Each
+   * server that responds contributes its 20 largest.
+   *
+   * @generated from field: repeated proglog.v1.KeyIndexBuild key_index_builds = 20;
+   */
+  keyIndexBuilds: KeyIndexBuild[];
 };
 
 /**
@@ -529,6 +537,42 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_cluster_service, 8);
+
+/**
+ * KeyIndexBuild describes a replica that has not yet indexed the keys of all its records. Other
+ * replicas serve its reads by key meanwhile, if they can.
+ *
+ * @generated from message proglog.v1.KeyIndexBuild
+ */
+export type KeyIndexBuild = Message<"proglog.v1.KeyIndexBuild"> & {
+  /**
+   * Name of the topic, or of the partition, such as `events~3`.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * ID of the server that holds the replica.
+   *
+   * @generated from field: string server_id = 2;
+   */
+  serverId: string;
+
+  /**
+   * Number of records that remain to be indexed, including those that compaction has removed.
+   *
+   * @generated from field: uint64 remaining_records = 3;
+   */
+  remainingRecords: bigint;
+};
+
+/**
+ * Describes the message proglog.v1.KeyIndexBuild.
+ * Use `create(KeyIndexBuildSchema)` to create a new message.
+ */
+export const KeyIndexBuildSchema: GenMessage<KeyIndexBuild> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_cluster_service, 9);
 
 /**
  * FailureTolerance says how many more failures leave every partition and the cluster metadata
@@ -566,7 +610,7 @@ export type FailureTolerance = Message<"proglog.v1.FailureTolerance"> & {
  * Use `create(FailureToleranceSchema)` to create a new message.
  */
 export const FailureToleranceSchema: GenMessage<FailureTolerance> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 9);
+  messageDesc(file_proglog_v1_cluster_service, 10);
 
 /**
  * ArchiveSummary summarizes the ArchiveVerification of all partitions. A topic that is not
@@ -612,7 +656,7 @@ export type ArchiveSummary = Message<"proglog.v1.ArchiveSummary"> & {
  * Use `create(ArchiveSummarySchema)` to create a new message.
  */
 export const ArchiveSummarySchema: GenMessage<ArchiveSummary> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 10);
+  messageDesc(file_proglog_v1_cluster_service, 11);
 
 /**
  * ArchiveCut describes the latest usable consistent cut of the continuous archive. It can be
@@ -671,7 +715,7 @@ export type ArchiveCut = Message<"proglog.v1.ArchiveCut"> & {
  * Use `create(ArchiveCutSchema)` to create a new message.
  */
 export const ArchiveCutSchema: GenMessage<ArchiveCut> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 11);
+  messageDesc(file_proglog_v1_cluster_service, 12);
 
 /**
  * Request message for ClusterService.ListServers.
@@ -709,7 +753,7 @@ export type ListServersRequest = Message<"proglog.v1.ListServersRequest"> & {
  * Use `create(ListServersRequestSchema)` to create a new message.
  */
 export const ListServersRequestSchema: GenMessage<ListServersRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 12);
+  messageDesc(file_proglog_v1_cluster_service, 13);
 
 /**
  * Response message for ClusterService.ListServers.
@@ -737,7 +781,7 @@ export type ListServersResponse = Message<"proglog.v1.ListServersResponse"> & {
  * Use `create(ListServersResponseSchema)` to create a new message.
  */
 export const ListServersResponseSchema: GenMessage<ListServersResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 13);
+  messageDesc(file_proglog_v1_cluster_service, 14);
 
 /**
  * Request message for ClusterService.ListReplicas.
@@ -781,7 +825,7 @@ export type ListReplicasRequest = Message<"proglog.v1.ListReplicasRequest"> & {
  * Use `create(ListReplicasRequestSchema)` to create a new message.
  */
 export const ListReplicasRequestSchema: GenMessage<ListReplicasRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 14);
+  messageDesc(file_proglog_v1_cluster_service, 15);
 
 /**
  * Response message for ClusterService.ListReplicas.
@@ -809,7 +853,7 @@ export type ListReplicasResponse = Message<"proglog.v1.ListReplicasResponse"> & 
  * Use `create(ListReplicasResponseSchema)` to create a new message.
  */
 export const ListReplicasResponseSchema: GenMessage<ListReplicasResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 15);
+  messageDesc(file_proglog_v1_cluster_service, 16);
 
 /**
  * Request message for ClusterService.GetLoadHistory.
@@ -831,7 +875,7 @@ export type GetLoadHistoryRequest = Message<"proglog.v1.GetLoadHistoryRequest"> 
  * Use `create(GetLoadHistoryRequestSchema)` to create a new message.
  */
 export const GetLoadHistoryRequestSchema: GenMessage<GetLoadHistoryRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 16);
+  messageDesc(file_proglog_v1_cluster_service, 17);
 
 /**
  * LoadSample describes the client load during one interval.
@@ -854,7 +898,7 @@ export type LoadSample = Message<"proglog.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 17);
+  messageDesc(file_proglog_v1_cluster_service, 18);
 
 /**
  * Response message for ClusterService.GetLoadHistory.
@@ -882,7 +926,7 @@ export type GetLoadHistoryResponse = Message<"proglog.v1.GetLoadHistoryResponse"
  * Use `create(GetLoadHistoryResponseSchema)` to create a new message.
  */
 export const GetLoadHistoryResponseSchema: GenMessage<GetLoadHistoryResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 18);
+  messageDesc(file_proglog_v1_cluster_service, 19);
 
 /**
  * Request message for ClusterService.AddServer.
@@ -903,7 +947,7 @@ export type AddServerRequest = Message<"proglog.v1.AddServerRequest"> & {
  * Use `create(AddServerRequestSchema)` to create a new message.
  */
 export const AddServerRequestSchema: GenMessage<AddServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 19);
+  messageDesc(file_proglog_v1_cluster_service, 20);
 
 /**
  * Response message for ClusterService.AddServer.
@@ -924,7 +968,7 @@ export type AddServerResponse = Message<"proglog.v1.AddServerResponse"> & {
  * Use `create(AddServerResponseSchema)` to create a new message.
  */
 export const AddServerResponseSchema: GenMessage<AddServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 20);
+  messageDesc(file_proglog_v1_cluster_service, 21);
 
 /**
  * Request message for ClusterService.UpdateServer.
@@ -953,7 +997,7 @@ export type UpdateServerRequest = Message<"proglog.v1.UpdateServerRequest"> & {
  * Use `create(UpdateServerRequestSchema)` to create a new message.
  */
 export const UpdateServerRequestSchema: GenMessage<UpdateServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 21);
+  messageDesc(file_proglog_v1_cluster_service, 22);
 
 /**
  * Response message for ClusterService.UpdateServer.
@@ -974,7 +1018,7 @@ export type UpdateServerResponse = Message<"proglog.v1.UpdateServerResponse"> & 
  * Use `create(UpdateServerResponseSchema)` to create a new message.
  */
 export const UpdateServerResponseSchema: GenMessage<UpdateServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 22);
+  messageDesc(file_proglog_v1_cluster_service, 23);
 
 /**
  * Request message for ClusterService.RemoveServer.
@@ -1004,7 +1048,7 @@ export type RemoveServerRequest = Message<"proglog.v1.RemoveServerRequest"> & {
  * Use `create(RemoveServerRequestSchema)` to create a new message.
  */
 export const RemoveServerRequestSchema: GenMessage<RemoveServerRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 23);
+  messageDesc(file_proglog_v1_cluster_service, 24);
 
 /**
  * Response message for ClusterService.RemoveServer.
@@ -1019,7 +1063,7 @@ export type RemoveServerResponse = Message<"proglog.v1.RemoveServerResponse"> & 
  * Use `create(RemoveServerResponseSchema)` to create a new message.
  */
 export const RemoveServerResponseSchema: GenMessage<RemoveServerResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 24);
+  messageDesc(file_proglog_v1_cluster_service, 25);
 
 /**
  * Request message for ClusterService.TransferLeadership.
@@ -1048,7 +1092,7 @@ export type TransferLeadershipRequest = Message<"proglog.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 25);
+  messageDesc(file_proglog_v1_cluster_service, 26);
 
 /**
  * Response message for ClusterService.TransferLeadership.
@@ -1069,7 +1113,7 @@ export type TransferLeadershipResponse = Message<"proglog.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 26);
+  messageDesc(file_proglog_v1_cluster_service, 27);
 
 /**
  * Request message for ClusterService.MoveReplica.
@@ -1104,7 +1148,7 @@ export type MoveReplicaRequest = Message<"proglog.v1.MoveReplicaRequest"> & {
  * Use `create(MoveReplicaRequestSchema)` to create a new message.
  */
 export const MoveReplicaRequestSchema: GenMessage<MoveReplicaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 27);
+  messageDesc(file_proglog_v1_cluster_service, 28);
 
 /**
  * Response message for ClusterService.MoveReplica.
@@ -1119,7 +1163,7 @@ export type MoveReplicaResponse = Message<"proglog.v1.MoveReplicaResponse"> & {
  * Use `create(MoveReplicaResponseSchema)` to create a new message.
  */
 export const MoveReplicaResponseSchema: GenMessage<MoveReplicaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 28);
+  messageDesc(file_proglog_v1_cluster_service, 29);
 
 /**
  * Request message for ClusterService.Rebalance.
@@ -1140,7 +1184,7 @@ export type RebalanceRequest = Message<"proglog.v1.RebalanceRequest"> & {
  * Use `create(RebalanceRequestSchema)` to create a new message.
  */
 export const RebalanceRequestSchema: GenMessage<RebalanceRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 29);
+  messageDesc(file_proglog_v1_cluster_service, 30);
 
 /**
  * Response message for ClusterService.Rebalance.
@@ -1168,7 +1212,7 @@ export type RebalanceResponse = Message<"proglog.v1.RebalanceResponse"> & {
  * Use `create(RebalanceResponseSchema)` to create a new message.
  */
 export const RebalanceResponseSchema: GenMessage<RebalanceResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 30);
+  messageDesc(file_proglog_v1_cluster_service, 31);
 
 /**
  * Request message for ClusterService.RaiseFeatureLevel.
@@ -1190,7 +1234,7 @@ export type RaiseFeatureLevelRequest = Message<"proglog.v1.RaiseFeatureLevelRequ
  * Use `create(RaiseFeatureLevelRequestSchema)` to create a new message.
  */
 export const RaiseFeatureLevelRequestSchema: GenMessage<RaiseFeatureLevelRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 31);
+  messageDesc(file_proglog_v1_cluster_service, 32);
 
 /**
  * Response message for ClusterService.RaiseFeatureLevel.
@@ -1211,7 +1255,7 @@ export type RaiseFeatureLevelResponse = Message<"proglog.v1.RaiseFeatureLevelRes
  * Use `create(RaiseFeatureLevelResponseSchema)` to create a new message.
  */
 export const RaiseFeatureLevelResponseSchema: GenMessage<RaiseFeatureLevelResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_cluster_service, 32);
+  messageDesc(file_proglog_v1_cluster_service, 33);
 
 /**
  * ServerState is the desired state of a server.
