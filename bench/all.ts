@@ -11,7 +11,7 @@ const RUNS: readonly (readonly string[])[] = [
   ["node", "bench/journal.ts"],
   ["node", "bench/data-size.ts"],
   ["node", "bench/compaction.ts", "--keys", "1000000"],
-  ["bun", "bench/keys.ts", "--rounds", "5", "--segments", "400"],
+  ["bun", "bench/keys/in-process.ts", "--rounds", "5", "--segments", "400"],
   ["node", "bench/rpc/idle.ts", "--rounds", "3"],
   ["node", "bench/rpc/many-topics.ts", "--rounds", "1", "--seconds", "1", "--created", "2000"],
   ["node", "bench/partitions/run.ts", "--partitions", "1000", "--rounds", "1"],

@@ -2,15 +2,15 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
+
+	"proglog/bench/internal/wire"
 )
 
 const (
@@ -40,7 +40,7 @@ func dialGRPC(o options) (grpcConnections, error) {
 			grpc.WithInitialWindowSize(windowBytes), grpc.WithInitialConnWindowSize(windowBytes),
 			grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 5 * time.Second}),
 			grpc.WithDefaultCallOptions(
-				grpc.ForceCodecV2(messageCodec{}), grpc.MaxCallRecvMsgSize(messageBytesMax)))
+				grpc.ForceCodecV2(wire.Codec{}), grpc.MaxCallRecvMsgSize(messageBytesMax)))
 		if err != nil {
 			return nil, err
 		}
@@ -78,27 +78,3 @@ func (c grpcConnections) close() {
 func always() bool { return true }
 
 func ignore([]byte) error { return nil }
-
-// messageCodec sends a []byte unchanged, and passes a received message to a function. The function
-// must not keep the message, because its buffer returns to a pool.
-type messageCodec struct{}
-
-func (messageCodec) Name() string { return "proto" }
-
-func (messageCodec) Marshal(message any) (mem.BufferSlice, error) {
-	bytes, ok := message.([]byte)
-	if !ok {
-		return nil, fmt.Errorf("cannot send a %T: expected []byte", message)
-	}
-	return mem.BufferSlice{mem.SliceBuffer(bytes)}, nil
-}
-
-func (messageCodec) Unmarshal(data mem.BufferSlice, into any) error {
-	take, ok := into.(func(message []byte) error)
-	if !ok {
-		return fmt.Errorf("cannot receive into a %T: expected a function", into)
-	}
-	message := data.MaterializeToBuffer(mem.DefaultBufferPool())
-	defer message.Free()
-	return take(message.ReadOnlyData())
-}

@@ -19,6 +19,9 @@ const (
 	fieldBatches         = 1 // ProduceStreamRequest
 	fieldAcknowledgement = 1 // ProduceStreamResponse
 	fieldRecord          = 3 // ConsumedRecord
+	fieldKeys            = 2 // GetLatestRequest
+	fieldResults         = 1 // GetLatestResponse
+	fieldLatest          = 1 // LatestRecord
 )
 
 // FieldConsumed is a record of a ConsumeStreamResponse.
@@ -50,10 +53,28 @@ func ProduceRequest(topic string, values [][]byte) []byte {
 func KeyedProduceRequest(topic string, keys []string, value []byte) []byte {
 	request := AppendBytes(nil, fieldTopic, []byte(topic))
 	for _, key := range keys {
-		record := AppendBytes(AppendBytes(nil, fieldKey, []byte(key)), fieldValue, value)
-		request = AppendBytes(request, fieldRecords, record)
+		request = AppendRecord(request, []byte(key), value)
 	}
 	return request
+}
+
+// AppendRecord adds a record with a key to a ProduceRequest.
+func AppendRecord(request, key, value []byte) []byte {
+	size := protowire.SizeTag(fieldKey) + protowire.SizeBytes(len(key)) +
+		protowire.SizeTag(fieldValue) + protowire.SizeBytes(len(value))
+	request = protowire.AppendTag(request, fieldRecords, protowire.BytesType)
+	request = protowire.AppendVarint(request, uint64(size))
+	return AppendBytes(AppendBytes(request, fieldKey, key), fieldValue, value)
+}
+
+// LatestRequest asks GetLatest for the last record of a key.
+func LatestRequest(topic string, key []byte) []byte {
+	return AppendBytes(AppendBytes(nil, fieldTopic, []byte(topic)), fieldKeys, key)
+}
+
+// EachLatestValue calls visit with the value of every record of a GetLatestResponse.
+func EachLatestValue(message []byte, visit func(value []byte)) error {
+	return EachAt(message, visit, fieldResults, fieldLatest, fieldRecord, fieldValue)
 }
 
 // EachRecord calls visit with every encoded record of a ProduceRequest.

@@ -1,8 +1,8 @@
 /**
  * What reading by key costs, and what appends pay for it. Without the network.
  *
- *   node bench/keys.ts > keys.jsonl; node bench/table.ts < keys.jsonl
- *   bun bench/keys.ts [--only appends|memory|reads] [--rounds 60] [--keys 1000000] [--segments 1600]
+ *   node bench/keys/in-process.ts > keys.jsonl; node bench/table.ts < keys.jsonl
+ *   bun bench/keys/in-process.ts [--only appends|memory|reads] [--rounds 60] [--keys 1000000] [--segments 1600]
  *
  * - appends: batches of 100 records of 100 B with 1,000,000 keys, 8 in flight, `--sync none`; processor time of the
  *   whole process. The topic is not read by key, or read by key ten times a second, or has tails of keys that no record
@@ -16,18 +16,18 @@ import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate as nextTurn, setTimeout as pause } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { type RecordSpans, spansOf } from "../src/base/bytes.ts";
-import { SILENT_LOGGER } from "../src/base/environment.ts";
-import { Node } from "../src/cluster/node.ts";
-import { DEFAULT_NODE_SETTINGS } from "../src/cluster/node-options.ts";
-import { diskFileSystem } from "../src/platform/disk-file-system.ts";
-import { processIdentity } from "../src/platform/process.ts";
-import { SystemClock, SystemRandom } from "../src/platform/runtime.ts";
-import { openRaftCore } from "../src/server/raft-core.ts";
-import type { Partition, ReadLimits } from "../src/topics/topics.ts";
-import { KeyedTopic } from "../test/topics/keys/keyed-topic.ts";
-import { median, ratioOf } from "./rpc/rounds.ts";
-import { printBanner } from "./support/banner.ts";
+import { type RecordSpans, spansOf } from "../../src/base/bytes.ts";
+import { SILENT_LOGGER } from "../../src/base/environment.ts";
+import { Node } from "../../src/cluster/node.ts";
+import { DEFAULT_NODE_SETTINGS } from "../../src/cluster/node-options.ts";
+import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
+import { processIdentity } from "../../src/platform/process.ts";
+import { SystemClock, SystemRandom } from "../../src/platform/runtime.ts";
+import { openRaftCore } from "../../src/server/raft-core.ts";
+import type { Partition, ReadLimits } from "../../src/topics/topics.ts";
+import { KeyedTopic } from "../../test/topics/keys/keyed-topic.ts";
+import { median, ratioOf } from "../rpc/rounds.ts";
+import { printBanner } from "../support/banner.ts";
 
 const { values } = parseArgs({
   options: {

@@ -1,0 +1,135 @@
+/** Measures look-ups by key beside JetStream, and what the index costs a cluster. */
+import { loadavg } from "node:os";
+import { resolve } from "node:path";
+import { parseArgs } from "node:util";
+import { buildGenerator } from "../compare/generator.ts";
+import { runTool } from "../compare/install.ts";
+import { writeFiles } from "../compare/publish.ts";
+import { encodeResults, formatNumber, type Measurement } from "../compare/results.ts";
+import { checkMachine, select, settingsOf } from "../compare/setup.ts";
+import { NATS, proglogSystem, type System } from "../compare/systems.ts";
+import { methodOf } from "../compare/tables.ts";
+import { withBench } from "../rpc/bench-folder.ts";
+import { RESULTS_PATH, TIMED_FIGURES, tablesOf } from "./report.ts";
+import { GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
+
+const USAGE = `Usage: npm run bench:keys -- [OPTIONS]
+
+Measures look-ups by key, in about 15 minutes. It needs Linux, Go, and 12 GB of memory for the page cache.
+
+  --parts LIST          look-ups,cluster
+  --systems LIST        proglog,nats
+  --millions LIST       the numbers of keys for look-ups (default 1,10,100)
+  --peer-millions N     JetStream gets at most this many, since it keeps them in memory (default 10)
+  --cluster-millions N  the keys on three servers (default 10)
+  --rounds N            the turns of each server (default 5)
+  --seconds N           the time of a turn (default 4)
+  --quick               one short round with a twentieth of the keys, to test the benchmark
+  --costs-only          omit rates and times, which other work on the machine distorts
+  --publish             replace ${RESULTS_PATH}
+  --executable FILE     measure this executable instead of building one
+  --peers-dir DIR       where NATS is installed (default dist/peers)
+`;
+
+function parseOptions() {
+  return parseArgs({
+    options: {
+      parts: { type: "string", default: "look-ups,cluster" },
+      systems: { type: "string", default: "proglog,nats" },
+      millions: { type: "string", default: "1,10,100" },
+      "peer-millions": { type: "string", default: "10" },
+      "cluster-millions": { type: "string", default: "10" },
+      rounds: { type: "string" },
+      seconds: { type: "string" },
+      quick: { type: "boolean", default: false },
+      "costs-only": { type: "boolean", default: false },
+      publish: { type: "boolean", default: false },
+      executable: { type: "string" },
+      "peers-dir": { type: "string", default: "dist/peers" },
+      help: { type: "boolean", short: "h", default: false },
+    },
+  }).values;
+}
+
+function allSystems(executable: string): System[] {
+  const proglog = proglogSystem("proglog", executable);
+  return [
+    {
+      ...proglog,
+      configuration: "`--memory-limit 256MiB`, `GetLatest` with one key",
+      configure: (setup, program) => [
+        ...proglog.configure(setup, program),
+        "--memory-limit=256MiB",
+      ],
+    },
+    { ...NATS, configuration: "File storage, a subject for each key, direct gets" },
+  ];
+}
+
+function withoutTimes({ figures, ...names }: Measurement): Measurement {
+  const kept = Object.entries(figures).filter(([name]) => !TIMED_FIGURES.includes(name));
+  return { ...names, figures: Object.fromEntries(kept) };
+}
+
+async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
+  const { rounds, seconds, scale } = settingsOf(options, { rounds: 5, seconds: 4 });
+  const countOf = (millions: string) => {
+    const count = Math.round(Number(millions) * 1e6 * scale);
+    if (!(count >= 1)) throw new Error(`"${millions}" is not a positive number of millions`);
+    return count;
+  };
+  const keyCounts = options.millions.split(",").map(countOf);
+  const peerCountMax = countOf(options["peer-millions"]);
+  const clusterCount = countOf(options["cluster-millions"]);
+  const parts = select(
+    "part",
+    options.parts,
+    new Map(["look-ups", "cluster"].map((id) => [id, id])),
+  );
+  const known = allSystems(resolve(options.executable ?? "dist/proglog"));
+  const selected = select("system", options.systems, new Map(known.map((one) => [one.name, one])));
+  const machine = checkMachine();
+  if (options.executable === undefined) runTool([process.execPath, "scripts/build/executable.ts"]);
+  buildGenerator(GENERATOR);
+  const peersDir = resolve(options["peers-dir"]);
+  const systems = selected.map((system) => ({ ...system, program: system.install(peersDir) }));
+  const cases = systems
+    .flatMap((system) => keyCounts.map((keyCount) => ({ system, keyCount })))
+    .filter(({ system, keyCount }) => system.name === "proglog" || keyCount <= peerCountMax);
+  const proglog = parts.includes("cluster") && systems.find(({ name }) => name === "proglog");
+
+  await withBench("keys", async (bench) => {
+    const plan = { bench, rounds, seconds };
+    const all = [
+      ...(parts.includes("look-ups") ? await measureLookUps(plan, cases) : []),
+      ...(proglog ? await measureCluster(plan, proglog, clusterCount) : []),
+    ];
+    const run = {
+      date: new Date().toISOString().slice(0, 10),
+      machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
+      rounds,
+      seconds,
+      notes: [
+        ...(proglog ? [`The three servers begin with ${formatNumber(clusterCount)} keys`] : []),
+        ...(options["costs-only"]
+          ? ["Other work ran on the machine, so rates and times are omitted"]
+          : []),
+      ],
+      systems: systems.map(({ name, title, configuration, program: { version } }) => {
+        return { name, title, configuration, version };
+      }),
+    };
+    const results = { run, measurements: options["costs-only"] ? all.map(withoutTimes) : all };
+    process.stdout.write(`${tablesOf(results)}\n\n${methodOf(results)}\n`);
+    if (options.publish) writeFiles(new Map([[RESULTS_PATH, encodeResults(results)]]));
+  });
+}
+
+try {
+  const options = parseOptions();
+  if (options.help) process.stdout.write(USAGE);
+  else await main(options);
+} catch (error) {
+  process.stderr.write(`${(error as Error).message}\n`);
+  process.exitCode = 1;
+}

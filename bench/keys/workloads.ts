@@ -1,0 +1,198 @@
+/** The two parts of `npm run bench:keys`. */
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { Deployment } from "../compare/deployment.ts";
+import { duration, type Flags, runGenerator } from "../compare/generator.ts";
+import { runTool } from "../compare/install.ts";
+import { type Measurement, measurementOf, type Sample } from "../compare/results.ts";
+import { fetchJson, type InstalledSystem } from "../compare/systems.ts";
+import type { Bench } from "../rpc/bench-folder.ts";
+import { cpuSecondsOf, memoryBytesOf } from "../rpc/servers.ts";
+
+export const GENERATOR = "keys/generator";
+
+export interface Plan {
+  readonly bench: Bench;
+  readonly rounds: number;
+  readonly seconds: number;
+}
+
+/** The records of one run of the generator, which is limited in time. */
+const FILL_RECORDS = 2_000_000;
+
+/** The records of a turn of appends, for each of its seconds. A default turn includes two merges. */
+const APPENDS_PER_SECOND = 2 ** 19;
+
+/** A turn that warms up the compilers lasts so many times as long as a measured one. */
+const WARM_UP = 3;
+
+const IDLE_CPU_PART = 0.1;
+
+/** The bytes that read calls have returned, from the page cache or from the disk. */
+function readBytesOf(pid: number): number {
+  return Number(/^rchar: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, "utf8"))?.[1]);
+}
+
+const sumOf = ({ pids }: Deployment, of: (pid: number) => number) =>
+  pids.reduce((sum, pid) => sum + of(pid), 0);
+
+/** Waits for the end of merges and other background work, for at most five minutes. */
+async function whenIdle(deployment: Deployment): Promise<void> {
+  for (let idleCount = 0, left = 300; idleCount < 2 && left > 0; left -= 1) {
+    const before = sumOf(deployment, cpuSecondsOf);
+    await sleep(1_000);
+    const isIdle =
+      sumOf(deployment, cpuSecondsOf) - before < IDLE_CPU_PART * deployment.pids.length;
+    idleCount = isIdle ? idleCount + 1 : 0;
+  }
+}
+
+function generate(deployment: Deployment, flags: Flags): Promise<Sample> {
+  const system = deployment.system.client ?? deployment.system.name;
+  return deployment.run(GENERATOR, { system, ...flags });
+}
+
+/** The topic is read by key after its first record, so its index is built without a scan. */
+async function fill(deployment: Deployment, keyCount: number, addr: string): Promise<void> {
+  await generate(deployment, { addr, mode: "append", records: 1 });
+  await generate(deployment, { addr, mode: "present", dur: "100ms", inflight: 1 });
+  // JetStream drops what exceeds its queue.
+  const batch = deployment.system.name === "nats" ? 2_000 : 10_000;
+  for (let first = 1; first < keyCount; first += FILL_RECORDS) {
+    const records = Math.min(FILL_RECORDS, keyCount - first);
+    await generate(deployment, { addr, mode: "append", first, records, batch, inflight: 2 });
+  }
+  await whenIdle(deployment);
+}
+
+class Samples {
+  readonly #byName = new Map<string, { workload: string; system: string; all: Sample[] }>();
+
+  add(workload: string, system: string, sample: Sample): void {
+    const name = `${workload} ${system}`;
+    const { all = [] } = this.#byName.get(name) ?? {};
+    this.#byName.set(name, { workload, system, all: [...all, sample] });
+    process.stderr.write(`${name}: ${JSON.stringify(sample)}\n`);
+  }
+
+  get measurements(): Measurement[] {
+    return [...this.#byName.values()].map((one) =>
+      measurementOf(one.workload, one.system, one.all),
+    );
+  }
+}
+
+/** Each system and number of keys has a server of its own. They take turns. */
+export async function measureLookUps(
+  { bench, rounds, seconds }: Plan,
+  cases: readonly { readonly system: InstalledSystem; readonly keyCount: number }[],
+): Promise<Measurement[]> {
+  const filled: { deployment: Deployment; keyCount: number }[] = [];
+  for (const { system, keyCount } of cases) {
+    process.stderr.write(`Loading ${keyCount} keys into ${system.title}\n`);
+    const probe = (address: string) => whenServing(system, address);
+    const options = { serverCount: 1, isSynced: false, probe };
+    const deployment = await Deployment.start(bench, system, options);
+    await fill(deployment, keyCount, deployment.clientAddress(0));
+    filled.push({ deployment, keyCount });
+  }
+  const samples = new Samples();
+  for (let round = 0; round <= rounds; round += 1) {
+    for (const mode of ["present", "absent"]) {
+      for (const { deployment, keyCount } of filled) {
+        const dur = duration(round === 0 ? WARM_UP * seconds : seconds);
+        const before = sumOf(deployment, readBytesOf);
+        const turn = await generate(deployment, { mode, records: keyCount, dur });
+        const { count = Number.NaN, ...figures } = turn;
+        const readKib = (sumOf(deployment, readBytesOf) - before) / count / 1_024;
+        const memoryMb = sumOf(deployment, (pid) => memoryBytesOf(pid, "RssAnon")) / 1e6;
+        const sample = { ...figures, readKib, memoryMb };
+        if (round > 0) samples.add(`${mode}-${keyCount}`, deployment.system.name, sample);
+      }
+    }
+  }
+  for (const { deployment } of filled) await deployment.discard();
+  return samples.measurements;
+}
+
+const call = <Result>(address: string, method: string, request: object) =>
+  fetchJson<Result>(`http://${address}/proglog.v1.${method}`, request);
+
+/** Reads no key, and needs a leader. */
+async function whenServing({ name }: InstalledSystem, addr: string): Promise<void> {
+  if (name === "nats") {
+    const flags = { system: name, addr, mode: "absent", dur: "100ms" };
+    await runGenerator(flags, AbortSignal.timeout(10_000), GENERATOR);
+  } else await call(addr, "LogService/Consume", { topic: "default", lastRecords: "1" });
+}
+
+/** Compares appends to a topic that is read by key with those to another one, and then kills the leader of the first. */
+export async function measureCluster(
+  { bench, rounds, seconds }: Plan,
+  system: InstalledSystem,
+  keyCount: number,
+): Promise<Measurement[]> {
+  process.stderr.write(`Loading ${keyCount} keys into three servers\n`);
+  const probe = (address: string) => whenServing(system, address);
+  const deployment = await Deployment.start(bench, system, {
+    serverCount: 3,
+    isSynced: true,
+    probe,
+  });
+  const addr = deployment.clientAddress(await deployment.leader());
+  const command = (...words: string[]) =>
+    runTool([...system.program.command, ...words, "--server", addr]);
+  command("topic", "create", "plain");
+  await fill(deployment, keyCount, addr);
+  // The balancer leaves these leaderships alone.
+  for (const topic of ["default", "plain"]) command("cluster", "transfer", topic, addr);
+
+  const samples = new Samples();
+  const records = Math.ceil(APPENDS_PER_SECOND * seconds);
+  for (let round = 0; round <= rounds; round += 1) {
+    for (const [workload, topic] of [
+      ["append-plain", "plain"],
+      ["append-keyed", "default"],
+    ] as const) {
+      const before = sumOf(deployment, cpuSecondsOf);
+      const batches = { first: keyCount + round * records, records, size: 100, inflight: 4 };
+      const { perSecond = 0 } = await generate(deployment, {
+        addr,
+        topic,
+        mode: "append",
+        ...batches,
+      });
+      await whenIdle(deployment);
+      const serverUs = (1e6 * (sumOf(deployment, cpuSecondsOf) - before)) / records;
+      if (round > 0) samples.add(workload, system.name, { perSecond, serverUs });
+    }
+  }
+  for (let round = 0; round < rounds; round += 1) await failOver(deployment, keyCount, samples);
+  await deployment.discard();
+  return samples.measurements;
+}
+
+/** The times exclude the election. */
+async function failOver(deployment: Deployment, keyCount: number, samples: Samples): Promise<void> {
+  const killed = deployment.servers[await deployment.leader()];
+  await killed?.kill();
+  let leader = await deployment.leader();
+  await whenServing(deployment.system, deployment.clientAddress(leader));
+  leader = await deployment.leader();
+  const pid = deployment.pids[leader] ?? -1;
+  for (const workload of ["after-failover", "after-first"]) {
+    const key = `${Math.floor(Math.random() * keyCount)}`.padStart(10, "0");
+    const request = { topic: "default", keys: [Buffer.from(key).toString("base64")] };
+    const [bytesBefore, startMs] = [readBytesOf(pid), performance.now()];
+    const { results } = await call<{ results: { record?: object }[] }>(
+      deployment.clientAddress(leader),
+      "LogService/GetLatest",
+      request,
+    );
+    const [ms, readKib] = [performance.now() - startMs, (readBytesOf(pid) - bytesBefore) / 1_024];
+    if (results[0]?.record === undefined) throw new Error(`The key ${key} was not found`);
+    samples.add(workload, deployment.system.name, { ms, readKib });
+  }
+  killed?.launch();
+  await whenIdle(deployment);
+}
