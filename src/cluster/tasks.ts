@@ -25,7 +25,7 @@ const CONTROL: Options = { everyMs: 500, firstMs: SOON_MS, followsChanges: true 
 const SAMPLING: Options = { ...CONTROL, bugScope: "attempt" };
 /** A request to a silent file server may never end, so the archiver limits its own wait at a stop. */
 const ARCHIVE: Options = { everyMs: 1_000, bugScope: "attempt", isDetached: true };
-const INDEXING: Options = { everyMs: 500, firstMs: SOON_MS };
+const INDEXING: Options = { everyMs: 1_000, firstMs: SOON_MS };
 export const SCRUBBING: Options = { everyMs: 7 * 24 * 3_600_000, firstMs: 600_000 };
 
 export interface NodeTasks {

@@ -81,7 +81,7 @@ interface ReplicaOptions extends StoredPartition {
   /** Values of the settings that the topic does not have itself. */
   readonly defaults: EffectiveSettings;
   readonly keyFiles: KeyFiles;
-  /** Called at the first `KeyIndex.noteRead`. */
+  /** Called at the first search of the key index. */
   readonly onFirstKeyRead?: () => void;
   /** Replaces {@link SPLIT_BYTES_MIN}. */
   readonly splitBytesMin?: number | undefined;

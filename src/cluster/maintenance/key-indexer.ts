@@ -134,17 +134,16 @@ export function hasKeyIndex(
     .then((hasIndex) => hasIndex === true);
 }
 
-export function keyIndexHandlers({
-  replicas,
-}: LocalNode): Pick<ReplicaHandlers, "readByKey" | "hasKeyIndex"> {
+export function keyIndexHandlers(
+  node: LocalNode,
+): Pick<ReplicaHandlers, "readByKey" | "hasKeyIndex"> {
   return {
+    // The leader may have the flag already, if the caller has lost it with its checkpoint.
     readByKey: (partitionId) => {
-      replicas.get(partitionId)?.machine.keys.noteRead();
+      const { raft, handle } = node.replicas.get(partitionId) ?? {};
+      if (raft?.isLeaderReady) void handle?.indexKeys().catch(node.errors.tolerate(partitionId));
       return {};
     },
-    hasKeyIndex: (partitionId) => {
-      const machine = replicas.get(partitionId)?.machine;
-      return machine?.state.isReadByKey === true && !machine.keys.isBehind;
-    },
+    hasKeyIndex: (partitionId) => node.replicas.get(partitionId)?.machine.keys.isBehind === false,
   };
 }

@@ -91,7 +91,7 @@ export class KeyIndex implements Evictable {
   readonly #unindexed = new UnindexedOffsets();
   /** Offset of the first record that was passed to the last {@link appended}. */
   appendedFrom = 0;
-  /** Whether a read by key has become known since the replica was opened. */
+  /** Whether this replica has been searched since it was opened. */
   #wasRead = false;
 
   constructor(options: KeyIndexOptions) {
@@ -104,13 +104,6 @@ export class KeyIndex implements Evictable {
   /** Whether the index is to be kept current. */
   get isWanted(): boolean {
     return this.#wasRead || this.#state.isReadByKey;
-  }
-
-  /** This replica or another one has been read by key. */
-  noteRead(): void {
-    if (this.#wasRead) return;
-    this.#wasRead = true;
-    this.#options.onFirstRead?.();
   }
 
   /**
@@ -261,7 +254,10 @@ export class KeyIndex implements Evictable {
   }
 
   async #find(wanted: KeyHash, query: KeyQuery): Promise<KeyMatches> {
-    this.noteRead();
+    if (!this.#wasRead) {
+      this.#wasRead = true;
+      this.#options.onFirstRead?.();
+    }
     await this.#files.load();
     const offsets: number[] = [];
     const { newestFirst, from, before, max } = query;

@@ -377,6 +377,7 @@ test("how a server is comes whole, with all that it says", async (t) => {
     stoppedGroups: [{ topic: "orders", group: "billing" }],
     failedGroups: [{ topic: "orders", group: "mails" }],
     overdueMaintenance: ['has made no progress with the compaction of "orders" for 16 minutes'],
+    keyIndexBuilds: [{ topic: "orders~1", remainingRecords: 2 ** 33 }],
     quarantined: { topicIds: [7], count: 1 },
     diverged: ["has records that the other servers have lost"],
     disagreements: [{ topic: "orders", nodeIds: ["three"], hasMajority: true }],
