@@ -15,7 +15,7 @@ import { GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
 
 const USAGE = `Usage: npm run bench:keys -- [OPTIONS]
 
-Measures look-ups by key, in about 15 minutes. It needs Linux, Go, and 12 GB of memory for the page cache.
+Measures look-ups by key, in 20 to 40 minutes. It needs Linux, Go, and 12 GB of memory for the page cache.
 
   --parts LIST          look-ups,cluster
   --systems LIST        proglog,nats

@@ -26,7 +26,9 @@ const APPENDS_PER_SECOND = 2 ** 19;
 /** A turn that warms up the compilers lasts so many times as long as a measured one. */
 const WARM_UP = 3;
 
+/** An idle server uses less in a second. */
 const IDLE_CPU_PART = 0.1;
+const IDLE_READ_BYTES = 1e6;
 
 /** The bytes that read calls have returned, from the page cache or from the disk. */
 function readBytesOf(pid: number): number {
@@ -36,14 +38,14 @@ function readBytesOf(pid: number): number {
 const sumOf = ({ pids }: Deployment, of: (pid: number) => number) =>
   pids.reduce((sum, pid) => sum + of(pid), 0);
 
-/** Waits for the end of merges and other background work, for at most five minutes. */
+/** Waits for the end of merges, and of the check for corruption that begins ten minutes after a start. It gives up after 20 minutes. */
 async function whenIdle(deployment: Deployment): Promise<void> {
-  for (let idleCount = 0, left = 300; idleCount < 2 && left > 0; left -= 1) {
-    const before = sumOf(deployment, cpuSecondsOf);
+  const usedOf = (pid: number) =>
+    cpuSecondsOf(pid) / IDLE_CPU_PART + readBytesOf(pid) / IDLE_READ_BYTES;
+  for (let idleCount = 0, left = 1_200; idleCount < 2 && left > 0; left -= 1) {
+    const before = sumOf(deployment, usedOf);
     await sleep(1_000);
-    const isIdle =
-      sumOf(deployment, cpuSecondsOf) - before < IDLE_CPU_PART * deployment.pids.length;
-    idleCount = isIdle ? idleCount + 1 : 0;
+    idleCount = sumOf(deployment, usedOf) - before < deployment.pids.length ? idleCount + 1 : 0;
   }
 }
 
@@ -101,6 +103,7 @@ export async function measureLookUps(
     for (const mode of ["present", "absent"]) {
       for (const { deployment, keyCount } of filled) {
         const dur = duration(round === 0 ? WARM_UP * seconds : seconds);
+        await whenIdle(deployment);
         const before = sumOf(deployment, readBytesOf);
         const turn = await generate(deployment, { mode, records: keyCount, dur });
         const { count = Number.NaN, ...figures } = turn;

@@ -6,6 +6,7 @@ import { sectionsOf as apiSections, methodOf, versionOf } from "../compare/table
 import { RESULTS_PATH as JOBS_PATH, sectionsOf as jobSections } from "../jobs/report.ts";
 import { RESULTS_DIR, resultsPath } from "../kafka/publish.ts";
 import { overviewOf, steadySections } from "../kafka/tables.ts";
+import { RESULTS_PATH as KEYS_PATH, tablesOf as keyTables } from "../keys/report.ts";
 import { FAULTS } from "../pauses/faults.ts";
 import {
   RESULTS_PATH as PAUSES_PATH,
@@ -31,6 +32,9 @@ const TABLES = [
   { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
 ];
 
+/** Its largest size takes long to load, so it is repeated only when the key index has changed. */
+const KEYS_TABLE = { name: "keys", path: KEYS_PATH, tableOf: keyTables };
+
 const read = (path: string) => decodeResults(readFileSync(path, "utf8"));
 
 /** @returns the content of each generated file, by its path */
@@ -42,7 +46,7 @@ export function generatedFiles(): Map<string, string> {
     pauses: `${pauses}\n\n${machine}`,
     headlines: headlineTableOf(comparisons),
   };
-  for (const { name, path, tableOf } of TABLES) {
+  for (const { name, path, tableOf } of [...TABLES, KEYS_TABLE]) {
     sections[name] = existsSync(path)
       ? `${tableOf(read(path))}\n\n${methodOf(read(path))}`
       : "Not measured.";
