@@ -6,7 +6,7 @@ import { median } from "../rpc/rounds.ts";
 export const RESULTS_PATH = "bench/keys/results.jsonl";
 
 /** Other work on the machine distorts these figures. */
-export const TIMED_FIGURES = ["perSecond", "ms"];
+export const TIMED_FIGURES = ["perSecond", "serverUs", "ms"];
 
 /** The headings of columns, by the names of their figures. */
 type Columns = Readonly<Record<string, string>>;

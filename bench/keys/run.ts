@@ -25,7 +25,7 @@ Measures look-ups by key, in 20 to 40 minutes. It needs Linux, Go, and 12 GB of 
   --rounds N            the turns of each server (default 5)
   --seconds N           the time of a turn (default 4)
   --quick               one short round with a twentieth of the keys, to test the benchmark
-  --costs-only          omit rates and times, which other work on the machine distorts
+  --sizes-only          omit rates and times, which other work on the machine distorts
   --publish             replace ${RESULTS_PATH}
   --executable FILE     measure this executable instead of building one
   --peers-dir DIR       where NATS is installed (default dist/peers)
@@ -42,7 +42,7 @@ function parseOptions() {
       rounds: { type: "string" },
       seconds: { type: "string" },
       quick: { type: "boolean", default: false },
-      "costs-only": { type: "boolean", default: false },
+      "sizes-only": { type: "boolean", default: false },
       publish: { type: "boolean", default: false },
       executable: { type: "string" },
       "peers-dir": { type: "string", default: "dist/peers" },
@@ -111,7 +111,7 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
       seconds,
       notes: [
         ...(proglog ? [`The three servers begin with ${formatNumber(clusterCount)} keys`] : []),
-        ...(options["costs-only"]
+        ...(options["sizes-only"]
           ? ["Other work ran on the machine, so rates and times are omitted"]
           : []),
       ],
@@ -119,7 +119,7 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
         return { name, title, configuration, version };
       }),
     };
-    const results = { run, measurements: options["costs-only"] ? all.map(withoutTimes) : all };
+    const results = { run, measurements: options["sizes-only"] ? all.map(withoutTimes) : all };
     process.stdout.write(`${tablesOf(results)}\n\n${methodOf(results)}\n`);
     if (options.publish) writeFiles(new Map([[RESULTS_PATH, encodeResults(results)]]));
   });
