@@ -64,7 +64,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/streams/writer.ts": 1,
     "src/topics/commands.ts": 1,
     "src/topics/keys/key-files.ts": 6,
-    "src/topics/keys/key-index.ts": 3,
+    "src/topics/keys/key-index.ts": 4,
   },
   "It only cleans up, or looks for the cause of an error that is reported": {
     "src/archive/folder-store.ts": 1,

@@ -5,6 +5,7 @@ import type { Clock, Logger, Span } from "../base/environment.ts";
 import { ProglogError, withOutcome } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
+import type { ReadWaiter } from "../topics/read-waiter.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
 import type { FairTurns } from "./access/fair-turns.ts";
 import { UNDECIDED } from "./access/request-access.ts";
@@ -85,7 +86,7 @@ export interface ServerContext {
 }
 
 /** The part of a request's context that a waiting read needs. */
-export interface ReadingContext extends Abortable {
+export interface ReadingContext extends Abortable, ReadWaiter {
   readonly server: Pick<ServerContext, "clock" | "draining">;
   /** See {@link RequestContext.keepingShare}. */
   keepingShare?<T>(read: () => Promise<T>): Promise<T>;
@@ -417,16 +418,34 @@ export class RequestContext implements Abortable, Deadlined {
   async reserving<T>(read: () => Promise<T>, bytes = STREAM_RESERVE_BYTES): Promise<T> {
     const share = this.responseShare;
     if (share === undefined) return await read();
-    if (!share.tryTake(bytes)) {
-      await share.take(bytes);
-      // An abort ends the wait without any room, and a closed connection aborts all of its calls together.
-      if (this.reason !== undefined) throw withOutcome(this.reason, "none");
-    }
+    if (!share.tryTake(bytes)) await this.#take(share, bytes);
     try {
       return await this.keepingShare(read);
     } finally {
       share.giveBack();
     }
+  }
+
+  /** See {@link ReadWaiter}. Call it from a read of {@link reserving} or {@link keepingShare}. */
+  async unreserved<T>(wait: Promise<T>): Promise<T> {
+    const { share } = this;
+    if (share === undefined) return await wait;
+    const bytes = share.heldBytes;
+    share.giveBack();
+    this.#endRead();
+    try {
+      const result = await wait;
+      await this.#take(share, bytes);
+      return result;
+    } finally {
+      this.#readCount += 1;
+    }
+  }
+
+  async #take(share: ResponseShare, bytes: number): Promise<void> {
+    await share.take(bytes);
+    // An abort ends the wait without any room, and a closed connection aborts all of its calls together.
+    if (this.reason !== undefined) throw withOutcome(this.reason, "none");
   }
 
   /** Runs a read for which the share has room already. See {@link closeShare}. */
@@ -435,9 +454,13 @@ export class RequestContext implements Abortable, Deadlined {
     try {
       return await read();
     } finally {
-      this.#readCount -= 1;
-      if (this.#closesShare) this.closeShare();
+      this.#endRead();
     }
+  }
+
+  #endRead(): void {
+    this.#readCount -= 1;
+    if (this.#closesShare) this.closeShare();
   }
 
   /**

@@ -84,7 +84,7 @@ async function findLatest(
   const records = topic.ofKey(keyOfSchedule(name));
   for (let before = topic.status().nextOffset; before > 0; ) {
     if (context.reason !== undefined) throw context.reason;
-    const run = await records.readBack(before, { recordsMax: 1, bytesMax: 1 });
+    const run = await records.readBack(before, { recordsMax: 1, bytesMax: 1, waiter: context });
     before = run.resumeOffset;
     if (run.count === 0) continue;
     const timeUs = scheduledTimeOf(run.bytes.subarray(run.starts[0], run.ends[0]));

@@ -2,6 +2,7 @@ import type { Clock } from "../base/environment.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { KIB, MIB, type Offset, toOffset } from "../base/units.ts";
+import { ifSound } from "../storage/errors.ts";
 import { decodeRecord } from "../storage/frame.ts";
 import { decodeFrames, type StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
@@ -13,6 +14,7 @@ import { findTime } from "./append-times.ts";
 import { withoutCopies } from "./delays/views.ts";
 import { inTopic, outOfRange } from "./errors.ts";
 import type { PartitionState } from "./partition-state.ts";
+import type { ReadWaiter } from "./read-waiter.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import { emptyRun } from "./runs.ts";
 import type { BatchReadLimits, ReadLimits, RecordRun, StartPlace } from "./topics.ts";
@@ -226,13 +228,17 @@ export class PartitionReader {
     // Only reads of up to this size reuse their memory.
     const bytesMax = givesBack ? Math.min(limits.bytesMax, READ_BUFFER_BYTES) : limits.bytesMax;
     const bounded = { recordsMax: Math.min(recordsMax, end - from), bytesMax, end, givesBack };
+    const read = async () => {
+      // The fast way: one read of the store. It finds nothing where a record is damaged.
+      const run = from < end ? await this.#topic.log.readRun(from, bounded) : undefined;
+      if (run !== undefined) return { ...run, isOwn: true };
+      return await this.#readFrames(from, { ...bounded, recordsMax });
+    };
     try {
-      return await this.#repairing(from, async () => {
-        // The fast way: one read of the store. It finds nothing where a record is damaged.
-        const run = from < end ? await this.#topic.log.readRun(from, bounded) : undefined;
-        if (run !== undefined) return { ...run, isOwn: true };
-        return await this.#readFrames(from, { ...bounded, recordsMax });
-      });
+      const { waiter } = limits;
+      if (waiter !== "none") return await this.#repairing(from, read, waiter);
+      // The next read begins at the damaged record, and waits for its repair.
+      return (await ifSound(read())) ?? emptyRun(offset);
     } catch (error) {
       if (offset < this.#state.startOffset) throw this.#outOfRange(offset);
       throw inTopic(error, this.#topic.name);
@@ -281,12 +287,13 @@ export class PartitionReader {
   }
 
   /** Reads again after a damaged record was repaired. */
-  async #repairing<T>(offset: Offset, read: () => Promise<T>): Promise<T> {
+  async #repairing<T>(offset: Offset, read: () => Promise<T>, waiter?: ReadWaiter): Promise<T> {
     try {
       return await read();
     } catch (error) {
       const isDamaged = hasReason(error, "STORE_CORRUPT") && offset >= this.#state.startOffset;
-      if (!isDamaged || !(await this.#topic.repair?.repair(offset))) throw error;
+      const repair = isDamaged ? this.#topic.repair?.repair(offset) : undefined;
+      if (repair === undefined || !(await (waiter?.unreserved(repair) ?? repair))) throw error;
       return await read();
     }
   }

@@ -26,6 +26,7 @@ import type {
   SkipCall,
 } from "./jobs/job.ts";
 import type { PartitionOfTopic } from "./partitioning.ts";
+import type { ReadWaiter } from "./read-waiter.ts";
 import type { Schedules } from "./schedules/schedules.ts";
 import type {
   EffectiveGroupSettings,
@@ -209,6 +210,11 @@ export interface ReadLimits {
   readonly endOffset?: number | undefined;
   /** The reader may call `giveBack` of a run when it has finished with it. */
   readonly givesBack?: boolean | undefined;
+  /**
+   * Who waits if records must be indexed or repaired first. With "none", the read returns without those
+   * records, which suits a reader that holds others already. By default, it waits and keeps its memory.
+   */
+  readonly waiter?: ReadWaiter | "none" | undefined;
 }
 
 /**

@@ -12,7 +12,7 @@ export class FakeCall implements ReadingContext {
   readonly origin = { isForwarded: false };
   readonly access = UNDECIDED;
   readonly budgets = {};
-  readonly items = { reserve: () => undefined, release() {} };
+  readonly items = { reserve: () => undefined, release() {}, suspend() {}, resume() {} };
   reason: ProglogError | undefined;
   readonly #listeners = new Set<() => void>();
 
@@ -37,6 +37,10 @@ export class FakeCall implements ReadingContext {
   retain(): undefined {}
 
   free(): void {}
+
+  unreserved<T>(wait: Promise<T>): Promise<T> {
+    return wait;
+  }
 
   releaseBody(): void {}
 

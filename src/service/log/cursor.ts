@@ -106,7 +106,7 @@ export class ReadCursor implements WaitingReader {
     const bytes = this.#diskBytes + limits.bytesMax;
     if (bytes > STREAM_RESERVE_BYTES) return;
     share?.hold(bytes);
-    this.#ahead = this.#topic.readRun(this.offset, limits);
+    this.#ahead = this.#topic.readRun(this.offset, { ...limits, waiter: "none" });
     this.#ahead.catch(() => {}); // the next read gets the error
   }
 
@@ -176,7 +176,10 @@ export class ReadCursor implements WaitingReader {
     }
     this.#throwIfStopped();
     this.reservedLimits = reserve(limits, share);
-    const reading = this.#ahead ?? this.#topic.readRun(this.offset, this.reservedLimits);
+    // Without a share here, the request's reservation may cover the reads of other partitions too.
+    const waiter = share && context;
+    const reading =
+      this.#ahead ?? this.#topic.readRun(this.offset, { ...this.reservedLimits, waiter });
     this.#ahead = undefined;
     const slice = this.#toSlice(await (context.keepingShare?.(() => reading) ?? reading));
     this.#options.deletions?.check(this.offset);

@@ -1,17 +1,15 @@
 import { ProglogError } from "../../base/errors.ts";
-import type { KeyedRecords, Partition } from "../../topics/topics.ts";
+import type { Partition } from "../../topics/topics.ts";
 import { useOfKeys } from "../access/topic-use.ts";
-import type { RequestContext } from "../context.ts";
-import { STREAM_RESERVE_BYTES, toCount } from "../limits.ts";
+import { toCount } from "../limits.ts";
 import type { ConsistentRead, Operation, Rule } from "../operation.ts";
 import { OF_END, operation, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import { traceDelivery } from "../tracing.ts";
-import { readNewestFirst } from "./newest-first.ts";
+import { LatestSearch } from "./latest-search.ts";
 import { toOffset } from "./selection.ts";
-import type { RecordSlice, ResponseSizes, SliceLimits } from "./slices.ts";
-import { emptySlice } from "./slices.ts";
+import type { RecordSlice, ResponseSizes } from "./slices.ts";
 import { requireCommitted, requireDecided } from "./stable-offset.ts";
 
 export interface LatestRequest extends ConsistentRead {
@@ -31,10 +29,6 @@ export interface LatestResult {
   /** Absent unless the topic is partitioned. */
   readonly partition?: number | undefined;
 }
-
-/** The first keys show how large the records are, and so how many of the others fit into the reservation. */
-const FIRST_KEYS_AT_ONCE = 2;
-const KEYS_AT_ONCE = 16;
 
 const OF_KEYS: Rule<LatestRequest> = {
   ...withUse(OF_END, ({ keys }: LatestRequest) => useOfKeys(keys)),
@@ -61,24 +55,13 @@ export const LOOK_UP = operation(
     const max = context.responseBytesMax(request.sizes.answerBytesMax);
     const bytesMax = toCount(request.bytesMax, { fallback: max, max });
     const limits = { recordsMax: 1, bytesMax, measure: request.sizes.measure };
-    const look = (key: Uint8Array) => readLast(topic.ofKey(key), readOffset, limits, context);
-    const slices: RecordSlice[] = [];
+    const search = new LatestSearch(topic, readOffset, limits, context);
     // One reservation covers all keys. Otherwise many calls could each wait with a part of their records.
-    await context.reserving(async () => {
-      let [byteLength, largestBytes, step] = [0, 1, FIRST_KEYS_AT_ONCE];
-      while (slices.length < request.keys.length && byteLength < bytesMax) {
-        const keys = request.keys.slice(slices.length, slices.length + step);
-        for (const slice of await Promise.all(keys.map(look))) {
-          byteLength += slice.byteLength;
-          largestBytes = Math.max(largestBytes, slice.byteLength);
-          if (byteLength > bytesMax && slices.length > 0) break;
-          traceDelivery(context, slice);
-          if (slice.recordCount === 0) checkNotRemoved(topic, readOffset);
-          slices.push(slice);
-        }
-        step = Math.min(KEYS_AT_ONCE, Math.ceil(STREAM_RESERVE_BYTES / largestBytes));
-      }
-    });
+    const slices = await context.reserving(() => search.read(request.keys));
+    for (const slice of slices) {
+      traceDelivery(context, slice);
+      if (slice.recordCount === 0) checkNotRemoved(topic, readOffset);
+    }
     return { slices, readOffset, topicId: topic.info.id, partition: topic.partition?.index };
   },
 );
@@ -91,23 +74,6 @@ export const READ_LATEST: Operation<LatestRequest, LatestResult> = {
     return result;
   },
 };
-
-/** The last record before `before`, if there is one. @throws the reason when `call` is aborted */
-async function readLast(
-  records: KeyedRecords,
-  before: number,
-  limits: SliceLimits,
-  context: RequestContext,
-): Promise<RecordSlice> {
-  let at = before;
-  while (at > 0) {
-    if (context.reason !== undefined) throw context.reason;
-    const slice = await readNewestFirst(records, at, limits);
-    if (slice.recordCount > 0) return slice;
-    at = slice.resumeOffset;
-  }
-  return emptySlice(0, before);
-}
 
 /**
  * Call it when a key has no record before `readOffset`: compaction may have removed one because of a later record.

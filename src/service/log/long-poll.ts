@@ -58,10 +58,10 @@ async function readMore(
     const endOffset = Math.min(highWatermark, limits.endOffset ?? highWatermark);
     const isFull = recordsMax <= 0 || bytesMax < limits.bytesMax / 4 || recordCount === 0;
     if (isFull || resumeOffset >= endOffset) return slice;
-    const rest = { ...limits, bytesMax, recordsMax };
+    const rest = { ...limits, bytesMax, recordsMax, waiter: "none" } as const;
     const run = await topic.readRun(resumeOffset, rest).catch(fallBackTo(undefined));
     // The records before the damage are returned. The next read begins at the damaged one and reports it.
-    if (run === undefined) return slice;
+    if (run === undefined || run.resumeOffset === resumeOffset) return slice;
     const more = sliceOf(run, rest, highWatermark);
     if (more.byteLength > bytesMax) return slice;
     topic.usage.read(more.recordCount, more.byteLength);

@@ -1,4 +1,5 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import type { ReadWaiter } from "../../topics/read-waiter.ts";
 import { valueOfRecord } from "../../topics/record.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
@@ -58,7 +59,7 @@ export const READ: Operation<ReadRequest, ReadResult> = {
     let slice: RecordSlice;
     if (request.isNewestFirst) {
       slice = await context.reserving(() =>
-        readNewestFirst(topic.ofKey(request.key), offset, limits),
+        readNewestFirst(topic.ofKey(request.key), offset, { ...limits, waiter: context }),
       );
     } else {
       const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
@@ -99,7 +100,7 @@ export const READ_VALUE: Operation<ValueRequest, Uint8Array> = {
     const offset = Number(request.offset);
     if (offset < topic.status().logEndOffset && topic.outcomes.mayHaveCommitted(offset, offset + 1))
       await requireCommitted(topic, { before: offset + 1 }, context);
-    return await context.reserving(() => readValue(topic, request.offset));
+    return await context.reserving(() => readValue(topic, request.offset, context));
   },
 
   meterResult(value, meter) {
@@ -109,9 +110,13 @@ export const READ_VALUE: Operation<ValueRequest, Uint8Array> = {
 };
 
 /** @throws OFFSET_NOT_FOUND */
-async function readValue(topic: Partition, wanted: bigint): Promise<Uint8Array> {
+async function readValue(
+  topic: Partition,
+  wanted: bigint,
+  waiter: ReadWaiter,
+): Promise<Uint8Array> {
   const offset = Number(wanted);
-  const limits = { recordsMax: 1, bytesMax: 1, endOffset: offset + 1 };
+  const limits = { recordsMax: 1, bytesMax: 1, endOffset: offset + 1, waiter };
   try {
     if (offset < Number.MAX_SAFE_INTEGER) {
       const run = topic.readTail(offset, limits) ?? (await topic.readRun(offset, limits));

@@ -148,7 +148,7 @@ async function endOfKeys(
     for (let reads = 0; at > endOffset && reads < KEY_READS_MAX; reads += 1) {
       if (context.reason !== undefined) throw context.reason;
       const run = await context.reserving(() =>
-        records.readBack(at, { ...KEY_READ_LIMITS, endOffset }),
+        records.readBack(at, { ...KEY_READ_LIMITS, endOffset, waiter: context }),
       );
       const found = run.offsets.subarray(0, run.count).find(matters);
       if (found !== undefined) endOffset = found + 1;

@@ -171,7 +171,9 @@ async function* newestFirst(
         // These also end the wait, but without any room.
         if (context.reason !== undefined) throw context.reason;
         draining.throwIfAborted();
-        slice = await context.keepingShare(() => readNewestFirst(records, at, limits));
+        slice = await context.keepingShare(() =>
+          readNewestFirst(records, at, { ...limits, waiter: context }),
+        );
         at = slice.resumeOffset;
         // While the keys of older records are not indexed yet, a read may find nothing.
       } while (slice.recordCount === 0 && at > 0 && clock.monotonicMs() < dueMs);

@@ -1,6 +1,7 @@
 /* The types of `Topic.jobs`. The messages with the same names in `group_service.proto` describe the fields. */
 import type { Abortable } from "../../base/abortable.ts";
 import type { Failure } from "../groups/failures.ts";
+import type { ReadWaiter } from "../read-waiter.ts";
 import type { Ending } from "./endings.ts";
 
 export type BlockingState = "retrying" | "dead-letter";
@@ -67,7 +68,7 @@ export interface RescheduleCall extends ChangeCall {
   readonly requestId?: string;
 }
 
-export interface JobCaller extends Abortable {
+export interface JobCaller extends Abortable, ReadWaiter {
   /** Runs a read of records when the caller has the memory for it. */
   reserving<T>(read: () => Promise<T>): Promise<T>;
 }

@@ -1,6 +1,5 @@
 /* Finds the record by which consumer groups know a job. This is the only part of a job's state that needs the log. */
 
-import type { Abortable } from "../../base/abortable.ts";
 import { rethrowBug } from "../../base/bugs.ts";
 import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
 import { printJobId } from "../../base/job-identity.ts";
@@ -11,12 +10,14 @@ import type { Lane } from "../groups/lane.ts";
 import { laneReader } from "../groups/lane-reader.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
 import { readRecord } from "../groups/received.ts";
-import { findKey, hashOfKey } from "../key-hash.ts";
+import { findKey, hashOfKey, type KeyHash } from "../key-hash.ts";
 import { hashOfOriginal } from "../keys/indexed-hashes.ts";
+import type { KeyQuery } from "../keys/key-file.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import { select } from "../runs.ts";
+import { ORDER_TOTAL } from "../settings.ts";
 import type { RecordRun, StoredRecord } from "../topics.ts";
-import type { JobAddress } from "./job.ts";
+import type { JobAddress, JobCaller } from "./job.ts";
 
 /** The offsets that one search of the key index returns. */
 const MATCHES_MAX = 1_000;
@@ -37,9 +38,14 @@ export interface JobPlace {
   readonly appendTimeUs?: number | undefined;
 }
 
-/** One stored record. `copy` is set for copies, cancellations and new times. */
+/** One stored record without its bytes, which a wait for the key index must not hold. */
 interface Found {
-  readonly run: RecordRun;
+  readonly offset: number;
+  readonly appendTimeUs: number | undefined;
+  readonly keyHash: KeyHash | undefined;
+  /** Its lane in a consumer group with the order that was asked for. */
+  readonly lane: Lane;
+  /** It is set for copies, cancellations and new times. */
   readonly copy: (FoundCopy & { readonly isEmpty: boolean }) | undefined;
   readonly isOriginal: boolean;
 }
@@ -48,29 +54,31 @@ interface Found {
 export async function locate(
   groups: LedGroups,
   { group, offset, appendTimeUs: latestUs }: JobAddress,
-  caller: Abortable,
+  caller: JobCaller,
 ): Promise<JobPlace> {
   const { replica, topic } = groups;
   const { state } = groups.group(group);
   const { startOffset: firstOffset, nextOffset, delays } = replica.state;
   if (offset >= nextOffset) throw outOfRange(topic, offset, { firstOffset, nextOffset });
-  const found = await readOne(replica, offset).catch((error: unknown) => {
+  const { order } = state.settings;
+  const found = await readOne(replica, offset, order).catch((error: unknown) => {
     // A corrupt job must not prevent its own cancellation.
     const isKnown = delays.waiting.has(offset) || state.recordAt(offset) !== undefined;
     if (!isKnown || !hasReason(error, "STORE_CORRUPT")) throw error;
     return undefined;
   });
-  const appendTimeUs = found?.run.appendTimesUs[0];
+  const appendTimeUs = found?.appendTimeUs;
   // Some clients know times only in milliseconds.
   if (latestUs && (appendTimeUs ?? 0) >= latestUs + 1_000) throw otherRecord(groups, offset);
   if (found?.copy?.isEmpty) throw notAJob(groups, offset, found.copy.originalOffset);
-  const { order } = state.settings;
-  if (found?.isOriginal === false) return await placeOf(replica, found, order);
+  if (found?.isOriginal === false) return await placeOf(replica, found, caller);
   const original = { offset, originalOffset: offset, appendTimeUs };
   if (delays.waiting.has(offset)) return { kind: "delayed", ...original };
-  const last = state.recordAt(offset) ? undefined : await findCopyOf(replica, offset, caller);
+  const last = state.recordAt(offset)
+    ? undefined
+    : await findCopyOf(replica, offset, caller, order);
   if (last === undefined) return { kind: "missing", offset };
-  return last.copy?.isEmpty ? { kind: "canceled", ...original } : placeOf(replica, last, order);
+  return last.copy?.isEmpty ? { kind: "canceled", ...original } : placeOf(replica, last, caller);
 }
 
 /** Returns the record as members get it, or an original. It is undefined if it is not committed or cannot be read. */
@@ -108,7 +116,7 @@ export async function identityAt(groups: LedGroups, offset: number): Promise<str
 export async function hasCancellation(
   replica: PartitionMachine,
   offset: number,
-  caller: Abortable,
+  caller: JobCaller,
 ): Promise<boolean> {
   if (replica.state.delays.originals.nextFrom(offset) !== offset) return false;
   return (await findCopyOf(replica, offset, caller))?.copy?.isEmpty === true;
@@ -117,6 +125,7 @@ export async function hasCancellation(
 async function readOne(
   { uncommitted }: PartitionMachine,
   offset: number,
+  order: number,
 ): Promise<Found | undefined> {
   const limits = { recordsMax: 1, bytesMax: KIB, endOffset: offset + 1 };
   const run = await uncommitted.readKept(offset, limits);
@@ -124,26 +133,61 @@ async function readOne(
   const [start, end] = [elementAt(run.starts, 0), elementAt(run.ends, 0)];
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
   if (!findCopy(run.bytes, start, end, copy)) {
-    return { run, copy: undefined, isOriginal: notBeforeOf(run.bytes, start, end) !== undefined };
+    const isOriginal = notBeforeOf(run.bytes, start, end) !== undefined;
+    return { ...describe(run, order), copy: undefined, isOriginal };
   }
   const isEmpty = copy.start === end;
-  return { run: select(run, () => copy.start), copy: { ...copy, isEmpty }, isOriginal: false };
+  const copied = select(run, () => copy.start);
+  return { ...describe(copied, order), copy: { ...copy, isEmpty }, isOriginal: false };
+}
+
+function describe(run: RecordRun, order: number) {
+  const key = { start: 0, end: 0, isDeletion: false };
+  const hasKey = findKey(run.bytes, elementAt(run.starts, 0), elementAt(run.ends, 0), key);
+  return {
+    offset: elementAt(run.offsets, 0),
+    appendTimeUs: run.appendTimesUs[0],
+    keyHash: hasKey ? hashOfKey(run.bytes.subarray(key.start, key.end)) : undefined,
+    lane: laneReader(order, 1)(run, 0),
+  };
+}
+
+/** As `KeyIndex.find`. If that finds nothing before records that are being indexed, this waits for them. */
+async function search(
+  { keys }: PartitionMachine,
+  hash: KeyHash,
+  query: KeyQuery,
+  caller: JobCaller,
+) {
+  if (caller.reason !== undefined) throw caller.reason;
+  const matches = await keys.find(hash, query);
+  if (matches.offsets.length === 0 && matches.indexing) await caller.unreserved(matches.indexing);
+  return matches;
 }
 
 /** Finds the copy or the cancellation of an original, which retention may have removed since. */
-async function findCopyOf(replica: PartitionMachine, original: number, caller: Abortable) {
-  const { state, keys } = replica;
+async function findCopyOf(
+  replica: PartitionMachine,
+  original: number,
+  caller: JobCaller,
+  order = ORDER_TOTAL,
+) {
+  const { state } = replica;
   const { copies } = state.delays;
   const before = copies.end;
   const nextFrom = (offset: number) => copies.nextFrom(Math.max(offset, state.startOffset));
   for (let from = nextFrom(original + 1); from < before; ) {
-    if (caller.reason !== undefined) throw caller.reason;
     const query = { from, before, newestFirst: false, max: MATCHES_MAX };
-    const { offsets, resumeOffset } = await keys.find(hashOfOriginal(original), query);
+    const { offsets, resumeOffset } = await search(
+      replica,
+      hashOfOriginal(original),
+      query,
+      caller,
+    );
     let failure: unknown;
     for (const offset of offsets.toReversed()) {
       // The index lists every corrupt record, which matters only if the copy is not found.
-      const found = await readOne(replica, offset).catch((error: unknown) => {
+      const found = await readOne(replica, offset, order).catch((error: unknown) => {
         rethrowBug(error);
         failure = error;
       });
@@ -158,25 +202,34 @@ async function findCopyOf(replica: PartitionMachine, original: number, caller: A
   return undefined;
 }
 
-async function placeOf(replica: PartitionMachine, { run, copy }: Found, order: number) {
+async function placeOf(replica: PartitionMachine, found: Found, caller: JobCaller) {
+  const { appendTimeUs, copy, lane, offset } = found;
   return {
-    offset: elementAt(run.offsets, 0),
+    offset,
     originalOffset: copy?.originalOffset,
-    lane: laneReader(order, 1)(run, 0),
-    appendTimeUs: run.appendTimesUs[0],
-    kind: (await isSuperseded(replica, run)) ? "superseded" : "stored",
+    lane,
+    appendTimeUs,
+    kind: (await isSuperseded(replica, found, caller)) ? "superseded" : "stored",
   } satisfies JobPlace;
 }
 
-/** Whether a compaction that this replica has not finished is going to remove the first record of `run`. */
-async function isSuperseded({ state, compactor, keys }: PartitionMachine, run: RecordRun) {
+/** Whether a compaction that this replica has not finished is going to remove the record. */
+async function isSuperseded(
+  replica: PartitionMachine,
+  { keyHash, offset }: Found,
+  caller: JobCaller,
+) {
+  const { state, compactor } = replica;
   const { endOffset: before } = state.compaction;
-  const key = { start: 0, end: 0, isDeletion: false };
-  let from = Math.max(elementAt(run.offsets, 0) + 1, compactor.done.cleanOffset);
-  if (!findKey(run.bytes, elementAt(run.starts, 0), elementAt(run.ends, 0), key)) return false;
-  const hash = hashOfKey(run.bytes.subarray(key.start, key.end));
+  let from = Math.max(offset + 1, compactor.done.cleanOffset);
+  if (keyHash === undefined) return false;
   while (from < before && from >= state.startOffset) {
-    const found = await keys.find(hash, { from, before, newestFirst: false, max: 1 });
+    const found = await search(
+      replica,
+      keyHash,
+      { from, before, newestFirst: false, max: 1 },
+      caller,
+    );
     if (found.offsets.length > 0) return true;
     from = found.resumeOffset;
   }

@@ -49,6 +49,8 @@ export interface KeyMatches {
   readonly offsets: readonly number[];
   /** Where to continue: none is missing between the start and here. */
   readonly resumeOffset: number;
+  /** Set if the search has stopped at records that are being indexed. It can continue when this has resolved. */
+  readonly indexing?: Promise<void> | undefined;
 }
 
 interface KeyIndexOptions extends Source {
@@ -230,7 +232,7 @@ export class KeyIndex implements Evictable {
   }
 
   /**
-   * Offsets of records whose key has this hash. It searches at most one file that must first be made, so it may have to be
+   * Offsets of records whose key has this hash. It does not wait for records to be indexed, so it may have to be
    * called again from `resumeOffset`. It stops at an offset that has been trimmed meanwhile, which the caller must check.
    *
    * @param query within the topic
@@ -262,7 +264,6 @@ export class KeyIndex implements Evictable {
     const offsets: number[] = [];
     const { newestFirst, from, before, max } = query;
     let at = newestFirst ? before : from;
-    let hasMade = false;
     while (offsets.length < max && (newestFirst ? at > from : at < before)) {
       this.#refuseClosed();
       const rest = {
@@ -294,14 +295,11 @@ export class KeyIndex implements Evictable {
         continue;
       }
       const first = this.#files.firstOf(next);
-      if (first + this.#files.recordsOf(0) > this.#state.nextOffset) {
-        await this.#waitFor(this.#loadRecent());
-        continue;
-      }
-      if (hasMade) break;
-      hasMade = true;
-      this.#files.memory.scanWaitCount += 1;
-      await this.#waitFor(this.#make(first));
+      const isRecent = first + this.#files.recordsOf(0) > this.#state.nextOffset;
+      if (!isRecent) this.#files.memory.scanWaitCount += 1;
+      const indexing = this.#waitFor(isRecent ? this.#loadRecent() : this.#make(first));
+      indexing.catch(() => {}); // a search that waits for it gets the error
+      return { offsets, resumeOffset: at, indexing };
     }
     const last = offsets.at(-1);
     if (offsets.length < max || last === undefined) return { offsets, resumeOffset: at };

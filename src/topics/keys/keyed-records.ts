@@ -182,7 +182,9 @@ export class PartitionKeyedRecords implements KeyedRecords {
         const rest = newestFirst ? { from, before: at } : { from: at, before };
         const { count } = result;
         const wanted = Math.min(max + abortedCount, RECORDS_MAX) - count;
-        const matches = await this.#find({ ...rest, newestFirst, max: wanted }, dueMs);
+        // Records that have been read would be in no budget during a wait.
+        const waiter = count > 0 ? "none" : limits.waiter;
+        const matches = await this.#search({ ...rest, newestFirst, max: wanted }, waiter, dueMs);
         if (matches === undefined) break;
         const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
         abortedCount += matches.offsets.length - offsets.length;
@@ -201,6 +203,20 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const run = result.finish(at);
     if (run.count >= TURN_RECORDS) await pause(this.#clock, 0);
     return run;
+  }
+
+  /** As {@link #find}. If that stops at records that are being indexed, it waits for them once, until `dueMs`. */
+  async #search(query: KeyQuery, waiter: ReadLimits["waiter"], dueMs: number) {
+    const matches = await this.#find(query, dueMs);
+    if (matches?.indexing === undefined) return matches;
+    if (waiter !== "none") {
+      const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
+      const isIndexed = matches.indexing.then(() => true);
+      const wait = waitFor(this.#clock, leftMs, isIndexed);
+      if (await (waiter?.unreserved(wait) ?? wait)) return await this.#find(query, dueMs);
+    }
+    const start = query.newestFirst ? query.before : query.from;
+    return matches.resumeOffset === start ? undefined : matches;
   }
 
   /** @returns undefined when it takes too long: it continues, and the next call gets what it has found */

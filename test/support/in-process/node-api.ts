@@ -45,6 +45,9 @@ export async function startNodeApi(
     get port() {
       return port;
     },
+    get node() {
+      return node;
+    },
     get topics() {
       return node.topics;
     },

@@ -9,6 +9,7 @@ import { drain, withTime } from "../delays/jobs.ts";
 
 export const CALLER: JobCaller = Object.assign(new AbortSource(), {
   reserving: <T>(read: () => Promise<T>) => read(),
+  unreserved: <T>(wait: Promise<T>) => wait,
 });
 const NOT_DRAINING = new AbortController().signal;
 

@@ -307,6 +307,7 @@ function changeJob(turn: Turn, offset: number): Promise<unknown> {
   const { draw, leader } = turn;
   const caller = Object.assign(new AbortSource(), {
     reserving: <T>(read: () => Promise<T>) => read(),
+    unreserved: <T>(wait: Promise<T>) => wait,
   });
   const job = { group: turn.group(), offset, isForAllGroups: true };
   if (draw.chance(0.5))
