@@ -53,6 +53,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/service/node-source.ts": 1,
     "src/storage/open-segments.ts": 2,
     "src/storage/segment-file.ts": 2,
+    "src/streams/late-reservation.ts": 1,
     "src/topics/groups/groups.ts": 2,
     "src/topics/keys/keyed-records.ts": 1,
   },

@@ -12,6 +12,7 @@ import type { RecordFields } from "../topics/record.ts";
 import { serverHeaderBytes } from "../topics/server-headers.ts";
 import type { Acknowledgement, RecordOptions } from "../topics/topics.ts";
 import { CopiedProducers, needsCheck } from "./copied-producers.ts";
+import { LateReservation } from "./late-reservation.ts";
 import {
   type AppendRequest,
   isJsonType,
@@ -163,11 +164,11 @@ export class StreamWriter {
     const { expires, isClosed: isMadeClosed, ttl, type } = wanted;
     const hasMessages = isJsonType(type) && body.length > 0;
     const { batchRecordsMax } = this.#limits;
-    await this.#reserve(place, type, body, call);
-    const data = (
-      hasMessages ? messagesOfJson(body, batchRecordsMax) : piecesOfBytes(body)
-    ).slice();
-    return await this.#inTurn(place, call, (known) => {
+    const memory = new LateReservation(() => this.#reserve(place, type, body, call));
+    let data: Uint8Array[] | undefined;
+    const decide: Decide = (known) => {
+      memory.require();
+      data ??= (hasMessages ? messagesOfJson(body, batchRecordsMax) : piecesOfBytes(body)).slice();
       const standing = this.#standing(known);
       if (standing === "created") {
         if (isAsWanted(known.state, wanted)) return undefined;
@@ -189,7 +190,8 @@ export class StreamWriter {
         mark: isMadeClosed ? "closed" : undefined,
         isExclusive: true,
       };
-    });
+    };
+    return await memory.run(() => this.#inTurn(place, call, decide));
   }
 
   /**
@@ -205,7 +207,7 @@ export class StreamWriter {
   ): Promise<Written> {
     const { closes, producer, seq } = request;
     if (body.length === 0 && !closes) throw fieldError("the body", "it is empty");
-    await this.#reserve(place, request.type, body, call);
+    const memory = new LateReservation(() => this.#reserve(place, request.type, body, call));
     const keepsState = !closes && producer === undefined && seq === undefined;
     const parse = parserOf(place, request.type, body);
     /** The topic in which the producer was checked, and the one that needs the next check. */
@@ -214,6 +216,7 @@ export class StreamWriter {
       for (let done = 0; ; ) {
         let [from, end, count] = [0, 0, 0];
         const decide = (known: Known) => {
+          memory.require();
           const { state, topicId } = known;
           const isUnchecked = producer && state && topicId !== checkedId;
           if (isUnchecked && needsCheck(state, producer) && this.#standing(known) === "created") {
@@ -239,7 +242,7 @@ export class StreamWriter {
     };
     for (const endMs = this.#clock.monotonicMs() + OVERTAKEN_MS; ; ) {
       try {
-        return await this.#inBatches(place, request, call, write);
+        return await memory.run(() => this.#inBatches(place, request, call, write));
       } catch (thrown) {
         if (thrown === CHECK_NEEDED && producer !== undefined) {
           const known = await this.#copiedProducers.check(place, producer, parse, call);
