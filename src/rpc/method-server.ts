@@ -121,7 +121,8 @@ export class MethodServer {
     // The response of a change is never dropped, so a caller that reads none must be stopped before the change.
     if (isWrite && method.releasesBody !== true) call.checkResponseRoom();
     const workBytes = method.workBytes?.(request) ?? 0;
-    const waiting = workBytes > 0 ? call.items.reserve(workBytes) : undefined;
+    const reserve = method.isWorkDecoded === true ? "reserve" : "reserveAhead";
+    const waiting = workBytes > 0 ? call.items[reserve](workBytes) : undefined;
     if (waiting !== undefined) {
       await waiting;
       if (!isWrite) call.checkResponseRoom();

@@ -56,6 +56,8 @@ export interface UnaryMethod<Request, Result>
   readonly releasesBody?: boolean;
   /** The memory that serving the request takes for a short time. The call waits until there is room for it. */
   workBytes?(request: Request): number;
+  /** That memory includes the decoded request, so the call keeps it while it waits for a leader. */
+  readonly isWorkDecoded?: true;
   /** The message for another server, which does not know `call`. By default it is the same bytes. */
   toForward?(body: Uint8Array, request: Request, call: Call): Uint8Array;
   /** Adds the leader to another server's response. */

@@ -90,6 +90,7 @@ function commitMethod({ callBytesMax }: RequestLimits): UnaryMethod<CommitReques
     decode: decodeCommit,
     decodedBytes: (request) => (isLarge(request) ? 0 : memoryOf(request)),
     workBytes: (request) => (isLarge(request) ? memoryOf(request) : 0),
+    isWorkDecoded: true,
     encode: (ranges) =>
       encodeMessage(method.commit.output, {
         duplicate: ranges === undefined,

@@ -35,6 +35,8 @@ export class ItemHold {
   #budget: Budget | undefined;
   #caller = "";
   #isWatching = false;
+  /** Whether the memory is for work that has not begun, and whether others may use it for now. */
+  #work: "ahead" | "suspended" | undefined;
 
   constructor(context: Holder) {
     this.#context = context;
@@ -59,6 +61,25 @@ export class ItemHold {
     return undefined;
   }
 
+  /** As {@link reserve}, for memory that only the attempts to serve the request use. See {@link suspend}. */
+  reserveAhead(bytes: number): Promise<void> | undefined {
+    const waiting = this.reserve(bytes);
+    if (waiting !== undefined || this.#budget !== undefined) this.#work = "ahead";
+    return waiting;
+  }
+
+  /** Gives back what {@link reserveAhead} has counted, while the request waits between two attempts. */
+  suspend(): void {
+    if (this.#work === undefined) return;
+    this.release();
+    this.#work = "suspended";
+  }
+
+  /** Reserves again what {@link suspend} has given back. @returns as {@link reserve} */
+  resume(): Promise<void> | undefined {
+    return this.#work === "suspended" ? this.reserveAhead(this.#bytes) : undefined;
+  }
+
   /**
    * Moves what {@link reserve} has counted to the budget for reads that wait for records.
    * @returns RATE_LIMITED if that has no room. Then the read must not wait
@@ -80,6 +101,7 @@ export class ItemHold {
   readonly release = (): void => {
     const budget = this.#budget;
     this.#budget = undefined;
+    this.#work = undefined;
     budget?.release(this.#caller, this.#bytes);
   };
 

@@ -100,6 +100,8 @@ export class LeaderSearch {
     let leader =
       failed === undefined ? await this.next() : await this.after(failed.error, undefined);
     for (;;) {
+      const resuming = this.#context.items.resume();
+      if (resuming !== undefined) await resuming.catch(throwUnserved);
       try {
         return await attempt(leader);
       } catch (thrown) {
@@ -227,6 +229,8 @@ export class LeaderSearch {
     const { freshness } = this.#view;
     // The other servers probably have a leader, and the client can try them only after a response.
     if (freshness.isStale) throw staleServer(topic, this.#waitedMs, cause);
+    // The wait can last until the call's deadline, and calls for other topics need the same memory.
+    this.#context.items.suspend();
     const startMs = clock.monotonicMs();
     const caller = new AbortSource();
     let failure: unknown;
@@ -259,6 +263,10 @@ export class LeaderSearch {
         : giveUpMs - nowMs - marginOf(deadlineMs, MARGIN);
     return Math.min(ownMs, this.#waitEndMs - nowMs);
   }
+}
+
+function throwUnserved(thrown: unknown): never {
+  throw thrown instanceof ProglogError ? withOutcome(thrown, "none") : thrown;
 }
 
 /** The topic was led here when the call was routed. */
