@@ -79,7 +79,9 @@ export function api<Request, Response>(
       const bytes = await body.readAll();
       await call.paceDecoding(bytes.length);
       if (call.reason !== undefined) throw call.reason;
-      return (await serve(await admit(bytes, call), call)) as object | undefined;
+      const request = await admit(bytes, call);
+      await call.items.takeTurn();
+      return (await serve(request, call)) as object | undefined;
     },
   };
 }

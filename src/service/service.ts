@@ -300,9 +300,12 @@ export class Service {
       return outcomes;
     };
     const items = context.entrance.reservesOnce === true ? undefined : context.items;
-    const reserved = items?.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);
-    const run = () => span({ topic, request, serve: settle, serveAll });
-    return (reserved?.then(run) ?? run()).finally(() => items?.release());
+    const run = async () => {
+      await items?.reserve(topic.partitionCount * SPANNED_PARTITION_BYTES);
+      await items?.takeTurn();
+      return await span({ topic, request, serve: settle, serveAll });
+    };
+    return run().finally(() => items?.release());
   }
 
   async #search<Request, Result, Other>(

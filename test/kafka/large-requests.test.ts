@@ -190,14 +190,15 @@ test("requests about several partitioned topics do not wait for their own memory
   assert.equal(calls[0]?.budgets.items?.served.bytes, 0);
 });
 
-test("only large requests wait for their turn to be decoded", async (t) => {
+test("only large requests wait for their turn", async (t) => {
   const { connect } = await startKafka(t);
   const take = t.mock.method(Pacer.prototype, "take");
   const client = await connect();
   await client.call(METADATA, { topics: [{ name: "default" }] }, 12);
   assert.equal(take.mock.callCount(), 0);
   await client.call(METADATA, { topics: Array(1_000).fill({ name: "default" }) }, 12);
-  assert.equal(take.mock.callCount(), 1);
+  // One turn is for decoding it, and one for serving its items.
+  assert.equal(take.mock.callCount(), 2);
 });
 
 test("a request whose client has left does not wait for its turn to be decoded", async (t) => {

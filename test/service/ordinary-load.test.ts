@@ -10,10 +10,15 @@ import { ProglogError } from "../../src/base/errors.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { ConsumeStreamRequestSchema, LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import type { RequestContext } from "../../src/service/context.ts";
+import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { KafkaCall } from "../../src/kafka/call.ts";
+import { METADATA } from "../../src/kafka/gen/messages.ts";
+import { SystemRandom } from "../../src/platform/runtime.ts";
+import { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
 import { Responder } from "../../src/topics/groups/responder.ts";
 import { PartitionHandle } from "../../src/topics/partition-handle.ts";
+import { WireClient } from "../kafka/support/wire-client.ts";
 import { eventually } from "../support/eventually.ts";
 import { collect, GRPC } from "../support/in-process/api.ts";
 import { startClusterApi } from "../support/in-process/fake-cluster-api.ts";
@@ -162,4 +167,42 @@ test("a Receive of unusually large records stays within the budget, but gets at 
       expected,
     );
   }
+});
+
+/** Counts the calls that end their work in each turn of the event loop. @returns a function that returns the highest count */
+function countPerTurn(t: TestContext, target: object, name: string): () => number {
+  const original = Reflect.get(target, name);
+  let [count, countMax] = [0, 0];
+  Reflect.set(target, name, function (this: unknown, ...args: unknown[]) {
+    if (count === 0) setImmediate(() => (count = 0));
+    count += 1;
+    countMax = Math.max(countMax, count);
+    return original.apply(this, args);
+  });
+  t.after(() => Reflect.set(target, name, original));
+  return () => countMax;
+}
+
+test("many requests for all partitions of a topic are spread over turns of the event loop", async (t) => {
+  const { port, topics } = await startNodeApi(t);
+  await topics.create("wide", { partitions: 32 });
+  const client = createClient(TopicService, GRPC.open(port));
+  const request = { topic: "wide", includePartitions: true };
+  await client.getTopic(request);
+  const highestCount = countPerTurn(t, RequestContext.prototype, "holdResponse");
+  await Promise.all(Array.from({ length: 40 }, () => client.getTopic(request)));
+  // Four begin in each turn, and the turns that the test counts can overlap two of them.
+  assert.ok(highestCount() <= 8, `${highestCount()} requests were served in one turn`);
+});
+
+test("many Kafka requests with long lists are spread over turns of the event loop", async (t) => {
+  const { port } = await startNodeApi(t, { kafka: { random: new SystemRandom() } });
+  const connecting = Array.from({ length: 12 }, () => WireClient.connect(`127.0.0.1:${port}`));
+  const clients = await Promise.all(connecting);
+  await Promise.all(clients.map((client) => client.call(METADATA, { topics: [] }, 9)));
+  const highestCount = countPerTurn(t, KafkaCall.prototype, "endTimeLimit");
+  const request = { topics: Array.from({ length: 1_000 }, () => ({ name: "t" })) };
+  await Promise.all(clients.map((client) => client.call(METADATA, request, 9)));
+  for (const client of clients) client.close();
+  assert.ok(highestCount() <= 4, `${highestCount()} requests were served in one turn`);
 });

@@ -71,7 +71,7 @@ export class Admission {
     this.#clients = new CallPool(memory, server, "", this.#queued);
     this.#anonymous = new CallPool(memory, server, "anonymous_", undefined);
     this.#endUsers = new EndUsers(limits, clock, this.#clients.bodies);
-    this.#endUserItems = itemBudgetsOf(memory, "end_user_");
+    this.#endUserItems = itemBudgetsOf(memory, "end_user_", clock);
     this.#unadmittedBodies = new BodyAccounts(
       memory.unadmitted_requests,
       limits.connectionBodyPart,

@@ -1,14 +1,20 @@
 import type { Budget } from "../../base/budget.ts";
+import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
 import type { RequestContext, ServerContext } from "../context.ts";
 import { ANONYMOUS_CALLS_PART } from "../limits.ts";
 import { BodyAccounts } from "./body-account.ts";
 import { CallAccount } from "./call-account.ts";
 import type { EndUser } from "./end-users.ts";
 import type { ItemBudgets } from "./item-hold.ts";
+import { Pacer } from "./pacer.ts";
 import { PausingIntake } from "./pausing-intake.ts";
 import { ownerOf, type RequestMemory } from "./request-memory.ts";
 import { ResponseBudget } from "./response-budget.ts";
+
+/** When requests with this much memory for items have begun in one turn of the event loop, the next ones wait. */
+const TURN_ITEM_BYTES = 512 * KIB;
 
 /** A kind of caller, as the prefix of the names of its budgets. */
 type Prefix = "" | "anonymous_";
@@ -39,7 +45,7 @@ export class CallPool {
     this.intake = new PausingIntake(memory[`${prefix}large_requests`], queued);
     this.forwardedIntake = new PausingIntake(memory[`${prefix}forwarded_large_requests`], queued);
     this.bodies = new BodyAccounts(memory[`${prefix}requests`], limits.connectionBodyPart);
-    this.items = itemBudgetsOf(memory, prefix);
+    this.items = itemBudgetsOf(memory, prefix, clock);
     this.responses = new ResponseBudget(memory[`${prefix}responses`], limits.stuckMs, clock);
     this.#calls = memory[`${prefix}calls`];
     const partOf = (countMax: number) =>
@@ -78,11 +84,16 @@ export class CallPool {
   }
 }
 
-export function itemBudgetsOf(memory: RequestMemory, prefix: Prefix | "end_user_"): ItemBudgets {
+export function itemBudgetsOf(
+  memory: RequestMemory,
+  prefix: Prefix | "end_user_",
+  clock: Clock,
+): ItemBudgets {
   return {
     served: memory[`${prefix}items`],
     forwarded: memory[`${prefix}forwarded_items`],
     waiting: memory[`${prefix}waiting_reads`],
+    turns: new Pacer(clock, TURN_ITEM_BYTES),
   };
 }
 

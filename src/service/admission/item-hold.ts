@@ -4,6 +4,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { SMALL_HOLD_BYTES } from "../limits.ts";
 import type { Origin } from "../origin.ts";
 import { awaitGrant, type WaitingRequest } from "./budget-wait.ts";
+import type { Pacer } from "./pacer.ts";
 import type { CallerOfRequest } from "./request-memory.ts";
 
 /** A caller gets half of what the others leave, so it cannot keep another one waiting. */
@@ -15,6 +16,8 @@ export interface ItemBudgets {
   readonly forwarded: Budget;
   /** For reads that wait for records. They can wait for a minute, so they must not hold up the others. */
   readonly waiting: Budget;
+  /** See {@link ItemHold.takeTurn}. The cost is the memory of the items. */
+  readonly turns: Pacer;
 }
 
 /** The part of a request's context that its hold needs. */
@@ -59,6 +62,16 @@ export class ItemHold {
     if (!budget.tryTake(this.#caller, bytes, CALLER_WEIGHT)) return this.#wait(budget);
     this.#hold(budget);
     return undefined;
+  }
+
+  /**
+   * Await this after {@link reserve}, if the items need no I/O. The budget has room for dozens of requests with a thousand
+   * partitions each. If they all ran in one turn of the event loop, every step of every other call would wait for them.
+   * @returns undefined if the work may begin now. The promise rejects with the call's reason
+   */
+  takeTurn(): Promise<void> | undefined {
+    if (this.#budget === undefined) return undefined;
+    return this.#context.budgets.items?.turns.take(this.#bytes, this.#context);
   }
 
   /** As {@link reserve}, for memory that only the attempts to serve the request use. See {@link suspend}. */

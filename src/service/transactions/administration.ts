@@ -46,6 +46,7 @@ async function list(
   const { partitionCount = 1 } = (topic === undefined ? view.kafka : view.partitioned(topic)) ?? {};
   const callBytes = Math.min(partitionCount, LISTED_PARTITIONS_AT_ONCE) * SPANNED_PARTITION_BYTES;
   await context.items.reserve(callBytes + limit * LISTED_BYTES);
+  await context.items.takeTurn();
   context.checkResponseRoom();
   const { omittedCount, transactions, unknown } = await view.transactions.administration
     .list(topic, limit, context)

@@ -192,6 +192,7 @@ function inTopic<Own extends Request, Result>(
       for (const [key, part] of view.kafka.storedGroup(group) ?? [])
         bytes += MEMBERSHIP_COPIES * (key.length + part.length);
       await context.items.reserve(bytes);
+      await context.items.takeTurn();
       const scope = { ...found, node, context, remote, name, waitEndMs: sharedWaitEndMs(context) };
       return await serve(request, scope).finally(() => context.items.release());
     },
