@@ -86,7 +86,8 @@ for (const { count, name, row } of cases) {
       whyUncapped === undefined
         ? "under a cgroup limit"
         : `WITHOUT a cap (${whyUncapped}), so only the peak RSS is checked`;
-    t.diagnostic(`${peak} ${cap}; another caller waited up to ${Math.round(bystanderMs)} ms`);
+    const waited = `another caller waited up to ${Math.round(bystanderMs)} ms`;
+    t.diagnostic(`${peak} ${cap}; ${server.majorFaultCount} major faults; ${waited}`);
     assert.deepEqual(faults, []);
     // The release tier does not accept the weaker check.
     if (process.env["TEST_TIER"] !== undefined) assert.equal(whyUncapped, undefined);

@@ -12,6 +12,9 @@ import { prepareServer, type Scale, Scene } from "./scene.ts";
 /** The smallest `--memory-limit`, which `prepareServer` sets. */
 export const LIMIT_BYTES = 256 * MIB;
 
+/** Counted from the field after the name in `/proc/PID/stat`. */
+const MAJOR_FAULTS_FIELD = 9;
+
 /** The default limits of a server. */
 const FULL: Scale = {
   requestBytes: REQUEST_LIMITS.requestBytesMax,
@@ -76,6 +79,16 @@ export class CappedServer {
       const status = readFileSync(`/proc/${this.#child.pid}/status`, "utf8");
       const kibibytes = /^VmHWM:\s*(\d+)/m.exec(status)?.[1];
       return kibibytes === undefined ? undefined : Number(kibibytes) * KIB;
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** How often the server has waited for a page from the disk, such as one of the executable that the cap has evicted. */
+  get majorFaultCount(): number | undefined {
+    try {
+      const stat = readFileSync(`/proc/${this.#child.pid}/stat`, "utf8");
+      return Number(stat.slice(stat.lastIndexOf(")") + 2).split(" ")[MAJOR_FAULTS_FIELD]);
     } catch {
       return undefined;
     }
