@@ -207,7 +207,7 @@ export class FakeTopic implements Partition {
     this.#checkThere();
     if (offset < Math.max(this.tailFrom, this.#firstOffset) || offset >= this.nextOffset)
       return undefined;
-    const key = `${offset} ${this.nextOffset} ${JSON.stringify(limits)}`;
+    const key = `${offset} ${this.nextOffset} ${JSON.stringify({ ...limits, waiter: undefined })}`;
     if (this.#lastTail?.key !== key) {
       this.#lastTail = { key, run: runOf(this.#read(offset, limits)) };
     }
