@@ -50,6 +50,8 @@ export class StoredKeyFile implements Evictable {
   isWhole = true;
   /** It serves readers only until it has been made again. */
   isOutdated = false;
+  /** How often readers have looked for one of its records in vain. */
+  missedCount = 0;
   /** Its bytes, if they are not on the disk. */
   unsaved: Uint8Array | undefined;
   #opened: Promise<KeyFile> | undefined;

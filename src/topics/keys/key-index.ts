@@ -41,6 +41,9 @@ const RECENT_RECORD_BYTES = 14;
  */
 const LISTED_RECORD_BYTES_MIN = 14;
 
+/** About so many records can be indexed in the time that it takes to read a single one. */
+const SCANNED_PER_SEARCHED = 100;
+
 /** Shared by all calls, which are synchronous. */
 const hashes = new Int32Array(2 * HASHED_RECORDS);
 
@@ -206,6 +209,16 @@ export class KeyIndex implements Evictable {
     const listedCount = all.reduce((sum, file) => sum + (file.listedCount ?? 0), 0);
     if (listedCount <= topicBytes / LISTED_RECORD_BYTES_MIN + this.#files.recordsOf(1)) return;
     for (const file of all) file.isOutdated = true;
+  }
+
+  /** A reader has found none of these records. A file is made again when such searches have cost as much as that does. */
+  noteRemoved(offsets: readonly number[]): void {
+    for (const offset of offsets) {
+      const file = this.#files.at(offset);
+      if (file?.listedCount === undefined) continue;
+      file.missedCount += 1;
+      if (file.missedCount * SCANNED_PER_SEARCHED > file.listedCount) file.isOutdated = true;
+    }
   }
 
   /** The oldest range whose file is missing or outdated. One with corrupt records could not be saved, and is left to readers. */

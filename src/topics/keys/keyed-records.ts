@@ -46,6 +46,9 @@ const RECORDS_MAX = 1_000;
  */
 const TURN_RECORDS = 256;
 
+/** If none of so many listed records has the key, they were removed. Fewer may be of another key with the same hash. */
+const REMOVED_RECORDS_MIN = 256;
+
 /** Records that lie closer together are read together. */
 const GAP_MAX = 16;
 
@@ -168,8 +171,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
     let at = newestFirst ? before : from;
     // A read that stopped at a record of another key with the same hash would reveal that record's offset.
     let hasMissed = false;
-    // The index lists aborted records too. Each one widens the next search, so that many of them need few searches.
-    let abortedCount = 0;
+    // The index lists aborted and removed records too. Each one widens the next search, so that many of them need few searches.
+    let missedCount = 0;
     try {
       while ((result.count === 0 || hasMissed) && (newestFirst ? at > from : at < before)) {
         // A trim may have passed the search, which would make no progress among the removed records.
@@ -181,20 +184,22 @@ export class PartitionKeyedRecords implements KeyedRecords {
         }
         const rest = newestFirst ? { from, before: at } : { from: at, before };
         const { count } = result;
-        const wanted = Math.min(max + abortedCount, RECORDS_MAX) - count;
+        const wanted = Math.min(max + missedCount, RECORDS_MAX) - count;
         // Records that have been read would be in no budget during a wait.
         const waiter = count > 0 ? "none" : limits.waiter;
         const matches = await this.#search({ ...rest, newestFirst, max: wanted }, waiter, dueMs);
         if (matches === undefined) break;
         const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
-        abortedCount += matches.offsets.length - offsets.length;
+        missedCount += matches.offsets.length - offsets.length;
         await this.#collect(offsets, newestFirst, result);
         const isShort = result.count - count < matches.offsets.length && result.count < max;
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
         // Key files still list what compaction has removed, which may be millions of records in a row.
-        const isGone = matches.offsets.length > 0 && result.count === 0 && !newestFirst;
-        if (isGone && at < before) at = Math.min(before, await this.#reader.firstKeptFrom(at));
+        if (matches.offsets.length === 0 || result.count > 0) continue;
+        if (offsets.length >= REMOVED_RECORDS_MIN) this.#index.noteRemoved(offsets);
+        if (newestFirst) missedCount += offsets.length;
+        else if (at < before) at = Math.min(before, await this.#reader.firstKeptFrom(at));
       }
     } catch (error) {
       this.status(); // throws when the topic was deleted

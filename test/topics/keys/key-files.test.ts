@@ -176,6 +176,29 @@ test("the index of a compacted topic shrinks with it, in a few steps, and answer
   await topic.replica.close();
 });
 
+test("the removed versions of a key cost few searches, and none after the next rebuild", async (t) => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await KeyedTopic.open(fs, { ...ROOMY, fileRecords: 1_000, segmentRecords: 5_000 });
+  for (let at = 0; at < 2_000; at += 1) topic.append(["hot", `${at}`]);
+  topic.append(["hot"]);
+  await topic.catchUp();
+  await topic.compact();
+  const find = t.mock.method(topic.replica.keys, "find");
+  const searchesBeforeLast = async () => {
+    find.mock.resetCalls();
+    const run = await topic.ofKey("hot").readBack(4_000, { ...MANY, recordsMax: 1 });
+    assert.deepEqual([run.count, run.resumeOffset], [0, 0]);
+    return find.mock.callCount();
+  };
+  const first = await searchesBeforeLast();
+  assert.ok(first > 5 && first < 20, `${first} searches`);
+  await topic.catchUp();
+  assert.equal(await searchesBeforeLast(), 1);
+  assert.deepEqual(await offsetsOf(topic, "hot"), [4_000]);
+  assert.deepEqual(await offsetsOf(topic, "7"), [15]);
+  await topic.replica.close();
+});
+
 test("a merge that meets a damaged file has it made again", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   const topic = await openWith(fs, 150);
