@@ -198,8 +198,24 @@ export class KeyIndex implements Evictable {
     this.#outdateIfMostlyGone(topicBytes);
     const first = this.#firstMissing();
     this.#hasCaughtUp ||= first === undefined || this.missingCount === 0;
-    if (first === undefined) return "current";
+    if (first === undefined) return await this.#saveRefused();
     return (await this.#make(first, pace)) ? "advanced" : "stuck";
+  }
+
+  /** Writes a file that is only in memory because the disk has refused it. */
+  async #saveRefused(): Promise<"current" | "advanced" | "stuck"> {
+    const file = this.#files.visible().find(({ unsaved, isWhole }) => unsaved && isWhole);
+    if (file?.unsaved === undefined) return "current";
+    const { first, level, unsaved, listedCount = 0 } = file;
+    const isSaved = await this.#files.add({
+      first,
+      level,
+      parts: [unsaved],
+      listedCount,
+      isWhole: true,
+    });
+    if (isSaved) this.#files.merge(this.#state.startOffset);
+    return isSaved ? "advanced" : "stuck";
   }
 
   /** Files keep listing the records that compaction removes, so they would outgrow a topic with few keys. */

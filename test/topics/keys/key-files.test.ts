@@ -286,6 +286,22 @@ test("without room for key files the same records are found", async () => {
   await topic.replica.close();
 });
 
+test("key files that the disk has refused are written when it has room again", async () => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await KeyedTopic.open(fs, ROOMY);
+  for (let at = 0; at < 30; at += 1) topic.append([`${at}`]);
+  await topic.save();
+  fs.setCapacity(fs.usedBytes);
+  assert.deepEqual(await offsetsOf(topic, "3"), [3]);
+  await topic.catchUp();
+  assert.deepEqual(await keyFiles(fs), []);
+  fs.setCapacity(Number.POSITIVE_INFINITY);
+  await topic.catchUp();
+  assert.deepEqual(await keyFiles(fs), [nameOf(0, 0), nameOf(10, 0), nameOf(20, 0)]);
+  assert.deepEqual(await offsetsOf(topic, "13"), [13]);
+  await topic.replica.close();
+});
+
 test("log verify notes a damaged key file", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   const topic = await openWith(fs, 20);
