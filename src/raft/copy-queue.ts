@@ -3,6 +3,7 @@
  * and a returning server may need one for every partition.
  *
  * The most urgent replica goes first, and equally urgent ones take turns, so that a large or slow copy does not stop the others.
+ * A turn ends only between two pieces, which can take long. One turn is therefore kept from each source, for the other sources.
  */
 import { MIB } from "../base/units.ts";
 
@@ -15,6 +16,8 @@ const WAITING_PART = 1 / 4;
 export interface QueuedCopy {
   /** The voters that its partition can still lose without this replica. The lowest number is the most urgent. */
   readonly spareVoters: number;
+  /** The node from which it copies. */
+  readonly source: string;
   /** Called when it has got a turn after waiting. Must not throw. */
   onTurn(): void;
 }
@@ -50,7 +53,7 @@ export class CopyQueue {
   /** @returns true if the copy has a turn now, which lasts until {@link leave} */
   tryBegin(copy: QueuedCopy): boolean {
     if (this.#running.has(copy)) return true;
-    if (this.#running.size >= this.#runningMax) return false;
+    if (this.#running.size >= this.#runningMax || copy.source === this.#busySource()) return false;
     this.#begin(copy);
     return true;
   }
@@ -71,7 +74,7 @@ export class CopyQueue {
   /** True if a running copy should give way to one that waits. */
   isTurnOver(copy: QueuedCopy): boolean {
     const sinceTick = this.#running.get(copy);
-    const next = this.#next();
+    const next = this.#next(copy);
     if (sinceTick === undefined || next === undefined) return false;
     if (next.spareVoters !== copy.spareVoters) return next.spareVoters < copy.spareVoters;
     return this.#options.tick() - sinceTick >= this.#options.turnTicks;
@@ -105,10 +108,22 @@ export class CopyQueue {
     this.#waiting.delete(copy);
   }
 
-  #next(): QueuedCopy | undefined {
+  /** The copy that gets the next turn. @param leaving a running copy that does not count */
+  #next(leaving?: QueuedCopy): QueuedCopy | undefined {
+    const busySource = this.#busySource(leaving);
     let next: QueuedCopy | undefined;
-    for (const copy of this.#waiting.keys())
+    for (const copy of this.#waiting.keys()) {
+      if (copy.source === busySource) continue;
       if (next === undefined || copy.spareVoters < next.spareVoters) next = copy;
+    }
     return next;
+  }
+
+  /** The source that has all turns but one, if there is such a source. */
+  #busySource(leaving?: QueuedCopy): string | undefined {
+    const others = [...this.#running.keys()].filter((copy) => copy !== leaving);
+    const source = others[0]?.source;
+    const isBusy = others.length >= this.#runningMax - 1;
+    return isBusy && others.every((copy) => copy.source === source) ? source : undefined;
   }
 }

@@ -28,6 +28,8 @@ interface Offer {
 /**
  * One replica's place in the node's `CopyQueue`.
  *
+ *                 ┌─ gives way ┐
+ *                 ▼            │
  *     idle ──▶ waiting ──▶ installing ──▶ idle
  *                 │           ▲  │
  *                 └─▶ asking ─┘◀─┘
@@ -38,6 +40,7 @@ interface Offer {
  */
 export class CopyTurn implements QueuedCopy {
   spareVoters = 0;
+  source = "";
   readonly #node: RaftNode;
   readonly #replica: CopyingReplica;
   #phase: "idle" | "waiting" | "asking" | "installing" = "idle";
@@ -72,6 +75,7 @@ export class CopyTurn implements QueuedCopy {
       rejection: rejectionOf(message, index),
     };
     this.#kept = undefined;
+    this.source = fromNode;
     this.#updateUrgency(this.#offer);
     if (copies.tryBegin(this)) {
       this.#phase = "installing";
@@ -100,6 +104,17 @@ export class CopyTurn implements QueuedCopy {
   failed(): void {
     if (this.#isDelayed) this.#ask();
     else this.end();
+  }
+
+  /** The copy has stopped for another one, and waits again. Its leader may have sent everything, and then notices nothing. */
+  giveWay(): void {
+    if (this.#phase !== "installing") return;
+    const { copies } = this.#node;
+    this.#phase = "waiting";
+    this.#isDelayed = false;
+    copies.leave(this);
+    if (copies.tryBegin(this)) this.#ask();
+    else copies.wait(this, 0);
   }
 
   end(): void {

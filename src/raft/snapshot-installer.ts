@@ -6,6 +6,8 @@ import type { CoreMessage, CoreSnapshot } from "./core.ts";
 import type { RaftNode } from "./raft-node.ts";
 import type { OfferedSnapshot, RaftEnvelope, SnapshotStore } from "./state-machine.ts";
 
+type Ending = "done" | "failed" | "aborted";
+
 interface ReceivedSnapshot {
   readonly fromNode: string;
   readonly envelope: RaftEnvelope;
@@ -108,7 +110,7 @@ export class SnapshotInstaller {
     const { signal } = offer.abort;
     const fields = { topicId: this.#replica.partitionId, index, fromNode };
     this.#logger.info("A replica is behind; installing a snapshot", fields);
-    let hasFailed = false;
+    let ending: Ending = "done";
     try {
       await this.#replica.whenApplied();
       signal.throwIfAborted();
@@ -122,10 +124,10 @@ export class SnapshotInstaller {
       await this.#store.abandon();
     } catch (error) {
       this.#replica.attemptFailed(error);
-      hasFailed = !signal.aborted;
-      if (hasFailed) this.#logger.warn("Failed to install a snapshot", fields, error);
+      ending = signal.aborted ? "aborted" : "failed";
+      if (!signal.aborted) this.#logger.warn("Failed to install a snapshot", fields, error);
     }
-    this.end(hasFailed);
+    this.end(ending);
   }
 
   /** The journal has the snapshot's mark: the next start begins with it. */
@@ -140,13 +142,14 @@ export class SnapshotInstaller {
   }
 
   /** The snapshot is installed, or was aborted. */
-  end(hasFailed = false): void {
+  end(ending: Ending = "done"): void {
     const next = this.#next;
     this.#current = undefined;
     this.#next = undefined;
     this.#isPrepared = false;
     if (next !== undefined) this.#begin(next);
-    else if (hasFailed) this.#turn.failed();
+    else if (ending === "failed") this.#turn.failed();
+    else if (ending === "aborted") this.#turn.giveWay();
     else this.#turn.end();
     if (!this.isBusy) this.#replica.installEnded();
   }

@@ -150,7 +150,8 @@ export class ReplicaHealth {
     for (const leader of this.#node.replicas.list()) {
       const { entry, raft } = leader;
       const mayLack = raftNode.isAwake(raft) || raftNode.isAwaiting(raft);
-      if (!raft.isLeaderReady || !mayLack) continue;
+      // A leader does not become ready while its majority depends on a copy.
+      if (raft.role !== "leader" || !mayLack) continue;
       const known = this.#quiesced.get(entry.id);
       const isSame = known?.hardState.commit === raft.hardState.commit;
       const isQuiesced = !raftNode.isAwake(raft);

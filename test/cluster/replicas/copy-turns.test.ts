@@ -134,6 +134,36 @@ test("A partition that has no majority without its copy goes first", async () =>
   assert.equal(recordCountOn(cluster, "other"), 0);
 });
 
+test("A leader whose copies do not advance leaves a turn for the other leaders", async () => {
+  const topics = { slow1: 4, slow2: 4, slow3: 4, fast: 4 };
+  const cluster = await behind(topics);
+  for (const topic of Object.keys(topics)) await cluster.lead(topic, topic === "fast" ? "b" : "a");
+  const releaseFast = holdMessages(cluster, "fast");
+  for (const topic of ["slow1", "slow2", "slow3"]) {
+    const { machine } = cluster.node("a").work.replicas.find(topic);
+    machine.stored = async function* () {
+      yield await new Promise<never>(() => {});
+    };
+  }
+  const { work } = await cluster.start("c", { settings: { copyBytesMax: 4 * COPY_BYTES } });
+  await cluster.until(() => work.raft.copies.bytes > 2 * COPY_BYTES, RESEND_MS / 2);
+  await cluster.clock.advance(SECOND_MS);
+  releaseFast();
+  await cluster.until(() => recordCountOn(cluster, "fast") === 16, RESEND_MS / 2);
+});
+
+test("A copy that has given way continues although its leader has noticed nothing", async () => {
+  const cluster = await behind({ t1: 20, t2: 20 });
+  for (const topic of ["t1", "t2"]) {
+    const { raft } = (await cluster.leads(topic)).node.work.replicas.find(topic);
+    raft.sentSnapshots.interrupted = () => {};
+  }
+  const settings = { copyBytesMax: COPY_BYTES, raftLimits: { copyTurnTicks: 20 } };
+  await cluster.start("c", { settings });
+  const hasAll = () => recordCountOn(cluster, "t1") + recordCountOn(cluster, "t2") === 160;
+  await cluster.until(hasAll, RESEND_MS - 5 * SECOND_MS);
+});
+
 /** The leader of the topic sends nothing to "c" until the result is called. */
 function holdMessages(cluster: Several, topic: string): () => void {
   const { work } = (cluster.leader(topic) ?? assert.fail(topic)).node;
