@@ -16,6 +16,7 @@ import {
   ListGroupsResponseSchema,
 } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { decodePartitionData, encodePartitionData } from "../../../src/topics/partition-data.ts";
 import { eventually } from "../../support/eventually.ts";
 import { infoOf } from "../../support/in-process/api.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
@@ -159,7 +160,12 @@ export class GuardedCluster {
     try {
       const { state } = await this.admin(BackupService).captureTopic({ topic });
       const groups = await this.admin(GroupService).listGroups({ topic });
-      return [Buffer.from(state).toString("base64"), toJson(ListGroupsResponseSchema, groups)];
+      // An earlier, allowed read by key sets this flag in the background, at any time.
+      const stable = encodePartitionData(
+        { ...decodePartitionData(state), isReadByKey: false },
+        "backup",
+      );
+      return [Buffer.from(stable).toString("base64"), toJson(ListGroupsResponseSchema, groups)];
     } catch (thrown) {
       return infoOf(thrown).reason;
     }
