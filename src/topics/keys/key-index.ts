@@ -131,7 +131,7 @@ export class KeyIndex implements Evictable {
     return this.#state.startOffset < this.#files.firstOf(this.#state.nextOffset);
   }
 
-  /** Whether so much is missing that a change of the leader takes less time than the scan. */
+  /** Whether the scan of the missing records would take longer than a change of the leader. */
   get isFarBehind(): boolean {
     return this.isBehind && (this.missingCount ?? 0) > FAR_FILES * this.#files.recordsOf(0);
   }

@@ -46,7 +46,7 @@ const RECORDS_MAX = 1_000;
  */
 const TURN_RECORDS = 256;
 
-/** If none of so many listed records has the key, they were removed. Fewer may be of another key with the same hash. */
+/** If at least this many listed records lack the key, they were removed. Fewer may be of another key with the same hash. */
 const REMOVED_RECORDS_MIN = 256;
 
 /** Records that lie closer together are read together. */
@@ -210,18 +210,29 @@ export class PartitionKeyedRecords implements KeyedRecords {
     return run;
   }
 
-  /** As {@link #find}. If that stops at records that are being indexed, it waits for them once, until `dueMs`. */
+  /** As {@link #find}. Where that stops at records that are being indexed, it waits for them, until `dueMs`. */
   async #search(query: KeyQuery, waiter: ReadLimits["waiter"], dueMs: number) {
-    const matches = await this.#find(query, dueMs);
-    if (matches?.indexing === undefined) return matches;
-    if (waiter !== "none") {
+    const { newestFirst } = query;
+    const offsets: number[] = [];
+    const start = newestFirst ? query.before : query.from;
+    let resumeOffset = start;
+    for (let waitedAt = -1; ; waitedAt = resumeOffset) {
+      const rest = newestFirst ? { before: resumeOffset } : { from: resumeOffset };
+      const matches = await this.#find(
+        { ...query, ...rest, max: query.max - offsets.length },
+        dueMs,
+      );
+      if (matches === undefined) break;
+      offsets.push(...matches.offsets);
+      resumeOffset = matches.resumeOffset;
+      if (matches.indexing === undefined) return { offsets, resumeOffset };
+      if (waiter === "none" || resumeOffset === waitedAt) break;
       const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
       const isIndexed = matches.indexing.then(() => true);
       const wait = waitFor(this.#clock, leftMs, isIndexed);
-      if (await (waiter?.unreserved(wait) ?? wait)) return await this.#find(query, dueMs);
+      if (!(await (waiter?.unreserved(wait) ?? wait))) break;
     }
-    const start = query.newestFirst ? query.before : query.from;
-    return matches.resumeOffset === start ? undefined : matches;
+    return resumeOffset === start ? undefined : { offsets, resumeOffset };
   }
 
   /** @returns undefined when it takes too long: it continues, and the next call gets what it has found */

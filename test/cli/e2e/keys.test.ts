@@ -59,13 +59,17 @@ for (const seed of seedsFromEnv(1)) {
         server = await RealServer.start(data);
       }
       const wanted = integerFrom(random, 0, KEYS - 1);
-      const { records } = await open().consume({ topic, key: keyOf(wanted) });
+      const offsets: bigint[] = [];
+      // A read searches for a second at most, which may not suffice on a slow machine.
+      for (let offset = 0n; offset < BATCHES * BATCH_RECORDS; ) {
+        const start = { case: "offset", value: offset } as const;
+        const page = await open().consume({ topic, key: keyOf(wanted), start });
+        offsets.push(...page.records.map((record) => record.offset));
+        offset = page.resumeOffset;
+      }
       const total = (BATCHES * BATCH_RECORDS) / KEYS;
       const expected = Array.from({ length: total }, (_, at) => BigInt(at * KEYS + wanted));
-      assert.deepEqual(
-        records.map(({ offset }) => offset),
-        expected,
-      );
+      assert.deepEqual(offsets, expected);
       assert.ok(keyFiles(data).length >= 3);
       assert.ok(keyFiles(data).every((name) => name.endsWith(".keys")));
       const { code, stdout } = await server.run(["log", "verify", data]);

@@ -97,6 +97,18 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 20 : 7)) {
   });
 }
 
+test("the first read by key waits for several key files, and returns a whole page", async () => {
+  for (const isNewestFirst of [false, true]) {
+    const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), { fileRecords: 8 });
+    topic.append(Array.from({ length: 100 }, (_, at) => (at % 10 === 0 ? "a" : "b")));
+    await topic.save();
+    const records = topic.ofKey("a");
+    const run = await (isNewestFirst ? records.readBack(100, MANY) : records.readRun(0, MANY));
+    assert.deepEqual([run.count, run.resumeOffset], [10, isNewestFirst ? 0 : 100]);
+    await topic.replica.close();
+  }
+});
+
 test("a reader that waits for a key is woken by its records only", async () => {
   const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), { fileRecords: 32 });
   topic.append(["a", "b"]);
