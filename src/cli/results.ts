@@ -98,6 +98,9 @@ export function countRecords(records: number | bigint): string {
 /** The rate is measured over the last seconds, so that a standstill shows. */
 const WINDOW_MS = 5_000;
 
+/** The time left is estimated from a longer period, so that it is steady but forgets an earlier standstill. */
+const ESTIMATE_WINDOW_MS = 30_000;
+
 /** Before that there is no estimate of the time left. */
 const GUESS_AFTER_MS = 1_000;
 
@@ -121,23 +124,30 @@ export function progressOf(
   startMs = performance.now(),
   { count: startCount = 0, share: startShare = 0, print = String }: ProgressOptions = {},
 ): Progress {
-  const seen = [{ atMs: startMs, count: startCount }];
+  const countRate = rateMeter(WINDOW_MS, startMs, startCount);
+  const shareRate = rateMeter(ESTIMATE_WINDOW_MS, startMs, startShare);
   return (count, share, nowMs = performance.now()) => {
-    while ((seen[1]?.atMs ?? nowMs) <= nowMs - WINDOW_MS) seen.shift();
-    const [first = { atMs: nowMs, count }] = seen;
-    seen.push({ atMs: nowMs, count });
     const parts = [`${print(count)} ${what}`];
-    if (nowMs > first.atMs) {
-      parts.push(`${print(Math.round(((count - first.count) * 1_000) / (nowMs - first.atMs)))}/s`);
-    }
+    const countPerMs = countRate(count, nowMs);
+    if (countPerMs !== undefined) parts.push(`${print(Math.round(countPerMs * 1_000))}/s`);
     if (share !== undefined) {
       const part = Math.min(1, Math.max(0, share));
       parts.push(`${Math.floor(part * 100)}%`);
-      const elapsedMs = nowMs - startMs;
-      if (part > startShare && elapsedMs >= GUESS_AFTER_MS) {
-        parts.push(`${printRoughly((elapsedMs * (1 - part)) / (part - startShare))} left`);
-      }
+      const partPerMs = shareRate(part, nowMs) ?? 0;
+      if (partPerMs > 0 && nowMs - startMs >= GUESS_AFTER_MS)
+        parts.push(`${printRoughly(Math.round((1 - part) / partPerMs))} left`);
     }
     return parts.join(", ");
+  };
+}
+
+/** @returns a function that notes a value, and returns its growth per millisecond over about `windowMs` */
+function rateMeter(windowMs: number, startMs: number, startValue: number) {
+  const seen = [{ atMs: startMs, value: startValue }];
+  return (value: number, nowMs: number): number | undefined => {
+    while ((seen[1]?.atMs ?? nowMs) <= nowMs - windowMs) seen.shift();
+    const [first = { atMs: nowMs, value }] = seen;
+    seen.push({ atMs: nowMs, value });
+    return nowMs > first.atMs ? (value - first.value) / (nowMs - first.atMs) : undefined;
   };
 }

@@ -36,6 +36,13 @@ test("progress tells the rate of the last seconds, the share and what is left", 
   assert.equal(progress(4_100, 1.02, 8_000), "4100 records, 550/s, 100%, 0s left");
 });
 
+test("progress gives no time during a long standstill, and forgets it afterwards", () => {
+  const progress = progressOf("records", 0);
+  progress(100, 0.1, 10_000);
+  assert.equal(progress(100, 0.1, 600_000), "100 records, 0/s, 10%");
+  assert.equal(progress(700, 0.7, 630_000), "700 records, 20/s, 70%, 15s left");
+});
+
 test("a table for a terminal cuts names and nothing else, and only as far as needed", () => {
   const rows = [
     ["orders.europe.north", "12", "3"],
