@@ -55,6 +55,10 @@ export interface KeyQuery {
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
 
+/** Buffers for the blocks that look-ups read. New ones would be most of their garbage. */
+const freeBlocks: Uint8Array[] = [];
+const FREE_BLOCKS_MAX = 64;
+
 /** The tables of one section that are in memory. */
 interface Section extends Evictable {
   readonly fences: DataView;
@@ -131,8 +135,10 @@ export class KeyFile {
       if (blockHash > hash) break;
       const { filters } = section;
       if (filters === undefined || filterMayHave(filters, place * FILTER_BYTES, hash)) {
-        const bytes = await readAt(this.#bytes, positionOf(block), BLOCK_BYTES);
+        const bytes = freeBlocks.pop() ?? new Uint8Array(BLOCK_BYTES);
+        await fill(this.#bytes, bytes, positionOf(block));
         const offsets = offsetsOf(hash, bytes, this.footer.first);
+        if (freeBlocks.length < FREE_BLOCKS_MAX) freeBlocks.push(bytes);
         if (offsets.length === 0) await this.#missed(number, section);
         if (newestFirst) offsets.reverse();
         for (const offset of offsets) {
