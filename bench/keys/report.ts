@@ -5,9 +5,6 @@ import { median } from "../rpc/rounds.ts";
 
 export const RESULTS_PATH = "bench/keys/results.jsonl";
 
-/** Other work on the machine distorts these figures. */
-export const TIMED_FIGURES = ["perSecond", "serverUs", "ms"];
-
 /** The headings of columns, by the names of their figures. */
 type Columns = Readonly<Record<string, string>>;
 
@@ -38,12 +35,11 @@ function labelOf(workload: string, title: string): string {
   return `${title}, ${formatNumber(Number(count) / 1e6)} million keys, ${kind}`;
 }
 
-/** A table omits the columns in which nothing was measured. */
 export function tablesOf(results: Results): string {
   const titles = new Map(results.run.systems.map(({ name, title }) => [name, title]));
   const tableOf = (heading: string, columns: Columns, isCluster: boolean) => {
     const rows = results.measurements.filter((one) => one.workload in CLUSTER_ROWS === isCluster);
-    const figures = Object.keys(columns).filter((name) => rows.some((one) => name in one.figures));
+    const figures = Object.keys(columns);
     const cells = rows.map(({ workload, system }) => [
       CLUSTER_ROWS[workload] ?? labelOf(workload, titles.get(system) ?? system),
       ...figures.map((figure) => {
@@ -51,7 +47,7 @@ export function tablesOf(results: Results): string {
         return rounds.length === 0 ? "" : formatNumber(median(rounds));
       }),
     ]);
-    const headings = [heading, ...figures.map((name) => columns[name] ?? name)];
+    const headings = [heading, ...Object.values(columns)];
     return rows.length === 0 ? [] : [markdownTable(headings, cells)];
   };
   return [

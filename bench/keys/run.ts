@@ -5,17 +5,17 @@ import { parseArgs } from "node:util";
 import { buildGenerator } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";
 import { writeFiles } from "../compare/publish.ts";
-import { encodeResults, formatNumber, type Measurement } from "../compare/results.ts";
+import { encodeResults, formatNumber } from "../compare/results.ts";
 import { checkMachine, select, settingsOf } from "../compare/setup.ts";
 import { NATS, proglogSystem, type System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-folder.ts";
-import { RESULTS_PATH, TIMED_FIGURES, tablesOf } from "./report.ts";
+import { RESULTS_PATH, tablesOf } from "./report.ts";
 import { GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
 
 const USAGE = `Usage: npm run bench:keys -- [OPTIONS]
 
-Measures look-ups by key, in 20 to 40 minutes. It needs Linux, Go, and 12 GB of memory for the page cache.
+Measures look-ups by key, in about 15 minutes. It needs Linux, Go, and 12 GB of memory.
 
   --parts LIST          look-ups,cluster
   --systems LIST        proglog,nats
@@ -25,7 +25,6 @@ Measures look-ups by key, in 20 to 40 minutes. It needs Linux, Go, and 12 GB of 
   --rounds N            the turns of each server (default 5)
   --seconds N           the time of a turn (default 4)
   --quick               one short round with a twentieth of the keys, to test the benchmark
-  --sizes-only          omit rates and times, which other work on the machine distorts
   --publish             replace ${RESULTS_PATH}
   --executable FILE     measure this executable instead of building one
   --peers-dir DIR       where NATS is installed (default dist/peers)
@@ -42,7 +41,6 @@ function parseOptions() {
       rounds: { type: "string" },
       seconds: { type: "string" },
       quick: { type: "boolean", default: false },
-      "sizes-only": { type: "boolean", default: false },
       publish: { type: "boolean", default: false },
       executable: { type: "string" },
       "peers-dir": { type: "string", default: "dist/peers" },
@@ -64,11 +62,6 @@ function allSystems(executable: string): System[] {
     },
     { ...NATS, configuration: "File storage, a subject for each key, direct gets" },
   ];
-}
-
-function withoutTimes({ figures, ...names }: Measurement): Measurement {
-  const kept = Object.entries(figures).filter(([name]) => !TIMED_FIGURES.includes(name));
-  return { ...names, figures: Object.fromEntries(kept) };
 }
 
 async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
@@ -109,17 +102,12 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
       machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
       rounds,
       seconds,
-      notes: [
-        ...(proglog ? [`The three servers begin with ${formatNumber(clusterCount)} keys`] : []),
-        ...(options["sizes-only"]
-          ? ["Other work ran on the machine, so rates and times are omitted"]
-          : []),
-      ],
+      notes: proglog ? [`The three servers begin with ${formatNumber(clusterCount)} keys`] : [],
       systems: systems.map(({ name, title, configuration, program: { version } }) => {
         return { name, title, configuration, version };
       }),
     };
-    const results = { run, measurements: options["sizes-only"] ? all.map(withoutTimes) : all };
+    const results = { run, measurements: all };
     process.stdout.write(`${tablesOf(results)}\n\n${methodOf(results)}\n`);
     if (options.publish) writeFiles(new Map([[RESULTS_PATH, encodeResults(results)]]));
   });

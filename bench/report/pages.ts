@@ -30,10 +30,8 @@ const TABLES = [
     tableOf: (results: Results) => steadySections(results)["latency"],
   },
   { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
+  { name: "keys", path: KEYS_PATH, tableOf: keyTables },
 ];
-
-/** Its largest size takes long to load, so it is repeated only when the key index has changed. */
-const KEYS_TABLE = { name: "keys", path: KEYS_PATH, tableOf: keyTables };
 
 const read = (path: string) => decodeResults(readFileSync(path, "utf8"));
 
@@ -46,7 +44,7 @@ export function generatedFiles(): Map<string, string> {
     pauses: `${pauses}\n\n${machine}`,
     headlines: headlineTableOf(comparisons),
   };
-  for (const { name, path, tableOf } of [...TABLES, KEYS_TABLE]) {
+  for (const { name, path, tableOf } of TABLES) {
     sections[name] = existsSync(path)
       ? `${tableOf(read(path))}\n\n${methodOf(read(path))}`
       : "Not measured.";
