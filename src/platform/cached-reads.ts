@@ -37,9 +37,9 @@ function endTurn(): void {
 async function load(): Promise<void> {
   read = "unavailable";
   try {
-    const { dlopen, ptr } = await import("bun:ffi");
+    const { dlopen, FFIType, ptr } = await import("bun:ffi");
     const { preadv2 } = dlopen(libcPath(), {
-      preadv2: { args: ["i32", "ptr", "i32", "i64_fast", "i32"], returns: "i32" },
+      preadv2: { args: ["i32", "ptr", "i32", FFIType.i64_fast, "i32"], returns: "i32" },
     }).symbols;
     // A `struct iovec`, on the little-endian 64-bit processors that Bun supports.
     const vector = new Uint32Array(new ArrayBuffer(16));
