@@ -17,6 +17,7 @@ import type { ErrorMap } from "../calls/error-map.ts";
 import { JSON_OPTIONS } from "../calls/protocol.ts";
 import { toShownMessage } from "../log/json-records.ts";
 import type { MessageSource, Messages, Route } from "../method.ts";
+import { IGNORED_FIELDS_HEADER, type WrappedRequest, wrapperOf } from "./ignored-fields.ts";
 import { jsonDecoder } from "./json-check.ts";
 import type { MessageCheck } from "./message-check.ts";
 
@@ -67,13 +68,19 @@ export class ConnectHandlers {
     };
     const codec: Codec = {
       copiedAs: "json",
-      read: (message) => toBinary(input, message),
+      read(message, call) {
+        if (!ignoresUnknown) return toBinary(input, message);
+        const { request, ignored } = message as WrappedRequest;
+        if (ignored !== "") call.responseHeader.set(IGNORED_FIELDS_HEADER, ignored);
+        return toBinary(input, request);
+      },
       write(bytes) {
         countAllocation(GARBAGE_COPIES * bytes.length);
         return toShownMessage(output, bytes);
       },
     };
-    return add(router, desc, this.#implement(route, codec), { jsonOptions });
+    const served = ignoresUnknown ? { ...desc, input: wrapperOf(input) } : desc;
+    return add(router, served, this.#implement(route, codec), { jsonOptions });
   }
 
   /** For binary calls: to a message without fields, all fields are unknown ones, which keep their bytes. */
@@ -196,7 +203,7 @@ function onlyOne(
 /** Converts between messages of the library and their bytes. */
 interface Codec {
   readonly copiedAs: "binary" | "json";
-  readonly read: (message: Message) => Uint8Array;
+  readonly read: (message: Message, call: Call) => Uint8Array;
   readonly write: (bytes: Uint8Array) => Message;
 }
 
@@ -219,7 +226,7 @@ const GARBAGE_COPIES = 6;
 
 /** Encodes a request for its method, and empties the message, which the library keeps for the whole call. */
 function takeBytes(message: Message, codec: Codec, call: Call): Uint8Array {
-  const bytes = codec.read(message);
+  const bytes = codec.read(message, call);
   for (const name of Object.keys(message)) Reflect.set(message, name, undefined);
   call.items.release();
   countAllocation(GARBAGE_COPIES * bytes.length);

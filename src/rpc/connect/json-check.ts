@@ -11,6 +11,7 @@ import { messageOf, ProglogError } from "../../base/errors.ts";
 import { isBase64 } from "../../base/text.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { unknownFieldError, unreadableError } from "../fields.ts";
+import { IgnoredFields } from "./ignored-fields.ts";
 
 /*
  * People write JSON by hand, and protobuf-es misreads some mistakes: it skips invalid base64, drops unknown names of
@@ -23,7 +24,7 @@ const DURATION = /^-?\d{1,12}(?:\.\d{1,9})?s$/;
 /**
  * Replaces the library's text decoder for requests: every JSON message is decoded by it.
  *
- * @param ignoresUnknown unknown fields are allowed, as for methods that only read
+ * @param ignoresUnknown unknown fields are allowed, as for methods that only read. The text is then that of a `WrappedRequest`
  * @param toThrown converts an error to one that the library sends unchanged
  */
 export function jsonDecoder(
@@ -35,8 +36,9 @@ export function jsonDecoder(
     decode(bytes = new Uint8Array(0)) {
       try {
         const text = toText(bytes);
-        checkJson(desc, parse(text), "", ignoresUnknown);
-        return text;
+        const ignored = ignoresUnknown ? new IgnoredFields() : undefined;
+        checkJson(desc, parse(text), "", ignored);
+        return ignored?.wrap(text) ?? text;
       } catch (thrown) {
         throw thrown instanceof ProglogError ? toThrown(thrown) : thrown;
       }
@@ -65,12 +67,16 @@ function parse(text: string): JsonValue {
   }
 }
 
-/** Checks the message `value`, which is at `path`. @throws FIELD_INVALID, FIELD_UNKNOWN, MESSAGE_INVALID */
+/**
+ * Checks the message `value`, which is at `path`.
+ * @param ignored collects unknown fields. Without it, they are refused
+ * @throws FIELD_INVALID, FIELD_UNKNOWN, MESSAGE_INVALID
+ */
 function checkJson(
   desc: DescMessage,
   value: JsonValue,
   path: string,
-  ignoresUnknown: boolean,
+  ignored: IgnoredFields | undefined,
 ): void {
   if (desc.typeName === "google.protobuf.Duration") {
     const expected = 'a duration in seconds such as "1.5s"';
@@ -82,16 +88,18 @@ function checkJson(
     throw typeError(path, `an object with the fields ${namesOf(desc)}`, value);
   }
   const fields = fieldsOf(desc);
+  const prefix = path && `${path}.`;
   for (const [key, content] of Object.entries(value)) {
     const field = fields.get(key);
-    const place = `${path}${path === "" ? "" : "."}${field?.name ?? key}`;
+    const place = prefix + (field?.name ?? key);
     if (field === undefined) {
-      if (!ignoresUnknown) throw unknownFieldError(place, namesOf(desc));
+      if (ignored === undefined) throw unknownFieldError(place, namesOf(desc));
+      ignored.add(prefix, key);
     } else if (field.fieldKind !== "list") {
-      checkValue(field, content, place, ignoresUnknown);
+      checkValue(field, content, place, ignored);
     } else if (Array.isArray(content)) {
       for (const [index, item] of content.entries()) {
-        checkValue(field, item, `${place}[${index}]`, ignoresUnknown);
+        checkValue(field, item, `${place}[${index}]`, ignored);
       }
     } else if (content !== null) {
       const items = field.message && ` of objects with the fields ${namesOf(field.message)}`;
@@ -112,11 +120,11 @@ function checkValue(
   { enum: values, fieldKind, message, scalar }: DescField,
   value: JsonValue,
   path: string,
-  ignoresUnknown: boolean,
+  ignored: IgnoredFields | undefined,
 ): void {
   // A field may be null, an item of a list may not.
   if (fieldKind === "map" || (value === null && fieldKind !== "list")) return;
-  if (message !== undefined) checkJson(message, value, path, ignoresUnknown);
+  if (message !== undefined) checkJson(message, value, path, ignored);
   else if (values !== undefined) checkEnum(values, value, path);
   else if (typeof value === "number" && INTEGERS_64.has(scalar) && isRounded(value)) {
     const why = "JSON numbers of 2^53 or more lose precision; send the value as a string";
