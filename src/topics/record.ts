@@ -33,12 +33,17 @@ import {
 /**
  * `proglog.v1.Record` as bytes. Binary calls pass records from the client to the
  * disk and back without decoding them; what is checked here is what every decoder,
- * in any language, must be able to read later. Unknown fields are kept as they are.
+ * in any language, must be able to read later. Unknown fields are kept as they are,
+ * unless their number is reserved.
  */
 
 /** A tag is a varint of 32 bits. */
 const TAG_BYTES_MAX = 5;
 const FIELD_NUMBER_MAX = 2 ** 29 - 1;
+
+/** Appends refuse these field numbers in records and headers, so that a later version can declare them (ADR 54). */
+const RESERVED_NUMBER_MIN = 1_700;
+const RESERVED_NUMBER_MAX = 1_799;
 
 /** Header names with this prefix are reserved for the server. */
 const RESERVED_HEADER_PREFIX = "proglog-";
@@ -307,7 +312,12 @@ function findFault(
     const number = Math.floor(field.tag / 8);
     const wireType = field.tag % 8;
     if (number < 1 || number > FIELD_NUMBER_MAX) return "it has an invalid field number";
-    if ((wireTypeOf(kind, number) ?? wireType) !== wireType) {
+    const knownType = wireTypeOf(kind, number);
+    if (knownType === undefined) {
+      if (number >= RESERVED_NUMBER_MIN && number <= RESERVED_NUMBER_MAX) {
+        return `field ${number} of a ${kind} is reserved for later versions of proglog`;
+      }
+    } else if (knownType !== wireType) {
       return `field ${number} of a ${kind} has the wrong wire type`;
     }
     at = skipContent(bytes, content, end, wireType);

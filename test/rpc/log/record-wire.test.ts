@@ -5,8 +5,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
+import { createClient } from "@connectrpc/connect";
 import { bytesEqual } from "../../../src/base/bytes.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { TransactionService } from "../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import {
   findRecordFault,
   headerCountOf,
@@ -14,8 +16,9 @@ import {
   valueOfRecord,
 } from "../../../src/topics/record.ts";
 import fc from "../../support/fast-check.ts";
-import { clientsOf, collect } from "../../support/in-process/api.ts";
+import { clientsOf, collect, failsWith } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";
+import { request } from "../../support/in-process/ports.ts";
 import { bytes, damage, records } from "./arbitrary-records.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20261125);
@@ -39,6 +42,7 @@ function isValidSlowly(source: Uint8Array, kind: "record" | "header" = "record")
       const isNumber = kind === "record" ? number >= 4 : number === 3;
       const wanted = isNumber ? WireType.Varint : WireType.LengthDelimited;
       if (known && wireType !== wanted) return false;
+      if (Math.floor(number / 100) === 17) return false;
       if (wireType === WireType.StartGroup || wireType === WireType.EndGroup) return false;
       if (wireType !== WireType.LengthDelimited) {
         const content = reader.skip(wireType, number);
@@ -136,6 +140,8 @@ const FAULTS: readonly (readonly [string, readonly number[]])[] = [
   ["field 7 of a record is malformed or truncated", [0x3f]],
   ["field 4 of a record is malformed or truncated", [0x20, ...Array(10).fill(0x80), 1]],
   ["field 4 of a record is malformed or truncated", [0x20, ...Array(9).fill(0xff), 2]],
+  ["field 1700 of a record is reserved for later versions of proglog", [0xa0, 0x6a, 1]],
+  ["field 1799 of a header is reserved for later versions of proglog", [0x1a, 3, 0xba, 0x70, 0]],
   ["field 2 of a header is malformed or truncated", [0x1a, 3, 0x12, 2, 1, 9]],
   ["field 1 of a header has the wrong wire type", [0x1a, 2, 0x08, 1]],
   ["a header name is not valid UTF-8", [0x1a, 4, 0x0a, 2, 0xc3, 0x28]],
@@ -155,6 +161,8 @@ test("fields that this server does not know are valid, and hide neither the valu
     [0x31, 1, 2, 3, 4, 5, 6, 7, 8],
     [0x3a, 3, 0x12, 1, 9], // looks like a value inside
     [0x45, 1, 2, 3, 4],
+    [0x98, 0x6a, 1], // 1699
+    [0xc0, 0x70, 1], // 1800
   ];
   for (const field of unknown) {
     for (const bytes of [
@@ -186,6 +194,35 @@ test("a record on disk keeps the fields that this server does not know", async (
       assert.deepEqual(stored, [sent]);
     }
   }
+});
+
+test("an append refuses a reserved field, but a stored record that has one stays readable", async (t) => {
+  const server = await startNodeApi(t);
+  // The value 5, and field 1700.
+  const sent = Uint8Array.from([0x12, 1, 5, 0xa2, 0x6a, 1, 255]);
+  const record = fromBinary(RecordSchema, sent);
+  const { log, transport } = clientsOf(server.port);
+  const batch = { topic: "default", records: [record] };
+  await failsWith(log.produce(batch), "RECORD_INVALID");
+  await failsWith(
+    createClient(TransactionService, transport).commit({ id: "1", appends: [batch] }),
+    "RECORD_INVALID",
+  );
+
+  // Below the service, as an earlier version stored it.
+  await server.topics.topic("default").produce({ records: [sent] });
+  await server.restart();
+  const { records } = await clientsOf(server.port).log.consume({ topic: "default" });
+  assert.deepEqual(
+    records.map((one) => one.record && toBinary(RecordSchema, one.record)),
+    [sent],
+  );
+  const { body } = await request(server.port, "/proglog.v1.LogService/Consume", {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: '{"topic":"default"}',
+  });
+  assert.equal(JSON.parse(body).records[0].record.value, "BQ==");
 });
 
 test("recordOfValue() encodes as protobuf-es does", () => {
