@@ -97,7 +97,7 @@ function noTotalOrder({ name, partitionCount }: PartitionedTopic): ProglogError 
   return new ProglogError(
     "SETTING_INVALID",
     `Cannot create a consumer group with total order on topic "${name}": records are ordered only within each of its ${partitionCount} partitions. ` +
-      "Use the order per key, or a topic with one partition",
+      "Use the order per key (GROUP_ORDER_PER_KEY in the API), or a topic with one partition",
     { metadata: { field: "settings.order" } },
   );
 }

@@ -3,7 +3,7 @@
 import type { RecordSpans } from "../base/bytes.ts";
 import { ProglogError, shortened } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
-import { parsePartitionName, partitionOfKey } from "../base/partitions.ts";
+import { parsePartitionName, partitionName, partitionOfKey } from "../base/partitions.ts";
 import { findKey, type RecordKey } from "./key-hash.ts";
 import { PARTITIONED_BY_CLIENT, type TopicSettings } from "./settings.ts";
 
@@ -84,7 +84,7 @@ export function checkNotGrown(topic: PartitionedTopic | undefined, topicId: numb
   throw new ProglogError(
     "PARTITION_REQUIRED",
     `Cannot continue with topic "${topic.name}": it has grown from ${earlier.partitionCount} to ${topic.partitionCount} partitions. ` +
-      "Start again, or use a client of version 0.10.0 or later",
+      `Start again, or use a client of version 0.10.0 or later. In the API, set topic_id to ${topic.id}, and include the new partitions`,
     { metadata: { ...metadataOf(topic), grownFrom: topicId } },
   );
 }
@@ -104,7 +104,7 @@ export function checkKeyBelongs(
   throw new ProglogError(
     "WRONG_PARTITION",
     `Cannot use key ${JSON.stringify(key)} in partition ${index} of topic "${topic.name}": the key belongs to partition ${expected}. ` +
-      "Use the murmur2 partitioner of Kafka's Java client (in librdkafka, set partitioner=murmur2_random), " +
+      `Name "${partitionName(topic.name, expected)}", use the murmur2 partitioner of Kafka's Java client (in librdkafka, set partitioner=murmur2_random), ` +
       "or create the topic with --partitioning client",
     { metadata: { ...metadataOf(topic), key, partition: index, expectedPartition: expected } },
   );
@@ -127,20 +127,30 @@ export function checkRecordsBelong(partition: PartitionOfTopic, records: RecordS
 export function partitionRequired(
   topic: PartitionedTopic,
   why = "this request applies to only one",
-  alternative = ", or use a client of version 0.5.0 or later",
+  advice = `Name a partition, ${rangeOf(topic)}`,
 ): ProglogError {
   const { name, partitionCount } = topic;
   return new ProglogError(
     "PARTITION_REQUIRED",
-    `Cannot use topic "${name}": it has ${partitionCount} partitions, and ${why}. ` +
-      `Name a partition, from "${name}~0" to "${name}~${partitionCount - 1}"${alternative}`,
+    `Cannot use topic "${name}": it has ${partitionCount} partitions, and ${why}. ${advice}`,
     { metadata: metadataOf(topic) },
   );
 }
 
-/** The error for an offset without a partition, which a newer client cannot resolve either. */
-export function offsetNeedsPartition(topic: PartitionedTopic): ProglogError {
-  return partitionRequired(topic, "each has its own offsets", "");
+/** The error for an offset without a partition. */
+export function offsetNeedsPartition(topic: PartitionedTopic, advice?: string): ProglogError {
+  return partitionRequired(topic, "each has its own offsets", advice);
+}
+
+/** The error for a request that would get a response about all partitions, but does not say that it understands one. */
+export function partitionsNotAccepted(topic: PartitionedTopic): ProglogError {
+  const advice = "Set include_partitions to true, or upgrade a client from before version 0.5.0";
+  return partitionRequired(topic, "the request does not accept that", advice);
+}
+
+/** The names of a topic's partitions, for a message. */
+export function rangeOf({ name, partitionCount }: PartitionedTopic): string {
+  return `from "${partitionName(name, 0)}" to "${partitionName(name, partitionCount - 1)}"`;
 }
 
 /** What a client needs in order to address the partitions itself. */

@@ -48,12 +48,15 @@ for (const method of ["CreateGroup", "Receive"]) {
   });
 }
 
-test("a worker that starts at an offset of a partitioned topic is told to name a partition", async (t) => {
+test("a worker that starts at an offset of a partitioned topic is told to move the group in each partition", async (t) => {
   const log = connect(address);
   t.after(() => log.close());
   const topic = await log.createTopic("wide", { partitions: 2 });
   await assert.rejects(
     topic.group("mailer").run(() => {}, { from: 0 }),
-    { reason: "PARTITION_REQUIRED", message: /Name a partition, from "wide~0" to "wide~1"$/ },
+    {
+      reason: "PARTITION_REQUIRED",
+      message: /move the consumer group in each partition, from "wide~0" to "wide~1"$/,
+    },
   );
 });

@@ -47,7 +47,7 @@ export const addPartitionsCommand = serverCommand({
       if (failure.reason !== "SETTING_INVALID") throw cause;
       // The message says what to do, and the usual advice about settings does not apply.
       const message = failure.message.replace(
-        "set partitioning to client",
+        /set partitioning to client.*/,
         "add --partitioning client",
       );
       throw new CommandError(message, { exitCode: exitCodeOf(failure), cause });

@@ -1,13 +1,8 @@
+import { create, createFileRegistry, type DescMessage, type Message } from "@bufbuild/protobuf";
 import {
-  create,
-  createFileRegistry,
-  type DescMessage,
-  type Message,
-} from "@bufbuild/protobuf";
-import {
+  FileDescriptorProtoSchema,
   FieldDescriptorProto_Label as Label,
   FieldDescriptorProto_Type as Type,
-  FileDescriptorProtoSchema,
 } from "@bufbuild/protobuf/wkt";
 import { assert } from "../../base/errors.ts";
 
@@ -34,7 +29,8 @@ export class IgnoredFields {
   /** @param prefix the path of the field's message with a dot, or nothing at the top level */
   add(prefix: string, name: string): void {
     if (this.#isFull) return;
-    const shown = name.length > NAME_CHARACTERS_MAX ? name.slice(0, NAME_CHARACTERS_MAX) + MORE : name;
+    const shown =
+      name.length > NAME_CHARACTERS_MAX ? name.slice(0, NAME_CHARACTERS_MAX) + MORE : name;
     const path = prefix + encodeURIComponent(shown.toWellFormed() || '""');
     const before = this.#header && `${this.#header}, `;
     this.#isFull = `${before}${path}, ${MORE}`.length > HEADER_CHARACTERS_MAX;

@@ -9,6 +9,7 @@ import { base64Encode } from "@bufbuild/protobuf/wire";
 import { encodeText } from "../../base/bytes.ts";
 import { messageOf, ProglogError } from "../../base/errors.ts";
 import { isBase64 } from "../../base/text.ts";
+import { parseDuration } from "../../base/units.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { unknownFieldError, unreadableError } from "../fields.ts";
 import { IgnoredFields } from "./ignored-fields.ts";
@@ -81,8 +82,10 @@ function checkJson(
   if (desc.typeName === "google.protobuf.Duration") {
     const expected = 'a duration in seconds such as "1.5s"';
     if (typeof value !== "string") throw typeError(path, expected, value);
-    if (!DURATION.test(value)) throw fieldError(path, `expected ${expected}, got ${quote(value)}`);
-  }
+    if (!DURATION.test(value)) {
+      throw fieldError(path, `expected ${expected}, got ${quote(value)}${durationAdvice(value)}`);
+    }
+  } else if (desc.typeName === "google.protobuf.FieldMask") checkMask(value, path);
   if (desc.typeName.startsWith("google.protobuf.")) return;
   if (typeof value !== "object" || value === null || Array.isArray(value)) {
     throw typeError(path, `an object with the fields ${namesOf(desc)}`, value);
@@ -106,6 +109,28 @@ function checkJson(
       throw typeError(place, `a list${items ?? ""}`, content);
     }
   }
+}
+
+/** Errors about settings print durations as the command line takes them, such as `7d`. */
+function durationAdvice(value: string): string {
+  if (value.length > QUOTED_CHARACTERS_MAX) return "";
+  try {
+    const seconds = `${parseDuration(value) / 1000}s`;
+    return DURATION.test(seconds) ? `; send "${seconds}"` : "";
+  } catch {
+    return "";
+  }
+}
+
+/** Errors and comments name fields as the proto files do, which a mask in JSON does not allow. */
+function checkMask(value: JsonValue, path: string): void {
+  if (typeof value !== "string") {
+    throw typeError(path, "a string of field names with commas between them", value);
+  }
+  const name = value.split(",").find((one) => one.includes("_"));
+  if (name === undefined) return;
+  const meant = name.replaceAll(/_+(.?)/g, (_, letter: string) => letter.toUpperCase());
+  throw unreadableError(`${path} has the name ${quote(name)}; in JSON, send ${quote(meant)}`);
 }
 
 function typeError(path: string, expected: string, value: JsonValue): ProglogError {

@@ -17,7 +17,8 @@ import type { SpanningRequest } from "../../service/service.ts";
 import {
   offsetNeedsPartition,
   type PartitionedTopic,
-  partitionRequired,
+  partitionsNotAccepted,
+  rangeOf,
 } from "../../topics/partitioning.ts";
 import { type Page, toTopicRequest, writePageToken } from "../fields.ts";
 import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
@@ -44,7 +45,11 @@ type Spanning<Request, Response> = SpanningRequest<
 >;
 
 export async function createInPartitions(call: Spanning<StartRequest, CreateGroupResponse>) {
-  checkStart(call);
+  // A consumer group cannot be created in one partition.
+  checkStart(
+    call,
+    `Omit offset and last_records, and then move the consumer group in each partition, ${rangeOf(call.topic)}`,
+  );
   checkAccepted(call);
   return { group: groupOf(call.topic, await changeAll(call, "GROUP_EXISTS")) };
 }
@@ -151,14 +156,16 @@ export function checkAccepted({
   topic,
   request,
 }: SpanningRequest<AcceptsPartitions, unknown>): void {
-  if (!request.includesPartitions)
-    throw partitionRequired(topic, "the request does not set include_partitions");
+  if (!request.includesPartitions) throw partitionsNotAccepted(topic);
 }
 
 /** Only the start, the end and a time mean the same in all partitions. */
-function checkStart({ topic, request: { start } }: Spanning<StartRequest, unknown>): void {
+function checkStart(
+  { topic, request: { start } }: Spanning<StartRequest, unknown>,
+  advice?: string,
+): void {
   if (start?.at === "offset" || (start?.at === "last" && start.count > 0))
-    throw offsetNeedsPartition(topic);
+    throw offsetNeedsPartition(topic, advice);
 }
 
 function refusalOf(

@@ -115,7 +115,7 @@ export function checkWholeTopic(name: string): void {
   if (named === undefined) return;
   throw new ProglogError(
     "FIELD_INVALID",
-    `Cannot change only partition ${named.partition} of topic "${named.topic}": this request applies to all partitions, so name the topic`,
+    `Cannot change only partition ${named.partition} of topic "${named.topic}": this request applies to all partitions, so name the topic "${named.topic}"`,
     { metadata: { field: "topic" } },
   );
 }
