@@ -13,10 +13,11 @@ import {
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { Code } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
+import { examplesOf } from "./openapi-examples.ts";
 
 const GENERATOR = "github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3@v2.34.0";
 const TARGET = "src/rpc/gen/openapi.ts";
@@ -25,7 +26,11 @@ const ANNOTATIONS = ["google/api/annotations.proto", "google/api/http.proto"];
 
 const INTRODUCTION = `The unary methods of proglog in the Connect protocol, with JSON.
 
-Bytes are base64, 64-bit integers are strings, and durations are seconds such as "1.5s". Descriptions name fields as the proto files do: \`next_offset\` is \`nextOffset\` in JSON.
+Bytes are base64, 64-bit integers are strings, and durations are seconds such as "1.5s". Descriptions name fields as the proto files do: \`next_offset\` is \`nextOffset\` in JSON. They omit the prefix of enum values: DONE is "OUTCOME_DONE".
+
+Later versions add fields and enum values to responses. A method that only reads ignores unknown fields, and names them in the response header \`proglog-ignored-fields\`.
+
+The examples use the topic \`example\`. Begin with those of CreateTopic, Produce and CreateGroup.
 
 The streaming methods need a generated Connect or gRPC client. \`proglog proto DIR\` writes the proto files and templates for buf.`;
 
@@ -63,11 +68,24 @@ const ERROR_SCHEMA = {
   },
 };
 
-/** The parts of a generated description that are merged. */
+/** The parts of a generated description that are merged or changed. */
 interface Description {
   readonly tags: readonly object[];
-  readonly paths: Readonly<Record<string, { post: { responses: Record<string, object> } }>>;
-  readonly components: { readonly schemas: Readonly<Record<string, object>> };
+  readonly paths: Readonly<Record<string, { post: Operation }>>;
+  readonly components: { readonly schemas: Readonly<Record<string, Schema>> };
+}
+
+interface Operation {
+  summary: string;
+  description?: string;
+  readonly requestBody: { readonly content: { readonly "application/json": object } };
+  readonly responses: Record<string, object>;
+}
+
+interface Schema {
+  readonly properties?: Readonly<Record<string, object>>;
+  description?: string;
+  oneOf?: readonly { readonly required?: readonly string[] }[];
 }
 
 /** The generator describes only methods that have an HTTP rule, so each unary method gets that of the Connect protocol. */
@@ -114,16 +132,51 @@ function runGenerator(scratch: string): Description[] {
     .map((file) => JSON.parse(readFileSync(file, "utf8")));
 }
 
-/** Joins the services, and adds what the protos do not say: Connect's errors, and tokens. */
+/** Viewers show the summary in their menu, where the first paragraph of a comment is too long. */
+function completeOperation(path: string, operation: Operation): void {
+  operation.description = [operation.summary, operation.description ?? []].flat().join("\n\n");
+  operation.summary = basename(path);
+  operation.responses["default"] = { $ref: "#/components/responses/Error" };
+  Object.assign(operation.requestBody.content["application/json"], examplesOf(path));
+}
+
+/** Beside `oneOf`, client generators drop the other properties of a schema. The rule is therefore only stated in words. */
+function replaceOneOf(schema: Schema): void {
+  const names = schema.oneOf?.flatMap(({ required = [] }) => required);
+  if (names === undefined) return;
+  schema.description += `\n\nSet at most one of \`${names.join("`, `")}\`.`;
+  delete schema.oneOf;
+}
+
+/**
+ * Permits fields of later versions in all messages that `part` contains or refers to. That is JSON Schema's default, but
+ * some generated clients refuse such fields unless the schema says so.
+ */
+function allowLaterFields(part: unknown, schemas: Readonly<Record<string, Schema>>): void {
+  if (typeof part !== "object" || part === null || "additionalProperties" in part) return;
+  const { $ref, properties = {} } = part as Schema & { readonly $ref?: string };
+  // A message without fields is any object already, and would become a map.
+  if (Object.keys(properties).length > 0) Object.assign(part, { additionalProperties: true });
+  const inner = $ref === undefined ? Object.values(part) : [schemas[basename($ref)]];
+  for (const one of inner) allowLaterFields(one, schemas);
+}
+
+/** Joins the services, and adds what the protos do not say: Connect's errors, tokens and examples. */
 function merge(services: readonly Description[]): object {
   const paths: Description["paths"] = Object.assign({}, ...services.map(({ paths }) => paths));
-  for (const { post } of Object.values(paths)) {
-    post.responses["default"] = { $ref: "#/components/responses/Error" };
-  }
-  const schemas = services.map(({ components }) => components.schemas);
+  const schemas: Record<string, Schema> = Object.assign(
+    { "connect.Error": ERROR_SCHEMA },
+    ...services.map(({ components }) => components.schemas),
+  );
   const errorContent = {
     "application/json": { schema: { $ref: "#/components/schemas/connect.Error" } },
   };
+  for (const schema of Object.values(schemas)) replaceOneOf(schema);
+  allowLaterFields(errorContent, schemas);
+  for (const [path, { post }] of Object.entries(paths)) {
+    allowLaterFields(post.responses, schemas);
+    completeOperation(path, post);
+  }
   return {
     openapi: "3.1.0",
     info: {
@@ -137,7 +190,7 @@ function merge(services: readonly Description[]): object {
     tags: services.flatMap(({ tags }) => tags),
     paths,
     components: {
-      schemas: Object.assign({ "connect.Error": ERROR_SCHEMA }, ...schemas),
+      schemas,
       responses: { Error: { description: "The call has failed.", content: errorContent } },
       securitySchemes: {
         token: {

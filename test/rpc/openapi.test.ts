@@ -5,9 +5,10 @@ import assert from "node:assert/strict";
 import { request } from "node:https";
 import { json } from "node:stream/consumers";
 import { after, before, test } from "node:test";
-import { toJson } from "@bufbuild/protobuf";
+import { type DescMessage, toJson } from "@bufbuild/protobuf";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import { isBase64 } from "../../src/base/text.ts";
+import { FILES } from "../../src/gen/proto-files.ts";
 import { GuardedCluster } from "../access/matrix/cluster.ts";
 import { HARMLESS_ERRORS, requestOf, Scene } from "../access/matrix/requests.ts";
 import { SERVICES } from "../support/all-services.ts";
@@ -33,7 +34,10 @@ const ajv = new Ajv2020({
 
 let cluster: GuardedCluster;
 let token: string;
-let description: { readonly paths: object };
+let description: {
+  readonly paths: object;
+  readonly components: { readonly schemas: Record<string, { additionalProperties?: boolean }> };
+};
 
 before(async () => {
   cluster = await GuardedCluster.start(false);
@@ -87,6 +91,29 @@ const ERROR = ["components", "responses", "Error"];
 test("the description has exactly the public unary methods", () => {
   const paths = METHODS.map(({ parent, name }) => `/${parent.typeName}/${name}`);
   assert.deepEqual(Object.keys(description.paths).toSorted(), paths.toSorted());
+});
+
+test("the description has no form that generated clients get wrong", () => {
+  // Generators drop the properties beside these keywords.
+  assert.doesNotMatch(JSON.stringify(description), /"(?:oneOf|anyOf|allOf|not)":/);
+  const { schemas } = description.components;
+  const seen = new Set<DescMessage>();
+  const check = (message: DescMessage | undefined) => {
+    if (message === undefined || seen.has(message) || message.fields.length === 0) return;
+    if (message.typeName.startsWith("google.")) return;
+    seen.add(message);
+    assert.equal(schemas[message.typeName]?.additionalProperties, true, message.typeName);
+    for (const field of message.fields) check(field.message);
+  };
+  for (const { output } of METHODS) check(output);
+  assert.equal(schemas["connect.Error"]?.additionalProperties, true);
+});
+
+test("no public proto file refers to a file of the repository", () => {
+  for (const [path, text] of Object.entries(FILES)) {
+    if (!path.includes("log/v1/")) continue;
+    assert.doesNotMatch(text, /\b(?:docs|src|test|scripts|clients)\/|\.(?:md|ts)\b|\bADR\b/, path);
+  }
 });
 
 test("a response with an unknown field or a wrong type is noticed", () => {
