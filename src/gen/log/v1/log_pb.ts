@@ -2,8 +2,8 @@
 // @generated from file log/v1/log.proto (package log.v1, syntax proto3)
 /* eslint-disable */
 
-// Package log.v1 is the API of proglog-rs. It is served so that existing proglog-rs clients
-// continue to work. This package is frozen: new features are added only to proglog.v1.
+// Package log.v1 is the API of proglog-rs, an earlier commit log in Rust. It is served so that
+// its clients continue to work. This package is frozen: new programs should use proglog.v1.
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";

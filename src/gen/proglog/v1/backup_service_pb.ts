@@ -128,7 +128,8 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   diskBytes: bigint;
 
   /**
-   * True if every server in the cluster can read archives whose heads refer to part lists.
+   * True if every server in the cluster can read archives that store the list of a topic's
+   * parts in objects of its own.
    *
    * @generated from field: bool part_lists = 9;
    */
@@ -149,7 +150,8 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   partitionCount: number;
 
   /**
-   * True if every server in the cluster can read archives whose heads refer to state objects.
+   * True if every server in the cluster can read archives that store a topic's large state in
+   * objects of its own.
    *
    * @generated from field: bool state_objects = 12;
    */
@@ -903,7 +905,9 @@ export type CheckRestoreRequest = Message<"proglog.v1.CheckRestoreRequest"> & {
   endOffset: bigint;
 
   /**
-   * Expected checksum of the records in the range, as docs/internals/formats.md defines it.
+   * Expected checksum of the records in the range. That of one record is the CRC-32 of its
+   * offset, its append time in microseconds and its serialized Record. That of the range is the
+   * CRC-32 of those checksums. Each number is encoded in 64 bits, little-endian.
    *
    * @generated from field: fixed32 checksum = 6;
    */
@@ -1081,7 +1085,7 @@ export const EndRestoreResponseSchema: GenMessage<EndRestoreResponse> = /*@__PUR
  * only need to read records should use LogService.
  *
  * Blocks and states are byte strings that are passed unchanged from one cluster to another.
- * Their encoding is described in docs/internals/formats.md.
+ * A caller does not need to decode them.
  *
  * A partitioned topic is captured, read and restored one partition at a time, under names
  * such as `events~3`. Only BeginRestore takes the name of the whole topic.

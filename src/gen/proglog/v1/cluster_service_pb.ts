@@ -1749,7 +1749,7 @@ export const ClusterService: GenService<{
   },
   /**
    * UpdateServer changes the desired state or zone of a server. Setting the state to
-   * DRAINING moves all replicas off the server.
+   * SERVER_STATE_DRAINING moves all replicas off the server.
    *
    * @generated from rpc proglog.v1.ClusterService.UpdateServer
    */

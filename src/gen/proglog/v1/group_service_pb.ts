@@ -3903,7 +3903,8 @@ export const Outcome = {
    * Returns the record unprocessed. It is redelivered after `delay`, and the delivery does not
    * count as an attempt. Later records of its key wait for it. Records with a delay of 1 s or
    * more do not count against `max_open_records`, up to ten times that limit and at most
-   * 50,000. Many partitions or groups lower that maximum: see docs/reference/limits.md.
+   * 50,000. Many partitions or groups lower that maximum, because they share the
+   * server's memory.
    *
    * @generated from enum value: OUTCOME_RELEASED = 2;
    */
@@ -4198,7 +4199,7 @@ export const UnknownCauseSchema: GenEnum<UnknownCause> = /*@__PURE__*/
  * - CreateGroup, UpdateGroup and DeleteGroup name the topic. If a partition cannot be
  *   reached, the others are changed, and the error names it; repeat the call.
  * - The other methods accept either name. A request with an offset, or with `last_records`
- *   other than 0, must name a partition.
+ *   other than 0, must name a partition, so CreateGroup cannot have these.
  * - A request that names the topic and has the field `include_partitions` must set it.
  *   Otherwise it fails with FAILED_PRECONDITION (PARTITION_REQUIRED), without any effect.
  *
@@ -4211,8 +4212,8 @@ export const UnknownCauseSchema: GenEnum<UnknownCause> = /*@__PURE__*/
 export const GroupService: GenService<{
   /**
    * CreateGroup creates a consumer group that begins reading at `start`. Its retries last only
-   * 15 seconds, unless `settings.max_attempts` is raised. `proglog queue create` and the
-   * libraries' `createQueue` raise it, so that they last a day.
+   * 15 seconds, unless `settings.max_attempts` is raised. `proglog queue create` raises it, so
+   * that they last a day.
    *
    * Errors:
    * - ALREADY_EXISTS (GROUP_EXISTS)

@@ -21,10 +21,13 @@
 //   INVALID_ARGUMENT (FIELD_INVALID). The google.rpc.BadRequest detail names the field.
 // - A request that modifies state fails with INVALID_ARGUMENT (FIELD_UNKNOWN) if it
 //   contains a field that the server does not know, because that field could be a
-//   precondition. Read-only requests may contain unknown fields.
-// - Every error carries exactly one google.rpc.ErrorInfo with the domain `proglog`. A method
-//   lists the reasons of its errors, and docs/reference/errors.md explains them. Any method
-//   can also fail with the common errors of LogService.
+//   precondition. Read-only requests may contain unknown fields. If such a request is in
+//   JSON, the response header `proglog-ignored-fields` names them.
+// - Every error carries exactly one google.rpc.ErrorInfo with the domain `proglog`. Its reason
+//   never changes. A method lists the codes and, in parentheses, the reasons of its errors.
+//   Any method can also fail with the common errors of LogService.
+// - Comments omit the prefix of enum values. In JSON, write the whole name, such as
+//   "OUTCOME_DONE" for DONE.
 
 import type { GenEnum, GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
@@ -43,8 +46,9 @@ export const file_proglog_v1_record: GenFile = /*@__PURE__*/
  * fields. Its size without the client time must not exceed the topic's `max_record_bytes`,
  * minus about 30 bytes that the server adds. Every field may be empty.
  *
- * Planned fields: 6 (encoding of `value`), 7 (schema). The copy of a delayed record has the
- * undeclared field 8: see docs/internals/formats.md.
+ * The field numbers 1700 to 1799 of Record and Header are reserved for later versions, and an
+ * append refuses them with RECORD_INVALID. In the copy of a delayed record that consumer
+ * groups receive, the undeclared field 8 is the append time of the original.
  *
  * @generated from message proglog.v1.Record
  */

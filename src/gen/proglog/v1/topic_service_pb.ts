@@ -803,8 +803,9 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
   settings?: TopicSettings | undefined;
 
   /**
-   * Fields of `settings` to change, such as `retention_age`. A field that is named here but
-   * not set is reset to its default. Without a mask, every field that is set is changed.
+   * Fields of `settings` to change, such as `retention_age`. In JSON, the mask is one string
+   * in camel case, such as "retentionAge,compaction". A field that is named here but not set is
+   * reset to its default. Without a mask, every field that is set is changed.
    *
    * @generated from field: google.protobuf.FieldMask update_mask = 3;
    */
@@ -869,8 +870,8 @@ export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & 
   partitions: number;
 
   /**
-   * Must be CLIENT if the topic has one partition, to confirm that the server will no longer
-   * find the partition of a key.
+   * Must be PARTITIONING_CLIENT if the topic has one partition, to confirm that the server
+   * will no longer find the partition of a key.
    *
    * @generated from field: proglog.v1.Partitioning partitioning = 3;
    */
