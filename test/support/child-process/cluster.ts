@@ -18,6 +18,8 @@ export interface ClusterOptions {
   readonly flags?: readonly string[];
   /** Returns further flags for the server with this address. */
   readonly flagsOf?: (address: string) => Promise<readonly string[]>;
+  /** The addresses of the first servers; default: free ports of 127.0.0.1. */
+  readonly addresses?: readonly string[];
   /** What the servers run; default: the executable under test. */
   readonly executable?: string;
   /** See `NodePlace`; default: true. */
@@ -212,7 +214,7 @@ export class ClusterProcesses {
     const clock = hasClocks ? new FakeClock(join(this.dir, `clock-${name}`)) : undefined;
     const address =
       this.network === undefined
-        ? `127.0.0.1:${await freePort()}`
+        ? (this.#options.addresses?.[this.#placed - 1] ?? `127.0.0.1:${await freePort()}`)
         : `${this.network.add(name)}:8400`;
     const node = new ClusterNode({
       name,

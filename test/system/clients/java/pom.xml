@@ -79,7 +79,7 @@
           <!-- What the programs call: Java's code for a service takes long to compile. -->
           <includes>
             <include>log/v1/log.proto</include>
-            <include>proglog/v1/{log_service,record,topic_service}.proto</include>
+            <include>proglog/v1/{group_service,log_service,record,topic_service}.proto</include>
           </includes>
           <binaryMavenPlugins>
             <binaryMavenPlugin>
