@@ -3,12 +3,14 @@ import {
   chmodSync,
   existsSync,
   mkdirSync,
+  mkdtempSync,
   readFileSync,
   renameSync,
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { join, resolve } from "node:path";
+import { basename, dirname, join, resolve } from "node:path";
+import { withoutSignature } from "./mach-o.ts";
 
 export interface Target {
   /** Name in the archive's file name: the triple that rustc and LLVM use. */
@@ -136,27 +138,30 @@ export function compile(options: {
           `--target=${options.target.bunTarget}`,
           `--compile-executable-path=${options.target.runtime}`,
         ];
-  execFileSync(
-    "bun",
-    [
-      "build",
-      "--compile",
-      ...cross,
-      ...BUILD_FLAGS,
-      "--define",
-      `PROGLOG_VERSION=${JSON.stringify(VERSION)}`,
-      "--define",
-      `PROGLOG_REVISION=${JSON.stringify(revision())}`,
-      "--define",
-      `PROGLOG_CRC_ADDON=${JSON.stringify(crcAddonFor(options.target?.bunTarget ?? hostTarget()))}`,
-      "--loader=.node:file",
-      "src/main.ts",
-      `--outfile=${options.outfile}`,
-    ],
-    { stdio: ["ignore", "ignore", "inherit"] },
-  );
-  // The map is inside the executable too, where stack traces find it.
-  rmSync(`${options.outfile.replace(/\.exe$/, "")}.map`, { force: true });
+  const bunTarget = options.target?.bunTarget ?? hostTarget();
+  const addon = crcAddonFor(bunTarget);
+  // Bun writes source maps beside the executable. They are inside it too, where stack traces find them.
+  mkdirSync(dirname(options.outfile), { recursive: true });
+  const scratch = mkdtempSync(`${options.outfile}.build-`);
+  const built = join(scratch, basename(options.outfile));
+  try {
+    execFileSync(
+      "bun",
+      [
+        ...["build", "--compile", ...cross, ...BUILD_FLAGS],
+        ...["--define", `PROGLOG_VERSION=${JSON.stringify(VERSION)}`],
+        ...["--define", `PROGLOG_REVISION=${JSON.stringify(revision())}`],
+        ...["--define", `PROGLOG_CRC_ADDON=${JSON.stringify(addon)}`],
+        ...["--loader=.node:file", "src/main.ts", `--outfile=${built}`],
+      ],
+      { stdio: ["ignore", "ignore", "inherit"] },
+    );
+    // Bun signs the executable for Apple silicon again. That for Intel keeps the signature of Bun's runtime, which no longer fits.
+    if (bunTarget === "bun-darwin-x64") writeFileSync(built, withoutSignature(readFileSync(built)));
+    renameSync(built, options.outfile);
+  } finally {
+    rmSync(scratch, { recursive: true, force: true });
+  }
 }
 
 /** Compiles the executable of a release into a directory. @returns its path */

@@ -21,11 +21,9 @@ import {
   rmSync,
   writeFileSync,
 } from "node:fs";
-import { basename, dirname, join } from "node:path";
+import { basename, join } from "node:path";
 import { parseArgs } from "node:util";
-import { COMPLETIONS } from "../../src/cli/commands/completion.ts";
-import { protoFiles } from "../../src/cli/commands/proto.ts";
-import { compileFor, TARGETS, type Target, VERSION, versionOf } from "../build/compile.ts";
+import { TARGETS, type Target, VERSION, versionOf } from "../build/compile.ts";
 import {
   billOfMaterials,
   changes,
@@ -34,9 +32,9 @@ import {
   writeArchive,
 } from "./archives.ts";
 import { writeDeb } from "./debian.ts";
+import { packTarget } from "./pack-target.ts";
 
 const OUT = "dist/release";
-const DOCUMENTS = ["LICENSE", "NOTICE", "README.md"] as const;
 /** One time for all files of an archive, so that the same sources give the same bytes. */
 const FILE_TIME = new Date("2026-01-01T00:00:00Z");
 
@@ -49,44 +47,19 @@ const { values: options, positionals: words } = parseArgs({
   options: { url: { type: "string" }, quick: { type: "boolean" } },
   allowPositionals: true,
 });
-const GZIP = options.quick === true ? { level: 0 } : true;
+const GZIP = options.quick === true ? { level: 0 } : (true as const);
 const SBOM = billOfMaterials(FILE_TIME);
 const LICENCES = licenceTexts(SBOM);
 
-/** Writes the files beside the executable in every archive. `api/` is what `proglog proto` writes. */
-async function writeCompanions(dir: string): Promise<void> {
-  for (const name of DOCUMENTS) copyFileSync(name, join(dir, name));
-  writeFileSync(join(dir, "LICENSES.txt"), LICENCES);
-  mkdirSync(join(dir, "completions"));
-  for (const [shell, text] of Object.entries(COMPLETIONS)) {
-    writeFileSync(join(dir, "completions", `proglog.${shell}`), text);
-  }
-  mkdirSync(join(dir, "examples"));
-  for (const unit of ["proglog.service", "proglog-relay.service"]) {
-    copyFileSync(join("deploy/systemd", unit), join(dir, "examples", unit));
-  }
-  copyFileSync("deploy/prometheus/alerts.yml", join(dir, "examples/alerts.yml"));
-  copyFileSync("deploy/proglog.toml", join(dir, "examples/proglog.toml"));
-  for (const [name, text] of Object.entries(await protoFiles())) {
-    const file = join(dir, "api", name);
-    mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, text);
-  }
-}
-
 async function release(target: Target): Promise<void> {
-  const name = `proglog-${VERSION}-${target.triple}`;
-  const dir = join(OUT, name);
-  mkdirSync(dir, { recursive: true });
-  const outfile = compileFor(target, dir);
+  const packing = { time: FILE_TIME, gzip: GZIP, licences: LICENCES };
+  const { dir, executable: outfile } = await packTarget(target, OUT, packing);
   if (options.quick === true && isOfThisMachine(target)) {
     const executable = join("dist", basename(outfile));
     rmSync(executable, { force: true });
     linkSync(outfile, executable);
     versionOf(executable);
   }
-  await writeCompanions(dir);
-  await writeArchive(dir, `${dir}.${target.archive}`, { time: FILE_TIME, gzip: GZIP });
   const architecture = DEBIAN_ARCHITECTURES.get(target.triple);
   if (architecture !== undefined) {
     const file = join(OUT, `proglog_${VERSION}_${architecture}.deb`);

@@ -23,6 +23,7 @@ import { unzipSync } from "fflate";
 import { extract } from "tar";
 import { homebrewFormula, writeArchive } from "../../../scripts/release/archives.ts";
 import { protoFiles } from "../../../src/cli/commands/proto.ts";
+import { expectedFiles, filesIn } from "./archive-files.ts";
 import { outside, tailFirstRecord } from "./first-record.ts";
 import { textsIn } from "./packed.ts";
 import { checksums, RELEASE } from "./release-folder.ts";
@@ -67,6 +68,11 @@ test("an archive has the files that `proglog proto` writes", async (t) => {
   const filter = (path: string) => path.includes("/api/");
   await extract({ file: join(RELEASE, archive), cwd, strip: 1, filter });
   assert.deepEqual(textsIn(join(cwd, "api")), await protoFiles());
+});
+
+test("an archive has exactly the documented files", async () => {
+  const archive = [...checksums().keys()].find((name) => name.endsWith("-gnu.tar.gz")) ?? "";
+  assert.deepEqual(await filesIn(join(RELEASE, archive)), await expectedFiles(archive));
 });
 
 // The release for tests is not compressed.
