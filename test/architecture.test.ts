@@ -91,6 +91,9 @@ const MAY_IMPORT_FIELDS = new Set(["storage", "topics", "sdk"]);
 /** The library shares the HTTP/2 client of the servers through this file. */
 const CLIENT_OVER_HTTP2 = "sdk/transport/node-http2.ts";
 
+/** The library's test server is a child process, and systems differ in how one is started and stopped. */
+const CLIENT_WITH_PROCESSES = "sdk/test-helpers.ts";
+
 /** Only these may name a runtime's own modules. */
 const MAY_TOUCH_RUNTIME = new Set([
   ...["access", "archive", "platform", "http", "observability", "server", "cli"],
@@ -148,6 +151,7 @@ test("imports follow the layers in ARCHITECTURE.md", async () => {
       if (file === FIELDS && MAY_IMPORT_FIELDS.has(folder)) continue;
       const target = file?.split("/")[0];
       if (path === CLIENT_OVER_HTTP2 && target === "http") continue;
+      if (path === CLIENT_WITH_PROCESSES && file === "platform/start-program.ts") continue;
       if (target !== undefined && target !== folder && !MAY_IMPORT[folder]?.includes(target)) {
         faults.push(`${path}: ${folder}/ must not import ${target}/`);
       }
