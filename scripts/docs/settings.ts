@@ -1,4 +1,3 @@
-import { CONFIG_FILE } from "../../src/server/load-settings.ts";
 import {
   envNameOf,
   SETTING_NAMES,
@@ -20,7 +19,7 @@ export function settingsPage(): string {
       "1. The flag `--data-dir`.",
       `2. The environment variable ${code(envNameOf("data-dir"))}. A blank variable counts as unset.`,
       "3. The key `data-dir` in the configuration file. This is the file named by `--config` or `PROGLOG_CONFIG`, or else",
-      `   ${code(CONFIG_FILE)} if it exists.`,
+      "   `/etc/proglog/proglog.toml` if it exists, except on Windows.",
       "4. The default.",
     ),
     "The configuration file is [TOML](https://toml.io), encoded as UTF-8, or as UTF-16 with a byte-order mark:",
@@ -41,7 +40,8 @@ export function settingsPage(): string {
       "- **Durations** have one or more units: `500ms`, `30s`, `5m`, `1h30m`, `7d`, `2w`. Sizes and durations ignore case and",
       "  spaces.",
       "- **Paths** are used literally: `~` and `$HOME` are not expanded. To catch mistakes, the server rejects a path that starts",
-      "  with either of them, that ends with a space, quote, comment or carriage return, or that is a URL or a Windows path.",
+      "  with either of them, that ends with a space, quote, comment or carriage return, or that is a URL.",
+      "  Outside Windows, it also rejects a Windows path.",
       "  Such a path is accepted only if a file or directory with exactly that name exists.",
     ),
     ...[...groups].flatMap(([group, names]) => [

@@ -6,7 +6,7 @@ import { DAY_MS, MIB, toPosition } from "../base/units.ts";
 import { untilAbandoned } from "../platform/abandon.ts";
 import { diskFileSystem } from "../platform/disk-file-system.ts";
 import type { FileSystem } from "../platform/file-system.ts";
-import { isPermissionError, stateOf } from "../platform/platform-errors.ts";
+import { isPermissionError, lacksHardLinks, stateOf } from "../platform/platform-errors.ts";
 import { QUOTAS } from "../platform/thread-pool.ts";
 import {
   type ArchiveStore,
@@ -24,9 +24,6 @@ const UNFINISHED = ".unfinished";
 
 /** An unfinished file that is older was left by a crash. */
 const UNFINISHED_MS_MAX = DAY_MS;
-
-/** Codes of file systems without hard links, such as FAT. */
-const NO_LINKS = /^(ENOTSUP|EOPNOTSUPP|ENOSYS|EPERM)$/;
 
 /** Codes that need an operator, besides those for permissions. Others may go away by themselves. */
 const LASTING = /^(ENOTDIR|EEXIST|EISDIR|EXDEV|ELOOP|ENAMETOOLONG|EFBIG)$/;
@@ -180,9 +177,8 @@ export class FolderStore implements ArchiveStore {
     try {
       await link(join(this.name, written), join(this.name, key));
     } catch (error) {
-      const code = platformCode(error) ?? "";
-      if (code === "EEXIST") return false;
-      if (!NO_LINKS.test(code)) throw error;
+      if (platformCode(error) === "EEXIST") return false;
+      if (!lacksHardLinks(error)) throw error;
       // The key was free a moment ago. Of two writers that get here at the same time, the later one wins.
       await this.#fs.rename(written, key);
     }

@@ -1,3 +1,4 @@
+import { STOP_SIGNALS } from "../platform/signals.ts";
 import { exitProcess, QUOTAS } from "../platform/thread-pool.ts";
 import { versionInfo } from "../server/version.ts";
 import {
@@ -117,8 +118,7 @@ export async function main(
     interruptTimeMs = performance.now();
     interrupt.abort(new Error("Interrupted", { cause: signal }));
   };
-  process.on("SIGINT", onSignal);
-  process.on("SIGTERM", onSignal);
+  for (const signal of STOP_SIGNALS) process.on(signal, onSignal);
   let input: CommandInput | undefined;
   try {
     if (args[0] === COMPLETE_WORD) await complete(args.slice(1), COMMANDS, context);
@@ -137,8 +137,7 @@ export async function main(
     if (lines.length > 0) context.say(withoutConnectionStrings(lines.join("\n"), args));
     return exitCode;
   } finally {
-    process.off("SIGINT", onSignal);
-    process.off("SIGTERM", onSignal);
+    for (const signal of STOP_SIGNALS) process.off(signal, onSignal);
   }
 }
 

@@ -10,6 +10,8 @@ const MACOS_LIBC = "/usr/lib/libSystem.B.dylib";
 /** A whole path: Bun looks for a bare name in the working directory too, where anything may lie. */
 export function libcPath(): string {
   if (process.platform === "darwin") return MACOS_LIBC;
+  // On Windows, any user could create a file of the following name.
+  if (process.platform !== "linux") throw new Error("The C library of this system is unknown");
   // An asynchronous read would start the thread pool before its size is set.
   const found = MAPPED_LIBC.exec(readFileSync("/proc/self/maps", "utf8"))?.[0];
   if (found === undefined) throw new Error("No C library is mapped");

@@ -33,6 +33,7 @@ export function availableMemoryBytes(read = readText, machineBytes = totalmem())
 }
 
 function readText(path: string): string {
+  if (process.platform !== "linux") return "";
   try {
     return readFileSync(path, "utf8");
   } catch {

@@ -12,6 +12,7 @@ import {
   lstat,
   mkdir,
   readdir,
+  renameSync,
   rm,
   type Stats,
   type StatsFs,
@@ -36,7 +37,7 @@ const DIR_MODE = 0o700;
  * O_DSYNC, or 0 where it does not give what {@link OpenOptions} promises. Windows has no such flag. On macOS it leaves
  * the data in the drive's cache, which fdatasync flushes on Node.js (libuv uses F_FULLFSYNC) but not on Bun.
  */
-const DSYNC_FLAG = process.platform === "darwin" ? 0 : (fsConstants.O_DSYNC ?? 0);
+const DSYNC_FLAG = ["darwin", "win32"].includes(process.platform) ? 0 : (fsConstants.O_DSYNC ?? 0);
 
 /** A file system that cannot sync directories returns one of these codes. A sync that fails returns EIO. */
 const CANNOT_SYNC_FOLDERS: readonly (string | undefined)[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP"];
@@ -372,4 +373,18 @@ export async function patiently<T>(
     await new Promise((resolve) => setTimeout(resolve, pauseMs));
   }
   return await work();
+}
+
+/** Renames a file and blocks meanwhile. On Windows it retries as {@link patiently} does. */
+export function renameNow(from: string, to: string): void {
+  for (const pauseMs of process.platform === "win32" ? PAUSES_MS : []) {
+    try {
+      renameSync(from, to);
+      return;
+    } catch (error) {
+      if (!OPEN_ELSEWHERE.includes(platformCode(error))) throw error;
+    }
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pauseMs);
+  }
+  renameSync(from, to);
 }

@@ -24,6 +24,8 @@ const STATES: Readonly<Record<string, string>> = {
 /** Codes of errors about permissions, not about the disk. */
 const PERMISSION_CODES: readonly (string | undefined)[] = ["EACCES", "EPERM", "EROFS"];
 
+const NO_LINK_CODES: readonly string[] = ["ENOTSUP", "EOPNOTSUPP", "ENOSYS", "EPERM"];
+
 const DOINGS: Readonly<Record<string, string>> = {
   mkdir: "create the directory",
   scandir: "list the directory",
@@ -44,6 +46,12 @@ export function stateOf(thrown: unknown): string {
 /** True when the user that runs this may not do it. */
 export function isPermissionError(thrown: unknown): boolean {
   return PERMISSION_CODES.includes(platformCode(thrown));
+}
+
+/** True if `link` has failed because the file system has no hard links, as FAT and exFAT. Windows reports that as EISDIR. */
+export function lacksHardLinks(thrown: unknown, platform = process.platform): boolean {
+  const code = platformCode(thrown) ?? "";
+  return NO_LINK_CODES.includes(code) || (platform === "win32" && code === "EISDIR");
 }
 
 /** `Cannot create the directory /x: ...` for an error of a system call, which names itself and its path. */
@@ -72,9 +80,13 @@ const FAULTS: readonly (readonly [RegExp, string])[] = [
   ],
   [/^[a-z]{2,}:\/|^file:/i, "is a URL, expected a path"],
   [/[;,]$/, "ends with a comma or semicolon: remove it"],
-  // Proglog runs where a backslash is a letter like others.
-  [/\\|^[a-z]:\//i, "is a Windows path: use forward slashes and no drive letter"],
 ];
+
+/** Outside Windows, a backslash or a drive letter would become a part of a file's name. */
+const WINDOWS_PATH = [
+  /\\|^[a-z]:\//i,
+  "is a Windows path: use forward slashes and no drive letter",
+] as const;
 
 /** Why a file or folder could not be read, for the end of a message. */
 export function describeUnreadable(path: string, cause: unknown): string {
@@ -82,8 +94,9 @@ export function describeUnreadable(path: string, cause: unknown): string {
 }
 
 /** Why a path looks like a mistake; undefined when it does not. */
-function pathFault(path: string): string | undefined {
-  const fault = FAULTS.find(([pattern]) => pattern.test(path))?.[1];
+export function pathFault(path: string, platform = process.platform): string | undefined {
+  const faults = platform === "win32" ? FAULTS : [...FAULTS, WINDOWS_PATH];
+  const fault = faults.find(([pattern]) => pattern.test(path))?.[1];
   return fault === undefined ? undefined : `${JSON.stringify(path)} ${fault}`;
 }
 

@@ -1,6 +1,6 @@
 /// <reference path="../../node_modules/bun-types/ffi.d.ts" />
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { hostname } from "node:os";
 import { platformCode } from "../base/errors.ts";
 import { libcPath } from "./libc.ts";
@@ -105,6 +105,18 @@ export function openFilesMax(pid?: number): number {
     return limit > 0 ? limit : Number.POSITIVE_INFINITY;
   } catch {
     return Number.POSITIVE_INFINITY;
+  }
+}
+
+/** The descriptors of a process and their limit. Undefined outside Linux, and for a process of another user. */
+export function openFilesOf(
+  pid: number,
+): { readonly count: number; readonly max: number } | undefined {
+  if (process.platform !== "linux") return undefined;
+  try {
+    return { count: readdirSync(`/proc/${pid}/fd`).length, max: openFilesMax(pid) };
+  } catch {
+    return undefined;
   }
 }
 

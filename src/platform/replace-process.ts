@@ -6,7 +6,7 @@ import { IS_DENO } from "./runtime.ts";
  * Returns only if that is not possible: on Windows, on Deno, in a worker, or without the permission.
  */
 export function replaceProcess(args: readonly string[], env: NodeJS.ProcessEnv): void {
-  if (IS_DENO) return;
+  if (IS_DENO || process.platform === "win32") return;
   const { argv0, emitWarning, execPath } = process;
   // Node.js warns that the function is experimental.
   process.emitWarning = () => undefined;

@@ -1,6 +1,6 @@
 /** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
-import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { deferred } from "../base/deferred.ts";
@@ -13,6 +13,7 @@ import {
   RECORD_OPTIONS_ID_TAG,
   RECORD_OPTIONS_NOT_BEFORE_UNIX_US_TAG,
 } from "../gen/fields.ts";
+import { startProgram } from "../platform/start-program.ts";
 import { toRetryDelayMs } from "./groups/attempts.ts";
 import { checkKnown } from "./input.ts";
 import { Staging, stagedRecord } from "./transactions/staging.ts";
@@ -61,7 +62,7 @@ export async function startTestServer(
   const flags = ["--config", config, "--data-dir", join(dir, "data"), "--sync", "none"];
   const args = ["serve", "--listen", "127.0.0.1:0", ...flags, ...(options.flags ?? [])];
   const env = { ...Object.fromEntries(variables), PROGLOGTEST_OWNER_PID: `${process.pid}` };
-  const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
+  const { child, stop } = startProgram(program, args, env);
   const [ready, ended] = [deferred<string>(), deferred<void>()];
   const refuse = (why: string) => ready.reject(new Error(`Cannot start ${program}: ${why}`));
   let output = "";
@@ -78,14 +79,13 @@ export async function startTestServer(
     refuse(`it has exited. ${output}`);
     ended.resolve();
   });
-  // The command of the npm package may be a launcher, which cannot pass SIGKILL on.
-  const stop = () => child.kill("SIGTERM");
   process.once("exit", stop);
   const close = async () => {
     process.off("exit", stop);
     stop();
     await ended.promise;
-    rmSync(dir, { recursive: true, force: true });
+    // Windows releases the files of a terminated process a moment later.
+    await rm(dir, { recursive: true, force: true, maxRetries: 10 });
   };
   const timer = setTimeout(() => refuse(`it is not ready after a minute. ${output}`), START_MS_MAX);
   try {

@@ -5,7 +5,7 @@ import { platformCode } from "../base/errors.ts";
 import { decodeTextFile, didYouMean, isWildcard, printHostPort } from "../base/text.ts";
 import { printSize } from "../base/units.ts";
 import { COMMENT, checkPath, stateOf } from "../platform/platform-errors.ts";
-import { readSettingsFile } from "../platform/settings-files.ts";
+import { DEFAULT_SETTINGS_FILE, readSettingsFile } from "../platform/settings-files.ts";
 import { memoryBytesMin } from "./memory-budgets.ts";
 import type { SettingType } from "./setting-types.ts";
 import {
@@ -15,9 +15,6 @@ import {
   type Settings,
   settingOf,
 } from "./settings.ts";
-
-/** Read when `--config` names no other, and when it exists. */
-export const CONFIG_FILE = "/etc/proglog/proglog.toml";
 
 /** Environment variables that are no settings of the server but known all the same. */
 const OTHER_ENV_NAMES = [
@@ -283,7 +280,8 @@ function warningsAbout(env: Readonly<Record<string, string | undefined>>): strin
 
 /** @param named undefined: the usual file, if there is one */
 async function readConfigFile(named: string | undefined): Promise<SettingsFile | undefined> {
-  const path = named ?? CONFIG_FILE;
+  const path = named ?? DEFAULT_SETTINGS_FILE;
+  if (path === undefined) return undefined;
   let bytes: Uint8Array;
   try {
     bytes = await readSettingsFile(path);

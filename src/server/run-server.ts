@@ -3,6 +3,7 @@ import type { Logger } from "../base/environment.ts";
 import { hasReason, platformCode } from "../base/errors.ts";
 import { ProcessLogger } from "../observability/logger.ts";
 import { IS_BUN } from "../platform/runtime.ts";
+import { CAN_SEND_SIGNALS } from "../platform/signals.ts";
 import { enforceQuotas } from "../platform/thread-pool.ts";
 import { type LoadedSettings, publicAddresses } from "./load-settings.ts";
 import { takeLogLevel } from "./log-level-request.ts";
@@ -49,7 +50,7 @@ export async function runServer(
     warnOfUse(settings, server.isGuarded, logger);
     announce(server.address, logger);
     const onHangUp = () => void reload(server, load, logger);
-    process.on("SIGHUP", onHangUp);
+    if (CAN_SEND_SIGNALS) process.on("SIGHUP", onHangUp);
     try {
       return await serve(server, stopping, failed.promise, logger);
     } finally {

@@ -29,9 +29,11 @@ export async function lockFolder(
   const unlock = () => {
     if (held !== "unsupported") held.release();
   };
-  // The name may be left of a thread of this process that has ended: if it still ran, it would hold the lock.
+  // The name may be left of a thread of this process that has ended, or of a process whose ID has been reused. If either
+  // still ran, it would hold the lock.
+  const isLeft = (holder: ProcessIdentity) => isSame(holder, self) || isAmbiguous(holder);
   const isOtherAlive = async (holder: ProcessIdentity) =>
-    !(held !== "unsupported" && isSame(holder, self)) && (await isAlive(holder));
+    !(held !== "unsupported" && isLeft(holder)) && (await isAlive(holder));
   try {
     const named = await lockByName(fs, self, isOtherAlive).catch(async (error: unknown) => {
       // The system's lock is enough: a full disk may have no room even for a file's name.
@@ -53,6 +55,11 @@ function isSame(left: ProcessIdentity, right: ProcessIdentity): boolean {
   return isSameStart && left.pid === right.pid;
 }
 
+/** Without a start time, as on Windows, a process cannot be told from a later one with the same ID. */
+function isAmbiguous({ startTime }: ProcessIdentity): boolean {
+  return startTime === "";
+}
+
 /** The process that uses the folder now; undefined when none does. Changes nothing. */
 export async function holderOf(
   fs: FileSystem,
@@ -60,7 +67,7 @@ export async function holderOf(
 ): Promise<Partial<ProcessIdentity> | undefined> {
   const holder = await readHolder(fs);
   if (await fs.isLocked(HELD_NAME)) return holder ?? {};
-  return holder !== undefined && isAlive(holder) ? holder : undefined;
+  return holder !== undefined && !isAmbiguous(holder) && isAlive(holder) ? holder : undefined;
 }
 
 export interface NamedLock {

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { isAlive, processIdentity } from "../../src/platform/process.ts";
-import { lockByName, lockFolder } from "../../src/storage/folder-lock.ts";
+import { holderOf, lockByName, lockFolder } from "../../src/storage/folder-lock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
 import { fromTier } from "../support/tier.ts";
@@ -66,6 +66,23 @@ onDisks("a server that only knows the lock by name is respected, and respects ou
   await assert.rejects(lockByName(fs, old, alive), { metadata: { pid: "12" } });
   await lock.release();
 });
+
+// Windows tells no start time, and soon reuses the ID of a server that was killed.
+onDisks(
+  "a process that only has the ID of the last holder does not keep the folder",
+  async (fs) => {
+    await fs.makeDir("");
+    const [killed, next] = [11, 12].map((pid) => ({ bootId: "", pid, startTime: "" }));
+    assert.ok(killed !== undefined && next !== undefined);
+    const alive = () => true;
+    await lockByName(fs, killed, alive);
+    assert.equal(await holderOf(fs, alive), undefined);
+    const lock = await lockFolder(fs, next, alive);
+    assert.equal((await holderOf(fs, alive))?.pid, 12);
+    await assert.rejects(lockFolder(fs, killed, alive), { metadata: { pid: "12" } });
+    await lock.release();
+  },
+);
 
 /** Takes the folder, says so, and keeps it until it is killed. */
 function holder(root: string, command: readonly string[] = []): ChildProcess {

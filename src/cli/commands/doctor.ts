@@ -1,4 +1,4 @@
-import { existsSync, readdirSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
@@ -17,7 +17,7 @@ import {
 } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { diskFileSystem } from "../../platform/disk-file-system.ts";
 import { describePlatformError } from "../../platform/platform-errors.ts";
-import { isAlive, openFilesMax } from "../../platform/process.ts";
+import { isAlive, openFilesMax, openFilesOf } from "../../platform/process.ts";
 import { loadSettings, SettingError } from "../../server/load-settings.ts";
 import { readTlsFiles } from "../../server/tls-files.ts";
 import { warnOfDates } from "../../server/tls-warnings.ts";
@@ -212,15 +212,6 @@ async function examineOpenFiles(dir: string): Promise<Diagnosis> {
   const fix = `Raise the limit to at least ${OPEN_FILES_WANTED} with LimitNOFILE= in the systemd unit, or with ulimit -n.`;
   if (count > max * OPEN_FILES_SHARE) return problem(check, what, fix);
   return max < OPEN_FILES_WANTED ? warning(check, what, fix) : fine(check, what);
-}
-
-/** Undefined where the system does not say, or the process is another user's. */
-function openFilesOf(pid: number): { readonly count: number; readonly max: number } | undefined {
-  try {
-    return { count: readdirSync(`/proc/${pid}/fd`).length, max: openFilesMax(pid) };
-  } catch {
-    return undefined;
-  }
 }
 
 /** The settings that a server would start with here, and their certificates. */

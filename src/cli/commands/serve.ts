@@ -3,6 +3,7 @@ import { SILENT_LOGGER } from "../../base/environment.ts";
 import { platformCode } from "../../base/errors.ts";
 import { isAlive } from "../../platform/process.ts";
 import { SystemClock } from "../../platform/runtime.ts";
+import { CAN_SEND_SIGNALS } from "../../platform/signals.ts";
 import { readAccessRules, readClusterProofs } from "../../server/access-files.ts";
 import { type LoadedSettings, loadSettings } from "../../server/load-settings.ts";
 import {
@@ -56,6 +57,11 @@ export const logLevelCommand: Command = {
   async run(input, context) {
     const name = input.argument("DIR");
     const level = readValue(input.argument("LEVEL"), "LEVEL", choice(...LOG_LEVELS));
+    if (!CAN_SEND_SIGNALS) {
+      throw new CommandError(
+        `Cannot change the log level: Windows cannot send SIGHUP. Restart the server with --log-level ${level}`,
+      );
+    }
     const { fs } = await openFolder(name);
     const pid = (await holderOf(fs, isAlive))?.pid;
     if (pid === undefined) {
@@ -84,7 +90,7 @@ export const logLevelCommand: Command = {
 export const SETTING_FLAGS: readonly FlagSpec[] = [
   flag(
     "--config FILE",
-    "TOML configuration file. Default: /etc/proglog/proglog.toml, if it exists.",
+    "TOML configuration file. Default: /etc/proglog/proglog.toml, if it exists, except on Windows.",
     {
       env: "PROGLOG_CONFIG",
     },

@@ -1,6 +1,7 @@
-import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { platformCode } from "../../base/errors.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
+import { renameNow } from "../../platform/node-file-system.ts";
 import { stateOf } from "../../platform/platform-errors.ts";
 import { CommandError } from "../errors.ts";
 
@@ -55,7 +56,7 @@ export class CursorFile {
     const temporary = `${this.#path}.${process.pid}.tmp`;
     try {
       writeFileSync(temporary, `${this.#unsaved()}\n`, { flush: true });
-      renameSync(temporary, this.#path);
+      renameNow(temporary, this.#path);
     } catch (cause) {
       throw new CommandError(`Cannot write ${this.#path}: ${stateOf(cause)}`, { cause });
     }

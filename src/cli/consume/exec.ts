@@ -1,9 +1,17 @@
 import { isUtf8 } from "node:buffer";
 import { type ChildProcess, spawn } from "node:child_process";
-import { setTimeout as sleep } from "node:timers/promises";
 import { onAbort } from "../../base/abortable.ts";
 import { printJobId } from "../../base/job-identity.ts";
+import { HAS_PROCESS_GROUPS, killTree, stopTree } from "../../platform/process-tree.ts";
+import { CAN_SEND_SIGNALS } from "../../platform/signals.ts";
+import {
+  findPosixVariable,
+  findUnsafeVariable,
+  IS_SHELL_CMD,
+  lacksProgram,
+} from "../../platform/windows-shell.ts";
 import type { StandardStreams } from "../context.ts";
+import { UsageError } from "../errors.ts";
 import { printTime } from "../time.ts";
 import type { Handler, Job, JobFailure } from "./handler.ts";
 
@@ -12,33 +20,46 @@ export const VARIABLE_KEY_BYTES_MAX = 32_768;
 
 /** A command that ignores SIGTERM is killed after this time. */
 export const KILL_MS = 5_000;
-const POLL_MS = 50;
 
-/** The exit codes of a shell that cannot find or execute a command. */
-const NOT_RUNNABLE = [126, 127];
-
-/** A command gets a process group, so that the processes that it starts are stopped with it. */
-const IS_GROUPED = process.platform !== "win32";
+/** The exit codes of a shell that cannot find or execute a command. The last is that of a batch file on Windows. */
+const NOT_RUNNABLE = [126, 127, 9009];
 
 /** A second signal ends this process at once, and these commands must not continue without a lease. */
 const running = new Set<ChildProcess>();
 
 function killRunning(): void {
-  for (const child of running) send(child, "SIGKILL");
+  for (const child of running) killTree(child);
 }
 
-/** Runs a shell command for each record, with the value as its standard input. */
+/** Runs a shell command for each record, with the value as its standard input. @throws {UsageError} */
 export function commandHandler(command: string, streams: StandardStreams): Handler {
+  const literal = IS_SHELL_CMD ? findPosixVariable(command, "PROGLOG_") : undefined;
+  if (literal !== undefined) {
+    throw new UsageError(
+      `Cannot use $${literal} in --exec: on Windows the command runs in cmd.exe, so write %${literal}%`,
+    );
+  }
   /** Once the command has run, a program that is missing later is the record's fault. */
   let hasRun = false;
   return {
     noun: "command",
     async handle(job, signal) {
-      const failure = await runCommand(command, job, streams, signal);
-      hasRun ||= !NOT_RUNNABLE.includes(failure?.code ?? 0);
+      const variables = variablesOf(job);
+      const unsafe = IS_SHELL_CMD ? findUnsafeVariable(command, variables) : undefined;
+      if (unsafe !== undefined) {
+        return {
+          reason: `not run, because cmd.exe would interpret characters in %${unsafe}%. Read the variable in your program instead`,
+        };
+      }
+      const failure = await runCommand(command, job.record.value, variables, streams, signal);
+      const isCodeOfShell = NOT_RUNNABLE.includes(failure?.code ?? 0);
+      hasRun ||= !isCodeOfShell && !(IS_SHELL_CMD && failure?.code === 1 && lacksProgram(command));
       if (hasRun || failure === undefined) return failure;
       const { reason } = failure;
-      const fatal = `Cannot run the --exec command: ${reason}, which means that it was not found or is not executable. The record was released for redelivery`;
+      const why = isCodeOfShell
+        ? `${reason}, which means that it was not found or is not executable`
+        : "cmd.exe cannot find its program";
+      const fatal = `Cannot run the --exec command: ${why}. The record was released for redelivery`;
       return { reason, isUncounted: true, fatal };
     },
   };
@@ -46,21 +67,26 @@ export function commandHandler(command: string, streams: StandardStreams): Handl
 
 async function runCommand(
   command: string,
-  job: Job,
+  input: Uint8Array,
+  variables: Readonly<Record<string, string>>,
   [, stdout, stderr]: StandardStreams,
   signal: AbortSignal,
 ): Promise<JobFailure | undefined> {
+  // This process may be the command of another member: the variables of that record must not be passed on.
+  const { PROGLOG_KEY, PROGLOG_KEY_BASE64, PROGLOG_DELETION, ...inherited } = process.env;
+  const env = { ...inherited, ...variables };
   const stdio = ["pipe" as const, stdout, stderr];
-  const child = spawn(command, { shell: true, detached: IS_GROUPED, env: variablesOf(job), stdio });
+  const child = spawn(command, { shell: true, detached: HAS_PROCESS_GROUPS, env, stdio });
   if (running.size === 0) process.on("exit", killRunning);
   running.add(child);
   let stopped: Promise<void> | undefined;
   const stopListening = onAbort(signal, () => {
-    stopped = stop(child);
+    // A process that outlived the shell would run beside the next attempt.
+    stopped = stopTree(child, KILL_MS);
   });
   // The command may end without reading its input.
   child.stdin?.on("error", () => {});
-  child.stdin?.end(job.record.value);
+  child.stdin?.end(input);
   const failure = await new Promise<JobFailure | undefined>((resolve) => {
     child.once("error", (error) => resolve({ reason: `cannot be run: ${error.message}` }));
     child.once("exit", (code, ended) => {
@@ -72,37 +98,16 @@ async function runCommand(
   await stopped;
   running.delete(child);
   if (running.size === 0) process.off("exit", killRunning);
+  // Windows gives a process that is terminated the exit code 1, which the command did not choose.
+  if (stopped !== undefined && !CAN_SEND_SIGNALS) return { reason: "terminated" };
   // A program may exit with 0 on SIGTERM without having done its work.
   return failure ?? (stopped && { reason: "terminated by SIGTERM" });
 }
 
-/** Waits for the whole process group, because a process that outlives the shell would run beside the next attempt. */
-async function stop(child: ChildProcess): Promise<void> {
-  send(child, "SIGTERM");
-  for (let waitedMs = 0; waitedMs < KILL_MS; waitedMs += POLL_MS) {
-    await sleep(POLL_MS);
-    if (!send(child, 0)) return;
-  }
-  send(child, "SIGKILL");
-}
-
-/** @returns false if no process is left */
-function send(child: ChildProcess, signal: NodeJS.Signals | 0): boolean {
-  try {
-    if (IS_GROUPED && child.pid !== undefined) return process.kill(-child.pid, signal);
-    return child.kill(signal);
-  } catch {
-    return false;
-  }
-}
-
 /** The record's content reaches a command only as data, never as part of its text. */
-function variablesOf(job: Job): NodeJS.ProcessEnv {
+function variablesOf(job: Job): Record<string, string> {
   const { record } = job;
-  // This process may be the command of another member: the variables of that record must not be passed on.
-  const { PROGLOG_KEY, PROGLOG_KEY_BASE64, PROGLOG_DELETION, ...inherited } = process.env;
   return {
-    ...inherited,
     PROGLOG_TOPIC: job.topic,
     PROGLOG_JOB: printJobId(job.partition, record.offset, record.headers()),
     PROGLOG_PARTITION: String(job.partition),
