@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,7 +77,7 @@ func StartServer(t testing.TB, flags ...string) string {
 
 // stop tries a signal first, because the program may be a launcher that has to pass it on.
 func stop(server *os.Process, exited <-chan struct{}) {
-	if server.Signal(os.Interrupt) == nil {
+	if interrupt(server, exited) == nil {
 		select {
 		case <-exited:
 		case <-time.After(stopTimeMax):
@@ -84,6 +85,21 @@ func stop(server *os.Process, exited <-chan struct{}) {
 	}
 	server.Kill()
 	<-exited
+}
+
+// interrupt terminates the whole tree of processes on Windows, which has no signal that a launcher could pass on.
+func interrupt(server *os.Process, exited <-chan struct{}) error {
+	if runtime.GOOS != "windows" {
+		return server.Signal(os.Interrupt)
+	}
+	select {
+	case <-exited:
+		// Another process may have its ID by now.
+		return os.ErrProcessDone
+	default:
+		taskkill := filepath.Join(os.Getenv("SystemRoot"), "System32", "taskkill.exe")
+		return exec.Command(taskkill, "/pid", strconv.Itoa(server.Pid), "/t", "/f").Run()
+	}
 }
 
 // NewClient returns a client of a new server from [StartServer]. When the test ends, the client is closed and its

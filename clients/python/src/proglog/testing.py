@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -22,6 +23,7 @@ from ._values import Codec, V
 __all__ = ["delivery", "server"]
 
 _START_SECONDS_MAX = 60
+_STOP_SECONDS_MAX = 5
 
 
 @contextlib.contextmanager
@@ -52,12 +54,27 @@ def server(*flags: str) -> Iterator[str]:
         try:
             yield f"http://{_wait_for_address(process, log)}"
         finally:
-            process.terminate()
-            try:
-                process.wait(5)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+            _stop(process, log)
+
+
+def _stop(process: subprocess.Popen[bytes], log: Path) -> None:
+    if sys.platform == "win32" and process.poll() is None:
+        # The program may be a launcher, such as npm's proglog.cmd, and Windows has no signal to
+        # pass on. The log can be deleted only when all processes have ended.
+        taskkill = Path(os.environ["SYSTEMROOT"], "System32", "taskkill.exe")
+        command = [str(taskkill), "/pid", str(process.pid), "/t", "/f"]
+        subprocess.run(command, capture_output=True, check=False)
+        deadline = time.monotonic() + _STOP_SECONDS_MAX
+        while log.exists() and time.monotonic() < deadline:
+            with contextlib.suppress(PermissionError):
+                log.unlink()
+            time.sleep(0.02)
+    process.terminate()
+    try:
+        process.wait(_STOP_SECONDS_MAX)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()
 
 
 def _wait_for_address(process: subprocess.Popen[bytes], log: Path) -> str:
