@@ -87,11 +87,16 @@ export function versionOf(program) {
 }
 
 /**
- * A command line for a POSIX shell.
+ * A command line for a POSIX shell. On Windows it is for PowerShell and cmd.exe, and its first word must need no quotes.
  *
  * @param {readonly string[]} words
  */
 export function shellCommand(words) {
+  if (process.platform === "win32") {
+    return words
+      .map((word) => (/^[\w+=:./\\-]+$/.test(word) ? word : `"${word.replace(/"/g, '""')}"`))
+      .join(" ");
+  }
   return words
     .map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replace(/'/g, "'\\''")}'`))
     .join(" ");

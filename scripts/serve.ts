@@ -6,7 +6,11 @@ import { ListenError } from "../src/platform/platform-errors.ts";
 import { enlargeThreadPool } from "../src/platform/thread-pool-size.ts";
 import type { Settings } from "../src/server/settings.ts";
 
-const PROGLOG = resolve(import.meta.dirname, "../bin/proglog");
+/** On Windows, Git checks the link `bin/proglog` out as a text file, and `echo` ends a line with a carriage return. */
+const IS_WINDOWS = process.platform === "win32";
+const PROGLOG = IS_WINDOWS
+  ? ["node", resolve(import.meta.dirname, "../npm/proglog.js")]
+  : [resolve(import.meta.dirname, "../bin/proglog")];
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
 await enlargeThreadPool();
@@ -29,11 +33,13 @@ async function printNextSteps(listening: string, settings: Settings): Promise<vo
   const hasTls = settings["tls-cert"] !== "";
   const url = `${hasTls ? "https" : "http"}://${address}`;
   const flags = hasTls || address !== DEFAULT_ADDRESS ? ["--server", hasTls ? url : address] : [];
-  const proglog = (...args: string[]) => shellCommand([PROGLOG, ...args, ...flags]);
+  const proglog = (...args: string[]) => shellCommand([...PROGLOG, ...args, ...flags]);
   const commands =
     !hasTls && (await isDefaultTopicOpen(url))
       ? [
-          `echo hello | ${proglog("produce", "default")}`,
+          IS_WINDOWS
+            ? proglog("produce", "default", "-m", "hello")
+            : `echo hello | ${proglog("produce", "default")}`,
           proglog("consume", "default", "--offset", "-1"),
         ]
       : [proglog("topic", "list", "--token-file", resolve(settings["data-dir"], "admin-token"))];

@@ -145,11 +145,13 @@ async function runNpm() {
     "--loglevel=error",
   ];
   const log = openSync(LOG, "w");
-  const npm = spawn("npm", ["ci", ...flags], {
-    cwd: STAGING,
-    shell: process.platform === "win32",
-    stdio: ["ignore", log, log],
-  });
+  /** @type {import("node:child_process").SpawnOptions} */
+  const options = { cwd: STAGING, stdio: ["ignore", log, log] };
+  // On Windows, npm is a batch file.
+  const npm =
+    process.platform === "win32"
+      ? spawn(`npm ci ${flags.join(" ")}`, { ...options, shell: true })
+      : spawn("npm", ["ci", ...flags], options);
   closeSync(log);
   // npm continues if this process is killed.
   if (npm.pid !== undefined) appendFileSync(LOCK, `${npm.pid}\n`);
@@ -194,7 +196,7 @@ function isLockStale() {
 }
 
 /** @param {number} pid */
-function isRunning(pid) {
+export function isRunning(pid) {
   try {
     return pid !== process.pid && process.kill(pid, 0);
   } catch {

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { runOnBun } from "../npm/launcher.js";
 import { BUN, ROOT } from "./packages.js";
-import { setUp } from "./setup.js";
+import { isRunning, setUp } from "./setup.js";
 
 const PARENT_POLL_MS = 100;
 
@@ -11,7 +11,8 @@ const PARENT_POLL_MS = 100;
 if (process.env["npm_lifecycle_event"] === "start") {
   const npmPid = process.ppid;
   const timer = setInterval(() => {
-    if (process.ppid === npmPid) return;
+    // On Windows, a process keeps the ID of a parent that has ended.
+    if (process.platform === "win32" ? isRunning(npmPid) : process.ppid === npmPid) return;
     clearInterval(timer);
     process.kill(process.pid, "SIGTERM");
   }, PARENT_POLL_MS).unref();
