@@ -1,12 +1,13 @@
 // Generated from src/sdk/test-helpers.ts by "npm run generate". Do not edit.
 /** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
-import { spawn } from "node:child_process";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { deferred } from "../base/deferred.js";
 import { randomId } from "../client-core/random.js";
 import { contentsOf, numberIn } from "../client-core/wire.js";
+import { startProgram } from "../platform/start-program.js";
 import { toRetryDelayMs } from "./groups/attempts.js";
 import { checkKnown } from "./input.js";
 import { Staging, stagedRecord } from "./transactions/staging.js";
@@ -32,7 +33,7 @@ export async function startTestServer(options = {}) {
     const flags = ["--config", config, "--data-dir", join(dir, "data"), "--sync", "none"];
     const args = ["serve", "--listen", "127.0.0.1:0", ...flags, ...(options.flags ?? [])];
     const env = { ...Object.fromEntries(variables), PROGLOGTEST_OWNER_PID: `${process.pid}` };
-    const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
+    const { child, stop } = startProgram(program, args, env);
     const [ready, ended] = [deferred(), deferred()];
     const refuse = (why) => ready.reject(new Error(`Cannot start ${program}: ${why}`));
     let output = "";
@@ -50,14 +51,13 @@ export async function startTestServer(options = {}) {
         refuse(`it has exited. ${output}`);
         ended.resolve();
     });
-    // The command of the npm package may be a launcher, which cannot pass SIGKILL on.
-    const stop = () => child.kill("SIGTERM");
     process.once("exit", stop);
     const close = async () => {
         process.off("exit", stop);
         stop();
         await ended.promise;
-        rmSync(dir, { recursive: true, force: true });
+        // Windows releases the files of a terminated process a moment later.
+        await rm(dir, { recursive: true, force: true, maxRetries: 10 });
     };
     const timer = setTimeout(() => refuse(`it is not ready after a minute. ${output}`), START_MS_MAX);
     try {
