@@ -30,7 +30,7 @@ export function findProgram(
 
 /**
  * True if cmd.exe cannot find the program with which a command begins, and false if in doubt. Its exit code does not tell:
- * that is 1, as after an ordinary failure.
+ * it is usually 1, as after an ordinary failure.
  */
 export function lacksProgram(command: string, find = findProgram): boolean {
   const [, quoted, bare] = FIRST_WORD.exec(command) ?? [];

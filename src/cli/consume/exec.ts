@@ -21,8 +21,8 @@ export const VARIABLE_KEY_BYTES_MAX = 32_768;
 /** A command that ignores SIGTERM is killed after this time. */
 export const KILL_MS = 5_000;
 
-/** The exit codes of a shell that cannot find or execute a command. The last is that of a batch file on Windows. */
-const NOT_RUNNABLE = [126, 127, 9009];
+/** The exit codes of a shell that cannot find or execute a command. */
+const NOT_RUNNABLE = [126, 127];
 
 /** A second signal ends this process at once, and these commands must not continue without a lease. */
 const running = new Set<ChildProcess>();
@@ -53,7 +53,8 @@ export function commandHandler(command: string, streams: StandardStreams): Handl
       }
       const failure = await runCommand(command, job.record.value, variables, streams, signal);
       const isCodeOfShell = NOT_RUNNABLE.includes(failure?.code ?? 0);
-      hasRun ||= !isCodeOfShell && !(IS_SHELL_CMD && failure?.code === 1 && lacksProgram(command));
+      hasRun ||=
+        !isCodeOfShell && !(IS_SHELL_CMD && failure?.code !== undefined && lacksProgram(command));
       if (hasRun || failure === undefined) return failure;
       const { reason } = failure;
       const why = isCodeOfShell
