@@ -49,9 +49,57 @@ jobs:
           name: test-output-${{ strategy.job-index }}
           path: dist/test-output
 
+  # The archives are built on Linux, as those of a release are.
+  archives:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm run release -- --quick windows apple
+      - uses: actions/upload-artifact@v5
+        with:
+          name: archives
+          path: |
+            dist/release/*-windows-msvc.zip
+            dist/release/*-apple-darwin.tar.gz
+          if-no-files-found: error
+          retention-days: 1
+
+  smoke:
+    needs: archives
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { runner: windows-2025, archive: x86_64-pc-windows-msvc.zip }
+          - { runner: windows-11-arm, archive: aarch64-pc-windows-msvc.zip }
+          - { runner: macos-15-intel, archive: x86_64-apple-darwin.tar.gz }
+          - { runner: macos-15, archive: aarch64-apple-darwin.tar.gz }
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - uses: actions/download-artifact@v6
+        with:
+          name: archives
+          path: dist/release
+      - run: npm start -- --check-config
+      - run: npm ci --ignore-scripts
+      - run: ARCHIVE=$(echo dist/release/*-${{ matrix.archive }}) node --test test/system/runtime/smoke.test.ts
+
   build:
     if: github.ref_type == 'tag'
-    needs: test
+    needs: [test, smoke]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     steps:

@@ -24,7 +24,7 @@ const LATE_COMPILATION = {
 
 /** These variables make tests run other cases, check less, or use another executable. */
 const OVERRIDES = [
-  ...["ONLY", "LANGUAGES", "SCENARIOS", "SEED", "SEEDS"],
+  ...["ARCHIVE", "ONLY", "LANGUAGES", "SCENARIOS", "SEED", "SEEDS"],
   ...["FUZZ_RUNS", "KILLS", "MINUTES", "RECORDS", "ROUNDTRIP_BYTES", "TRANSFERS"],
   ...["UNCAPPED", "UPDATE_GOLDEN", "PROGLOG_BIN", "PROGLOG_LEAN_PATH", "PROGLOG_TEST_LEAN"],
 ];

@@ -129,6 +129,13 @@ const TABLE = {
     source: debian("systemd"),
   },
   "systemd-analyze": { source: debian("systemd") },
+  // Bun does not start in Wine 8, which Debian 12 has.
+  wine: {
+    isUsable: () => succeeds("sh", "-c", "wine --version | grep -q '^wine-[1-9][0-9]'"),
+    source: {
+      manual: "Install Wine 10 or later, such as the packages wine and wine64 of Debian 13.",
+    },
+  },
   zsh: { source: debian("zsh") },
 } satisfies Record<string, Program>;
 
