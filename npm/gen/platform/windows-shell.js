@@ -18,7 +18,7 @@ export function findProgram(name, { PATH = "", PATHEXT = ".COM;.EXE;.BAT;.CMD" }
 }
 /**
  * True if cmd.exe cannot find the program with which a command begins, and false if in doubt. Its exit code does not tell:
- * that is 1, as after an ordinary failure.
+ * it is usually 1, as after an ordinary failure.
  */
 export function lacksProgram(command, find = findProgram) {
     const [, quoted, bare] = FIRST_WORD.exec(command) ?? [];
