@@ -55,6 +55,8 @@ export class StoredKeyFile implements Evictable {
   /** Its bytes, if they are not on the disk. */
   unsaved: Uint8Array | undefined;
   #opened: Promise<KeyFile> | undefined;
+  /** See {@link whileClosed}. */
+  #keptClosed: Promise<unknown> | undefined;
 
   constructor(files: KeyFiles, first: number, level: number) {
     this.#files = files;
@@ -69,6 +71,7 @@ export class StoredKeyFile implements Evictable {
    */
   async use(): Promise<KeyFile> {
     for (;;) {
+      if (this.#keptClosed !== undefined) await this.#keptClosed;
       this.#opened ??= this.#files.open(this);
       const opened = this.#opened;
       try {
@@ -108,6 +111,15 @@ export class StoredKeyFile implements Evictable {
     this.#files.memory.forget(this);
     const file = await opened?.catch(() => undefined);
     await file?.close().catch(() => undefined);
+  }
+
+  /** Closes the file, and lets new readers wait for `work`. Windows cannot replace a file that is open. */
+  async whileClosed(work: () => Promise<void>): Promise<void> {
+    const working = this.close().then(work);
+    this.#keptClosed = working.catch(() => undefined);
+    await working.finally(() => {
+      this.#keptClosed = undefined;
+    });
   }
 }
 
@@ -396,8 +408,7 @@ export class KeyFiles {
     const generation = this.#generation;
     const save = async () => {
       try {
-        // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
-        await this.#write(name, sizeBytes, content, file.level > 0);
+        await this.#write(file, sizeBytes, content);
       } catch (error) {
         await this.#remove(name + TEMPORARY_SUFFIX);
         if (error instanceof DamagedKeyFileError) throw error;
@@ -420,8 +431,11 @@ export class KeyFiles {
     logger.warn("Failed to write a key file; reads by key will be slower", { name }, error);
   }
 
-  async #write(name: string, sizeBytes: number, content: Content, isSynced: boolean) {
+  async #write({ first, level }: StoredKeyFile, sizeBytes: number, content: Content) {
     const { fs, dir, spareBytes = 0 } = this.#options;
+    const name = keyFileName(first, level);
+    // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
+    const isSynced = level > 0;
     const generation = this.#generation;
     const freeBytes = (await fs.space())?.freeBytes ?? Number.POSITIVE_INFINITY;
     if (freeBytes < sizeBytes + spareBytes) {
@@ -446,7 +460,9 @@ export class KeyFiles {
     } finally {
       await file.close();
     }
-    await fs.rename(temporary, joinPath(dir, name));
+    const rename = () => fs.rename(temporary, joinPath(dir, name));
+    const outdated = this.#levels[level]?.get(first);
+    await (outdated === undefined ? rename() : outdated.whileClosed(rename));
     if (isSynced) await fs.syncDir(dir);
   }
 

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { viewOf } from "../../../src/base/bytes.ts";
 import { toPosition } from "../../../src/base/units.ts";
 import { verifyKeyFiles } from "../../../src/cli/offline/verify-folder.ts";
@@ -196,6 +197,38 @@ test("the removed versions of a key cost few searches, and none after the next r
   assert.equal(await searchesBeforeLast(), 1);
   assert.deepEqual(await offsetsOf(topic, "hot"), [4_000]);
   assert.deepEqual(await offsetsOf(topic, "7"), [15]);
+  await topic.replica.close();
+});
+
+test("an outdated key file is closed while its successor takes its name, as Windows requires", async (t) => {
+  const fs = new SimFileSystem(makeRandom(1));
+  const topic = await KeyedTopic.open(fs, { ...ROOMY, fileRecords: 1_000, segmentRecords: 5_000 });
+  const [open, rename] = [fs.open.bind(fs), fs.rename.bind(fs)];
+  const opened = new Map<object, string>();
+  t.mock.method(fs, "open", async (...args: Parameters<typeof open>) => {
+    const file = await open(...args);
+    const close = file.close.bind(file);
+    opened.set(file, args[0]);
+    file.close = () => close().finally(() => opened.delete(file));
+    return file;
+  });
+  for (let at = 0; at < 2_000; at += 1) topic.append(["hot", `${at}`]);
+  topic.append(["hot"]);
+  await topic.catchUp();
+  await topic.compact();
+  assert.equal((await topic.ofKey("hot").readBack(4_000, { ...MANY, recordsMax: 1 })).count, 0);
+
+  const reads: Promise<number[]>[] = [];
+  const wasOpen: boolean[] = [];
+  t.mock.method(fs, "rename", async (from: string, to: string) => {
+    reads.push(offsetsOf(topic, "7"));
+    await setImmediate();
+    wasOpen.push([...opened.values()].includes(to));
+    await rename(from, to);
+  });
+  await topic.catchUp();
+  assert.deepEqual(new Set(wasOpen), new Set([false]));
+  for (const offsets of await Promise.all(reads)) assert.deepEqual(offsets, [15]);
   await topic.replica.close();
 });
 
