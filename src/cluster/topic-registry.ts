@@ -348,7 +348,7 @@ function refuseRepartitioning(
     if (wanted === undefined || wanted === present[field]) continue;
     throw new ProglogError(
       "SETTING_INVALID",
-      `Cannot change ${field} by an update: a key must keep its partition. A topic that is not partitioned by key can grow with "proglog topic add-partitions"`,
+      `Cannot change ${field} by an update: a key must keep its partition. A topic that is not partitioned by key can grow with "proglog topic add-partitions" (TopicService.AddPartitions in the API)`,
       { metadata: { field } },
     );
   }

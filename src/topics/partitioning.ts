@@ -105,7 +105,7 @@ export function checkKeyBelongs(
     "WRONG_PARTITION",
     `Cannot use key ${JSON.stringify(key)} in partition ${index} of topic "${topic.name}": the key belongs to partition ${expected}. ` +
       `Name "${partitionName(topic.name, expected)}", use the murmur2 partitioner of Kafka's Java client (in librdkafka, set partitioner=murmur2_random), ` +
-      "or create the topic with --partitioning client",
+      "or create the topic with --partitioning client (PARTITIONING_CLIENT in the API)",
     { metadata: { ...metadataOf(topic), key, partition: index, expectedPartition: expected } },
   );
 }

@@ -56,7 +56,8 @@ export class PartitionChoice {
     throw new ProglogError(
       "KEYS_SPAN_PARTITIONS",
       `Cannot use ${kindOf(this.#first)} ${JSON.stringify(key)} and ${kindOf(other)} ${JSON.stringify(otherKey)} of topic "${this.#topic.name}" in one request: ` +
-        `they belong to partitions ${partition} and ${otherPartition}, and a request is atomic only within one partition`,
+        `they belong to partitions ${partition} and ${otherPartition}, and a request is atomic only within one partition. ` +
+        "Split the request, or use a transaction (TransactionService.Commit in the API) for an atomic change",
       { metadata: { ...metadataOf(this.#topic), key, otherKey, partition, otherPartition } },
     );
   }

@@ -152,8 +152,10 @@ test("requests that select no partition, or several, are refused and append noth
     produce(topic, [one], condition),
     call("LogService/GetLatest", { topic, keys: [btoa(one), btoa(two)] }),
   ];
-  for (const { reason, metadata } of await Promise.all(spanning))
+  for (const { reason, metadata, message } of await Promise.all(spanning)) {
     assert.deepEqual([reason, metadata.key, metadata.otherKey], ["KEYS_SPAN_PARTITIONS", one, two]);
+    assert.match(message, /Split the request.*TransactionService\.Commit/);
+  }
   const misplaced = [
     produce(`${topic}~1`, [one, two]),
     produce(`${topic}~1`, [one], condition),
@@ -162,7 +164,7 @@ test("requests that select no partition, or several, are refused and append noth
   ];
   for (const { reason, metadata, message } of await Promise.all(misplaced)) {
     assert.deepEqual([reason, metadata.expectedPartition], ["WRONG_PARTITION", "2"]);
-    assert.match(message, /partitioner=murmur2_random/);
+    assert.match(message, /partitioner=murmur2_random.*PARTITIONING_CLIENT/);
   }
   assert.equal((await produce(`${topic}~${COUNT}`, [""])).reason, "TOPIC_NOT_FOUND");
   assert.equal((await produce(`${topic}~01`, [""])).reason, "TOPIC_NAME_INVALID");
@@ -307,7 +309,9 @@ test("a topic is listed, changed and deleted as one, and can return with other p
     assert.equal(got.topic.settings.maxRecordBytes, 2_048);
   }
   assert.equal((await update(topic, { partitions: 7 })).reason, "SETTING_INVALID");
-  assert.equal((await update("whole.1", { partitions: 7 })).reason, "SETTING_INVALID");
+  const grown = await update("whole.1", { partitions: 7 });
+  assert.equal(grown.reason, "SETTING_INVALID");
+  assert.match(grown.message, /TopicService\.AddPartitions/);
   assert.equal((await update(`${topic}~0`, { maxRecordBytes: 4_096 })).reason, "FIELD_INVALID");
   assert.equal(
     (await call("TopicService/DeleteTopic", { topic: `${topic}~0` })).reason,
