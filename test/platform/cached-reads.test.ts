@@ -1,4 +1,5 @@
 // @runtimes bun
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { closeSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from "node:fs";
@@ -28,14 +29,21 @@ test("small reads come from the page cache, whole, and only some in one turn", {
   writeSync(fd, "abcdef", at);
   const memory = Buffer.from("......");
   const target = memory.subarray(1, 5);
-  await eventually("a read from the cache", async () => tryCachedRead(fd, target, at + 1));
+  const whenRead = (from: number) =>
+    eventually("a read from the cache", async () =>
+      Array.from({ length: 2_000 }).some(() => tryCachedRead(fd, target, from)),
+    );
+  await whenRead(at + 1);
   assert.equal(memory.toString(), ".bcde.");
   assert.equal(tryCachedRead(fd, target, at + 3), false, "beyond the end");
-  assert.equal(tryCachedRead(-1, target, at), false, "an error");
 
   let count = 0;
   while (count < 1_000 && tryCachedRead(fd, target, at)) count += 1;
   assert.ok(count < 1_000);
   await nextTurn();
   assert.equal(tryCachedRead(fd, target, at), true);
+
+  assert.equal(tryCachedRead(-1, target, at), false, "a refusal");
+  assert.equal(tryCachedRead(fd, target, at), false, "the read after a refusal");
+  await whenRead(at);
 });
