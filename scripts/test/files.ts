@@ -41,8 +41,8 @@ type Header = { [Key in keyof typeof VALUES]?: readonly (typeof VALUES)[Key][num
 /** Matches every comment that is meant as a line of the header, so that a misspelled or misplaced one is not ignored. */
 const ATTEMPT = /^\s*\/?[/*]+\s*@\s*(?:tier|run|need|sched|own|real|alone)/i;
 
-/** Matches the calls of `test/support/tier.ts` that reserve a test or a variant for a tier. */
-const TIER_USE = /\b(?:fromTier|isAtLeast)\("(\w+)"\)/g;
+/** Matches the calls of `test/support/tier.ts` that reserve a test or a variant for a tier. Without a name, that is CI. */
+const TIER_USE = /\b(?:fromTier|isAtLeast)\("(\w+)"\)|\bshareOfTier(?=\()/g;
 
 /** Returns all test files under `test/`, sorted by path. */
 export function findTestFiles(): TestFile[] {
@@ -62,14 +62,18 @@ export function parseTestFile(path: string, text: string): TestFile {
   if (header.tiers === undefined && path.startsWith("test/system/")) {
     throw new Error(`${path}: A system test must declare its tier, as in "// @tiers ci".`);
   }
-  for (const [call, name] of text.matchAll(TIER_USE)) {
-    if (tiers.some((tier) => tier === name)) continue;
+  const runs = runsOf(tiers, header.runtimes);
+  for (const [call, name = "ci"] of text.matchAll(TIER_USE)) {
+    if (runs.some(({ tier }) => tier === name && (tier === "ci" || tiers.includes(tier)))) continue;
     throw new Error(`${path}: The file calls ${call}, so its "// @tiers" must include ${name}.`);
+  }
+  if (!tiers.includes("fast") && text.includes("shareOfTier(")) {
+    throw new Error(`${path}: The file calls shareOfTier, so its "// @tiers" must include fast.`);
   }
   if (needs.length > 0 && tiers.every((tier) => tier === "fast")) {
     throw new Error(`${path}: The fast tier has no other programs. Declare "// @tiers ci".`);
   }
-  return { path, runs: runsOf(tiers, header.runtimes), needs, schedule };
+  return { path, runs, needs, schedule };
 }
 
 /** The first runtime runs in each tier of the file. The second one waits for CI if it is declared, or else for a release. */

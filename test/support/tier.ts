@@ -27,3 +27,12 @@ export function isAtLeast(tier: Tier): boolean {
 export function fromTier(tier: Tier): { readonly skip: string | false } {
   return { skip: !isAtLeast(tier) && `runs in the ${tier} tier` };
 }
+
+/**
+ * Divides the seeds or variants of a test, so that `.ci/run` runs each of them once. The fast tier gets the first
+ * `fastCount`, CI gets the others, and the release tier gets all.
+ */
+export function shareOfTier<T>(cases: readonly T[], fastCount = 1, tier = TIER): readonly T[] {
+  if (tier === "release" || cases.length <= fastCount) return cases;
+  return tier === "fast" ? cases.slice(0, fastCount) : cases.slice(fastCount);
+}

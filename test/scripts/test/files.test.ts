@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { parseTestFile } from "../../../scripts/test/files.ts";
+import { shareOfTier as divide, TIERS } from "../../support/tier.ts";
 
 const parse = (text: string) => parseTestFile("a.test.ts", text);
 
@@ -40,6 +41,22 @@ test("a test that is reserved for a tier in which its file does not run is an er
   for (const helper of ["fromTier", "isAtLeast"]) {
     assert.throws(() => parse(`// @tiers ci\n\n${helper}("release")`), /must include release/);
   }
+});
+
+test("the second runtime may run what a file reserves for CI", () => {
+  const [from, share] = ["fromTier", "shareOfTier"];
+  for (const call of [`${from}("ci")`, `${share}(seeds)`]) {
+    assert.throws(() => parse(call), /must include ci/);
+    assert.equal(parse(`// @runtimes bun node\n\n${call}`).runs.length, 2);
+  }
+  assert.throws(() => parse(`// @tiers ci\n\n${share}(seeds)`), /must include fast/);
+});
+
+test("the first two tiers together run each case once, and the release tier runs all", () => {
+  const sharesOf = (cases: number[]) => TIERS.map((name) => divide(cases, 2, name).join(""));
+  assert.deepEqual(sharesOf([1, 2, 3, 4, 5]), ["12", "345", "12345"]);
+  // A single seed from the environment runs in every tier.
+  assert.deepEqual(sharesOf([7]), ["7", "7", "7"]);
 });
 
 test("a file of the fast tier alone cannot need a program", () => {
