@@ -1,16 +1,17 @@
-// @tiers fast
+// @tiers fast ci
 // @runtimes node
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { integerFrom, makeRandom } from "../../support/prng.ts";
+import { isAtLeast } from "../../support/tier.ts";
 
 // Goal: a killed server forgets nothing that it acknowledged. Method: load the
 // real executable from several clients at once, kill -9 it at a random moment,
 // start it again on the same folder, read everything, compare. KILLS=n SEED=n
 // make it longer or repeat its random choices (not the scheduling).
-const KILLS = Number(process.env["KILLS"] ?? 10);
+const KILLS = Number(process.env["KILLS"] ?? (isAtLeast("ci") ? 10 : 2));
 const SEED = Number(process.env["SEED"] ?? 1);
 const WRITERS = 8;
 /** Acknowledged before each kill. */

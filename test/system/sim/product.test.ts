@@ -1,17 +1,20 @@
-// @tiers fast release
+// @tiers fast ci release
 // @runtimes node
 // @schedule own-process
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
-import { fromTier, isAtLeast } from "../../support/tier.ts";
+import { fromTier, isAtLeast, shareOfTier } from "../../support/tier.ts";
 import { FEATURES, KAFKA_FEATURES } from "./product/features.ts";
 import { type ProductResult, runProduct, serverCountOf } from "./product/run.ts";
 import { WHOLE_READ } from "./product/transactions/observer.ts";
 
 /** Odd seeds have one server, even ones three. */
-const SEEDS = isAtLeast("release") ? [1, 2] : [2];
+const SEEDS = [1, 2];
+
+/** The fast tier has only a short run on one server. */
+const OPTIONS = isAtLeast("ci") ? {} : { workMs: 10_000 };
 
 /** Every change of the product changes all runs. These seeds run only as long as a rare operation has not happened. */
 const SPARE_SEEDS = [3, 5, 7, 9, 11, 13, 15, 17, 19, 21];
@@ -24,8 +27,9 @@ const results = new Map<string, ProductResult>();
 
 /** Runs a seed once, and asserts that it violates no property. */
 async function resultOf(seed: number, isKafkaOnly = false): Promise<ProductResult> {
-  const flags = `${isKafkaOnly ? "--kafka" : "--product"} --seed ${seed}`;
-  const result = results.get(flags) ?? (await runProduct(seed, { isKafkaOnly }));
+  const seconds = OPTIONS.workMs === undefined ? "" : ` --seconds ${OPTIONS.workMs / 1_000}`;
+  const flags = `${isKafkaOnly ? "--kafka" : "--product"} --seed ${seed}${seconds}`;
+  const result = results.get(flags) ?? (await runProduct(seed, { ...OPTIONS, isKafkaOnly }));
   results.set(flags, result);
   const replay = `Repeat it: npm run sim -- ${flags} --trace FILE`;
   assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
@@ -35,7 +39,7 @@ async function resultOf(seed: number, isKafkaOnly = false): Promise<ProductResul
 // Goal: where features meet, an acknowledged record is readable exactly once, a restore equals the state at its time,
 // and nobody sees or changes what they may not.
 // Method: see product/README.md.
-for (const seed of seedsFromEnv(SEEDS)) {
+for (const seed of shareOfTier(seedsFromEnv(SEEDS))) {
   test(`all features keep their promises together (seed ${seed}, servers ${serverCountOf(seed)})`, async () => {
     await resultOf(seed);
   });
