@@ -6,7 +6,7 @@ import { test } from "node:test";
 import type { Journal } from "../../src/journal/journal.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
-import { isAtLeast } from "../support/tier.ts";
+import { isAtLeast, shareOfTier } from "../support/tier.ts";
 import type { Operation } from "./crash-model.ts";
 import { CrashWorkload } from "./crash-workload.ts";
 import { openJournal } from "./journal-harness.ts";
@@ -90,11 +90,13 @@ async function run(seed: number, sync: Sync): Promise<void> {
   }
 }
 
-for (const seed of seedsFromEnv(isAtLeast("release") ? 30 : 10)) {
+const SEEDS = shareOfTier(seedsFromEnv(isAtLeast("release") ? 30 : 10), 3);
+
+for (const seed of SEEDS) {
   test(`what was acknowledged survives crashes (seed ${seed})`, () => run(seed, "always"));
 }
 
-for (const seed of seedsFromEnv(isAtLeast("release") ? 30 : 10)) {
+for (const seed of SEEDS) {
   test(`with sync none, replicas and votes survive crashes (seed ${seed})`, () =>
     run(seed, "none"));
 }

@@ -10,7 +10,7 @@ import { messageTo } from "../../src/raft/core-messages.ts";
 import { WasmCore } from "../../src/raft/wasm-core.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { RAFT_MODULE } from "../support/raft-core.ts";
-import { isAtLeast } from "../support/tier.ts";
+import { isAtLeast, shareOfTier } from "../support/tier.ts";
 import { confOf } from "./core-cluster.ts";
 import { CoreReplica, ELECTION_TICKS } from "./core-replica.ts";
 import { seededWorld } from "./core-world.ts";
@@ -192,7 +192,7 @@ class ReplicaSimulation {
   }
 }
 
-for (const seed of seedsFromEnv(SEEDS)) {
+for (const seed of shareOfTier(seedsFromEnv(SEEDS))) {
   test(`whatever happens, all apply the same; SEED=${seed}`, () => {
     const world = new ReplicaSimulation(seed);
     for (let steps = 0; steps < STEPS; steps += 1) world.step();

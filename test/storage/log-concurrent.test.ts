@@ -10,11 +10,11 @@ import { Log } from "../../src/storage/log.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
-import { isAtLeast } from "../support/tier.ts";
+import { isAtLeast, shareOfTier } from "../support/tier.ts";
 import { openRandom, Twin } from "./concurrent-callers.ts";
 import { DIR } from "./fixture.ts";
 
-for (const seed of seedsFromEnv(isAtLeast("release") ? 40 : 14)) {
+for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 40 : 14), 3)) {
   test(`concurrent callers see one array (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const fs = new SimFileSystem(random);

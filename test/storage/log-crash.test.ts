@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes bun node
 
 // Goal: after a power cut at any moment a log holds what its last checkpoint says is synced, dense, in
@@ -17,6 +18,7 @@ import { extentEnd, extentFrom } from "../../src/storage/log-types.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
+import { shareOfTier } from "../support/tier.ts";
 import { checkedOptions, type Format, randomFormat } from "./fixture.ts";
 
 const LIVES_MAX = 4;
@@ -190,7 +192,7 @@ class Run {
   }
 }
 
-for (const seed of seedsFromEnv(200)) {
+for (const seed of shareOfTier(seedsFromEnv(200), 40)) {
   test(`what was synced is there after a power cut (seed ${seed})`, async () => {
     await new Run(seed).lives();
   });

@@ -1,3 +1,4 @@
+// @tiers fast ci
 // @runtimes bun
 
 /** Members come and go while messages are lost, writes fail and coordinators are replaced. */
@@ -8,9 +9,11 @@ import { pause } from "../../../src/base/pause.ts";
 import { byTopic, keysOf } from "../../../src/service/kafka/groups/assignors.ts";
 import type { Coordinator } from "../../../src/service/kafka/groups/coordinator.ts";
 import { integerFrom, makeRandom } from "../../../src/testing/random.ts";
+import { seedsFromEnv } from "../../support/prng.ts";
+import { shareOfTier } from "../../support/tier.ts";
 import { ANYONE, beatRequest, codeOf, FakeCluster, joinRequest, NEVER } from "./fake-cluster.ts";
 
-const SEEDS = Number(process.env["SEEDS"] ?? 12);
+const SEEDS = shareOfTier(seedsFromEnv(12), 2);
 const PARTITIONS = ["1/0", "1/1", "1/2", "1/3", "2/0", "2/1", "2/2"];
 const TRANSIENT = new Set(["NO_QUORUM", "NOT_LEADER", "COORDINATOR_NOT_AVAILABLE"]);
 
@@ -156,7 +159,7 @@ for (const [protocol, runMember] of [
   ["consumer", runConsumerMember],
 ] as const) {
   test(`no partition has two owners, and a ${protocol} group converges`, async () => {
-    for (let seed = 1; seed <= SEEDS; seed += 1) {
+    for (const seed of SEEDS) {
       await simulate(seed, runMember).catch((cause: unknown) => {
         throw new Error(`Seed ${seed} has failed: ${cause}`, { cause });
       });

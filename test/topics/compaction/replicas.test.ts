@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
 import { SimCrash } from "../../../src/testing/sim-file-system.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { isAtLeast } from "../../support/tier.ts";
+import { isAtLeast, shareOfTier } from "../../support/tier.ts";
 import { History, leftOf, Mirror, shortSpill, type Written } from "./mirror.ts";
 
 const KEYS = ["", "a", "a", "b", "c", "d", "e"];
@@ -155,7 +155,7 @@ class Group {
   }
 }
 
-for (const seed of seedsFromEnv(isAtLeast("release") ? 40 : 14)) {
+for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 40 : 14), 3)) {
   test(`replicas end with the same records, whatever happens while they compact (seed ${seed})`, async () => {
     const group = new Group(makeRandom(seed));
     const { history, mirrors } = group;

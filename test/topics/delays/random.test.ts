@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes bun node
 
 import assert from "node:assert/strict";
@@ -10,11 +11,12 @@ import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { startNode } from "../../support/simulated/node.ts";
+import { shareOfTier } from "../../support/tier.ts";
 import { drain, jobsOf, readValues, receive, settle, withTime } from "./jobs.ts";
 
 const MEMBERS = ["a", "b", "c"];
 
-for (const seed of seedsFromEnv(4)) {
+for (const seed of shareOfTier(seedsFromEnv(4))) {
   test(`members get every record once, in order and never early, across power cuts (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const upTo = (max: number) => integerFrom(random, 0, max);

@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes bun node
 
 import assert from "node:assert/strict";
@@ -12,6 +13,7 @@ import {
 import { type Ending, Endings } from "../../../src/topics/jobs/endings.ts";
 import { ORDER_TOTAL } from "../../../src/topics/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { shareOfTier } from "../../support/tier.ts";
 import { jobsOf, withTime } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";
 
@@ -30,7 +32,7 @@ interface Known {
 
 const WAITING = ["delayed", "queued", "blocked", "retrying"];
 
-for (const seed of seedsFromEnv(6)) {
+for (const seed of shareOfTier(seedsFromEnv(6))) {
   test(`every job runs once, in order and never early, unless it was canceled (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const upTo = (max: number) => integerFrom(random, 0, max);

@@ -1,3 +1,4 @@
+// @tiers fast ci
 // @runtimes bun
 
 // Goal: changes of jobs, crashes, packed dead letters, pauses, seeks and trims work together. Method: random calls. Each
@@ -17,6 +18,7 @@ import {
 import { GroupTable } from "../../../src/topics/groups/table.ts";
 import { ORDER_TOTAL } from "../../../src/topics/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { shareOfTier } from "../../support/tier.ts";
 import { withTime } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";
 
@@ -46,7 +48,7 @@ interface Known {
   dueUs: number;
 }
 
-for (const seed of seedsFromEnv(4)) {
+for (const seed of shareOfTier(seedsFromEnv(4))) {
   test(`no job is lost or misreported, and a restored replica agrees (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const upTo = (max: number) => integerFrom(random, 0, max);

@@ -11,7 +11,7 @@ import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { KeyedRecords, ReadLimits } from "../../../src/topics/topics.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { isAtLeast } from "../../support/tier.ts";
+import { isAtLeast, shareOfTier } from "../../support/tier.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
 import { integersFrom } from "./support.ts";
 
@@ -41,7 +41,7 @@ async function readBack(records: KeyedRecords, before: number, limits = MANY) {
   return found;
 }
 
-for (const seed of seedsFromEnv(isAtLeast("release") ? 20 : 7)) {
+for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 20 : 7), 2)) {
   test(`reads by key return what a search of all records does (SEED=${seed})`, async () => {
     const random = integersFrom(seed);
     let fs = new SimFileSystem(makeRandom(seed));
