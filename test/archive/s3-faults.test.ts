@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { after, beforeEach, describe, test } from "node:test";
 import { inspect } from "node:util";

@@ -1,3 +1,5 @@
+// @tiers fast ci
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
@@ -10,6 +12,7 @@ import { UsageError } from "../../src/cli/errors.ts";
 import { helpText } from "../../src/cli/help.ts";
 import { COMMANDS } from "../../src/cli/main.ts";
 import { runCli } from "../support/in-process/cli.ts";
+import { fromTier } from "../support/tier.ts";
 
 function refusal(line: string): string {
   try {
@@ -102,30 +105,34 @@ test("help and version are understood wherever they stand", () => {
   assert.deepEqual(parse("--version"), { kind: "version" });
 });
 
-test("a flag may stand before its command, also when its name takes a value in another one", () => {
-  for (const command of COMMANDS) {
-    const line = [...command.words, ...command.arguments.map(({ name }) => name)];
-    for (const { name, placeholder, type } of command.flags) {
-      const flag = placeholder === undefined ? [`--${name}`] : [`--${name}`, "?"];
-      for (const args of [
-        [...flag, ...line],
-        [...line, ...flag],
-      ]) {
-        const read = () => {
-          const request = parseCommandLine(args, COMMANDS);
-          assert.ok(request.kind === "run" && request.command === command, args.join(" "));
-          assert.equal(request.input.value(name), flag[1], args.join(" "));
-          for (const argument of command.arguments) {
-            assert.equal(request.input.optionalArgument(argument.name), argument.name);
-          }
-        };
-        // Its value was seen, and is none of that type.
-        if (type === undefined) read();
-        else assert.throws(read, new RegExp(`^UsageError: Cannot read --${name}: `));
+test(
+  "a flag may stand before its command, also when its name takes a value in another one",
+  fromTier("ci"),
+  () => {
+    for (const command of COMMANDS) {
+      const line = [...command.words, ...command.arguments.map(({ name }) => name)];
+      for (const { name, placeholder, type } of command.flags) {
+        const flag = placeholder === undefined ? [`--${name}`] : [`--${name}`, "?"];
+        for (const args of [
+          [...flag, ...line],
+          [...line, ...flag],
+        ]) {
+          const read = () => {
+            const request = parseCommandLine(args, COMMANDS);
+            assert.ok(request.kind === "run" && request.command === command, args.join(" "));
+            assert.equal(request.input.value(name), flag[1], args.join(" "));
+            for (const argument of command.arguments) {
+              assert.equal(request.input.optionalArgument(argument.name), argument.name);
+            }
+          };
+          // Its value was seen, and is none of that type.
+          if (type === undefined) read();
+          else assert.throws(read, new RegExp(`^UsageError: Cannot read --${name}: `));
+        }
       }
     }
-  }
-});
+  },
+);
 
 test("a short flag means one name in all commands", () => {
   const names = new Map<string, string>();

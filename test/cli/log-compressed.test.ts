@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // The offline tools on a topic whose open segment has the batches of a Kafka producer.

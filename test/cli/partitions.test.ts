@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: the commands treat a partitioned topic as one, and never pass off a part of it as the whole.

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: IDs and stamps work at every entrance, also through a server that forwards.

@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlowDisks, STALLED } from "../support/simulated/slow-disks.ts";

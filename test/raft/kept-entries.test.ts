@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun node
 // @schedule own-process
 

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes node
 
 // Goal: a busy client moves to HTTP/2, and no fault of that connection loses, repeats or blocks a call. Method: a gateway in

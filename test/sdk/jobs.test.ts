@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: the parts of job queues that depend on time are exact. Method: a simulated server. What all libraries share is in

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: clients that outlive their topic store what they acknowledge, and continue. Method: a server and its commands.

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: schedules stay exact through deployments. Method: simulated servers. What all libraries share is in

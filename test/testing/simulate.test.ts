@@ -1,9 +1,11 @@
+// @tiers fast ci
 // @runtimes bun node
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Topic } from "proglog";
 import { type Simulation, simulate } from "proglog/testing";
+import { fromTier } from "../support/tier.ts";
 
 // Goal: people can test their consumers against fail-overs, lost answers and leases that run out. Method: write such
 // tests, and look at what they see.
@@ -120,26 +122,30 @@ async function disturbedRun(simulation: Simulation): Promise<readonly string[]> 
   return [...handled, simulation.now().toISOString()];
 }
 
-test("the same seed gives the same run, whatever breaks in it", async () => {
+test("the same seed gives the same run, whatever breaks in it", fromTier("ci"), async () => {
   const first = await simulate({ seed: 1 }, disturbedRun);
   assert.deepEqual(await simulate({ seed: 1 }, disturbedRun), first);
   assert.notDeepEqual(await simulate({ seed: 2, servers: 1 }, disturbedRun), first);
 });
 
-test("a test that fails tells its seed, and one that waits in vain is ended", async () => {
-  const failing = simulate({ seed: 17, servers: 1 }, () => assert.equal(1, 2));
-  await assert.rejects(failing, ({ name, message, stack }: Error) => {
-    assert.equal(name, "AssertionError");
-    assert.match(message, /1 !== 2\n+\(simulated with seed 17\)$/);
-    assert.match(`${stack}`, /simulated with seed 17/);
-    return true;
-  });
-  const waiting = simulate({ servers: 1 }, async (simulation) => {
-    const orders = await simulation.connect().createTopic("orders");
-    for await (const record of orders.read({ follow: true })) assert.fail(record.text());
-  });
-  await assert.rejects(waiting, /made no progress for 10 minutes.*\n.*seed 1/);
-});
+test(
+  "a test that fails tells its seed, and one that waits in vain is ended",
+  fromTier("ci"),
+  async () => {
+    const failing = simulate({ seed: 17, servers: 1 }, () => assert.equal(1, 2));
+    await assert.rejects(failing, ({ name, message, stack }: Error) => {
+      assert.equal(name, "AssertionError");
+      assert.match(message, /1 !== 2\n+\(simulated with seed 17\)$/);
+      assert.match(`${stack}`, /simulated with seed 17/);
+      return true;
+    });
+    const waiting = simulate({ servers: 1 }, async (simulation) => {
+      const orders = await simulation.connect().createTopic("orders");
+      for await (const record of orders.read({ follow: true })) assert.fail(record.text());
+    });
+    await assert.rejects(waiting, /made no progress for 10 minutes.*\n.*seed 1/);
+  },
+);
 
 test("the clock stands still for what is not simulated", async () => {
   await simulate({ servers: 1 }, async (simulation) => {
@@ -167,42 +173,50 @@ test("bad input gets an error that says what to write", async () => {
   });
 });
 
-test("days without work are skipped, and jobs, retries and sleeps keep their times", async () => {
-  const minutes = await simulate({}, async (simulation) => {
-    const mails = await simulation
-      .connect()
-      .createQueue("mails", "g", { afterDeadLetter: "continue" });
-    const startMs = simulation.now().getTime();
-    const seen: number[] = [];
-    const note = () => seen.push(Math.floor((simulation.now().getTime() - startMs) / 60_000));
-    void mails.group("g").run((_, { retryAfter }) => {
-      if (note() === 2) retryAfter("1m");
+test(
+  "days without work are skipped, and jobs, retries and sleeps keep their times",
+  fromTier("ci"),
+  async () => {
+    const minutes = await simulate({}, async (simulation) => {
+      const mails = await simulation
+        .connect()
+        .createQueue("mails", "g", { afterDeadLetter: "continue" });
+      const startMs = simulation.now().getTime();
+      const seen: number[] = [];
+      const note = () => seen.push(Math.floor((simulation.now().getTime() - startMs) / 60_000));
+      void mails.group("g").run((_, { retryAfter }) => {
+        if (note() === 2) retryAfter("1m");
+      });
+      void simulation.sleep(86_400_000).then(note);
+      const job = mails.group("g").job(await mails.append("remind", { delay: "3d" }));
+      await simulation.sleep(4 * 86_400_000).then(note);
+      assert.equal((await job.status()).state, "done");
+      return seen;
     });
-    void simulation.sleep(86_400_000).then(note);
-    const job = mails.group("g").job(await mails.append("remind", { delay: "3d" }));
-    await simulation.sleep(4 * 86_400_000).then(note);
-    assert.equal((await job.status()).state, "done");
-    return seen;
-  });
-  assert.deepEqual(minutes, [1_440, 4_320, 4_321, 5_760]);
-});
+    assert.deepEqual(minutes, [1_440, 4_320, 4_321, 5_760]);
+  },
+);
 
-test("slow jobs that follow fast ones soon reach all handlers of a worker", async () => {
-  await simulate({ seed: 1 }, async (simulation) => {
-    const jobs = await simulation.connect().createQueue("jobs", "g");
-    let slowCount = 0;
-    void jobs.group("g").run(
-      async (record) => {
-        if (record.text() === "fast") return;
-        slowCount += 1;
-        await simulation.sleep(10_000);
-      },
-      { concurrency: 50 },
-    );
-    for (const values of [Array(300).fill("fast"), Array(50).fill("slow")]) {
-      await jobs.appendAll(values);
-      await simulation.sleep(2_000);
-    }
-    assert.equal(slowCount, 50);
-  });
-});
+test(
+  "slow jobs that follow fast ones soon reach all handlers of a worker",
+  fromTier("ci"),
+  async () => {
+    await simulate({ seed: 1 }, async (simulation) => {
+      const jobs = await simulation.connect().createQueue("jobs", "g");
+      let slowCount = 0;
+      void jobs.group("g").run(
+        async (record) => {
+          if (record.text() === "fast") return;
+          slowCount += 1;
+          await simulation.sleep(10_000);
+        },
+        { concurrency: 50 },
+      );
+      for (const values of [Array(300).fill("fast"), Array(50).fill("slow")]) {
+        await jobs.appendAll(values);
+        await simulation.sleep(2_000);
+      }
+      assert.equal(slowCount, 50);
+    });
+  },
+);

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun node
 
 // Goal: what the manager of one topic sends to be restored harms nothing outside that topic.

@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { texts } from "../../support/simulated/node.ts";

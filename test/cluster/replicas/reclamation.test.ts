@@ -1,4 +1,4 @@
-// @tiers fast ci
+// @tiers ci
 // @runtimes bun node
 
 import assert from "node:assert/strict";
@@ -13,7 +13,6 @@ import { makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { liveThrough } from "../../support/simulated/crashes.ts";
 import { type Life, readAll, startNode, texts } from "../../support/simulated/node.ts";
-import { isAtLeast } from "../../support/tier.ts";
 
 const settings = {
   journalFileBytes: 128 * KIB,
@@ -134,8 +133,7 @@ test("entries that cannot be read for a copy are saved by checkpoints", async ()
 });
 
 test("a power cut at any step loses no record of the topics that are copied forward", async () => {
-  const stride = isAtLeast("ci") ? 3 : 41;
-  for (let change = 1, isDone = false; !isDone; change += stride) {
+  for (let change = 1, isDone = false; !isDone; change += 3) {
     const life = await startNode({ seed: change, settings });
     const names = await smallTopics(life, 6);
     const acknowledged = ["0"];

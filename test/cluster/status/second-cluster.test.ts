@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes node
 // @schedule real-timers
 

@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";

@@ -1,3 +1,4 @@
+// @tiers fast ci
 // @runtimes bun
 
 import assert from "node:assert/strict";
@@ -31,6 +32,7 @@ import { startPair } from "../../support/in-process/fake-cluster-api.ts";
 import { request } from "../../support/in-process/ports.ts";
 import { callRaw, envelope } from "../../support/raw-calls.ts";
 import { advanceThrough } from "../../support/simulated/clock.ts";
+import { fromTier } from "../../support/tier.ts";
 
 const TOPIC = { topic: "default" };
 
@@ -129,26 +131,30 @@ test("an answer stays below 4 MiB, unless one record alone is larger", async (t)
   assert.equal(large.records[0]?.record?.value.length, 5_000_000);
 });
 
-test("an answer in JSON stays below 4 MiB too, whatever is in the records and whoever has them", async (t) => {
-  const { leader, other } = await startPair(t);
-  const topic = leader.topics.topic("default");
-  const headers = Array.from({ length: 200 }, () => ({}));
-  const odd = toBinary(RecordSchema, create(RecordSchema, { headers }));
-  topic.append(...bodies(30_000, 0), ...bodies(1000, 2000), ...Array(3000).fill(odd));
-  const path = "/proglog.v1.LogService/Consume";
-  const headersOfCall = { "content-type": "application/json" };
-  for (const { port } of [leader, other]) {
-    let resumeOffset = 0;
-    let sizeMax = 0;
-    while (resumeOffset < topic.nextOffset) {
-      const body = JSON.stringify({ ...TOPIC, offset: resumeOffset, maxRecords: 100_000 });
-      const answer = await request(port, path, { method: "POST", headers: headersOfCall, body });
-      resumeOffset = Number((JSON.parse(answer.body) as { resumeOffset: string }).resumeOffset);
-      sizeMax = Math.max(sizeMax, answer.body.length);
+test(
+  "an answer in JSON stays below 4 MiB too, whatever is in the records and whoever has them",
+  fromTier("ci"),
+  async (t) => {
+    const { leader, other } = await startPair(t);
+    const topic = leader.topics.topic("default");
+    const headers = Array.from({ length: 200 }, () => ({}));
+    const odd = toBinary(RecordSchema, create(RecordSchema, { headers }));
+    topic.append(...bodies(30_000, 0), ...bodies(1000, 2000), ...Array(3000).fill(odd));
+    const path = "/proglog.v1.LogService/Consume";
+    const headersOfCall = { "content-type": "application/json" };
+    for (const { port } of [leader, other]) {
+      let resumeOffset = 0;
+      let sizeMax = 0;
+      while (resumeOffset < topic.nextOffset) {
+        const body = JSON.stringify({ ...TOPIC, offset: resumeOffset, maxRecords: 100_000 });
+        const answer = await request(port, path, { method: "POST", headers: headersOfCall, body });
+        resumeOffset = Number((JSON.parse(answer.body) as { resumeOffset: string }).resumeOffset);
+        sizeMax = Math.max(sizeMax, answer.body.length);
+      }
+      assert.ok(sizeMax > 500_000 && sizeMax < 4 * 2 ** 20, `${sizeMax} bytes`);
     }
-    assert.ok(sizeMax > 500_000 && sizeMax < 4 * 2 ** 20, `${sizeMax} bytes`);
-  }
-});
+  },
+);
 
 test("removed records are gaps, and a read goes on behind them", async (t) => {
   const { port, topics } = await startApi(t);

@@ -117,7 +117,7 @@ test("refuses a data folder that another server uses, and names it", async () =>
   assert.equal(await next.stop(), 0, next.errors);
 });
 
-test("a file goes in through a pipe and comes out identical", async () => {
+test("a file goes in through a pipe and comes out identical", fromTier("ci"), async () => {
   const data = join(dir, "roundtrip");
   const server = await ServerProcess.start(data);
   const sizeBytes = Number(process.env["ROUNDTRIP_BYTES"] ?? 16 * 2 ** 20);

@@ -1,4 +1,4 @@
-// @tiers fast
+// @tiers ci
 
 import net from "node:net";
 import { test } from "node:test";

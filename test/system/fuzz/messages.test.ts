@@ -1,4 +1,4 @@
-// @tiers fast
+// @tiers ci
 // @runtimes node
 
 import assert from "node:assert/strict";

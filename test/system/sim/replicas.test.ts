@@ -1,4 +1,4 @@
-// @tiers fast ci release
+// @tiers ci release
 // @runtimes node
 // @schedule own-process
 
@@ -12,8 +12,7 @@ import { ACTIVITIES } from "./replicas/faults.ts";
 import { REPLICA_MUTANTS } from "./replicas/mutants.ts";
 import { type ReplicasResult, runReplicas } from "./replicas/run.ts";
 
-const CI_SEED_COUNT = 10;
-const SEED_COUNT = isAtLeast("release") ? 200 : isAtLeast("ci") ? CI_SEED_COUNT : 2;
+const SEED_COUNT = isAtLeast("release") ? 200 : 10;
 
 /**
  * About one seed in seven finds a mutant, and the search ends there. Every change of the product changes all runs, so it may
@@ -34,7 +33,7 @@ for (const seed of seedsFromEnv(SEED_COUNT)) {
 }
 
 for (const name of Object.keys(REPLICA_MUTANTS)) {
-  test(`the first seeds find a replica that ${name}`, fromTier("ci"), () => {
+  test(`the first seeds find a replica that ${name}`, () => {
     // A mutant edits modules as they are loaded, so it needs a new process.
     const flags = [
       "--replicas",

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // What deliveries read and hold when their records are scattered over compressed batches.

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: each figure of a queue's status, and each piece of advice, is true. Method: random histories run on three simulated
