@@ -1,5 +1,4 @@
 // @tiers ci
-// @runtimes bun node
 
 // Goal: what the manager of one topic sends to be restored harms nothing outside that topic.
 // Method: nodes in this process get extreme numbers; then they must work, and be able to save their state.

@@ -1,5 +1,3 @@
-// @runtimes bun node
-
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { assertShared, InvariantError } from "../../../src/base/errors.ts";

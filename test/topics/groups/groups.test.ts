@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes bun node
 
 import assert from "node:assert/strict";
@@ -19,6 +20,7 @@ import type { ReceiveCall, ReceiveResult } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { type Life, startNode, texts } from "../../support/simulated/node.ts";
+import { fromTier } from "../../support/tier.ts";
 
 const CALLER = new AbortSource();
 const NOT_DRAINING = new AbortController().signal;
@@ -469,7 +471,7 @@ test("a Settle before the member's last one is refused with the names of all", a
   await stop(life);
 });
 
-test("a restart hardly makes the delay of a record longer", async () => {
+test("a restart hardly makes the delay of a record longer", fromTier("ci"), async () => {
   const first = await startNode();
   await first.node.topics.create("t", {});
   const topic = first.node.topics.topic("t");

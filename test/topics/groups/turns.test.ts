@@ -1,5 +1,3 @@
-// @runtimes bun node
-
 // No kind of waiting record starves another, whatever limits the deliveries.
 import assert from "node:assert/strict";
 import { test } from "node:test";

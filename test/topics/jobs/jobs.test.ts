@@ -1,5 +1,3 @@
-// @runtimes bun node
-
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LEVELS } from "../../../src/base/features.ts";

@@ -11,7 +11,7 @@ import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { KeyedRecords, ReadLimits } from "../../../src/topics/topics.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { isAtLeast, shareOfTier } from "../../support/tier.ts";
+import { fromTier, isAtLeast, shareOfTier } from "../../support/tier.ts";
 import { KeyedTopic } from "./keyed-topic.ts";
 import { integersFrom } from "./support.ts";
 
@@ -263,28 +263,32 @@ for (const [what, fileRecords, isCorrupt] of [
   ["1,200 separate corrupt records", 65_536, (at: number) => at % 2 === 1 && at < 2_400],
   ["a corrupt record at the end of a key file", 800, (at: number) => at === 2_399],
 ] as const) {
-  test(`the latest record of a key is found next to ${what}, unless it may be stale`, async () => {
-    const keys = ["old", ...Array<string>(2_449).fill("other"), "later", "other"];
-    const topic = await corruptTopic(keys, fileRecords, isCorrupt);
-    topic.append(["new"]);
-    const latest = async (key: string, before = keys.length + 1) => [
-      ...(await topic.ofKey(key).readBack(before, { ...MANY, recordsMax: 1 })).offsets,
-    ];
-    assert.deepEqual(await latest("new"), [2_452]);
-    assert.deepEqual(await latest("later"), [2_450]);
-    assert.deepEqual(
-      await latest(
-        "old",
-        keys.findIndex((_, at) => isCorrupt(at)),
-      ),
-      [0],
-    );
-    for (const key of ["old", "absent"]) {
-      await assert.rejects(latest(key), { reason: "STORE_CORRUPT" });
-      assert.ok(topic.ofKey(key).mayHaveFrom(1), "a tail must not wait past the corruption");
-    }
-    await topic.replica.close();
-  });
+  test(
+    `the latest record of a key is found next to ${what}, unless it may be stale`,
+    fromTier("ci"),
+    async () => {
+      const keys = ["old", ...Array<string>(2_449).fill("other"), "later", "other"];
+      const topic = await corruptTopic(keys, fileRecords, isCorrupt);
+      topic.append(["new"]);
+      const latest = async (key: string, before = keys.length + 1) => [
+        ...(await topic.ofKey(key).readBack(before, { ...MANY, recordsMax: 1 })).offsets,
+      ];
+      assert.deepEqual(await latest("new"), [2_452]);
+      assert.deepEqual(await latest("later"), [2_450]);
+      assert.deepEqual(
+        await latest(
+          "old",
+          keys.findIndex((_, at) => isCorrupt(at)),
+        ),
+        [0],
+      );
+      for (const key of ["old", "absent"]) {
+        await assert.rejects(latest(key), { reason: "STORE_CORRUPT" });
+        assert.ok(topic.ofKey(key).mayHaveFrom(1), "a tail must not wait past the corruption");
+      }
+      await topic.replica.close();
+    },
+  );
 }
 
 test("records that compaction has removed are not looked for one after the other", async () => {
