@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: the offsets of Kafka's groups are backed up and restored with their topics. Method: nodes on simulated disks,

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: a record can be delayed at every entrance, also through a server that forwards.

@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun
 
 // Goal: a running job is canceled through faults, and harms no other job. Method: simulated servers. What all libraries share

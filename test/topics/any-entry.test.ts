@@ -1,3 +1,4 @@
+// @tiers ci
 // @runtimes bun node
 
 import assert from "node:assert/strict";

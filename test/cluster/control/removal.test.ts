@@ -1,3 +1,5 @@
+// @tiers ci
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Several } from "../../support/simulated/cluster.ts";

@@ -1,4 +1,4 @@
-// @tiers fast release
+// @tiers ci release
 
 // Goal: a log returns the same frames and records whichever of them it stores in batch frames.
 // Method: random appends of both forms, compressions, compactions, restarts and copies are compared with a list of frames.
