@@ -1607,7 +1607,8 @@ export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__P
 export type Settlement = Message<"proglog.v1.Settlement"> & {
   /**
    * The `delivery_id` of the response that delivered the records. Any caller that knows
-   * this ID can settle them, including on behalf of another member.
+   * this ID can settle them, including on behalf of another member. It is required: with a
+   * missing or wrong ID, the offsets are not settled, and are reported in `lost_offsets`.
    *
    * @generated from field: uint64 delivery_id = 1;
    */
@@ -4395,7 +4396,8 @@ export const GroupService: GenService<{
    * it. A partition is also ready if Receive would report that the group has stopped. When
    * many calls wait, they return one after the other for as long as a partition is ready.
    *
-   * A topic that is not partitioned is reported as having one partition, number 0.
+   * A topic that is not partitioned is reported as having one partition, number 0. If
+   * `partition_count` is 1, name the topic itself in Receive.
    *
    * @generated from rpc proglog.v1.GroupService.FindReadyPartitions
    */
