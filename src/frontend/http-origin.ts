@@ -29,6 +29,9 @@ export const OWNER_HEADER = "proglog-owns-producers";
 /** The ID of the partition for which a call is forwarded, if the call names only its topic. */
 export const PARTITION_HEADER = "proglog-partition-id";
 
+/** Marks a forwarded stream that a web page reads. */
+export const PAGE_HEADER = "proglog-for-page";
+
 /** The headers that a server adds to a call that it forwards. */
 export const SERVER_HEADERS: ReadonlySet<string> = new Set([
   FORWARDED_HEADER,
@@ -37,6 +40,7 @@ export const SERVER_HEADERS: ReadonlySet<string> = new Set([
   WRITER_HEADER,
   OWNER_HEADER,
   PARTITION_HEADER,
+  PAGE_HEADER,
 ]);
 
 /** What a server allows web pages to do. */
@@ -151,6 +155,15 @@ export class HttpOrigin implements Origin {
 }
 
 const NO_TRACE: TraceHeaders = {};
+
+/**
+ * Whether a web page reads the response, in any browser. Browsers name the origin in every request except a GET of the
+ * page's own origin. That has `Sec-Fetch-Site` if the page is secure, and `Referer` unless the page forbids it.
+ */
+export function isForPage(headers: HttpHeaders): boolean {
+  const { origin, referer, "sec-fetch-site": site, [PAGE_HEADER]: forwarded } = headers;
+  return (origin ?? site ?? referer ?? forwarded) !== undefined;
+}
 
 /** Whether a web page has sent the request that is neither this server's own nor listed by name. */
 function isFromForeignPage(headers: HttpHeaders, browsers: BrowserRules | undefined): boolean {

@@ -277,6 +277,11 @@ export class RequestContext implements Abortable, Deadlined {
     return this.server.externalAddresses;
   }
 
+  /** The response is a stream that a web page reads, and has the operation's messages as they are. See `EarlyHeartbeats`. */
+  get needsEarlyHeartbeats(): boolean {
+    return false;
+  }
+
   /** The caller is anonymous or an end user, so all of its responses count in a budget. */
   get isUntrusted(): boolean {
     return this.access.isAnonymous || this.access.endUser !== undefined;

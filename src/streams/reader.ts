@@ -2,8 +2,10 @@ import { base64Encode } from "@bufbuild/protobuf/wire";
 import { concat, EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { Wakeup } from "../base/wakeup.ts";
+import { isForPage } from "../frontend/http-origin.ts";
 import type { RequestContext } from "../service/context.ts";
 import { HEARTBEAT_MS_DEFAULT } from "../service/limits.ts";
+import { EarlyHeartbeats } from "../service/log/early-heartbeats.ts";
 import type { HttpCall } from "./http-call.ts";
 import { isJson } from "./json-syntax.ts";
 import { isJsonType, mediaTypeOf, printOffset, type ReadRequest } from "./requests.ts";
@@ -36,6 +38,9 @@ export interface Piece {
   /** The stream ends with it. */
   readonly isEnd: boolean;
 }
+
+/** What a `control` event reports. */
+type Position = Omit<Piece, "values">;
 
 export class StreamReader {
   readonly #log: StreamLog;
@@ -140,16 +145,18 @@ export class StreamReader {
     };
     let nextOffset = offset;
     let isFull = false;
+    const encode = (data: string, position: Position) =>
+      encodeText(eventsOf(data, position, cursorFor(clock.wallUs(), cursor)));
+    const onSent = isForPage(call.headers) ? repeatEarly(call, encode) : undefined;
     // A suspended function keeps its variables, so only functions that return before the next wait see records.
     const write = async (piece: Piece) => {
       const { isEnd, isUpToDate } = piece;
       const data = await dataOf(piece);
       nextOffset = piece.nextOffset;
       if (stream.isOpen) {
-        isFull = !stream.write(
-          encodeText(eventsOf(data, piece, cursorFor(clock.wallUs(), cursor))),
-        );
+        isFull = !stream.write(encode(data, piece));
         if (isFull) share?.pend(stream.pendingBytes);
+        onSent?.(data.length, { isEnd, isUpToDate, nextOffset });
       }
       return { isEnd, isUpToDate };
     };
@@ -228,6 +235,30 @@ export class StreamReader {
   }
 }
 
+/**
+ * Repeats the last `control` event as an early heartbeat. The tail cannot send these, because it begins after the data
+ * that the stream already had.
+ * @returns a function to call after each write
+ */
+function repeatEarly(call: HttpCall, encode: (data: string, position: Position) => Uint8Array) {
+  const { server, stream } = call;
+  const early = new EarlyHeartbeats();
+  let cancel = () => {};
+  call.whenOver(() => cancel());
+  const onSent = (dataBytes: number, position: Position): void => {
+    cancel();
+    const waitMs = early.sent(dataBytes, server.clock.monotonicMs());
+    if (waitMs >= HEARTBEAT_MS_DEFAULT) return;
+    cancel = server.clock.schedule(waitMs, () => {
+      if (call.isAnswered || !stream.isOpen) return;
+      // Bytes that are still to be sent have the same effect.
+      if (stream.pendingBytes === 0) stream.write(encode("", position));
+      onSent(0, position);
+    });
+  };
+  return onSent;
+}
+
 /** The records of a response. Clients decode each response by itself, so a text that goes on ends after a whole character if it can. */
 function pageOf({ tail, type }: ReadableStream, records: readonly StreamRecord[]) {
   const isLast = (records.at(-1)?.offset ?? 0) + 1 >= tail;
@@ -284,8 +315,8 @@ export function isTextType(type: string): boolean {
   return isJsonType(type) || mediaTypeOf(type).startsWith("text/");
 }
 
-function eventsOf(data: string, piece: Piece, streamCursor: string): string {
-  const { isEnd, isUpToDate, nextOffset } = piece;
+function eventsOf(data: string, position: Position, streamCursor: string): string {
+  const { isEnd, isUpToDate, nextOffset } = position;
   const control = {
     streamNextOffset: printOffset(nextOffset),
     ...(!isEnd && { streamCursor }),

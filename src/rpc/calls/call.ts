@@ -5,7 +5,7 @@ import { assert, ProglogError } from "../../base/errors.ts";
 import type { Reason } from "../../base/reasons.ts";
 import type { Protocol } from "../../frontend/deadline-header.ts";
 import type { HttpServerContext } from "../../frontend/http-origin.ts";
-import { HttpOrigin } from "../../frontend/http-origin.ts";
+import { HttpOrigin, isForPage } from "../../frontend/http-origin.ts";
 import type { Fields, HttpConnection, HttpHeaders, HttpStream } from "../../http/stream.ts";
 import { errorForClient } from "../../service/client-addresses.ts";
 import type { Entrance } from "../../service/context.ts";
@@ -76,6 +76,10 @@ export class Call extends RequestContext {
   /** The connection: it knows the client's address and certificate. */
   get connection(): HttpConnection {
     return this.stream.connection;
+  }
+
+  override get needsEarlyHeartbeats(): boolean {
+    return this.route.isStreaming && isForPage(this.headers);
   }
 
   /** Fields of the request without those of the protocol. Made when they are first requested. */

@@ -7,6 +7,7 @@ import {
   END_USER_HEADER,
   FORWARDED_HEADER,
   OWNER_HEADER,
+  PAGE_HEADER,
   PARTITION_HEADER,
   WRITER_HEADER,
 } from "../../frontend/http-origin.ts";
@@ -134,6 +135,7 @@ export class ForwardingClient {
     const { writer } = context;
     if (writer !== undefined) fields[WRITER_HEADER] = encodeURIComponent(writer.toWellFormed());
     if (context.access.producerOwner !== undefined) fields[OWNER_HEADER] = "true";
+    if (context.needsEarlyHeartbeats) fields[PAGE_HEADER] = "true";
     if (context.span !== undefined) fields["traceparent"] = context.span.traceparent;
     const leftMs = context.giveUpMs - context.server.clock.monotonicMs();
     const timeoutMs = Math.ceil(leftMs - marginOf(leftMs, MARGIN));

@@ -5,7 +5,11 @@ import { Budget } from "../../base/budget.ts";
 import { ByteWriter, EMPTY_BYTES } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { REASONS } from "../../base/reasons.ts";
-import { FOLLOW_RESPONSE_READ_TAG, FOLLOW_RESPONSE_SUBSCRIPTION_ID_TAG } from "../../gen/fields.ts";
+import {
+  CONSUME_STREAM_RESPONSE_RECORDS_TAG,
+  FOLLOW_RESPONSE_READ_TAG,
+  FOLLOW_RESPONSE_SUBSCRIPTION_ID_TAG,
+} from "../../gen/fields.ts";
 import { ErrorInfoSchema, RetryInfoSchema } from "../../gen/google/rpc/error_details_pb.ts";
 import type { Subscription } from "../../gen/proglog/v1/follow_service_pb.ts";
 import { FollowResponseSchema } from "../../gen/proglog/v1/follow_service_pb.ts";
@@ -16,6 +20,7 @@ import { ResponseBudget } from "../../service/admission/response-budget.ts";
 import type { Entrance } from "../../service/context.ts";
 import { RequestContext } from "../../service/context.ts";
 import { CALL_BYTES, HEARTBEAT_MS_MAX, SUBSCRIPTIONS_BYTES_MAX } from "../../service/limits.ts";
+import { EarlyHeartbeats } from "../../service/log/early-heartbeats.ts";
 import type { Call, CallContext } from "../calls/call.ts";
 import { encodedOf } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";
@@ -54,6 +59,7 @@ export class FollowStream implements MessageSource {
   readonly id: string;
   readonly #tails: Tails;
   readonly #heartbeatMs: number;
+  readonly #early: EarlyHeartbeats | undefined;
   readonly call: Call;
   readonly #onClosed: () => void;
   /** What its subscriptions have read, and the client has not. */
@@ -62,8 +68,12 @@ export class FollowStream implements MessageSource {
   /** Those that have a message to send, in the order in which they got it. */
   readonly #ready: OpenSubscription[] = [];
   #sent: OpenSubscription | undefined;
+  /** Bytes of the last message; 0 if it was a heartbeat, of the stream or of a subscription. */
+  #contentBytes = 0;
   #dueMs = 0;
   #cancelTimer: (() => void) | undefined;
+  /** When the timer fires; infinite if none is set. */
+  #timerMs = Number.POSITIVE_INFINITY;
   #isBegun = false;
   #wake = () => {};
   readonly #leave: readonly (() => void)[];
@@ -72,6 +82,7 @@ export class FollowStream implements MessageSource {
     this.id = id;
     this.#tails = tails;
     this.#heartbeatMs = heartbeatMs;
+    this.#early = call.needsEarlyHeartbeats ? new EarlyHeartbeats() : undefined;
     this.call = call;
     this.#onClosed = onClosed;
     const { clock, draining, limits } = call.server;
@@ -147,6 +158,10 @@ export class FollowStream implements MessageSource {
   next(): Encoded | Promise<Encoded> {
     const sent = this.#sent;
     this.#sent = undefined;
+    if (this.#early !== undefined && this.#isBegun) {
+      const nowMs = this.call.server.clock.monotonicMs();
+      this.#dueMs = Math.min(this.#dueMs, nowMs + this.#early.sent(this.#contentBytes, nowMs));
+    }
     sent?.readNext();
     return this.#take() ?? this.#takeLater();
   }
@@ -167,6 +182,7 @@ export class FollowStream implements MessageSource {
     const next = this.#isBegun ? this.#ready.shift() : undefined;
     if (next === undefined && this.#isBegun && nowMs < this.#dueMs) return undefined;
     this.#dueMs = nowMs + this.#heartbeatMs;
+    this.#contentBytes = next?.contentBytes ?? 0;
     if (!this.#isBegun) {
       this.#isBegun = true;
       const heartbeatInterval = toDuration(this.#heartbeatMs);
@@ -192,9 +208,13 @@ export class FollowStream implements MessageSource {
 
   /** One timer for many messages: if some were sent meanwhile, it fires too early, and is set again. */
   #armTimer(): void {
+    if (this.#timerMs <= this.#dueMs) return;
     const { clock } = this.call.server;
-    this.#cancelTimer ??= clock.schedule(this.#dueMs - clock.monotonicMs(), () => {
+    this.#cancelTimer?.();
+    this.#timerMs = this.#dueMs;
+    this.#cancelTimer = clock.schedule(this.#dueMs - clock.monotonicMs(), () => {
       this.#cancelTimer = undefined;
+      this.#timerMs = Number.POSITIVE_INFINITY;
       this.#wake();
     });
   }
@@ -210,6 +230,9 @@ class OpenSubscription extends RequestContext {
   readonly #follow: FollowStream;
   #source: MessageSource | undefined;
   #message: Encoded | undefined;
+  /** Bytes of that message; 0 if it is a heartbeat. */
+  contentBytes = 0;
+  #isBegun = false;
   /** The message is the last one. The subscription counts against the limit until that is sent, so a client that stops reading cannot open more. */
   #hasEnded = false;
 
@@ -298,6 +321,10 @@ class OpenSubscription extends RequestContext {
     const head = new ByteWriter(24).u8(FOLLOW_RESPONSE_SUBSCRIPTION_ID_TAG).varint(Number(this.id));
     const before = head.u8(FOLLOW_RESPONSE_READ_TAG).varint(byteLength).finish();
     this.#message = { parts: [before, ...parts], byteLength: before.length + byteLength };
+    // The records are the first field. The first message reports the position, with or without them.
+    const isHeartbeat = this.#isBegun && parts[0]?.[0] !== CONSUME_STREAM_RESPONSE_RECORDS_TAG;
+    this.#isBegun = true;
+    this.contentBytes = isHeartbeat ? 0 : this.#message.byteLength;
     this.#follow.isReady(this);
   };
 
@@ -309,6 +336,7 @@ class OpenSubscription extends RequestContext {
     const end = error === undefined ? {} : this.#describe(error);
     const message = create(FollowResponseSchema, { subscriptionId: this.id, end });
     this.#message = encodedOf(toBinary(FollowResponseSchema, message));
+    this.contentBytes = this.#message.byteLength;
     if (error !== undefined) this.failed(error);
     this.#hasEnded = true;
     this.#source?.close();

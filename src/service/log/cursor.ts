@@ -8,6 +8,7 @@ import type { ReadingContext } from "../context.ts";
 import { KEPT_BYTES_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
 import { staleReplica } from "../routing/errors.ts";
 import type { DeletionWatch } from "./deletion-watch.ts";
+import type { EarlyHeartbeats } from "./early-heartbeats.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
 import { emptySlice, sliceOf } from "./slices.ts";
 
@@ -19,6 +20,8 @@ export interface CursorOptions {
   readonly firstMs: number;
   /** Longest time between the later ones. */
   readonly silenceMs: number;
+  /** Shortens that time after records. */
+  readonly early?: EarlyHeartbeats | undefined;
   /** Counts the memory of records that were read and not sent yet; undefined: it is not counted. */
   readonly share?: ResponseShare | undefined;
   /** A large slice is followed by an empty one at once if there are no more records. See `TailRequest.keepsLast`. */
@@ -52,13 +55,16 @@ export class ReadCursor implements WaitingReader {
   reservedLimits: SliceLimits;
   #dueMs: number;
   #isGiven = false;
-  #isLastKept = false;
+  /** Bytes of the records of the last slice. */
+  #lastBytes = 0;
   /** Bytes of the last slice if it came from disk. */
   #diskBytes: number | undefined;
   /** The read that {@link readAhead} has begun, of records from the offset on. */
   #ahead: Promise<RecordRun> | undefined;
   #failure: unknown;
   #cancelTimer: (() => void) | undefined;
+  /** When the timer fires; infinite if none is set. */
+  #timerMs = Number.POSITIVE_INFINITY;
   /** A wait continues over heartbeats, and ends when records come. */
   #isWaiting = false;
   #giveUp = () => {};
@@ -85,10 +91,13 @@ export class ReadCursor implements WaitingReader {
    * @throws OFFSET_OUT_OF_RANGE, STORE_CORRUPT, TOPIC_NOT_FOUND, NO_QUORUM, DRAINING, why the call was aborted
    */
   next(): RecordSlice | undefined | Promise<RecordSlice | undefined> {
-    const { silenceMs, share } = this.#options;
+    const { early, keepsLast, silenceMs, share } = this.#options;
     if (this.#isGiven) {
       share?.giveBack();
-      this.#dueMs = this.#clock.monotonicMs() + (this.#isLastKept ? 0 : silenceMs);
+      const nowMs = this.#clock.monotonicMs();
+      const waitMs = Math.min(silenceMs, early?.sent(this.#lastBytes, nowMs) ?? silenceMs);
+      const isLastKept = keepsLast === true && this.#lastBytes > KEPT_BYTES_MAX;
+      this.#dueMs = nowMs + (isLastKept ? 0 : waitMs);
       if (this.#isAtEnd()) return undefined;
     }
     this.#throwIfStopped();
@@ -209,7 +218,7 @@ export class ReadCursor implements WaitingReader {
   #give(slice: RecordSlice): RecordSlice {
     this.#topic.usage.read(slice.recordCount, slice.byteLength);
     this.#isGiven = true;
-    this.#isLastKept = this.#options.keepsLast === true && slice.byteLength > KEPT_BYTES_MAX;
+    this.#lastBytes = slice.byteLength;
     return slice;
   }
 
@@ -230,9 +239,13 @@ export class ReadCursor implements WaitingReader {
 
   /** If records came meanwhile, the timer fires too early, and is set again. */
   #armTimer(): void {
+    if (this.#timerMs <= this.#dueMs) return;
     const clock = this.#clock;
-    this.#cancelTimer ??= clock.schedule(this.#dueMs - clock.monotonicMs(), () => {
+    this.#cancelTimer?.();
+    this.#timerMs = this.#dueMs;
+    this.#cancelTimer = clock.schedule(this.#dueMs - clock.monotonicMs(), () => {
       this.#cancelTimer = undefined;
+      this.#timerMs = Number.POSITIVE_INFINITY;
       if (clock.monotonicMs() < this.#dueMs) this.#armTimer();
       else this.#wakeup.wake();
     });

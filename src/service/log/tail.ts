@@ -5,6 +5,7 @@ import type { Operation } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
 import { ReadCursor } from "./cursor.ts";
 import { DeletionWatch } from "./deletion-watch.ts";
+import { EarlyHeartbeats } from "./early-heartbeats.ts";
 import { readNewestFirst } from "./newest-first.ts";
 import type { Selection } from "./selection.ts";
 import { BY_SELECTION, resolveStart, sourceOf } from "./selection.ts";
@@ -78,6 +79,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       limits: { ...limits, givesBack },
       firstMs: 0,
       silenceMs: heartbeatMs,
+      early: context.needsEarlyHeartbeats ? new EarlyHeartbeats() : undefined,
       share: context.share,
       sharesTail: request.isShared,
       keepsLast: request.keepsLast,
