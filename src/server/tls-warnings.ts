@@ -27,6 +27,7 @@ export function warnOfTls(
     ...warnOfDates(settings, tls, nowMs),
     ...warnOfUsage(tls, isClustered),
     ...warnOfHosts(settings, chain),
+    ...warnOfPreflights(settings),
     ...(isClustered ? warnOfIssuer(settings, chain, tls) : []),
   ];
 }
@@ -43,6 +44,15 @@ function warnOfHosts(settings: Settings, [certificate]: readonly X509Certificate
     const names = certificate.subjectAltName ?? "it has no subjectAltName";
     return `The certificate of --tls-cert is not valid for the advertised host ${address.host} (${names}): correct ${flag}, or use a certificate for that host`;
   });
+}
+
+/** The Fetch standard sends preflights without credentials, and Firefox counts a client certificate among them. */
+function warnOfPreflights(settings: Settings): string[] {
+  const isRequired = settings["tls-client-ca"] !== "" && settings["tls-client-auth"] === "require";
+  if (!isRequired || settings["cors-origins"].length === 0) return [];
+  return [
+    "Pages of --cors-origins cannot call this server in Firefox, which sends its preflights without a client certificate: set --tls-client-auth request, and grant access to the names of the certificates",
+  ];
 }
 
 function warnOfIssuer(

@@ -74,6 +74,7 @@ const VALID = /^proglog: The configuration is valid\n$/;
 
 test("--check-config names the setting of each mistake that one server can detect", async (t) => {
   const dir = await writeFiles(t);
+  const forPages = { ...CORRECT, ...MUTUAL_TLS, "cors-origins": "https://app.example.com" };
   const cases: readonly (readonly [Flags, RegExp])[] = [
     [CORRECT, VALID],
     [{ ...pair("server"), ...SECRET, "tls-client-ca": "ca.pem" }, VALID],
@@ -87,6 +88,9 @@ test("--check-config names the setting of each mistake that one server can detec
     [{ ...CORRECT, "cluster-ca": "expired.pem" }, /The CA of --cluster-ca expired/],
     [{ ...CA, ...pair("chained") }, /--cluster-ca .* add the intermediate CA/],
     [CA, /set --tls-cert and --tls-key/],
+    [forPages, /in Firefox.* set --tls-client-auth request/],
+    [{ ...forPages, "tls-client-auth": "request" }, VALID],
+    [{ ...CORRECT, "cors-origins": "https://app.example.com" }, VALID],
     [{ ...CORRECT, ...pair("misnamed") }, /127.0.0.1 \(DNS:db9.example.com\): correct --advertise/],
     [{ ...CORRECT, "kafka-advertise": "kafka.example.com:9092" }, /correct --kafka-advertise/],
     [{ ...CORRECT, "tls-key": "foreign.key" }, /--tls-key: the key does not match/],
