@@ -2,6 +2,50 @@
 /*
  * What is used of IndexedDB. The types of browsers are not part of the program's, which runs on servers too.
  */
+/**
+ * Keeps a page that the user has left from holding the database. WebKit suspends such a page in its back/forward cache
+ * with its transactions unfinished, and those of all other pages would wait for them. They are therefore aborted, and
+ * repeated if the page is shown again.
+ */
+function watchSuspension() {
+    const page = globalThis;
+    const types = ["pagehide", "pageshow"];
+    let resume = () => { };
+    const watch = {
+        /** The transactions to abort. Those that were aborted are removed. */
+        open: new Set(),
+        /** Undefined unless the page is suspended. */
+        resumed: undefined,
+        stop() {
+            for (const type of types)
+                page.removeEventListener?.(type, onEvent);
+        },
+    };
+    const onEvent = ({ persisted, type }) => {
+        if (!persisted)
+            return;
+        if (type === "pageshow") {
+            watch.resumed = undefined;
+            resume();
+            return;
+        }
+        watch.resumed ??= new Promise((resolve) => {
+            resume = resolve;
+        });
+        for (const transaction of watch.open) {
+            try {
+                transaction.abort();
+                watch.open.delete(transaction);
+            }
+            catch {
+                // It is already committing, which needs nothing more from the page.
+            }
+        }
+    };
+    for (const type of types)
+        page.addEventListener?.(type, onEvent);
+    return watch;
+}
 export function resultOf(request) {
     return new Promise((resolve, reject) => {
         request.onsuccess = () => resolve(request.result);
@@ -39,29 +83,47 @@ export async function openDatabase(name) {
         isOutdated = true;
         database.close();
     };
+    const suspension = watchSuspension();
     return {
-        close: () => database.close(),
+        close() {
+            suspension.stop();
+            database.close();
+        },
         /**
          * Does `work` as a whole or not at all.
-         * @param work waits for nothing but requests of these stores
-         * @param durability "strict": resolves when it is on disk
+         * @param work waits for nothing but requests of these stores, and may be repeated
+         * @param durability "strict": resolves when it is on disk. `work` must make all its requests at once, so that
+         *   they are also committed if the user leaves the page
          * @throws Error when the browser cannot keep it
          */
         async run(mode, work, durability = "relaxed") {
+            const isStrict = durability === "strict";
             try {
-                if (isOutdated)
-                    throw { name: "VersionError" };
-                const transaction = database.transaction(STORES, mode, { durability });
-                const ended = new Promise((resolve, reject) => {
-                    transaction.oncomplete = () => resolve();
-                    transaction.onabort = () => reject(transaction.error);
-                });
-                const [records, state] = STORES.map((store) => transaction.objectStore(store));
-                const result = work(records, state);
-                // A request that fails aborts the transaction, whose error says more.
-                result.catch(() => { });
-                await ended;
-                return await result;
+                for (;;) {
+                    while (!isStrict && suspension.resumed !== undefined)
+                        await suspension.resumed;
+                    if (isOutdated)
+                        throw { name: "VersionError" };
+                    const transaction = database.transaction(STORES, mode, { durability });
+                    const ended = new Promise((resolve) => {
+                        transaction.oncomplete = () => resolve(true);
+                        transaction.onabort = () => resolve(false);
+                    });
+                    const [records, state] = STORES.map((store) => transaction.objectStore(store));
+                    const result = work(records, state);
+                    // A request that fails aborts the transaction, whose error says more.
+                    result.catch(() => { });
+                    if (isStrict)
+                        transaction.commit?.();
+                    else
+                        suspension.open.add(transaction);
+                    const isCommitted = await ended;
+                    const isSuspended = !isStrict && !suspension.open.delete(transaction);
+                    if (isCommitted)
+                        return await result;
+                    if (!isSuspended)
+                        throw transaction.error;
+                }
             }
             catch (cause) {
                 throw toStorageError(cause);
