@@ -49,6 +49,7 @@ const TABLE = {
   actionlint: { source: { condaForge: "actionlint=1.7" } },
   cargo: { source: { manual: "Install Rust with rustup." } },
   cc: { source: debian("gcc", "libc6-dev") },
+  certutil: { commands: ["certutil", "pk12util"], source: debian("libnss3-tools") },
   chromium: {
     commands: [],
     isUsable: () => findChromium() !== undefined,
@@ -63,8 +64,14 @@ const TABLE = {
     isUsable: () => FakeClock.whyNot() === undefined,
     source: debian("libfaketime"),
   },
+  firefox: {
+    commands: [],
+    isUsable: () => findFirefox() !== undefined,
+    source: debian("firefox-esr"),
+  },
   fish: { source: debian("fish") },
   garage: { source: { condaForge: "garage=2.2" } },
+  geckodriver: { source: { condaForge: "geckodriver" } },
   git: {
     isUsable: () => RELEASES.every(({ revision }) => succeeds("git", "cat-file", "-e", revision)),
     source: { instruction: 'Use a clone with the whole history ("git fetch --unshallow").' },
@@ -129,6 +136,10 @@ const TABLE = {
     source: debian("systemd"),
   },
   "systemd-analyze": { source: debian("systemd") },
+  webkit: {
+    commands: ["WebKitWebDriver", "xvfb-run"],
+    source: debian("webkit2gtk-driver", "xvfb", "xauth"),
+  },
   // Bun does not start in Wine 8, which Debian 12 has.
   wine: {
     isUsable: () => succeeds("sh", "-c", "wine --version | grep -q '^wine-[1-9][0-9]'"),
@@ -178,6 +189,11 @@ export function findChromium(): string | undefined {
   return (
     process.env["CHROMIUM"] ?? findCommand("chromium-headless-shell") ?? findCommand("chromium")
   );
+}
+
+/** The variable FIREFOX selects a browser. */
+export function findFirefox(): string | undefined {
+  return process.env["FIREFOX"] ?? findCommand("firefox-esr") ?? findCommand("firefox");
 }
 
 function succeeds(command: string, ...args: string[]): boolean {

@@ -4,8 +4,7 @@
 // @schedule real-timers
 
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
@@ -14,6 +13,7 @@ import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
+import { activeCalls, bundleApplication } from "./browser/application-page.ts";
 import { withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
@@ -41,7 +41,7 @@ test("on plain HTTP a page appends, follows and works, also after the server was
   let server = await ServerProcess.start(join(dir, "page"), { flags });
   t.after(() => server.kill());
   const url = `http://${server.address}`;
-  bundlePage(url, outdir);
+  bundleApplication(url, dir, outdir);
   await withChromium(
     async (browser) => {
       const tab = await browser.newPage();
@@ -65,27 +65,6 @@ test("on plain HTTP a page appends, follows and works, also after the server was
     ["--host-resolver-rules=MAP proglog.test 127.0.0.1"],
   );
 });
-
-/** Makes a script of what a test calls and what the document shows for tabs, and the script of their worker. */
-function bundlePage(url: string, outdir: string): void {
-  const document = readFileSync("docs/guides/browsers.md", "utf8");
-  const [worker = "", page = ""] = [...document.matchAll(/^```js\n(.*?)^```$/gms)].map(
-    ([, script = ""]) => script,
-  );
-  const shown = page.replace("http://log.example.com:8400", url);
-  const module = resolve("test/system/clients/browser/application.ts");
-  const scripts = {
-    "log-worker.js": worker,
-    "application.js": `${shown}
-import { application } from "${module}";
-Object.assign(globalThis, application, { log });
-`,
-  };
-  for (const [name, script] of Object.entries(scripts)) writeFileSync(join(dir, name), script);
-  const entries = Object.keys(scripts).map((name) => join(dir, name));
-  const flags = ["--target=browser", "--minify", `--outdir=${outdir}`];
-  execFileSync("node_modules/.bin/bun", ["build", ...entries, ...flags], { stdio: "pipe" });
-}
 
 /** A browser has six connections to the server. */
 async function checkEightTabs(browser: BrowserContext, origin: string, url: string): Promise<void> {
@@ -112,12 +91,6 @@ async function haveCalls(url: string, method: string, count: number): Promise<vo
     async () => ((await activeCalls(url, method)) === count ? true : undefined),
     { deadlineMs: CALLS_MS_MAX },
   );
-}
-
-async function activeCalls(url: string, method: string): Promise<number> {
-  const metrics = await (await fetch(`${url}/metrics`)).text();
-  const line = `proglog_rpc_calls_active{rpc_method="proglog.v1.${method}"} `;
-  return Number(metrics.split(line)[1]?.split("\n")[0]);
 }
 
 test("when a cluster's leader is killed, each record is appended once and read once", {

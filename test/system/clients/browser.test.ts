@@ -4,8 +4,7 @@
 // @schedule own-process
 
 import assert from "node:assert/strict";
-import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { after, type TestContext, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
 import { makeCertificates } from "../../support/certificates.ts";
@@ -13,6 +12,7 @@ import { makeFolder, removeFolder, ServerProcess } from "../../support/child-pro
 import { lastingAddress } from "../../support/free-port.ts";
 import { withChromium } from "./browser/chromium.ts";
 import { checkOrigins, openClients } from "./browser/client.ts";
+import { bundleExample, bundleReadme, generateExampleClient } from "./browser/example.ts";
 import { servePages } from "./browser/page-server.ts";
 import { WAYS } from "./browser/ways.ts";
 import { SharedServer } from "./support/shared-server.ts";
@@ -64,8 +64,8 @@ test("Chromium", async (t) => {
   await withChromium(async (browser) => {
     await t.test("HTTP/1.1", (t) => checkWays(t, browser, false));
     await t.test("HTTP/2", (t) => checkWays(t, browser, true));
-    await generateExampleClient();
-    await bundleExample("main.js");
+    await generateExampleClient(EXAMPLE_DIR);
+    await bundleExample(EXAMPLE_DIR, "main.js");
     for (const file of ["index.html", "fetch.html"]) {
       await t.test(
         `the example ${file} produces, tails, and goes on when the server was killed`,
@@ -76,33 +76,6 @@ test("Chromium", async (t) => {
   });
 });
 
-/** Runs the example's own script in a copy, which finds its packages in the checkout. */
-async function generateExampleClient(): Promise<void> {
-  removeFolder(EXAMPLE_DIR);
-  cpSync("examples/browser/main.js", `${EXAMPLE_DIR}/main.js`);
-  const { scripts, dependencies } = JSON.parse(
-    readFileSync("examples/browser/package.json", "utf8"),
-  );
-  for (const [name, version] of Object.entries(dependencies)) {
-    assert.equal(
-      JSON.parse(readFileSync(`node_modules/${name}/package.json`, "utf8")).version,
-      version,
-      name,
-    );
-  }
-  const path = `${resolve("dist")}:${resolve("node_modules/.bin")}:$PATH`;
-  await runBuildStep([
-    "sh",
-    "-c",
-    `cd ${EXAMPLE_DIR} && export PATH="${path}" && ${scripts.generate}`,
-  ]);
-}
-
-async function bundleExample(entry: string): Promise<void> {
-  const flags = ["--target=browser", `--outfile=${EXAMPLE_DIR}/bundle.js`];
-  await runBuildStep(["node_modules/.bin/bun", "build", ...flags, `${EXAMPLE_DIR}/${entry}`]);
-}
-
 async function tryReadme(t: TestContext, browser: BrowserContext): Promise<void> {
   const dir = makeFolder("browser-readme");
   const server = await ServerProcess.start(dir, { flags: ["--cors-origins", pages.localhost] });
@@ -110,9 +83,7 @@ async function tryReadme(t: TestContext, browser: BrowserContext): Promise<void>
     await server.kill();
     removeFolder(dir);
   });
-  const [, code = ""] = /^```js browser\n(.*?)^```/ms.exec(readFileSync("README.md", "utf8")) ?? [];
-  writeFileSync(`${EXAMPLE_DIR}/readme.js`, code.replace("127.0.0.1:8400", server.address));
-  await bundleExample("readme.js");
+  await bundleReadme(EXAMPLE_DIR, server.address);
   const page = await browser.newPage();
   const printed = page.waitForEvent("console", (message) => message.type() === "log");
   await page.goto(`${pages.localhost}/index.html`);
