@@ -12,7 +12,7 @@ import { ProglogError } from "./errors.ts";
 /** The highest level that this version supports. A released level never gets another feature. */
 export const FEATURE_LEVEL = 22;
 
-/** The level of each feature, and its description in `docs/reference/compatibility.md`. */
+/** The level of each feature, and its description in `docs/reference/earlier-releases.md`. */
 export const FEATURES = {
   initial: [
     1,

@@ -30,7 +30,7 @@ test("settings that version 0.1.0 cannot read need a feature level", () => {
 });
 
 test("the manual lists the features of every level", () => {
-  const page = readFileSync("docs/reference/compatibility.md", "utf8");
+  const page = readFileSync("docs/reference/earlier-releases.md", "utf8");
   const withoutLinks = page.replaceAll(/\[([^\]]+)\]\([^)]+\)/g, "$1");
   const rows = [...withoutLinks.matchAll(/^\| (\d+) \| \d+\.\d+\.\d+ \| (.+) \|$/gm)];
   const expected: Record<number, string> = {};

@@ -78,7 +78,7 @@ test("no page or example uses a deprecated name", () => {
       "docs/reference/*.md",
       "{examples,deploy}/**/*.{md,ts,js,html,py,go,sh,yaml,yml,json}",
     ],
-    { exclude: ["**/node_modules", "docs/reference/{alternative-calls,cli,compatibility}.md"] },
+    { exclude: ["**/node_modules", "docs/reference/{alternative-calls,cli,earlier-releases}.md"] },
   );
   assert.ok(paths.includes("docs/start/tutorial.md") && paths.includes("examples/jobs/main.ts"));
   const names = [...OLD_CALLS, ...OLD_COMMAND_NAMES, ...OLD_FLAGS];

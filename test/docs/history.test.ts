@@ -4,10 +4,12 @@ import assert from "node:assert/strict";
 import { globSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 
-// Goal: the pages for users describe the current version, and only the compatibility page describes earlier ones.
+// Goal: the pages for users describe the current version, and only those on compatibility describe earlier ones.
 
 /** Benchmarks name the version that was measured. */
-const EXEMPT = ["docs/reference/compatibility.md", "docs/reference/benchmarks.md"];
+const EXEMPT = ["compatibility", "earlier-releases", "benchmarks"].map(
+  (name) => `docs/reference/${name}.md`,
+);
 
 const CHANGELOG = ["CHANGELOG.md", "CHANGELOG-early.md"]
   .map((path) => readFileSync(path, "utf8"))
@@ -30,7 +32,7 @@ test("versions and feature levels are found, but not addresses or compression le
   assert.deepEqual(historyIn("pip install other==0.2.0 proglog-client==0.3.0"), ["0.3.0"]);
 });
 
-test("only the compatibility page names earlier versions and feature levels", () => {
+test("only the pages on compatibility name earlier versions and feature levels", () => {
   const pages = globSync("docs/{start,concepts,guides,operations,reference}/**/*.md");
   assert.notDeepEqual(pages, []);
   const mentions = pages
