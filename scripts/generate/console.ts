@@ -3,6 +3,12 @@ import { readFileSync } from "node:fs";
 
 const SOURCE = "src/console";
 
+/**
+ * When uPlot loads, it passes `navigator.language` to `Intl`, which throws for what browsers report in some locales, such
+ * as `C.UTF-8`. The console formats its numbers in English anyway. A module with this statement would be dropped as unused.
+ */
+const SET_LANGUAGE = 'Object.defineProperty(navigator,"language",{value:"en"});';
+
 /** A module with the files of the console, so that the server is one file and loads nothing from elsewhere. */
 export function consoleModule(): string {
   return moduleOf({
@@ -10,7 +16,7 @@ export function consoleModule(): string {
     "app.css": ["node_modules/uplot/dist/uPlot.min.css", `${SOURCE}/style.css`]
       .map((file) => readFileSync(file, "utf8"))
       .join("\n"),
-    "app.js": bundle("main.tsx", "esm"),
+    "app.js": SET_LANGUAGE + bundle("main.tsx", "esm"),
   });
 }
 

@@ -162,6 +162,20 @@ describe("the console", () => {
     await page.emulateMedia({ colorScheme: "light" });
   }
 
+  test("opens in a browser whose language is not a valid tag", async (t) => {
+    const other = await (page.context().browser() ?? assert.fail("no browser")).newPage();
+    t.after(() => other.close());
+    const thrown: string[] = [];
+    other.on("pageerror", (error) => thrown.push(error.message));
+    // As WebKitGTK reports it in the locale C.UTF-8.
+    await other.addInitScript(
+      'Object.defineProperty(Navigator.prototype, "language", { get: () => "C" })',
+    );
+    await other.goto(`http://${server.address}/`);
+    assert.deepEqual(thrown, []);
+    await other.getByRole("link", { name: "orders", exact: true }).waitFor();
+  });
+
   test("a topic is found with its size, and with the group that is behind", async () => {
     await visit("");
     const row = page.getByRole("row").filter({ hasText: "orders" });
