@@ -31,7 +31,8 @@ export async function lockFolder(
   };
   // The name may be left of a thread of this process that has ended, or of a process whose ID has been reused. If either
   // still ran, it would hold the lock.
-  const isLeft = (holder: ProcessIdentity) => isSame(holder, self) || isAmbiguous(holder);
+  const isLeft = (holder: ProcessIdentity) =>
+    isSame(holder, self) || [holder, self].every(isAmbiguous);
   const isOtherAlive = async (holder: ProcessIdentity) =>
     !(held !== "unsupported" && isLeft(holder)) && (await isAlive(holder));
   try {
@@ -67,7 +68,7 @@ export async function holderOf(
 ): Promise<Partial<ProcessIdentity> | undefined> {
   const holder = await readHolder(fs);
   if (await fs.isLocked(HELD_NAME)) return holder ?? {};
-  return holder !== undefined && !isAmbiguous(holder) && isAlive(holder) ? holder : undefined;
+  return holder !== undefined && isAlive(holder) ? holder : undefined;
 }
 
 export interface NamedLock {

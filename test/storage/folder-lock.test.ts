@@ -76,7 +76,8 @@ onDisks(
     assert.ok(killed !== undefined && next !== undefined);
     const alive = () => true;
     await lockByName(fs, killed, alive);
-    assert.equal(await holderOf(fs, alive), undefined);
+    // Offline commands cannot tell whether the file system has locks, so they must assume that it still runs.
+    assert.equal((await holderOf(fs, alive))?.pid, 11);
     const lock = await lockFolder(fs, next, alive);
     assert.equal((await holderOf(fs, alive))?.pid, 12);
     await assert.rejects(lockFolder(fs, killed, alive), { metadata: { pid: "12" } });
