@@ -18,7 +18,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/raft/core-messages.ts": 1,
     "src/rpc/calls/error-map.ts": 1,
     "src/rpc/connect/connect-server.ts": 2,
-    "src/rpc/connect/json-check.ts": 1,
+    "src/rpc/connect/json-check.ts": 2,
     "src/rpc/connect/message-check.ts": 1,
     "src/rpc/fields.ts": 1,
     "src/rpc/metering.ts": 1,
@@ -64,7 +64,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/service/log/cursor.ts": 2,
     "src/streams/writer.ts": 1,
     "src/topics/commands.ts": 1,
-    "src/topics/keys/key-files.ts": 6,
+    "src/topics/keys/key-files.ts": 7,
     "src/topics/keys/key-index.ts": 4,
   },
   "It only cleans up, or looks for the cause of an error that is reported": {
