@@ -6,7 +6,10 @@ import { protoFiles } from "../../src/cli/commands/proto.ts";
 import { compileFor, type Target, VERSION } from "../build/compile.ts";
 import { writeArchive } from "./archives.ts";
 
-const DOCUMENTS = ["LICENSE", "NOTICE", "README.md"] as const;
+const DOCUMENTS = ["LICENSE", "NOTICE"] as const;
+
+/** The repository's README assumes a clone, and links to files that an archive lacks. */
+const README = "scripts/release/archive-readme.md";
 
 type Packing = Parameters<typeof writeArchive>[2] & { readonly licences: string };
 
@@ -24,6 +27,7 @@ export async function packTarget(target: Target, out: string, packing: Packing) 
 /** Writes the files beside the executable in every archive. `api/` is what `proglog proto` writes. */
 async function writeCompanions(dir: string, licences: string): Promise<void> {
   for (const name of DOCUMENTS) copyFileSync(name, join(dir, name));
+  copyFileSync(README, join(dir, "README.md"));
   writeFileSync(join(dir, "LICENSES.txt"), licences);
   mkdirSync(join(dir, "completions"));
   for (const [shell, text] of Object.entries(COMPLETIONS)) {
