@@ -17,6 +17,7 @@ import * as AT_3AEF8F58 from "../released/3aef8f58/checks.ts";
 import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
 import * as AT_6E8FAF32 from "../released/6e8faf32/checks.ts";
 import * as AT_7FF7D8C3 from "../released/7ff7d8c3/checks.ts";
+import * as AT_37D99A6E from "../released/37d99a6e/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
 import * as AT_1898AF73 from "../released/1898af73/checks.ts";
@@ -45,6 +46,7 @@ const RELEASES = [
   { version: "0.14.0", revision: "e094275a", ...AT_E094275A },
   { version: "0.16.0", revision: "7ff7d8c3", ...AT_7FF7D8C3 },
   { version: "0.17.0", revision: "1898af73", ...AT_1898AF73 },
+  { version: "0.18.0", revision: "37d99a6e", ...AT_37D99A6E },
 ];
 
 /** Returns the lines of each check, by its title. */
