@@ -123,11 +123,13 @@ export function checkRecordsBelong(partition: PartitionOfTopic, records: RecordS
   }
 }
 
+const OLD_CLIENTS = "A command line or library must be of version 0.5.0 or later";
+
 /** The error for a request that needs one partition. @param why continues "and" */
 export function partitionRequired(
   topic: PartitionedTopic,
   why = "this request applies to only one",
-  advice = `Name a partition, ${rangeOf(topic)}`,
+  advice = `Name a partition, ${rangeOf(topic)}. ${OLD_CLIENTS}`,
 ): ProglogError {
   const { name, partitionCount } = topic;
   return new ProglogError(
@@ -138,13 +140,16 @@ export function partitionRequired(
 }
 
 /** The error for an offset without a partition. */
-export function offsetNeedsPartition(topic: PartitionedTopic, advice?: string): ProglogError {
+export function offsetNeedsPartition(
+  topic: PartitionedTopic,
+  advice = `Name a partition, ${rangeOf(topic)}`,
+): ProglogError {
   return partitionRequired(topic, "each has its own offsets", advice);
 }
 
 /** The error for a request that would get a response about all partitions, but does not say that it understands one. */
 export function partitionsNotAccepted(topic: PartitionedTopic): ProglogError {
-  const advice = "Set include_partitions to true, or upgrade a client from before version 0.5.0";
+  const advice = `Set include_partitions to true. ${OLD_CLIENTS}`;
   return partitionRequired(topic, "the request does not accept that", advice);
 }
 
