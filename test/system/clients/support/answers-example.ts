@@ -37,10 +37,12 @@ export async function startExample(t: TestContext) {
     const env = { ...process.env, PORT: `${port}`, PROGLOG_SERVERS, PROGLOG_TOKEN: token };
     return { cwd: dir, env };
   };
+  // An administrator token is valid only on its own server.
+  const first = await cluster.leaderOf();
   const { stdout: token } = await promisify(execFile)(
     process.execPath,
     [resolve("examples/answers/setup.ts")],
-    optionsOf(cluster.nodes, (await cluster.leaderOf()).adminToken),
+    optionsOf([first], first.adminToken),
   );
   await cluster.whenSettled();
   const leader = await cluster.leaderOf("chats");
