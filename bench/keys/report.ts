@@ -39,10 +39,9 @@ export function tablesOf(results: Results): string {
   const titles = new Map(results.run.systems.map(({ name, title }) => [name, title]));
   const tableOf = (heading: string, columns: Columns, isCluster: boolean) => {
     const rows = results.measurements.filter((one) => one.workload in CLUSTER_ROWS === isCluster);
-    const figures = Object.keys(columns);
     const cells = rows.map(({ workload, system }) => [
       CLUSTER_ROWS[workload] ?? labelOf(workload, titles.get(system) ?? system),
-      ...figures.map((figure) => {
+      ...Object.keys(columns).map((figure) => {
         const rounds = roundsOf(results, workload, system, figure);
         return rounds.length === 0 ? "" : formatNumber(median(rounds));
       }),

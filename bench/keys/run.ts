@@ -93,7 +93,7 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
 
   await withBench("keys", async (bench) => {
     const plan = { bench, rounds, seconds };
-    const all = [
+    const measurements = [
       ...(parts.includes("look-ups") ? await measureLookUps(plan, cases) : []),
       ...(proglog ? await measureCluster(plan, proglog, clusterCount) : []),
     ];
@@ -107,7 +107,7 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
         return { name, title, configuration, version };
       }),
     };
-    const results = { run, measurements: all };
+    const results = { run, measurements };
     process.stdout.write(`${tablesOf(results)}\n\n${methodOf(results)}\n`);
     if (options.publish) writeFiles(new Map([[RESULTS_PATH, encodeResults(results)]]));
   });
