@@ -3,6 +3,7 @@ import type { Logger } from "../base/environment.ts";
 import { assert } from "../base/errors.ts";
 import { type CopyingReplica, CopyTurn } from "./copy-turn.ts";
 import type { CoreMessage, CoreSnapshot } from "./core.ts";
+import { messageTo, rejectionOf } from "./core-messages.ts";
 import type { RaftNode } from "./raft-node.ts";
 import type { OfferedSnapshot, RaftEnvelope, SnapshotStore } from "./state-machine.ts";
 
@@ -23,6 +24,7 @@ interface SnapshotOffer extends OfferedSnapshot {
 
 /** The part of a replica that is needed here. */
 export interface InstallingReplica extends CopyingReplica {
+  readonly isDiskFull: boolean;
   attemptFailed(error: unknown): void;
   /** Resolves when no entry is being applied. */
   whenApplied(): Promise<void> | undefined;
@@ -51,6 +53,8 @@ export class SnapshotInstaller {
   #next: ReceivedSnapshot | undefined;
   /** {@link #current} is on disk and cannot be aborted any more. */
   #isPrepared = false;
+  /** Rejects a snapshot that failed on a full disk. It is sent when there is space, so that the leader tries again before its time-out. */
+  #heldRejection: CoreMessage | undefined;
 
   constructor(replica: InstallingReplica, store: SnapshotStore, node: RaftNode) {
     this.#replica = replica;
@@ -71,6 +75,10 @@ export class SnapshotInstaller {
 
   tick(): void {
     this.#turn.tick();
+    const rejection = this.#heldRejection;
+    if (rejection === undefined || this.#replica.isDiskFull) return;
+    this.#heldRejection = undefined;
+    this.#replica.send(messageTo(rejection), rejection, undefined);
   }
 
   /**
@@ -91,6 +99,7 @@ export class SnapshotInstaller {
   }
 
   #begin({ fromNode, envelope, snapshot }: ReceivedSnapshot): void {
+    this.#heldRejection = undefined;
     const needsTurn = this.#store.isSelfContained !== true;
     if (needsTurn && !this.#turn.tryBegin(fromNode, envelope, snapshot)) return;
     const { fromReplica, message, payloads: beside = [] } = envelope;
@@ -125,7 +134,10 @@ export class SnapshotInstaller {
     } catch (error) {
       this.#replica.attemptFailed(error);
       ending = signal.aborted ? "aborted" : "failed";
-      if (!signal.aborted) this.#logger.warn("Failed to install a snapshot", fields, error);
+      if (!signal.aborted) {
+        this.#logger.warn("Failed to install a snapshot", fields, error);
+        if (this.#replica.isDiskFull) this.#heldRejection = rejectionOf(message, index);
+      }
     }
     this.end(ending);
   }

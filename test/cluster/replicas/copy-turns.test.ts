@@ -164,6 +164,23 @@ test("A copy that has given way continues although its leader has noticed nothin
   await cluster.until(hasAll, RESEND_MS - 5 * SECOND_MS);
 });
 
+test("A snapshot that failed on a full disk is installed as soon as the disk has space", async () => {
+  const cluster = await behind({ t1: 4 });
+  const release = holdMessages(cluster, "t1");
+  await cluster.start("c");
+  const { fs, lines } = cluster.server("c");
+  await cluster.clock.advance(5 * SECOND_MS);
+  fs.setCapacity(fs.usedBytes);
+  await cluster.clock.advance(2 * SECOND_MS);
+  release();
+  const failureCount = () => lines.filter((line) => line.includes("Failed to install")).length;
+  await cluster.until(() => failureCount() > 0);
+  await cluster.clock.advance(5 * SECOND_MS);
+  assert.equal(failureCount(), 1);
+  fs.setCapacity(Number.POSITIVE_INFINITY);
+  await cluster.until(() => recordCountOn(cluster, "t1") === 16, RESEND_MS / 3);
+});
+
 /** The leader of the topic sends nothing to "c" until the result is called. */
 function holdMessages(cluster: Several, topic: string): () => void {
   const { work } = (cluster.leader(topic) ?? assert.fail(topic)).node;
