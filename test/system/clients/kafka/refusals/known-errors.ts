@@ -58,6 +58,8 @@ const KNOWN_ERRORS: Readonly<Record<string, readonly KnownError[]>> = {
   "franz-go": [
     // A new coordinator does not know a member whose first rebalance was unfinished.
     { text: /^consumer error: unable to join group session: UNKNOWN_MEMBER_ID/ },
+    // It does not repeat a FindCoordinator that it sends for an OffsetFetch while the coordinator is being elected.
+    { text: /^consumer error: unable to join group session: COORDINATOR_NOT_AVAILABLE/ },
     // The other servers name a killed coordinator until they have elected its successor.
     {
       text: /^consumer error: unable to join group session: unable to dial: .*connection refused/,
