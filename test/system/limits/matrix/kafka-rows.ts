@@ -493,7 +493,10 @@ const SHARE_ROWS: readonly Row[] = [
   ),
   prepared(
     APIS.INCREMENTAL_ALTER_CONFIGS,
-    { variant: "of a ShareGroup", entrances: ["kafka/UpdateGroup"] },
+    {
+      variant: "of a ShareGroup",
+      entrances: ["kafka/IncrementalAlterConfigs", "kafka/UpdateGroup"],
+    },
     async (scene) => {
       const { groupId: resourceName } = await emptyShareGroup(scene);
       const configs = [{ name: "share.delivery.count.limit", value: "7" }];
