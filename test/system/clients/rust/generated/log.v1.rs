@@ -123,7 +123,7 @@ pub mod log_client {
         /// Produce appends one record and returns once the record is acknowledged.
         ///
         /// Errors:
-        /// - INVALID_ARGUMENT (RECORD_TOO_LARGE): the record exceeds the topic's size limit.
+        /// - INVALID_ARGUMENT (RECORD_TOO_LARGE)
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
@@ -148,8 +148,7 @@ pub mod log_client {
         /// Consume reads one record. It does not wait for a record that has not been appended yet.
         ///
         /// Errors:
-        /// - NOT_FOUND (OFFSET_NOT_FOUND): the topic has no record at this offset, because the
-        ///   record was trimmed, was removed, or has not been appended yet.
+        /// - NOT_FOUND (OFFSET_NOT_FOUND)
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeRequest>,

@@ -268,6 +268,8 @@ pub struct ConsumeRequest {
     pub direction: i32,
     #[prost(uint64, tag = "13")]
     pub clean_offset: u64,
+    #[prost(bool, tag = "14")]
+    pub include_open_transactions: bool,
     #[prost(oneof = "consume_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_request::Start>,
 }
@@ -321,6 +323,8 @@ pub struct ConsumeStreamRequest {
     pub direction: i32,
     #[prost(uint64, tag = "13")]
     pub clean_offset: u64,
+    #[prost(bool, tag = "14")]
+    pub include_open_transactions: bool,
     #[prost(oneof = "consume_stream_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_stream_request::Start>,
 }
@@ -404,25 +408,21 @@ pub mod log_service_client {
     use tonic::codegen::http::Uri;
     /// LogService appends records to topics and reads them back in order.
     ///
-    /// Any server accepts any request. Browsers can use Produce, Consume and ConsumeStream.
-    /// ProduceStream requires a client that supports bidirectional streaming.
+    /// Browsers can use Produce, Consume and ConsumeStream. ProduceStream requires a client that
+    /// supports bidirectional streaming.
     ///
-    /// Every method can fail with:
+    /// These errors are common to all methods:
     /// - UNAUTHENTICATED, PERMISSION_DENIED: the caller's credentials are missing or invalid, or
     ///   the caller lacks permission.
-    /// - INVALID_ARGUMENT (TOPIC_NAME_INVALID, FIELD_INVALID): the BadRequest detail names the
-    ///   field.
-    /// - NOT_FOUND (TOPIC_NOT_FOUND, TOPIC_REPLACED): the topic does not exist, or its ID
-    ///   differs from `topic_id`. Producing to a topic does not create it.
+    /// - INVALID_ARGUMENT (TOPIC_NAME_INVALID, FIELD_INVALID)
+    /// - NOT_FOUND (TOPIC_NOT_FOUND, TOPIC_REPLACED)
     /// - FAILED_PRECONDITION (PARTITION_REQUIRED), INVALID_ARGUMENT (KEYS_SPAN_PARTITIONS,
-    ///   WRONG_PARTITION): the topic is partitioned, and the request does not select exactly one
-    ///   partition, or names another one than that of its keys. See TopicService.
+    ///   WRONG_PARTITION)
     /// - UNAVAILABLE (NO_QUORUM, NOT_LEADER, DRAINING): retry after the delay in RetryInfo, at
     ///   `leaderAddress` if the metadata contains it. A call without a deadline waits up to 5 s
     ///   for a leader.
-    /// - RESOURCE_EXHAUSTED (DISK_FULL, RATE_LIMITED, REQUEST_TOO_LARGE): the disk is full, or
-    ///   the request exceeds a limit.
-    /// - DATA_LOSS (STORE_CORRUPT): stored records are corrupt. The server does not skip them.
+    /// - RESOURCE_EXHAUSTED (DISK_FULL, RATE_LIMITED, REQUEST_TOO_LARGE)
+    /// - DATA_LOSS (STORE_CORRUPT)
     ///
     /// A failed write has appended nothing, with two exceptions: the metadata contains `outcome:
     /// unknown`, or the error has no ErrorInfo. In those cases the records may have been
@@ -520,23 +520,17 @@ pub mod log_service_client {
         /// - INVALID_ARGUMENT (BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE, RECORD_INVALID):
         ///   the metadata contains the limit, and the record's index in the batch as
         ///   `recordNumber`.
-        /// - FAILED_PRECONDITION (OFFSET_MISMATCH): `expected_next_offset` differs from the
-        ///   topic's next offset, which the metadata reports as `nextOffset`.
-        /// - FAILED_PRECONDITION (PRODUCER_UNKNOWN): the producer was never opened, or the topic
-        ///   no longer remembers it.
-        /// - FAILED_PRECONDITION (SEQUENCE_GAP): a sequence number was skipped. The metadata
-        ///   reports `expectedSequence`.
-        /// - ALREADY_EXISTS (SEQUENCE_TOO_OLD): the batch was already appended, but the topic no
-        ///   longer remembers its offsets.
-        /// - ABORTED (FENCED): a higher fencing token has been used on this topic.
-        /// - ABORTED (KEY_CHANGED): one of the `unchanged_keys` has a newer record. The metadata
-        ///   reports the key's zero-based index as `keyNumber`, and the record's `offset`.
-        /// - ABORTED (CONDITION_EXPIRED): `unchanged_since` is too old to be checked, or lies
-        ///   beyond the end of the topic.
-        /// - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): `unchanged_keys`, `unchanged_since` and
-        ///   `fencing_scope` require a cluster at feature level 4 or higher, and `record_options`
-        ///   requires level 9.
-        /// - ABORTED (PRODUCER_FENCED): another client has opened a producer with the same ID.
+        /// - FAILED_PRECONDITION (OFFSET_MISMATCH)
+        /// - FAILED_PRECONDITION (PRODUCER_UNKNOWN)
+        /// - FAILED_PRECONDITION (SEQUENCE_GAP)
+        /// - ALREADY_EXISTS (SEQUENCE_TOO_OLD)
+        /// - ABORTED (FENCED)
+        /// - ABORTED (KEY_CHANGED): the metadata reports the key's zero-based index as `keyNumber`,
+        ///   and the record's `offset`.
+        /// - ABORTED (CONDITION_EXPIRED)
+        /// - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster's feature level is too low for
+        ///   `unchanged_keys`, `unchanged_since`, `fencing_scope` or `record_options`.
+        /// - ABORTED (PRODUCER_FENCED)
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
@@ -571,6 +565,10 @@ pub mod log_service_client {
         ///
         /// The stream closes with OK once the client has closed its side and every batch is
         /// acknowledged.
+        ///
+        /// Use HTTP/2. Over HTTP/1.1, some clients report UNIMPLEMENTED after they have sent their
+        /// batches. The server recognizes connect-go and then appends nothing, unless a proxy or a
+        /// custom User-Agent hides it.
         pub async fn produce_stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -631,12 +629,9 @@ pub mod log_service_client {
         /// `high_watermark`.
         ///
         /// Errors:
-        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `offset` is below the earliest retained offset or
-        ///   above the next offset. The metadata reports `firstOffset` and `nextOffset`. Only a
-        ///   leader that has confirmed its leadership returns this error, so a failover never
-        ///   causes it.
-        /// - OUT_OF_RANGE (DELETIONS_MISSED): compaction has removed tombstones that this reader
-        ///   has not seen, for records that it may have read. Read the topic again from the start.
+        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
+        ///   returns this error, so a failover never causes it.
+        /// - OUT_OF_RANGE (DELETIONS_MISSED)
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeRequest>,
@@ -671,7 +666,7 @@ pub mod log_service_client {
         /// Errors:
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): as for Consume, and also when retention removes
         ///   records before a slow reader reaches them. Records are never skipped silently.
-        /// - UNAVAILABLE (DRAINING): the server is shutting down. Resume on another server.
+        /// - UNAVAILABLE (DRAINING)
         pub async fn consume_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeStreamRequest>,
@@ -981,8 +976,11 @@ pub struct DeleteTopicRequest {
     pub topic_id: u64,
 }
 #[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteTopicResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteTopicResponse {
+    #[prost(string, repeated, tag = "1")]
+    pub unarchived_partitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrimTopicRequest {
@@ -1115,8 +1113,6 @@ pub mod topic_service_client {
     /// records or offsets fail with FAILED_PRECONDITION (PARTITION_REQUIRED), whose metadata
     /// reports `topicId`, `partitionCount` and `partitioning`. Settings, grants and consumer
     /// groups belong to the whole topic.
-    ///
-    /// Every method can fail with the common errors of LogService.
     #[derive(Debug, Clone)]
     pub struct TopicServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1200,9 +1196,8 @@ pub mod topic_service_client {
         /// CreateTopic creates a topic and returns once the topic accepts records.
         ///
         /// Errors:
-        /// - ALREADY_EXISTS (TOPIC_EXISTS): the topic exists. Also returned when a successful call
-        ///   is retried.
-        /// - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting.
+        /// - ALREADY_EXISTS (TOPIC_EXISTS)
+        /// - INVALID_ARGUMENT (SETTING_INVALID)
         pub async fn create_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTopicRequest>,
@@ -1283,8 +1278,7 @@ pub mod topic_service_client {
         /// it; repeat the call.
         ///
         /// Errors:
-        /// - INVALID_ARGUMENT (SETTING_INVALID): the BadRequest detail names the setting. Nothing
-        ///   was changed.
+        /// - INVALID_ARGUMENT (SETTING_INVALID): nothing was changed.
         pub async fn update_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateTopicRequest>,
@@ -1343,11 +1337,11 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "AddPartitions"));
             self.inner.unary(req, path, codec).await
         }
-        /// DeleteTopic permanently deletes a topic and its records.
+        /// DeleteTopic permanently deletes a topic and its records. With a continuous archive, it first
+        /// waits up to 5 seconds for the topic's last upload. The response says if that has failed.
         ///
         /// Errors:
-        /// - FAILED_PRECONDITION (TOPIC_RESERVED): `default` and the server's internal topics
-        ///   cannot be deleted.
+        /// - FAILED_PRECONDITION (TOPIC_RESERVED)
         /// - UNAVAILABLE (TRANSACTION_PENDING): the topic has the outcome of a transaction that an
         ///   unavailable topic still needs.
         pub async fn delete_topic(
@@ -1429,11 +1423,10 @@ pub mod topic_service_client {
         }
         /// GetSchema returns a schema from the registry that the server's setting `schema-registry`
         /// names, so that a web page can decode records. It needs the action `consume` on the topic.
-        /// Servers before 0.10.0 do not have this method.
         ///
         /// Errors:
-        /// - NOT_FOUND (SCHEMA_NOT_FOUND): the registry lacks the schema, or one that it refers to.
-        /// - FAILED_PRECONDITION (SCHEMA_REGISTRY_FAILED): the registry gave no usable response.
+        /// - NOT_FOUND (SCHEMA_NOT_FOUND)
+        /// - FAILED_PRECONDITION (SCHEMA_REGISTRY_FAILED)
         pub async fn get_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaRequest>,
