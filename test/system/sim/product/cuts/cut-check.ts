@@ -1,4 +1,5 @@
 /* What a restore to a consistent cut must have (ADR 63). These rules use only the histories and the command's output. */
+import { topicOfName } from "../../../../../src/base/partitions.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { describe, type Entry, type TopicHistory } from "../history.ts";
 import type { Transaction } from "../transactions/checker.ts";
@@ -23,6 +24,12 @@ export function findCutUs(messages: string, topic: string): number | undefined {
   const [, , seconds, fraction] =
     lines.findLast(([, names]) => names?.split(/,? /).includes(topic)) ?? [];
   return seconds === undefined ? undefined : Date.parse(`${seconds}Z`) * 1_000 + Number(fraction);
+}
+
+/** The topics of the partitions that, by the command's warning, it has not restored to the cut. */
+export function findLackingTopics(messages: string): string[] {
+  const [, names] = /if they also used (.+), which this command has not/.exec(messages) ?? [];
+  return names?.split(/,? /).map(topicOfName) ?? [];
 }
 
 /** A cut may omit the transactions that were still open at `heldUs`. {@link findSplit} checks that it omits all of each. */

@@ -7,6 +7,7 @@ import { describe } from "../history.ts";
 import type { Outputs } from "../transactions/outputs.ts";
 import {
   findCutUs,
+  findLackingTopics,
   findPresence,
   findSplit,
   HOLD_US_MAX,
@@ -29,7 +30,7 @@ const COPY_DIR = "/cut-drill";
 export class CutDrill {
   readonly #world: ActorContext;
   readonly #topics: readonly string[];
-  /** By archive: the time of the earliest cut that was restored. */
+  /** By archive: the time of the earliest restored cut that had every partition of the topics. */
   readonly #exactUs = new Map<string, number>();
   #count = 0;
 
@@ -54,8 +55,11 @@ export class CutDrill {
         world.report(`The restore of ${[dir, ...until].join(" ")} ${problem}`);
     };
     const exactUs = this.#exactUs.get(dir) ?? Number.POSITIVE_INFINITY;
-    if (exitCode === 0 && cutUs !== undefined) this.#exactUs.set(dir, Math.min(exactUs, cutUs));
-    else if (exactUs <= (untilUs ?? world.nowUs))
+    if (exitCode === 0 && cutUs !== undefined) {
+      // A cut that lacks a partition can be used only until that partition's first transaction is archived.
+      const isWhole = !findLackingTopics(messages).some((name) => this.#topics.includes(name));
+      if (isWhole) this.#exactUs.set(dir, Math.min(exactUs, cutUs));
+    } else if (exactUs <= (untilUs ?? world.nowUs))
       report(`has restored no cut, although an earlier one has: ${messages}`);
     if (cutUs !== undefined && cutUs > (untilUs ?? cutUs)) report("has used a later cut");
     if (exitCode === 0 && (cutUs !== undefined || !messages.includes("only in part")))
