@@ -439,7 +439,9 @@ async function stopAndDelete(site: Site): Promise<void> {
   crashed?.kill();
   await assure(topic.siblings, () => deleteTopic(world, site.admin, topic));
   if (crashed !== undefined) await restart(site, crashed);
-  await assure(world.witness.usable, () => Promise.all(machines.map((one) => one.close())));
+  // A stop does not wait for an election, so a partition that has lost its leader is uploaded only after the next start.
+  const led = world.witness.usable.filter(({ name }) => world.cluster.leaderOf(name) !== undefined);
+  await assure(led, () => Promise.all(machines.map((one) => one.close())));
   const audit = new Audit(site, site.snapshot(continuous));
   await Promise.all(machines.map((machine) => restart(site, machine)));
   await audit.restore(topic, LATEST);
