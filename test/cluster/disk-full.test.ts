@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason, type ProglogError } from "../../src/base/errors.ts";
+import { MIB } from "../../src/base/units.ts";
 import type { NodeSettings } from "../../src/cluster/node-options.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
@@ -207,6 +208,44 @@ test("where writing in place takes space too, trimming gets a node out, and a st
   assert.deepEqual(await readAll(next.node, "default"), [...acknowledged.slice(keep), "z"]);
   await liveThrough(next, () => next.node.close());
   assert.deepEqual([...life.failures, ...next.failures], []);
+});
+
+test("a start releases as much of the reserve as it needs, and no more", async () => {
+  const fs = new SimFileSystem(makeRandom(3));
+  fs.copyOnWrite();
+  const life = await startNode({ fs });
+  await liveThrough(life, async () => {
+    await life.node.topics.topic("default").produce({ records: texts("a") });
+  });
+  const full = fs.reopen();
+  // The first two pieces free nothing, as when a snapshot of the file system shares them.
+  full.setCapacity(full.usedBytes - 2.5 * MIB);
+  const { life: next, error } = await tryToStart(full, { seed: 2 });
+  if (next === undefined) throw error;
+  assert.ok((full.sizes().get("reserve") ?? 0) >= 13 * MIB);
+  full.setCapacity(Number.POSITIVE_INFINITY);
+  await eventually(next, async () => assert.deepEqual(await readAll(next.node, "default"), ["a"]));
+  await liveThrough(next, () => next.node.close());
+  assert.deepEqual(next.failures, []);
+});
+
+test("a start for which the whole reserve is too small fails, and a later one has every record", async () => {
+  const fs = new SimFileSystem(makeRandom(3));
+  fs.copyOnWrite();
+  const life = await startNode({ fs });
+  await liveThrough(life, async () => {
+    await life.node.topics.topic("default").produce({ records: texts("a") });
+  });
+  const full = fs.reopen();
+  full.setCapacity(0);
+  const { error } = await tryToStart(full, { seed: 2 });
+  assert.ok(hasReason(error, "DISK_FULL"), `${error}`);
+  const roomy = full.reopen();
+  roomy.setCapacity(Number.POSITIVE_INFINITY);
+  const next = await startNode({ fs: roomy, seed: 3 });
+  assert.deepEqual(await readAll(next.node, "default"), ["a"]);
+  assert.equal(roomy.sizes().get("reserve"), 16 * MIB);
+  await liveThrough(next, () => next.node.close());
 });
 
 test("a power cut right after trimming on a full disk loses nothing that was kept", async () => {

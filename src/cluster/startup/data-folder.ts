@@ -25,7 +25,7 @@ export async function openDataFolder(
 ): Promise<DataFolder> {
   const { fs, clock, random, logger, identity, isAlive, cluster = ALONE } = options;
   const reserve = new Reserve(fs, random);
-  const lock = await reserve.orWith(() => lockFolder(fs, identity, isAlive));
+  const lock = await reserve.orWithAll(() => lockFolder(fs, identity, isAlive));
   if (!lock.isSure) {
     logger.warn(
       "The file system of the data directory does not support locks; make sure that no other machine or container uses the directory",
@@ -33,14 +33,14 @@ export async function openDataFolder(
   }
   try {
     const server = await LocalServer.open(fs, random, clock.wallUs(), cluster);
-    const unsynced = await reserve.orWith(() => UnsyncedMark.open(fs, identity.bootId, sync));
+    const unsynced = await reserve.orWithAll(() => UnsyncedMark.open(fs, identity.bootId, sync));
     if (unsynced.mayHaveLost) {
       logger.warn(
         "The machine stopped before data was synced to disk; recently acknowledged records may be missing here and are recovered from other replicas, if any",
       );
     }
     const journalOptions = { fs, clock, random, logger, fileBytes, sync, reserve, onFailure };
-    const journal = await reserve.orWith(() => Journal.open(journalOptions));
+    const journal = await reserve.orWithAll(() => Journal.open(journalOptions));
     // Everything that the previous process has written is synced now.
     if (!unsynced.mayHaveLost) await unsynced.settle();
     return { lock, reserve, server, unsynced, journal };

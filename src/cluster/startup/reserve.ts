@@ -54,6 +54,21 @@ export class Reserve implements DiskReserve {
     }
   }
 
+  /**
+   * As {@link orWith}, but releases further pieces until `work` fits. This is for a start, which gets no later attempt.
+   * One piece may not be enough: recovery writes the last flush again, and btrfs frees only whole extents.
+   */
+  async orWithAll<T>(work: () => Promise<T>): Promise<T> {
+    for (;;) {
+      try {
+        return await work();
+      } catch (error) {
+        if (!hasReason(error, "DISK_FULL")) throw error;
+      }
+      if (!(await this.spend())) return await work();
+    }
+  }
+
   /** @returns false when the disk does not allow it now */
   #change(what: string, work: () => Promise<boolean>): Promise<boolean> {
     return this.#turns.run(async () => {

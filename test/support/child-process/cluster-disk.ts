@@ -48,12 +48,24 @@ export class SmallDisk {
   fill(leftMib = 0): void {
     const { bavail, bsize } = statfsSync(this.dir);
     const bytes = bavail * bsize - leftMib * 2 ** 20;
-    if (bytes <= 0) return;
+    // Blocks that hold the map of the file itself are not counted before: what could be had is taken.
+    if (bytes > 0) this.#take(bytes);
+  }
+
+  /** Also takes the space that {@link fill} leaves, which can be several MiB on btrfs. */
+  fillEveryBlock(): void {
+    this.fill();
+    for (let bytes = 2 ** 22; bytes >= 2 ** 12; ) if (!this.#take(bytes)) bytes /= 4;
+  }
+
+  /** @returns false if the disk has no room for all of them */
+  #take(bytes: number): boolean {
     try {
       const taken = statSync(this.#ballast, { throwIfNoEntry: false })?.size ?? 0;
       run("fallocate", "-o", `${taken}`, "-l", `${bytes}`, this.#ballast);
+      return true;
     } catch {
-      // Blocks that hold the map of the file itself are not counted before: what could be had is taken.
+      return false;
     }
   }
 

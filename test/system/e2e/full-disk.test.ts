@@ -81,6 +81,30 @@ for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
   test.after(() => removeFolder(dir));
 }
 
+const largeDir = makeFolder("full-after-large-append");
+test("a server starts on a btrfs without a free block, although its last append was large", async () => {
+  const disk = SmallDisk.make(join(largeDir, "disk"), 160, "btrfs");
+  let server = await ServerProcess.start(join(disk.dir, "data"));
+  try {
+    const topic = "default";
+    const records = Array.from({ length: 400 }, () => ({ value: Buffer.alloc(8_000, "x") }));
+    await server.clients().log.produce({ topic, records });
+    await server.kill();
+    disk.fillEveryBlock();
+    server = await ServerProcess.start(join(disk.dir, "data"));
+    disk.empty();
+    const { log, topics } = server.clients();
+    const produce = () => log.produce({ topic, records: [{ value: Buffer.from("x") }] });
+    await eventually("an append", succeeds(produce));
+    const { status } = await topics.getTopic({ topic });
+    assert.equal(status?.nextOffset, 401n);
+  } finally {
+    await server.kill();
+    disk.close();
+  }
+});
+test.after(() => removeFolder(largeDir));
+
 const dir = makeFolder("full-defaults");
 test("with the default settings a trim to the end makes room, and a deletion gives all of it back", async () => {
   const disk = SmallDisk.make(join(dir, "disk"), 150);
