@@ -1,5 +1,5 @@
 import { Code, ConnectError } from "@connectrpc/connect";
-import { InvariantError, ProglogError, platformCode } from "../base/errors.ts";
+import { InvariantError, isNoSpace, ProglogError, platformCode } from "../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../base/reasons.ts";
 import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
@@ -261,8 +261,11 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
   RATE_LIMITED: "Try again later, or send less at once.",
 };
 
-/** Explains missing permissions, which the error reports as a failing disk. */
+/** The lines for an error of this process. Missing permissions are explained, because it reports them as a failing disk. */
 function linesOf(error: ProglogError): readonly string[] {
+  // The usual advice is for a server that is running, which can trim topics and resumes by itself.
+  if (error.reason === "DISK_FULL" && isNoSpace(error.cause))
+    return [error.message, "Free disk space, and run the command again."];
   if (error.reason !== "DISK_FAILED" || !isPermissionError(error.cause)) {
     return withFix(error.message, error.reason, error.metadata);
   }

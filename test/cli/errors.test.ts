@@ -33,6 +33,15 @@ test("every reason has an exit code that is documented, from the server and offl
   }
 });
 
+test("a command that ends for lack of local disk space does not promise that a server resumes", () => {
+  const cause = Object.assign(new Error("no space"), { code: "ENOSPC", syscall: "write" });
+  assert.deepEqual(endingOf(new ProglogError("DISK_FULL", "said", { cause })), {
+    exitCode: 5,
+    lines: ["said", "Free disk space, and run the command again."],
+  });
+  assert.match(endingOf(fromServer("DISK_FULL")).lines.join("\n"), /resumes automatically/);
+});
+
 test("exit codes tell what a script may do about it", () => {
   const code = (reason: Reason) => endingOf(fromServer(reason)).exitCode;
   assert.equal(code("TOPIC_NOT_FOUND"), 3);
