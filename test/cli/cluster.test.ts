@@ -118,6 +118,7 @@ SERVER      ADDRESS          ZONE  STATE          HEALTH  VERSION
   cluster.reports.set(TWO, { ...REPORT, disk });
   const full = (await run("cluster status")).stdout;
   assert.match(full, /^11aa-two .* up, disk full +1\.0\.0$/m);
+  assert.match((await run("cluster servers")).stdout, /^11aa-two .* up, disk full /m);
   assert.match(full, /\nPROBLEMS\n {2}The disk is full\n$/);
   const json = JSON.parse((await run("cluster status -o json")).stdout);
   assert.deepEqual(json.problems, [

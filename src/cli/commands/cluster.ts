@@ -131,7 +131,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
     },
     flags: [OUTPUT_FLAG],
     async call(server, _input, context) {
-      const servers = await server.listServers();
+      const servers = await server.listServers(!context.isJson);
       const status = context.isJson ? undefined : await server.cluster.getStatus({});
       context.print(
         protoLines(ServerSchema, servers),
