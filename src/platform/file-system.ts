@@ -42,16 +42,18 @@ export interface FileSystem {
    * @returns "taken": another one has it; "unsupported": the disk's file system has no locks
    */
   lock(path: string): Promise<FileLock | "taken" | "unsupported">;
-  /**
-   * True when writing over what a file has takes new space, as on btrfs, ZFS and APFS: there a full disk
-   * refuses that too.
-   */
-  isCopyOnWrite(): Promise<boolean>;
+  kind(): Promise<FileSystemKind>;
   /** How much the disk has and can still take; undefined: it does not say. */
   space(): Promise<{ readonly freeBytes: number; readonly totalBytes: number } | undefined>;
   /** True when a process has locked the file by {@link lock}. Changes nothing. */
   isLocked(path: string): Promise<boolean>;
 }
+
+/**
+ * File systems by what they refuse when the disk is full. With `copy-on-write`, as on btrfs, ZFS and APFS, even
+ * overwriting a file takes new space. XFS creates a file only if it could also grow all its trees for it.
+ */
+export type FileSystemKind = "copy-on-write" | "xfs" | "other";
 
 /** What the system holds for this process. */
 export interface FileLock {

@@ -25,10 +25,11 @@ import { concat } from "../base/bytes.ts";
 import { assert, ifThere, platformCode } from "../base/errors.ts";
 import type { Position } from "../base/units.ts";
 import { isFileLocked, lockFile } from "./file-lock.ts";
-import type { File, FileLock, FileSystem, OpenOptions } from "./file-system.ts";
+import type { File, FileLock, FileSystem, FileSystemKind, OpenOptions } from "./file-system.ts";
 
 /** Magic numbers of btrfs, ZFS and bcachefs in `statfs` of Linux. */
 const COPY_ON_WRITE_TYPES = new Set([0x9123683e, 0x2fc12fc1, 0xca451a4e]);
+const XFS_TYPE = 0x58465342;
 
 const FILE_MODE = 0o600;
 const DIR_MODE = 0o700;
@@ -111,12 +112,13 @@ export class NodeFileSystem implements FileSystem {
     }
   }
 
-  async isCopyOnWrite(): Promise<boolean> {
-    if (process.platform === "darwin") return true;
-    if (process.platform === "win32") return false;
+  async kind(): Promise<FileSystemKind> {
+    if (process.platform === "darwin") return "copy-on-write";
+    if (process.platform === "win32") return "other";
     const { type } = await call<StatsFs>((done) => statfs(this.#root, done));
     // The type has 32 bits, and may be reported as signed or unsigned.
-    return COPY_ON_WRITE_TYPES.has(type >>> 0);
+    if (COPY_ON_WRITE_TYPES.has(type >>> 0)) return "copy-on-write";
+    return type === XFS_TYPE ? "xfs" : "other";
   }
 
   async space(): Promise<{ freeBytes: number; totalBytes: number } | undefined> {

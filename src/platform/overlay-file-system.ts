@@ -1,6 +1,6 @@
 import { assert, ifThere, platformCode } from "../base/errors.ts";
 import { KIB, type Position, toPosition } from "../base/units.ts";
-import type { File, FileLock, FileSystem, OpenOptions } from "./file-system.ts";
+import type { File, FileLock, FileSystem, FileSystemKind, OpenOptions } from "./file-system.ts";
 
 /** The unit in which a changed file is held in memory. */
 const PAGE_BYTES = 16 * KIB;
@@ -136,8 +136,8 @@ export class OverlayFileSystem implements FileSystem {
     return this.#locked.has(path) || (await this.#base.isLocked(path));
   }
 
-  async isCopyOnWrite(): Promise<boolean> {
-    return false;
+  async kind(): Promise<FileSystemKind> {
+    return "other";
   }
 
   async space(): Promise<undefined> {

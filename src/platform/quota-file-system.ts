@@ -75,8 +75,8 @@ export class QuotaFileSystem implements FileSystem {
     return this.#run("", "writes", () => this.#base.space());
   }
 
-  isCopyOnWrite() {
-    return this.#run("", "writes", () => this.#base.isCopyOnWrite());
+  kind() {
+    return this.#run("", "writes", () => this.#base.kind());
   }
 
   lock(path: string) {

@@ -1,5 +1,11 @@
 import { concat } from "../base/bytes.ts";
-import type { File, FileLock, FileSystem, OpenOptions } from "../platform/file-system.ts";
+import type {
+  File,
+  FileLock,
+  FileSystem,
+  FileSystemKind,
+  OpenOptions,
+} from "../platform/file-system.ts";
 import { integerFrom } from "./random.ts";
 import { type SimFileNode, SimTree } from "./sim-disk.ts";
 import { SimCrash, type SimOperation, simError } from "./sim-faults.ts";
@@ -403,8 +409,8 @@ export class SimFileSystem implements FileSystem {
     });
   }
 
-  isCopyOnWrite(): Promise<boolean> {
-    return Promise.resolve(this.#isCopyOnWrite);
+  kind(): Promise<FileSystemKind> {
+    return Promise.resolve(this.#isCopyOnWrite ? "copy-on-write" : "other");
   }
 
   space(): Promise<{ freeBytes: number; totalBytes: number } | undefined> {

@@ -17,7 +17,7 @@ export function readOnly(fs: FileSystem): FileSystem {
     syncDir: (dir) => refuse(`sync ${dir}`),
     lock: (path) => refuse(`lock ${path}`),
     isLocked: (path) => fs.isLocked(path),
-    isCopyOnWrite: () => fs.isCopyOnWrite(),
+    kind: () => fs.kind(),
     space: () => fs.space(),
   };
 }

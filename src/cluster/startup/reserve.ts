@@ -3,17 +3,18 @@ import { hasReason, isFatal } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
 import { KIB, MIB, toPosition } from "../../base/units.ts";
 import type { DiskReserve } from "../../journal/types.ts";
-import type { FileSystem } from "../../platform/file-system.ts";
+import type { FileSystem, FileSystemKind } from "../../platform/file-system.ts";
 import { namingPlatformErrors } from "../../storage/errors.ts";
 
 const RESERVE_NAME = "reserve";
-/** Enough for a few checkpoints of trimmed topics, each a block or two. */
-const RESERVE_BYTES = 64 * KIB;
-/**
- * On a copy-on-write file system the journal also needs room for its next flush, although its files are allocated in
- * advance.
- */
-const COPY_ON_WRITE_BYTES = 16 * MIB;
+const LEAST_BYTES: Readonly<Record<FileSystemKind, number>> = {
+  // Enough for a few checkpoints of trimmed topics, each a block or two.
+  other: 64 * KIB,
+  // Creating the file of a checkpoint needs hundreds of KiB to be free, and other writes may take a piece first.
+  xfs: 4 * MIB,
+  // The journal also needs room for its next flush, although its files are allocated in advance.
+  "copy-on-write": 16 * MIB,
+};
 /** Bytes that are released at a time. Other writers that wait for room would take more at once. */
 const PIECE_BYTES = MIB;
 
@@ -82,7 +83,7 @@ export class Reserve implements DiskReserve {
   }
 
   async #fill(extraBytes: number): Promise<boolean> {
-    const leastBytes = (await this.#fs.isCopyOnWrite()) ? COPY_ON_WRITE_BYTES : RESERVE_BYTES;
+    const leastBytes = LEAST_BYTES[await this.#fs.kind()];
     const bytes = leastBytes + extraBytes;
     const file = await this.#fs.open(RESERVE_NAME, { mode: "create" });
     try {

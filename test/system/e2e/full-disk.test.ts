@@ -3,13 +3,19 @@
 // @needs root mkfs
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { ConnectError } from "@connectrpc/connect";
 import { DISK_KINDS, type DiskKind, SmallDisk } from "../../support/child-process/cluster-disk.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  EXECUTABLE,
+  makeFolder,
+  removeFolder,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
 
 const FLAGS = ["--journal-file-bytes", "4MiB", "--checkpoint-bytes", "4MiB"];
@@ -104,6 +110,41 @@ test("a server starts on a btrfs without a free block, although its last append 
   }
 });
 test.after(() => removeFolder(largeDir));
+
+const xfsDir = makeFolder("full-without-sync");
+test("a server starts on an xfs without a free block, says that it is full, and has room after a trim", async () => {
+  const disk = SmallDisk.make(join(xfsDir, "disk"), DISK_KINDS.xfs, "xfs");
+  // With this setting, a start has to create a file.
+  const options = { flags: [...FLAGS, "--sync", "none"] };
+  let server = await ServerProcess.start(join(disk.dir, "data"), options);
+  try {
+    const topic = "default";
+    const records = Array.from({ length: 400 }, () => ({ value: Buffer.alloc(8_000, "x") }));
+    for (let left = 20; left > 0; left -= 1) await server.clients().log.produce({ topic, records });
+    assert.equal(await server.stop(), 0);
+    disk.fillEveryBlock();
+    server = await ServerProcess.start(join(disk.dir, "data"), options);
+    // The start has deleted the journal's spare files.
+    disk.fillEveryBlock();
+    const args = ["cluster", "servers", "--server", server.address];
+    await eventually("the full disk to be listed", () =>
+      execFileSync(EXECUTABLE, args, { encoding: "utf8" }).includes("up, disk full"),
+    );
+    const { log, topics } = server.clients();
+    await eventually(
+      "a trim",
+      succeeds(() => topics.trimTopic({ topic, beforeOffset: 8_000n }, { timeoutMs: 10_000 })),
+    );
+    await eventually(
+      "an append",
+      succeeds(() => log.produce({ topic, records })),
+    );
+  } finally {
+    await server.kill();
+    disk.close();
+  }
+});
+test.after(() => removeFolder(xfsDir));
 
 const dir = makeFolder("full-defaults");
 test("with the default settings a trim to the end makes room, and a deletion gives all of it back", async () => {

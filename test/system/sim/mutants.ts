@@ -92,7 +92,7 @@ function lazyDisk(fs: FileSystem): FileSystem {
     syncDir: (dir) => fs.syncDir(dir),
     lock: (path) => fs.lock(path),
     isLocked: (path) => fs.isLocked(path),
-    isCopyOnWrite: () => fs.isCopyOnWrite(),
+    kind: () => fs.kind(),
     space: () => fs.space(),
     open: async (path, options) => {
       if (!path.startsWith("journal/")) return await fs.open(path, options);
