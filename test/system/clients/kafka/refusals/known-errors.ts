@@ -60,10 +60,10 @@ const KNOWN_ERRORS: Readonly<Record<string, readonly KnownError[]>> = {
     { text: /^consumer error: unable to join group session: UNKNOWN_MEMBER_ID/ },
     // It does not repeat a FindCoordinator that it sends for an OffsetFetch while the coordinator is being elected.
     { text: /^consumer error: unable to join group session: COORDINATOR_NOT_AVAILABLE/ },
-    // The other servers name a killed coordinator until they have elected its successor.
+    // It does not repeat an OffsetFetch if the coordinator at which it has just joined refuses the connection.
     {
       text: /^consumer error: unable to join group session: unable to dial: .*connection refused/,
-      faults: ["killed server"],
+      faults: ["killed server", "rolling restart"],
     },
   ],
   aiokafka: [
