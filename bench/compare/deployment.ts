@@ -70,6 +70,13 @@ export class Deployment {
     ]);
   }
 
+  /** Kills the servers, starts them again, and waits until `probe` succeeds for the first one. */
+  async restart(probe: (address: string) => Promise<void>): Promise<void> {
+    await Promise.all(this.servers.map((server) => server.kill()));
+    for (const server of this.servers) server.launch();
+    await this.#retry(() => probe(this.clientAddress(0)));
+  }
+
   get pids(): number[] {
     return this.servers.map(({ pid }) => pid);
   }

@@ -98,6 +98,11 @@ export async function measureLookUps(
     await fill(deployment, keyCount, deployment.clientAddress(0));
     filled.push({ deployment, keyCount });
   }
+  // This postpones the check for corruption. JetStream would drop its caches while the turns wait for the end of that check.
+  for (const { deployment } of filled) {
+    const { system } = deployment;
+    if (system.name === "proglog") await deployment.restart((addr) => whenServing(system, addr));
+  }
   const samples = new Samples();
   for (let round = 0; round <= rounds; round += 1) {
     for (const mode of ["present", "absent"]) {
