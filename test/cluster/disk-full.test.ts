@@ -210,14 +210,19 @@ test("where writing in place takes space too, trimming gets a node out, and a st
   assert.deepEqual([...life.failures, ...next.failures], []);
 });
 
-test("a start releases as much of the reserve as it needs, and no more", async () => {
+/** The copy-on-write disk of a node that was killed after it had acknowledged the record "a". */
+async function killedOnCopyOnWrite(): Promise<SimFileSystem> {
   const fs = new SimFileSystem(makeRandom(3));
   fs.copyOnWrite();
   const life = await startNode({ fs });
   await liveThrough(life, async () => {
     await life.node.topics.topic("default").produce({ records: texts("a") });
   });
-  const full = fs.reopen();
+  return fs.reopen();
+}
+
+test("a start releases as much of the reserve as it needs, and no more", async () => {
+  const full = await killedOnCopyOnWrite();
   // The first two pieces free nothing, as when a snapshot of the file system shares them.
   full.setCapacity(full.usedBytes - 2.5 * MIB);
   const { life: next, error } = await tryToStart(full, { seed: 2 });
@@ -230,13 +235,7 @@ test("a start releases as much of the reserve as it needs, and no more", async (
 });
 
 test("a start for which the whole reserve is too small fails, and a later one has every record", async () => {
-  const fs = new SimFileSystem(makeRandom(3));
-  fs.copyOnWrite();
-  const life = await startNode({ fs });
-  await liveThrough(life, async () => {
-    await life.node.topics.topic("default").produce({ records: texts("a") });
-  });
-  const full = fs.reopen();
+  const full = await killedOnCopyOnWrite();
   full.setCapacity(0);
   const { error } = await tryToStart(full, { seed: 2 });
   assert.ok(hasReason(error, "DISK_FULL"), `${error}`);
