@@ -3,6 +3,8 @@
  * read (ADR 48). Scans and checks of files do not use it.
  */
 
+import { RingMember } from "../base/ring.ts";
+
 /** The memory of an entry beside its bytes. */
 const ENTRY_BYTES = 384;
 
@@ -13,32 +15,18 @@ const MISS_COUNT_MASK = 0xff;
 /** After so many hits, one read goes to the file, so that a loop of reads cannot keep the event loop from its next turn. */
 const HITS_MAX = 256;
 
-/** A member of a ring, which is ordered by the last use. */
-class Entry<Value> {
-  older: Entry<unknown> = this;
-  newer: Entry<unknown> = this;
+class Entry<Value> extends RingMember {
   readonly siblings: Map<number, unknown>;
   readonly key: number;
   readonly value: Value;
   readonly bytes: number;
 
   constructor(siblings: Map<number, unknown>, key: number, value: Value, bytes: number) {
+    super();
     this.siblings = siblings;
     this.key = key;
     this.value = value;
     this.bytes = bytes;
-  }
-
-  unlink(): void {
-    this.older.newer = this.newer;
-    this.newer.older = this.older;
-  }
-
-  linkBefore(newer: Entry<unknown>): void {
-    this.older = newer.older;
-    this.newer = newer;
-    newer.older.newer = this;
-    newer.older = this;
   }
 }
 
@@ -46,8 +34,7 @@ class Entry<Value> {
 export class BlockCache {
   bytes = 0;
   readonly #bytesMax: () => number;
-  /** It follows the newest entry, and precedes the oldest. */
-  readonly #end = new Entry(new Map(), 0, undefined, 0);
+  readonly #end = new Entry<unknown>(new Map(), 0, undefined, 0);
   /** Each slot has the high bits of a hash, and a count. */
   #misses: Int32Array | undefined;
   #hitCount = 0;

@@ -19,11 +19,22 @@ const STRETCH_BYTES = 2 * KIB;
 
 const MISSES_PER_ENTRY = 2;
 
+/** Buffers for stretches. New ones would be most of the garbage of a look-up. */
+const freeStretches: Uint8Array[] = [];
+const FREE_STRETCHES_MAX = 64;
+
 /**
  * Pairs of a record's number and its position. They divide a part of the store into stretches, each of a single frame or
  * of at most {@link STRETCH_BYTES}. The last pair is the end.
  */
 type Summary = Float64Array;
+
+interface Stretch {
+  /** The number of its first record. */
+  readonly record: number;
+  readonly start: number;
+  readonly end: number;
+}
 
 interface CachedRecord {
   readonly body: Uint8Array;
@@ -79,11 +90,22 @@ export class PointReader {
     const cached = this.#summaries.use(Math.floor(record / SUMMARY_RECORDS));
     const stretch = (cached && stretchOf(cached, record)) ?? (await this.#findStretch(record));
     if (stretch === undefined) return undefined;
-    const frames = await this.#segment.store.readRange(stretch.start, stretch.end);
-    const bytes = frameOf(frames, record - stretch.record);
+    const bytes = await this.#readFrame(stretch, record);
     // The checksum covers the offset, so a wrong position cannot yield another record.
     const run = decodeFrames({ bytes, first: offset, framesMax: 1 });
     return run.resumeOffset === offset ? undefined : run;
+  }
+
+  /** Returns the frame in memory of its own size, since readers may hold it. It is not verified. */
+  async #readFrame({ record: first, start, end }: Stretch, record: number): Promise<Uint8Array> {
+    const { store } = this.#segment;
+    if (end - start > STRETCH_BYTES) return await store.readRange(start, end);
+    const buffer = freeStretches.pop() ?? new Uint8Array(STRETCH_BYTES);
+    const frames = buffer.subarray(0, end - start);
+    await store.readInto(frames, start);
+    const frame = frameOf(frames, record - first).slice();
+    if (freeStretches.length < FREE_STRETCHES_MAX) freeStretches.push(buffer);
+    return frame;
   }
 
   async #findStretch(record: number) {
@@ -111,13 +133,12 @@ function summarize(positions: Float64Array, first: number): Summary {
 }
 
 /** Undefined if the summary ends before the record. */
-function stretchOf(summary: Summary, record: number) {
+function stretchOf(summary: Summary, record: number): Stretch | undefined {
   const next = 2 * firstNotBefore(0, summary.length / 2, (at) => summary[2 * at]! <= record);
   if (next === summary.length) return undefined;
   return { record: summary[next - 2]!, start: summary[next - 1]!, end: summary[next + 1]! };
 }
 
-/** The frame with this number, in memory of its own size, since readers may hold it. It is not verified. */
 function frameOf(frames: Uint8Array, number: number): Uint8Array {
   const view = viewOf(frames);
   let [start, end] = [0, 0];
@@ -125,7 +146,7 @@ function frameOf(frames: Uint8Array, number: number): Uint8Array {
     start = end;
     end += HEADER_BYTES + readU64(view, start);
   }
-  return end - start === frames.length ? frames : frames.slice(start, end);
+  return frames.subarray(start, end);
 }
 
 /** The reader owns its run, so it gets a copy. */

@@ -13,7 +13,7 @@ export function addToFilter(view: DataView, at: number, hash: number): void {
 
 export function filterMayHave(view: DataView, at: number, hash: number): boolean {
   const bits = bitsOf(hash);
-  return (view.getInt32(at + 4 * wordOf(hash), true) & bits) === bits;
+  return (view.getInt32((at + 4 * wordOf(hash)) | 0, true) & bits) === bits;
 }
 
 /** The hashes of a block differ only in their lower bits. */

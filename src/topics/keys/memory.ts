@@ -1,3 +1,4 @@
+import { RingMember } from "../../base/ring.ts";
 import { Serial } from "../../base/serial.ts";
 import { BlockCache } from "../../storage/block-cache.ts";
 
@@ -15,36 +16,59 @@ const OPEN_FILES_MAX = 256;
 /** The tables of key files can use all memory that keys leave, and keep this part of it in any case. */
 const TABLES_PART = 1 / 4;
 
+class Place extends RingMember {
+  readonly item: Evictable;
+  size = 0;
+
+  constructor(item: Evictable) {
+    super();
+    this.item = item;
+  }
+}
+
 /** Items with their sizes, in the order of their last use. */
 class Pool {
-  readonly #sizes = new Map<Evictable, number>();
+  readonly #places = new Map<Evictable, Place>();
+  readonly #end = new Place({ evict() {} });
   size = 0;
 
   /** A known item keeps its place. */
-  set(item: Evictable, size: number): void {
-    this.size += size - (this.#sizes.get(item) ?? 0);
-    this.#sizes.set(item, size);
+  set(item: Evictable, size: number): Place {
+    const place = this.#places.get(item) ?? this.#add(item);
+    this.size += size - place.size;
+    place.size = size;
+    return place;
   }
 
   use(item: Evictable, size: number): void {
-    this.delete(item);
-    this.set(item, size);
+    const place = this.set(item, size);
+    place.unlink();
+    place.linkBefore(this.#end);
   }
 
   delete(item: Evictable): void {
-    this.size -= this.#sizes.get(item) ?? 0;
-    this.#sizes.delete(item);
+    const place = this.#places.get(item);
+    if (place === undefined) return;
+    this.size -= place.size;
+    place.unlink();
+    this.#places.delete(item);
   }
 
   /** @returns false if there is no item but `kept` */
   evictOldest(kept: Evictable): boolean {
-    for (const oldest of this.#sizes.keys()) {
-      if (oldest === kept) continue;
-      this.delete(oldest);
-      oldest.evict();
-      return true;
-    }
-    return false;
+    const first = this.#end.newer;
+    const oldest = first.item === kept ? first.newer : first;
+    if (oldest === this.#end) return false;
+    this.delete(oldest.item);
+    oldest.item.evict();
+    return true;
+  }
+
+  #add(item: Evictable): Place {
+    const place = new Place(item);
+    place.linkBefore(this.#end);
+    this.#places.set(item, place);
+    return place;
   }
 }
 

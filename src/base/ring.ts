@@ -1,0 +1,23 @@
+/**
+ * A member of a doubly linked ring, which keeps items in the order of their last use. Moving one allocates nothing, whereas
+ * deleting it from a `Map` and adding it again soon allocates a new table (see `IndexedSet`).
+ *
+ * The owner of a ring keeps one member as its end. That follows the newest item, and precedes the oldest.
+ */
+export class RingMember {
+  older: this = this;
+  newer: this = this;
+
+  unlink(): void {
+    this.older.newer = this.newer;
+    this.newer.older = this.older;
+  }
+
+  /** The member must be new or unlinked. */
+  linkBefore(newer: this): void {
+    this.older = newer.older;
+    this.newer = newer;
+    newer.older.newer = this;
+    newer.older = this;
+  }
+}
