@@ -112,12 +112,20 @@ const [QUOTE, COMMA, OPEN_ARRAY, BACKSLASH, OPEN_OBJECT] = [0x22, 0x2c, 0x5b, 0x
 /** Counts the values of a JSON text, until there are more than `valuesMax`. Each one follows a comma or an opening bracket. */
 export function jsonValueCountOf(bytes: Uint8Array, valuesMax: number): number {
   let count = 0;
-  let isInString = false;
   for (let at = 0; at < bytes.length && count <= valuesMax; at += 1) {
     const byte = bytes[at];
-    if (byte === QUOTE) isInString = !isInString;
-    else if (isInString) at += byte === BACKSLASH ? 1 : 0;
+    if (byte === QUOTE) at = closingQuoteOf(bytes, at);
     else if (byte === COMMA || byte === OPEN_ARRAY || byte === OPEN_OBJECT) count += 1;
   }
   return count;
+}
+
+/** The position of the quote that ends the string which begins at `start`, or else the end of the text. */
+function closingQuoteOf(bytes: Uint8Array, start: number): number {
+  for (let at = bytes.indexOf(QUOTE, start + 1); at >= 0; at = bytes.indexOf(QUOTE, at + 1)) {
+    let backslashes = 0;
+    while (bytes[at - 1 - backslashes] === BACKSLASH) backslashes += 1;
+    if (backslashes % 2 === 0) return at;
+  }
+  return bytes.length;
 }

@@ -97,7 +97,8 @@ function checkJson(desc: DescMessage, value: JsonValue, path: string, walk: Walk
   }
   const fields = fieldsOf(desc);
   const prefix = path && `${path}.`;
-  for (const [key, content] of Object.entries(value)) {
+  for (const key of Object.keys(value)) {
+    const content = value[key] ?? null;
     walk.keyCount += 1;
     const field = fields.get(key);
     const place = prefix + (field?.name ?? key);
