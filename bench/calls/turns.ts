@@ -9,7 +9,7 @@ import { GENERATOR, OTHER_RUNTIMES, REFERENCE } from "./systems.ts";
 import { BUSY_TAILS, CALLS, FIRST_CALL, pacedTailsOf } from "./workloads.ts";
 
 /** A warm-up lasts so many times as long as a turn. The first one also compiles the code that all workloads share. */
-const WARM_UP = { first: 8, later: 3, withoutJit: 0.3 };
+const WARM_UP = { first: 20, later: 5, withoutJit: 0.3 };
 
 /** At one record per second, a server has a single turn, which lasts so many times as long as the others. */
 export const PACED_TURN = 4;
