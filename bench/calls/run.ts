@@ -16,7 +16,7 @@ import { measureCalls, PACED_TURN } from "./turns.ts";
 
 const USAGE = `Usage: npm run bench:calls -- [OPTIONS]
 
-Measures calls in JSON, gRPC-Web and gRPC, and 500 tails, in at most four minutes. It needs Linux and Go.
+Measures calls in JSON, gRPC-Web and gRPC, and 500 tails, in about six minutes. It needs Linux and Go.
 
   --rounds N         the turns of each server (default 3)
   --seconds N        the time of a turn, which also scales the warm-up (default 1)
