@@ -12,6 +12,7 @@ import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import {
   type DeliverCommand,
+  type GroupCommand,
   OUTCOME_DONE,
   OUTCOME_RELEASED,
 } from "../../../src/topics/groups/commands.ts";
@@ -20,6 +21,7 @@ import { LaneIndex } from "../../../src/topics/groups/lane-index.ts";
 import { PendingSettlements } from "../../../src/topics/groups/pending-settlements.ts";
 import { Picker } from "../../../src/topics/groups/picker.ts";
 import { GroupState } from "../../../src/topics/groups/state.ts";
+import { GroupTable } from "../../../src/topics/groups/table.ts";
 import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
@@ -234,4 +236,14 @@ test("a wrong delivery fails a node of a test or of the simulator", async (t) =>
   await assert.rejects(receive("broken"));
   await node.close();
   assert.match(`${failures}`, /^InvariantError: Lane \d+ is picked twice$/);
+});
+
+test("a replica ignores a delivery that would move its position back", () => {
+  const table = new GroupTable();
+  const apply = (command: GroupCommand) => table.apply(command, { term: 1, atMs: 0 }, 7);
+  apply({ kind: "create-group", group: "g", topicsBefore: 0, offset: 0, settings: {} });
+  apply({ kind: "deliver", group: "g", revision: 0, to: 9, recipients: [pick(0, [8])] });
+  apply({ kind: "deliver", group: "g", revision: 1, to: 3, recipients: [single(5, 2)] });
+  const { position, revision, inFlight } = table.get("g")?.state ?? assert.fail();
+  assert.deepEqual({ position, revision, inFlight }, { position: 9, revision: 1, inFlight: 1 });
 });

@@ -43,6 +43,8 @@ export function deliver(
   if (data.isMoving || revision !== data.revision || data.aside >= data.settings.asideMax) {
     return undefined;
   }
+  // Only a leader whose replica differs can pick this (ADR 66). Open records would then lie beyond the position.
+  if (to < data.position) return undefined;
   if (data.settings.paused === 1 || !fitsLimits(data, data.kept, recipients)) return undefined;
   const result: Delivered[] = [];
   const openBefore = data.inFlight + data.waiting;
