@@ -54,7 +54,9 @@ export function viewOf(bytes) {
  * rounded value never passes, since it is 2^53 or more).
  */
 export function readU64(view, at) {
-    return view.getUint32(at, true) + view.getUint32(at + 4, true) * 2 ** 32;
+    // With a position that the compiler holds as a double, a read takes ten times as long on Bun 1.4.
+    const low = at | 0;
+    return view.getUint32(low, true) + view.getUint32(low + 4, true) * 2 ** 32;
 }
 /**
  * Writes an unsigned 64-bit little-endian integer.

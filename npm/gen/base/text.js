@@ -38,7 +38,6 @@ export function printNames(items) {
     const names = items.slice(0, NAMED_MAX).map(({ name }) => name);
     return printFirst(names, items.length);
 }
-const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 /**
  * True for base64 as an encoder writes it, in either alphabet, padded or not. Decoders take more, and
  * skip what they do not know: a plain text that was meant as it is would become other bytes. Bits
@@ -77,8 +76,8 @@ function isUnwrappedBase64(text) {
         return false;
     if (rest === 0)
         return true;
-    const last = digits.slice(-1).replace("-", "+").replace("_", "/");
-    return DIGITS.indexOf(last) % (rest === 2 ? 16 : 4) === 0;
+    // These are the digits whose four or two unused bits are 0.
+    return (rest === 2 ? "AQgw" : "AEIMQUYcgkosw048").includes(digits.charAt(digits.length - 1));
 }
 const LINE_FEED = 10;
 /**
