@@ -58,6 +58,7 @@ export function viewOf(bytes: Uint8Array): DataView {
 export function readU64(view: DataView, at: number): number {
   // With a position that the compiler holds as a double, a read takes ten times as long on Bun 1.4.
   const low = at | 0;
+  if (low !== at) throw new RangeError(`Position ${at} is outside the view`);
   return view.getUint32(low, true) + view.getUint32(low + 4, true) * 2 ** 32;
 }
 

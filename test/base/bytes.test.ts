@@ -103,6 +103,12 @@ describe("64-bit integers", () => {
     }
   });
 
+  test("are not read at a position outside the view", () => {
+    const view = viewOf(new Uint8Array(16));
+    for (const at of [-1, 9, 2 ** 31, 2 ** 32, 2 ** 32 + 8, Number.POSITIVE_INFINITY])
+      assert.throws(() => readU64(view, at), RangeError, `${at}`);
+  });
+
   test("above 2^53-1 are never read as a safe integer", () => {
     const view = viewOf(new Uint8Array(8));
     const unsafe = fc.bigInt({ min: 2n ** 53n, max: 2n ** 64n - 1n });

@@ -56,6 +56,8 @@ export function viewOf(bytes) {
 export function readU64(view, at) {
     // With a position that the compiler holds as a double, a read takes ten times as long on Bun 1.4.
     const low = at | 0;
+    if (low !== at)
+        throw new RangeError(`Position ${at} is outside the view`);
     return view.getUint32(low, true) + view.getUint32(low + 4, true) * 2 ** 32;
 }
 /**
