@@ -525,7 +525,7 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
     ({ lag }) => (lag.blockedRecords === undefined ? undefined : lag.lagRecords),
   ),
   proglog_group_blocked_records: gauge(
-    "Records in the lag that are waiting for earlier records with the same key. It is a lower bound while the group has unread records: those are counted as of the previous scrape, and only if a dead letter blocks a key. Absent while the number is unknown, for example after a restart.",
+    "Records in the lag that are waiting for an earlier record of their key, or for that key's turn. It is a lower bound while the group has unread records: those are counted as of the previous scrape, and only if a dead letter blocks a key. Absent while the number is unknown, for example after a restart.",
     ({ lag: { blockedRecords }, mayBlockUnread, ages }) => {
       if (blockedRecords === undefined || !mayBlockUnread) return blockedRecords;
       if (ages?.blockedCount === undefined) return blockedRecords || undefined;
