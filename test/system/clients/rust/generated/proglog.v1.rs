@@ -210,6 +210,8 @@ pub struct ProduceResponse {
     pub duplicate_records: ::prost::alloc::vec::Vec<DuplicateRecord>,
     #[prost(uint32, optional, tag = "8")]
     pub partition: ::core::option::Option<u32>,
+    #[prost(bool, optional, tag = "9")]
+    pub has_limited_group: ::core::option::Option<bool>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -782,6 +784,8 @@ pub struct TopicSettings {
     pub compression: ::core::option::Option<bool>,
     #[prost(bool, optional, tag = "23")]
     pub transactions: ::core::option::Option<bool>,
+    #[prost(enumeration = "KeyIndexMode", optional, tag = "24")]
+    pub key_index: ::core::option::Option<i32>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1057,6 +1061,39 @@ pub struct RegistryEntry {
     pub text: ::prost::alloc::string::String,
     #[prost(string, repeated, tag = "3")]
     pub references: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyIndexMode {
+    Unspecified = 0,
+    Auto = 1,
+    On = 2,
+    Off = 3,
+}
+impl KeyIndexMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "KEY_INDEX_MODE_UNSPECIFIED",
+            Self::Auto => "KEY_INDEX_MODE_AUTO",
+            Self::On => "KEY_INDEX_MODE_ON",
+            Self::Off => "KEY_INDEX_MODE_OFF",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KEY_INDEX_MODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "KEY_INDEX_MODE_AUTO" => Some(Self::Auto),
+            "KEY_INDEX_MODE_ON" => Some(Self::On),
+            "KEY_INDEX_MODE_OFF" => Some(Self::Off),
+            _ => None,
+        }
+    }
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
