@@ -442,7 +442,7 @@ export class Dispatcher implements WaitingReader {
 
     runs.length = 0;
     this.polls.settleSoon(this.#groups.appends.lastMs);
-    if (this.#index.wantedFrom !== undefined) {
+    if (this.#scanner.canSearch(this.#index, state)) {
       // Only the search can tell whether there is nothing to deliver, so no poll may expire yet.
       await this.#scanner.search(this.#index, state);
       // Reads from memory do not yield, so this lets other work run before the next one.

@@ -79,6 +79,12 @@ export class Scanner {
     });
   }
 
+  /** Whether a search is wanted, and would advance. On a replica that differs (ADR 66), passed records may not be stable yet. */
+  canSearch({ wantedFrom }: LaneIndex, { position }: GroupState): boolean {
+    if (wantedFrom === undefined) return false;
+    return wantedFrom >= position || wantedFrom < this.#groups.reader.endOffset;
+  }
+
   /** Searches the log for passed records that the index lacks, because another leader passed them or they are old. */
   search(index: LaneIndex, state: GroupState): Promise<void> {
     const { reader, replica } = this.#groups;

@@ -20,8 +20,10 @@ import { assertLanesFree, assertPicks } from "../../../src/topics/groups/invaria
 import { LaneIndex } from "../../../src/topics/groups/lane-index.ts";
 import { PendingSettlements } from "../../../src/topics/groups/pending-settlements.ts";
 import { Picker } from "../../../src/topics/groups/picker.ts";
+import { Scanner } from "../../../src/topics/groups/scanner.ts";
 import { GroupState } from "../../../src/topics/groups/state.ts";
 import { GroupTable } from "../../../src/topics/groups/table.ts";
+import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
@@ -227,6 +229,27 @@ test("no member gets a record that the index has put in the wrong lane", async (
   await assert.rejects(receive("broken"), { reason: "INTERNAL" });
   await node.close();
   assert.match(`${logged}`, /Offset 2 of lane \d+ was delivered in lane/);
+});
+
+test("a leader does not search for passed records beyond its stable offset", async (t) => {
+  const { node, topic, receive, append } = await start();
+  await append("a");
+  const { deliveryId = 0 } = (await receive("sound")) ?? {};
+  // As after a change of the leader, the index lacks the passed record.
+  t.mock.method(LaneIndex.prototype, "passed", () => {});
+  await append("a", "b");
+  assert.deepEqual((await receive("sound"))?.offsets, [2]);
+  const done = { outcome: OUTCOME_DONE, delayMs: undefined, reason: "", deliveryId, offsets: [0] };
+  await topic.groups.settle({ group: "sound", member: "m", sequence: 0, settlements: [done] });
+
+  const stable = t.mock.getter(PartitionState.prototype, "stableOffset", () => 1);
+  const search = t.mock.method(Scanner.prototype, "search", () => assert.fail("It has searched"));
+  assert.deepEqual((await receive("sound"))?.offsets ?? [], []);
+  for (const { mock } of [stable, search]) mock.restore();
+  await append("c");
+  const [first, second] = [await receive("sound"), await receive("sound")];
+  assert.deepEqual([...(first?.offsets ?? []), ...(second?.offsets ?? [])].sort(), [1, 3]);
+  await node.close();
 });
 
 test("a wrong delivery fails a node of a test or of the simulator", async (t) => {
