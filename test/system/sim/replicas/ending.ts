@@ -91,9 +91,12 @@ export class Ending {
     const { disagreementCount } = own.replica.node.work.survey;
     const isFalse = disagreementCount > 0 && !this.#cluster.wrong.hasHappened;
     violations.expect(!isFalse, () => `False alarm: ${name} reports a disagreement`);
+    // A restore below feature level 12 sets the point of compaction after its last gap, also where nothing may be superseded.
+    const isCompacted = state.settings.compaction === 1 || state.compaction.endTimeUs > 0;
     const kept = own.offsets.filter((offset) => {
       const record = history.at(offset);
-      return record !== undefined && history.isRemoved(record);
+      if (record === undefined || !history.isRemoved(record)) return false;
+      return isCompacted || record.fate === "aborted";
     });
     violations.expect(kept.length === 0, () => `${name} has not removed the offsets ${kept}`);
   }
