@@ -61,7 +61,10 @@ test(`programs for ${version} observe the same with this version`, {
         ...afterServers.differencesFrom(reference).map((line) => `Programs of ${version}: ${line}`),
         ...afterAll.differencesFrom(reference).map((line) => `Current programs: ${line}`),
       ];
-      assert.ok(lines.length === 0, [...lines, `The servers' logs are in ${dir}`].join("\n"));
+      // Differences omit the wording, which names the cause of a failure.
+      const causes = [...afterServers.surprises, ...afterAll.surprises];
+      const report = [...lines, ...causes, `The servers' logs are in ${dir}`];
+      assert.ok(lines.length === 0, report.join("\n"));
       removeFolder(dir);
     });
   }
