@@ -82,7 +82,7 @@ export class Scanner {
   /** Whether a search is wanted, and would advance. On a replica that differs (ADR 66), passed records may not be stable yet. */
   canSearch({ wantedFrom }: LaneIndex, { position }: GroupState): boolean {
     if (wantedFrom === undefined) return false;
-    return wantedFrom >= position || wantedFrom < this.#groups.reader.endOffset;
+    return wantedFrom >= position || wantedFrom < this.#groups.replica.state.stableOffset;
   }
 
   /** Searches the log for passed records that the index lacks, because another leader passed them or they are old. */
