@@ -29,6 +29,7 @@ import type {
   Job,
   Log,
   LogRecord,
+  Topic,
   Transaction,
 } from "../../../../src/sdk/types.ts";
 import { ENTRY_REQUESTS } from "./typescript-entries.ts";
@@ -39,6 +40,8 @@ type Json = any;
 type Emit = (event: object) => void;
 
 const logs = new Map<string, Log>();
+/** A client forgets the producers of a topic to which nothing refers, so the driver keeps the one that each used last. */
+const lastTopics = new Map<string, Topic>();
 const tokens = new Map<string, string>();
 const cancels = new Map<number, AbortController>();
 const replies = new Map<number, (reply: Json) => void>();
@@ -244,10 +247,11 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     return { counts: await takeCensus() };
   }
   const log = logs.get(client) as Log;
-  if (op === "close") return await log.close();
+  if (op === "close") return await log.close().finally(() => lastTopics.delete(client));
   const onEntry = ENTRY_REQUESTS[op];
   if (onEntry) return await onEntry(log, request.topic, signal, () => emit({}));
   const topic = log.topic(request.topic);
+  lastTopics.set(client, topic);
   const from = toPosition(request.from);
   const given = request.lifetime && { signal };
   switch (op) {
