@@ -8,7 +8,7 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { InvariantError } from "../../../src/base/errors.ts";
 import { Node } from "../../../src/cluster/node.ts";
-import { settle } from "../../../src/testing/sim-clock.ts";
+import { SimClock, settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import {
   type DeliverCommand,
@@ -27,6 +27,7 @@ import { PartitionState } from "../../../src/topics/partition-state.ts";
 import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
+import { advanceThrough } from "../../support/simulated/clock.ts";
 import { nodeOptions } from "../../support/simulated/node.ts";
 import { MemoryLog } from "./memory-log.ts";
 
@@ -232,7 +233,8 @@ test("no member gets a record that the index has put in the wrong lane", async (
 });
 
 test("a leader does not search for passed records beyond its stable offset", async (t) => {
-  const { node, topic, receive, append } = await start();
+  const clock = new SimClock();
+  const { node, topic, receive, append } = await start({ clock });
   await append("a");
   const { deliveryId = 0 } = (await receive("sound")) ?? {};
   // As after a change of the leader, the index lacks the passed record.
@@ -246,9 +248,9 @@ test("a leader does not search for passed records beyond its stable offset", asy
   const search = t.mock.method(Scanner.prototype, "search", () => assert.fail("It has searched"));
   assert.deepEqual((await receive("sound"))?.offsets ?? [], []);
   for (const { mock } of [stable, search]) mock.restore();
-  await append("c");
-  const [first, second] = [await receive("sound"), await receive("sound")];
-  assert.deepEqual([...(first?.offsets ?? []), ...(second?.offsets ?? [])].sort(), [1, 3]);
+  // This record cannot be delivered either, so no delivery starts the search.
+  await append("b");
+  assert.deepEqual((await advanceThrough(clock, receive("sound")))?.offsets, [1]);
   await node.close();
 });
 
