@@ -78,10 +78,11 @@ export function simulateProcess(clock: Clock, random: Random, archives: Archives
           : real;
       },
     }),
-    replace(
-      FolderStore.prototype,
-      Object.fromEntries(STORE_METHODS.map((method) => [method, forward(method)])),
-    ),
+    replace(FolderStore.prototype, {
+      ...Object.fromEntries(STORE_METHODS.map((method) => [method, forward(method)])),
+      // A simulated archive has no empty directories.
+      removeEmpty: undefined,
+    }),
   ];
   return () => {
     for (const undo of undos) undo();
