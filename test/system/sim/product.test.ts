@@ -17,7 +17,7 @@ const SEEDS = [1, 2];
 const OPTIONS = isAtLeast("ci") ? {} : { workMs: 10_000 };
 
 /** Every change of the product changes all runs. These seeds run only as long as a rare operation has not happened. */
-const SPARE_SEEDS = [3, 5, 7, 9, 11, 13, 15, 17, 19, 21];
+const SPARE_SEEDS = Array.from({ length: 30 }, (_, index) => 3 + 2 * index);
 
 /** For runs with only Kafka's clients. Those with odd seeds begin with an upgrade. */
 const KAFKA_SEEDS = [1];
