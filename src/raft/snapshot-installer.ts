@@ -53,7 +53,10 @@ export class SnapshotInstaller {
   #next: ReceivedSnapshot | undefined;
   /** {@link #current} is on disk and cannot be aborted any more. */
   #isPrepared = false;
-  /** Rejects a snapshot that failed on a full disk. It is sent when there is space, so that the leader tries again before its time-out. */
+  /**
+   * Rejects a snapshot that arrived during an installation, or failed on a full disk. It is sent when the replica can
+   * take one, so that the leader tries again before its time-out.
+   */
   #heldRejection: CoreMessage | undefined;
 
   constructor(replica: InstallingReplica, store: SnapshotStore, node: RaftNode) {
@@ -76,7 +79,7 @@ export class SnapshotInstaller {
   tick(): void {
     this.#turn.tick();
     const rejection = this.#heldRejection;
-    if (rejection === undefined || this.#replica.isDiskFull) return;
+    if (rejection === undefined || this.isBusy || this.#replica.isDiskFull) return;
     this.#heldRejection = undefined;
     this.#replica.send(messageTo(rejection), rejection, undefined);
   }
@@ -95,7 +98,7 @@ export class SnapshotInstaller {
       const kept = { ...envelope, payloads: payloads.length === 0 ? [] : [concat(payloads)] };
       this.#next = { fromNode, envelope: kept, snapshot };
       current.abort.abort();
-    }
+    } else this.#heldRejection = rejectionOf(envelope.message, snapshot.index);
   }
 
   #begin({ fromNode, envelope, snapshot }: ReceivedSnapshot): void {
@@ -136,7 +139,7 @@ export class SnapshotInstaller {
       ending = signal.aborted ? "aborted" : "failed";
       if (!signal.aborted) {
         this.#logger.warn("Failed to install a snapshot", fields, error);
-        if (this.#replica.isDiskFull) this.#heldRejection = rejectionOf(message, index);
+        if (this.#replica.isDiskFull) this.#heldRejection ??= rejectionOf(message, index);
       }
     }
     this.end(ending);

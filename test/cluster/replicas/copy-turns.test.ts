@@ -30,14 +30,22 @@ async function behind(
     await cluster.create(topic, { maxSegmentBytes: 4 * KIB, compression: 0, ...settings });
   await prepare?.(cluster);
   cluster.kill("c");
-  for (const [topic, count] of Object.entries({ ...batchCounts, default: 100 }))
-    for (let batch = 0; batch < count; batch += 1) await cluster.append(topic, ...BATCH);
-  const { node } = await cluster.leads("default");
-  await cluster.run(node.topics.topic("default").trim(100 * BATCH.length));
-  await cluster.clock.advance(5 * SECOND_MS);
+  await appendBeyondJournals(cluster, batchCounts);
   for (const from of ["a", "b"])
     cluster.network.setLink(from, "c", { ...GOOD_LINK, bytesPerMs: 16 });
   return cluster;
+}
+
+async function appendBeyondJournals(
+  cluster: Several,
+  batchCounts: Readonly<Record<string, number>>,
+): Promise<void> {
+  for (const [topic, count] of Object.entries({ ...batchCounts, default: 100 }))
+    for (let batch = 0; batch < count; batch += 1) await cluster.append(topic, ...BATCH);
+  const { node } = await cluster.leads("default");
+  const { nextOffset } = node.work.replicas.find("default").machine.state;
+  await cluster.run(node.topics.topic("default").trim(nextOffset));
+  await cluster.clock.advance(5 * SECOND_MS);
 }
 
 function recordCountOn(cluster: Several, topic: string): number {
@@ -179,6 +187,23 @@ test("A snapshot that failed on a full disk is installed as soon as the disk has
   assert.equal(failureCount(), 1);
   fs.setCapacity(Number.POSITIVE_INFINITY);
   await cluster.until(() => recordCountOn(cluster, "t1") === 16, RESEND_MS / 3);
+});
+
+test("A replica that was too busy for a newer snapshot asks for it when it has installed its own", async () => {
+  const cluster = await behind({ t1: 4 });
+  for (const from of ["a", "b"]) cluster.network.setLink(from, "c", GOOD_LINK);
+  const releaseMessages = holdMessages(cluster, "t1");
+  const { work } = await cluster.start("c");
+  await cluster.clock.advance(5 * SECOND_MS);
+  const { checkpointer } = work.replicas.find("t1");
+  const path = new RegExp(`${cluster.topicId("t1")}/`);
+  const releaseDisk = cluster.server("c").fs.hold({ op: "sync", path });
+  releaseMessages();
+  await cluster.until(() => checkpointer.isInstalling);
+  await appendBeyondJournals(cluster, { t1: 4 });
+  await cluster.clock.advance(RESEND_MS);
+  releaseDisk();
+  await cluster.until(() => recordCountOn(cluster, "t1") === 32, RESEND_MS / 3);
 });
 
 /** The leader of the topic sends nothing to "c" until the result is called. */
