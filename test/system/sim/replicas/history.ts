@@ -24,6 +24,8 @@ const UTF8 = new TextDecoder();
 export class History {
   #compaction = NOT_COMPACTED;
   #erasedEnd = 0;
+  /** The last erasure of copies, and the compaction that had been decided before it. */
+  #erasure = { id: 0, compaction: NOT_COMPACTED };
   readonly #records = new Map<number, KnownRecord>();
   readonly #byKey = new Map<string, KnownRecord[]>();
   #open: { readonly record: KnownRecord; readonly key: TransactionKey }[] = [];
@@ -60,9 +62,8 @@ export class History {
   }
 
   /** Whether a compaction or an erasure that has been decided removes the record. */
-  isRemoved(record: KnownRecord): boolean {
+  isRemoved(record: KnownRecord, { endOffset, marksBefore } = this.#compaction): boolean {
     const { offset, key, isTombstone, fate } = record;
-    const { endOffset, marksBefore } = this.#compaction;
     if (fate === "aborted") return offset < Math.max(endOffset, this.#erasedEnd);
     if (key === undefined) return false;
     const supersedes = (later: KnownRecord) =>
@@ -82,13 +83,18 @@ export class History {
   /**
    * Whether a replica has erased the record only if it came to that before its original was trimmed (`OrphanFinder`). A
    * cancellation or a new time then stays, and no reader or group gets it. Another copy stays until the next erasure.
+   * Conversely, a replica that is late also erases a cancellation or a new time whose original a later compaction has removed.
    */
   isLeftover(offset: number, state: Pick<PartitionState, "startOffset" | "erasure">): boolean {
     const body = this.at(offset)?.body;
     const copy = { originalOffset: 0, start: 0 };
     if (body === undefined || !findCopy(body, 0, body.length, copy)) return false;
-    if (copy.originalOffset >= state.startOffset) return false;
-    return copy.start === body.length || copy.originalOffset >= state.erasure.startOffset;
+    const isChange = copy.start === body.length;
+    if (copy.originalOffset < state.startOffset)
+      return isChange || copy.originalOffset >= state.erasure.startOffset;
+    const original = this.at(copy.originalOffset);
+    if (!isChange || original === undefined || offset >= state.erasure.endOffset) return false;
+    return this.isRemoved(original) && !this.isRemoved(original, this.#erasure.compaction);
   }
 
   has(offset: number, timeUs: number, body: Uint8Array): boolean {
@@ -114,8 +120,9 @@ export class History {
     if (transaction) this.#open.push({ record, key: transaction });
   }
 
-  #follow({ compaction, transactions }: PartitionState): void {
+  #follow({ compaction, erasure: { id }, transactions }: PartitionState): void {
     this.#compaction = compaction;
+    if (id !== this.#erasure.id) this.#erasure = { id, compaction };
     this.#erasedEnd = transactions.erasedEnd;
     for (const { record, key } of this.#open) {
       if (transactions.aborted.has(record.offset)) record.fate = "aborted";
