@@ -6,6 +6,9 @@ import type { Options } from "./transcript.ts";
 /** Only turns a hang into a difference. */
 const COMMAND_MS_MAX = 120_000;
 
+/** New topics make the servers move leaderships. In every version, `produce` without a producer ID then leaves the retry to its user. */
+const LEADER_MOVED = /not the leader\n.* Try again\.\n +Produced 0 records/;
+
 /** The use of one server by all programs. The visits share their topics, so each topic is used through its leader and its followers. */
 export interface Visit {
   /** From 0, in the order of the visits. */
@@ -60,7 +63,9 @@ export async function command(
 ) {
   const { input, more = [], arrange = (lines) => lines } = options;
   const args = [...line.split(" "), ...more];
-  const { code, stdout, message } = await startCommand(visit, role, args, input).ended;
+  const run = () => startCommand(visit, role, args, input).ended;
+  const first = await run();
+  const { code, stdout, message } = LEADER_MOVED.test(first.message) ? await run() : first;
   const lines = stdout.match(/.+/g) ?? [];
   const output = arrange(lines.map((text) => (text.startsWith("{") ? JSON.parse(text) : text)));
   visit.observe(`proglog ${line} as ${role}`, code !== 0, { code, output, message }, options);
