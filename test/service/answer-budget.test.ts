@@ -490,9 +490,11 @@ for (const way of WAYS.filter(({ isBinary }) => isBinary)) {
   });
 }
 
+// Method: one message exceeds the budget, so the reader always waits while the other stream holds one. With any room
+// left, both streams would be served once the kernel has accepted a message late, and neither would have to end.
 test("over HTTP/1.1 the connection of a client that never reads is closed", async (t) => {
   ignoreStalls(t);
-  const limits = { answerBytesMax: MIB, stuckMs: 50 };
+  const limits = { answerBytesMax: 512 * KIB, stuckMs: 50 };
   const { port, topics } = await startApi(t, { limits });
   const topic = topics.topic("default");
   topic.tailFrom = ON_DISK;
@@ -506,13 +508,14 @@ test("over HTTP/1.1 the connection of a client that never reads is closed", asyn
     headers: { "content-type": "application/connect+proto", "connect-protocol-version": "1" },
   });
   request.on("error", () => {});
-  request.end(envelope(REQUEST));
+  const all = create(ConsumeStreamRequestSchema, { topic: "default", endOffset: 16n });
+  request.end(envelope(toBinary(ConsumeStreamRequestSchema, all)));
   const [response] = (await once(request, "response")) as [IncomingMessage];
   response.on("error", () => {});
   response.pause();
   await eventually("the reads of the topic", () => topic.readCount > 1);
   const { log } = clientsOf(port);
-  await collect(log.consumeStream({ topic: "default", endOffset: 16n }));
+  await collect(log.consumeStream(all));
   const closed = new Promise((resolve) => response.once("close", resolve));
   response.resume();
   await closed;
