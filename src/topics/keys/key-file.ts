@@ -69,12 +69,17 @@ const MISSES_PER_LIST = 2;
 const MISSES_PER_BLOCK = 4;
 
 /** The memory of a number in an array that has grown. */
-const CACHED_OFFSET_BYTES = 16;
+const CACHED_NUMBER_BYTES = 16;
+
+/** A section remembers so many hot hashes that the file lacks, which take as much memory as its fences. */
+const ABSENT_HASHES_MAX = 128;
 
 /** The tables of one section that are in memory. */
 interface Section extends Evictable {
   readonly fences: DataView;
   filters: DataView | undefined;
+  /** Hashes that were searched repeatedly and are not in the file, the oldest first. A hot key is absent from most files. */
+  readonly absent: number[];
   /** Blocks that were read without finding the hash. */
   missCount: number;
 }
@@ -153,8 +158,7 @@ export class KeyFile {
       const place = block % SECTION_BLOCKS;
       const blockHash = readU64(section.fences, place * FENCE_BYTES);
       if (blockHash > hash) break;
-      const { filters } = section;
-      if (filters === undefined || filterMayHave(filters, place * FILTER_BYTES, hash)) {
+      if (mayHave(section, place, hash)) {
         const list = this.#hotLists.use(hash);
         const offsets =
           list?.block === block ? list.offsets : await this.#searchBlock(hash, block, section);
@@ -174,9 +178,21 @@ export class KeyFile {
     if (hot !== undefined) return offsetsOf(hash, hot, this.footer.first);
     const keep = this.#isClosed ? undefined : this.#hotLists.noteMiss(hash);
     const offsets = await this.#readOffsets(hash, block, section);
-    const bytes = offsets.length * CACHED_OFFSET_BYTES;
-    if (bytes < BLOCK_BYTES) keep?.({ block, offsets }, bytes);
+    if (keep === undefined) return offsets;
+    const bytes = offsets.length * CACHED_NUMBER_BYTES;
+    if (bytes === 0) this.#noteAbsent(hash, block, section);
+    else if (bytes < BLOCK_BYTES) keep({ block, offsets }, bytes);
     return offsets;
+  }
+
+  /** `block` lacks the hash. So does the whole file, if no later block can begin with it. */
+  #noteAbsent(hash: number, block: number, { fences, absent }: Section): void {
+    const { end } = this.footer;
+    const number = lastUpTo(this.#directory, ENTRY_BYTES, hash, end);
+    const isLast = block === number * SECTION_BLOCKS + lastUpTo(fences, FENCE_BYTES, hash, end);
+    if (!isLast || absent.includes(hash)) return;
+    if (absent.push(hash) > ABSENT_HASHES_MAX) absent.shift();
+    this.#cached(number);
   }
 
   async #readOffsets(hash: number, block: number, { fences }: Section): Promise<number[]> {
@@ -191,13 +207,12 @@ export class KeyFile {
     return offsets;
   }
 
-  /** @returns true if a filter in memory shows that no record has this hash */
+  /** @returns true if the tables in memory show that no record has this hash */
   tryRuleOut(hash: number): boolean {
     const { end } = this.footer;
     const section = this.#cached(lastUpTo(this.#directory, ENTRY_BYTES, hash, end));
-    if (section?.filters === undefined) return false;
-    const place = lastUpTo(section.fences, FENCE_BYTES, hash, end);
-    return !filterMayHave(section.filters, place * FILTER_BYTES, hash);
+    if (section === undefined) return false;
+    return !mayHave(section, lastUpTo(section.fences, FENCE_BYTES, hash, end), hash);
   }
 
   /** Fills `target` with verified blocks from number `block` on. They must be in one section. @throws DamagedKeyFileError */
@@ -253,8 +268,9 @@ export class KeyFile {
   #cached(number: number): Section | undefined {
     const section = this.#sections.get(number);
     if (section === undefined) return undefined;
-    const { fences, filters } = section;
-    const bytes = fences.byteLength + (filters?.byteLength ?? 0) + TABLE_OVERHEAD_BYTES;
+    const { fences, filters, absent } = section;
+    const tableBytes = fences.byteLength + (filters?.byteLength ?? 0) + TABLE_OVERHEAD_BYTES;
+    const bytes = tableBytes + absent.length * CACHED_NUMBER_BYTES;
     this.#memory.usedTable(section, bytes);
     return section;
   }
@@ -262,7 +278,7 @@ export class KeyFile {
   async #load(number: number): Promise<Section> {
     const fences = await this.#readFences(number);
     const evict = () => this.#sections.delete(number);
-    const section = { fences, filters: undefined, missCount: 0, evict };
+    const section = { fences, filters: undefined, absent: [], missCount: 0, evict };
     if (!this.#isClosed && !this.#sections.has(number)) this.#sections.set(number, section);
     return this.#cached(number) ?? section;
   }
@@ -294,6 +310,12 @@ export class KeyFile {
     const crc = this.#directory.getUint32(number * ENTRY_BYTES + FENCE_BYTES + 4, true);
     return readTable(this.#bytes, at, count * FILTER_BYTES, crc);
   }
+}
+
+/** @param place the number of a block in its section */
+function mayHave({ filters, absent }: Section, place: number, hash: number): boolean {
+  const passes = filters === undefined || filterMayHave(filters, place * FILTER_BYTES, hash);
+  return passes && !absent.includes(hash);
 }
 
 function positionOf(block: number): number {

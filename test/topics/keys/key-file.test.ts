@@ -2,13 +2,16 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { concat } from "../../../src/base/bytes.ts";
+import { concat, readU64, viewOf } from "../../../src/base/bytes.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { bytesInMemory, KeyFile } from "../../../src/topics/keys/key-file.ts";
 import { KeyFileWriter } from "../../../src/topics/keys/key-file-writer.ts";
 import {
   BLOCK_BYTES,
   DamagedKeyFileError,
+  ENTRY_BYTES,
+  FENCE_BYTES,
+  FOOTER_BYTES,
   SECTION_BLOCKS,
 } from "../../../src/topics/keys/key-format.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
@@ -109,6 +112,43 @@ test("a hot block needs no read, hides no damage from a check, and gives way to 
   await assert.rejects(file.check(), DamagedKeyFileError);
   await file.close();
   assert.equal(memory.blocks.bytes, 0);
+});
+
+// Method: the memory is too small for the file's filters, and for a cache entry of each key.
+test("hot keys that a file lacks need few reads, and a bounded amount of memory", async () => {
+  const memory = new KeyMemory(64 * KIB);
+  const { file, read } = await openCounted(DISTINCT, memory);
+  const searchAll = async (step: number) => {
+    read.bytes = 0;
+    for (let key = 0; key < KEYS; key += step)
+      assert.deepEqual(await file.find(hashOf(key) + 1, ALL), []);
+  };
+  await searchAll(1_000);
+  const coldBytes = memory.bytes;
+  for (let round = 0; round < 2; round += 1) await searchAll(1_000);
+  // A few keys displace each other in the table that counts misses.
+  assert.ok(read.bytes <= 0.05 * (KEYS / 1_000) * BLOCK_BYTES, `${read.bytes} bytes`);
+  assert.ok(memory.bytes > coldBytes);
+  assert.ok(file.tryRuleOut(hashOf(1_000) + 1) && !file.tryRuleOut(hashOf(1_000)));
+  for (let round = 0; round < 2; round += 1) await searchAll(70);
+  assert.ok(memory.bytes <= 2 * coldBytes, `${memory.bytes} bytes`);
+  await file.close();
+  assert.equal(memory.bytes, 0);
+});
+
+test("a hot key that begins a block or a section is found, though the block before lacks it", async () => {
+  const { file } = await openCounted(DISTINCT, new KeyMemory(64 * KIB));
+  const keyOfFence = (at: number) => readU64(viewOf(DISTINCT), at + 8);
+  const directoryAt = DISTINCT.length - FOOTER_BYTES - file.sectionCount * ENTRY_BYTES;
+  for (const fenceAt of [SECTION_BLOCKS * BLOCK_BYTES + FENCE_BYTES, directoryAt + ENTRY_BYTES]) {
+    const key = keyOfFence(fenceAt);
+    for (let round = 0; round < 3; round += 1) {
+      const earlier = { ...ALL, before: key, newestFirst: true };
+      assert.deepEqual(await file.find(hashOf(key), earlier), []);
+    }
+    assert.equal(file.tryRuleOut(hashOf(key)), false);
+    assert.deepEqual(await file.find(hashOf(key), ALL), [key]);
+  }
 });
 
 test("a list that spans sections is searched in both directions", async () => {
