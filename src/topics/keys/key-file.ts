@@ -78,7 +78,7 @@ const ABSENT_HASHES_MAX = 128;
 interface Section extends Evictable {
   readonly fences: DataView;
   filters: DataView | undefined;
-  /** Hashes that were searched repeatedly and are not in the file, the oldest first. A hot key is absent from most files. */
+  /** Hashes that were searched repeatedly and are not in the file. A hot key is absent from most files. */
   readonly absent: number[];
   /** Blocks that were read without finding the hash. */
   missCount: number;
@@ -191,7 +191,7 @@ export class KeyFile {
     const number = lastUpTo(this.#directory, ENTRY_BYTES, hash, end);
     const isLast = block === number * SECTION_BLOCKS + lastUpTo(fences, FENCE_BYTES, hash, end);
     if (!isLast || absent.includes(hash)) return;
-    if (absent.push(hash) > ABSENT_HASHES_MAX) absent.shift();
+    absent[absent.length < ABSENT_HASHES_MAX ? absent.length : hash % ABSENT_HASHES_MAX] = hash;
     this.#cached(number);
   }
 
