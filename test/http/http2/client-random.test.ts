@@ -5,6 +5,7 @@ import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { HttpClient } from "../../../src/http/client.ts";
 import type { ResponseEnding } from "../../../src/http/http2/client-connection.ts";
+import { ConnectionError } from "../../../src/http/http2/frames.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 
@@ -133,9 +134,12 @@ async function call(client: HttpClient, address: string, plan: Plan, random: Ran
     (listener) => stream.whenDrained(listener),
   );
   stream.end();
-  const { header, isRefused, isWhole, trailer } = await ended.promise;
+  const { cause, header, isRefused, isWhole, trailer } = await ended.promise;
   const status = header?.[":status"];
   if (isRefused) return; // by itself, or by a GOAWAY
+  // Node.js counts closed streams toward its limit until it destroys their objects, and then refuses calls in this way.
+  const code = cause instanceof ConnectionError ? cause.code : undefined;
+  if (header === undefined && code === http2.constants.NGHTTP2_ENHANCE_YOUR_CALM) return;
   if (plan === "refuse") {
     assert.equal(isWhole, false); // Bun does not say why when the request had ended
   } else if (plan === "reset") {
