@@ -45,6 +45,7 @@ export const RELEASES = [
   { version: "0.17.0", revision: "1898af73", featureLevel: 20 },
   { version: "0.18.0", revision: "37d99a6e", featureLevel: 21 },
   { version: "0.19.0", revision: "43390f5f", featureLevel: 22 },
+  { version: "0.20.0", revision: "4cf9629d", featureLevel: 23 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
