@@ -8,6 +8,7 @@ import { restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
 import { makeRandom } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
@@ -112,4 +113,56 @@ test("a checkpoint that is lost with the process leaves the restore or the topic
     await node.close();
   }
   assert.ok(restoring > 10, `${restoring} times`);
+});
+
+// Goal: a start leaves no checkpoint behind whose files it has cut off. Method: a server is killed between the two files of its
+// first checkpoint of a restore, or after them. The next one loses power at each change of its start, with all that was not synced.
+test("a restore resumes after a kill during a checkpoint and a power cut during the next start", async () => {
+  const { store, content, topic } = await archived();
+  const stopAt = (fs: SimFileSystem, step: number, stop: () => void) => {
+    let left = step;
+    fs.onStep((_, op) => {
+      if (["list", "exists", "size", "read", "close", "open"].includes(op)) return;
+      left -= 1;
+      if (left === 0) stop();
+    });
+  };
+  // A start deletes all segments but the first, and only truncates that one.
+  const settings = { topicDefaults: { ...DEFAULT_TOPIC_SETTINGS, maxSegmentRecords: 1 } };
+  const killedAt = async (step: number) => {
+    const life = await startNode({ seed: 2, settings });
+    await restoreTo(4, store, topic, life.node);
+    stopAt(life.fs, step, () => {
+      throw new SimCrash();
+    });
+    const replica = life.node.work.replicas.get(1) ?? assert.fail();
+    await liveThrough(life, async () => void (await replica.checkpointer.checkpoint()));
+    return { isKilled: life.fs.isStopped, fs: life.fs.reopen() };
+  };
+  const seen = new Set<string>();
+  let cutCount = 0;
+  for (let kill = 1; ; kill += 1) {
+    const { isKilled, fs: left } = await killedAt(kill);
+    if (!isKilled) break;
+    const names = [...left.sizes().keys()].join();
+    if (!left.sizes().has("topics/1/restoring") || seen.has(names)) continue;
+    seen.add(names);
+    for (let cut = 1; ; cut += 1) {
+      const { fs } = await killedAt(kill);
+      stopAt(fs, cut, () => fs.crash(0));
+      const { life } = await tryToStart(fs, { seed: 3, settings });
+      if (!fs.isStopped) {
+        fs.onStep(undefined);
+        await life?.node.close();
+        break;
+      }
+      cutCount += 1;
+      const { node } = await startOn(fs.reopen().dump());
+      assert.equal(await foundIn(node), "TOPIC_RESTORING", `killed at ${kill}, cut at ${cut}`);
+      await restoreAll(store, node);
+      assert.deepEqual(await foundIn(node), content);
+      await node.close();
+    }
+  }
+  assert.ok(cutCount > 20, `${cutCount} power cuts`);
 });

@@ -62,6 +62,7 @@ import {
   removeFolder,
   restoreCommit,
   settlePending,
+  settleSecond,
   syncFolder,
 } from "./replica-files.ts";
 
@@ -170,11 +171,12 @@ export async function openPartition(
   }
   const found = atCheckpoint(entry, checkpoint);
   if (copied === undefined) await refuseLostEntries(context, entry, found);
+  const isRestored = found.state.restore?.isDone === true;
   // A crash may have left it, and the journal is about to drop what it needs.
-  if (found.state.restore?.isDone === true && (await fs.exists(joinPath(dir, RESTORING_NAME)))) {
+  if (isRestored && (await fs.exists(joinPath(dir, RESTORING_NAME))))
     await dropPendingCheckpoint(fs, dir, RESTORING_NAME);
-  }
-  return await openFound(context, entry, found, { copied });
+  const hasSecond = !isRestored && (await settleSecond(fs, checkpoint));
+  return await openFound(context, entry, found, { copied, hasSecond });
 }
 
 function placeOf({ id, replicaId }: LocalEntry): Place {
@@ -236,6 +238,8 @@ function atCheckpoint({ name }: LocalEntry, checkpoint: Checkpoint): FoundPartit
 interface FoundFiles {
   /** The beginning of a copy. */
   readonly copied?: CopiedExtent | undefined;
+  /** The folder has a second checkpoint. */
+  readonly hasSecond?: boolean;
   /** The replica was made a moment ago. */
   readonly isNew?: boolean;
   /** The folder has no records, nor what is left of any. */
@@ -246,7 +250,7 @@ async function openFound(
   context: NodeContext,
   entry: LocalEntry,
   found: FoundPartition,
-  { copied, isNew = false, isEmpty = false }: FoundFiles = {},
+  { copied, hasSecond = false, isNew = false, isEmpty = false }: FoundFiles = {},
 ): Promise<PartitionCheckpointer> {
   const { fs, logger, clock, settings, openSegments, listener } = context;
   const { state, appliedIndex, appliedTerm, conf, isUnsaved } = found;
@@ -325,7 +329,7 @@ async function openFound(
     conf,
     isUnsaved,
     hasCopied,
-    hasSecond: state.isRestoring,
+    hasSecond: hasSecond || state.isRestoring,
     // A new one has acknowledged nothing.
     mayHaveLost: !isNew && context.unsynced.mayHaveLost,
   });

@@ -1,4 +1,4 @@
-import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
+import { bytesEqual, MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import type { Logger } from "../../base/environment.ts";
 import { hasReason, isFatal, madeByNewer, ProglogError, platformCode } from "../../base/errors.ts";
 import type { Journal } from "../../journal/journal.ts";
@@ -12,6 +12,7 @@ import {
   type Checkpoint,
   type CopiedExtent,
   dropPendingCheckpoint,
+  encodeCheckpoint,
   isAdopted,
   isUnfinishedCopy,
   keepCopied,
@@ -20,7 +21,7 @@ import {
   writeFirstCheckpoint,
 } from "../../storage/checkpoint.ts";
 import { Dirty } from "../../storage/dirty.ts";
-import { diskFailed, namingPlatformErrors } from "../../storage/errors.ts";
+import { diskFailed, isUnreadable, namingPlatformErrors } from "../../storage/errors.ts";
 import {
   CHECKPOINT_NAME,
   CHECKPOINT_PENDING_NAME,
@@ -129,6 +130,37 @@ export async function loadCheckpoint(
     await syncFolder(fs, dir);
   }
   return checkpoint;
+}
+
+/**
+ * Before a replica is opened at `checkpoint`: durably empties a second checkpoint that differs from it. A crash between the
+ * two writes leaves the second one ahead, and opening cuts off the files that it describes. The empty file still shows
+ * that the records are not the whole topic, and needs no disk space.
+ *
+ * @returns true if there is such a file
+ */
+export async function settleSecond(fs: FileSystem, checkpoint: Checkpoint): Promise<boolean> {
+  const dir = topicDir(checkpoint.partitionId);
+  const path = joinPath(dir, RESTORING_NAME);
+  const second = await readCheckpoint(fs, dir, RESTORING_NAME).catch((error: unknown) => {
+    if (!isUnreadable(error)) throw error;
+    return "damaged" as const;
+  });
+  if (second === undefined) return false;
+  // An empty one too: the previous start may have been killed before its sync.
+  if (second === "damaged" || !bytesEqual(encodeCheckpoint(second), encodeCheckpoint(checkpoint))) {
+    await namingPlatformErrors(`empty "${path}"`, async () => {
+      const file = await fs.open(path, { mode: "write" });
+      try {
+        await file.truncate(0);
+        await file.sync();
+      } finally {
+        await file.close();
+      }
+    });
+  }
+  await syncFolder(fs, dir);
+  return true;
 }
 
 /**
