@@ -1,5 +1,6 @@
 /** What a comparison checks before it starts any server. */
 import { mkdirSync, statfsSync } from "node:fs";
+import { spaceOf } from "../../src/platform/disk-space.ts";
 import { describeMachine } from "../support/banner.ts";
 import type { Settings } from "./comparison.ts";
 
@@ -39,7 +40,7 @@ export function checkMachine(): string {
   if (process.platform !== "linux") throw new Error("The comparison runs on Linux only");
   mkdirSync("dist", { recursive: true });
   const machine = describeMachine("dist");
-  const { bavail, bsize } = statfsSync("dist");
-  if (bavail * bsize < FREE_BYTES_MIN) throw new Error("The comparison needs 20 GB of free disk");
+  if (spaceOf(statfsSync("dist")).freeBytes < FREE_BYTES_MIN)
+    throw new Error("The comparison needs 20 GB of free disk");
   return machine;
 }

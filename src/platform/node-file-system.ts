@@ -24,6 +24,7 @@ import { join } from "node:path";
 import { concat } from "../base/bytes.ts";
 import { assert, ifThere, platformCode } from "../base/errors.ts";
 import type { Position } from "../base/units.ts";
+import { spaceOf } from "./disk-space.ts";
 import { isFileLocked, lockFile } from "./file-lock.ts";
 import type { File, FileLock, FileSystem, FileSystemKind, OpenOptions } from "./file-system.ts";
 import { IS_DENO } from "./runtime.ts";
@@ -125,8 +126,8 @@ export class NodeFileSystem implements FileSystem {
   }
 
   async space(): Promise<{ freeBytes: number; totalBytes: number } | undefined> {
-    const { bavail, blocks, bsize } = await call<StatsFs>((done) => statfs(this.#root, done));
-    return blocks === 0 ? undefined : { freeBytes: bavail * bsize, totalBytes: blocks * bsize };
+    const space = spaceOf(await call<StatsFs>((done) => statfs(this.#root, done)));
+    return space.totalBytes === 0 ? undefined : space;
   }
 
   async lock(path: string): Promise<FileLock | "taken" | "unsupported"> {

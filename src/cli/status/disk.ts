@@ -2,6 +2,7 @@ import { randomUUID } from "node:crypto";
 import { statfs } from "node:fs/promises";
 import { toPosition } from "../../base/units.ts";
 import { diskFileSystem } from "../../platform/disk-file-system.ts";
+import { spaceOf } from "../../platform/disk-space.ts";
 
 /** As large as a small batch in the journal. */
 const WRITE_BYTES = 4_096;
@@ -63,7 +64,8 @@ const FILE_SYSTEMS: Readonly<Record<number, readonly [name: string, limit?: File
 };
 
 export async function readDisk(dir: string) {
-  const { type, bsize, bavail, blocks, files, ffree } = await statfs(dir);
+  const stats = await statfs(dir);
+  const { type, files, ffree } = stats;
   // Some runtimes give the number with a sign.
   const kind = type >>> 0;
   const isLinux = process.platform === "linux";
@@ -72,8 +74,7 @@ export async function readDisk(dir: string) {
     /** `ext4`; its number in hex when it is not known, `unknown` where the system does not say. */
     fileSystem: name ?? (isLinux ? `0x${kind.toString(16)}` : "unknown"),
     limit,
-    freeBytes: bavail * bsize,
-    totalBytes: blocks * bsize,
+    ...spaceOf(stats),
     /** Files that can still be made; undefined where there is no such limit. */
     freeFiles: files === 0 ? undefined : ffree,
   };
