@@ -2,7 +2,10 @@ import { readFileSync } from "node:fs";
 import { totalmem } from "node:os";
 import { IS_DENO } from "./runtime.ts";
 
-/** Where each version of Linux's control groups has its hierarchy for memory, and the file with the limit. */
+/**
+ * Where each version of Linux's control groups has its hierarchy for memory, and the file with the limit. Only version 1
+ * also reports the limit of the parents that a container cannot see, in `memory.stat`.
+ */
 const CGROUPS = [
   { line: /^0::(\/.*)$/m, root: "/sys/fs/cgroup", file: "memory.max" },
   {
@@ -11,6 +14,8 @@ const CGROUPS = [
     file: "memory.limit_in_bytes",
   },
 ];
+
+const INHERITED_LIMIT = /^hierarchical_memory_limit (\d+)$/m;
 
 /**
  * The memory that this process may use: the lowest limit of its control group and the groups above it, as containers
@@ -28,7 +33,11 @@ export function availableMemoryBytes(read = readText, machineBytes = runtimeByte
     if (names === undefined) return [];
     // A container may see only its own group, at the root, although the path names it as the host does.
     const paths = [[], ...names.map((_, at) => names.slice(0, at + 1))];
-    return paths.map((path) => Number(read([root, ...path, file].join("/"))));
+    return paths.flatMap((path) => {
+      const dir = [root, ...path].join("/");
+      const inherited = INHERITED_LIMIT.exec(read(`${dir}/memory.stat`))?.[1];
+      return [Number(read(`${dir}/${file}`)), Number(inherited)];
+    });
   });
   return Math.min(machineBytes, ...limits.filter((bytes) => bytes > 0));
 }

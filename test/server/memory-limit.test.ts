@@ -88,4 +88,10 @@ test("the default is the lowest limit of the process's control groups, or the me
   ];
   assert.equal(limitOf({ [groups]: version1, [file]: `${GIB}\n` }), GIB);
   assert.equal(limitOf({ [groups]: version1, [file]: "9223372036854771712\n" }), 8 * GIB);
+  const ofHiddenParent = {
+    [groups]: version1,
+    [file]: "9223372036854771712\n",
+    "/sys/fs/cgroup/memory/memory.stat": `rss 1\nhierarchical_memory_limit ${GIB}\nhierarchical_memsw_limit 1\n`,
+  };
+  assert.equal(limitOf(ofHiddenParent), GIB);
 });
