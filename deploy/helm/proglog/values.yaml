@@ -64,6 +64,8 @@ storage:
 # replaces all three defaults. The server derives its memory budgets from the limit, which should be at least 256Mi.
 resources: {}
 clusterDomain: cluster.local
+# Makes the servers and relays listen on IPv6 as well as IPv4. Required if a pod's primary address is an IPv6 address.
+ipv6: false
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

@@ -30,7 +30,7 @@ test("what the chart makes is valid for Kubernetes", () => {
   const variants = [
     [],
     [SECRETS, "antiAffinity=required,storage.className=fast,resources.requests.memory=1Gi"],
-    ["relay.secretName=outbox"],
+    ["relay.secretName=outbox,ipv6=true"],
     [
       RELAY,
       SECRETS,
@@ -66,6 +66,7 @@ test("the notes warn of an installation without TLS", () => {
   };
   assert.match(notesOf(), /WARNING: tls\.secretName is not set/);
   assert.doesNotMatch(notesOf(SECRETS), /WARNING/);
+  assert.match(notesOf(SECRETS, "settings.listen=:1"), /settings\.listen has no effect.* set ipv6/);
 });
 
 test("values become settings, and wrong ones are refused with their names", () => {
@@ -109,13 +110,14 @@ function argumentsOf(dir: string, pod: number, rendered: string): string[] {
     argument
       .replace("$(POD_NAME)", `log-proglog-${pod}`)
       .replace("0.0.0.0:", `127.0.0.${pod + 1}:`)
+      .replace(/\[::\](?=:840)/, `[fd00::${pod + 1}]`)
       .replace("/var/lib/proglog", `${dir}/pod-${pod}`)
       .replace("/etc/proglog", dir),
   );
 }
 
-function startPods(dir: string, count: number): string {
-  const rendered = render(SECRETS, `replicas=${count}`);
+function startPods(dir: string, count: number, values: string): string {
+  const rendered = render(SECRETS, values, `replicas=${count}`);
   return Array.from({ length: count }, (_, pod) => {
     const own = argumentsOf(dir, pod, rendered).join(" ");
     return `"$PROGLOG" ${own} 2>"${dir}/pod-${pod}.log" &`;
@@ -154,43 +156,51 @@ test("a server takes the arguments of every variant", (t) => {
 
 const ISOLATED = ["--mount", "--net", "--pid", "--fork", "--kill-child"] as const;
 
-test("the servers of the chart become a cluster with mutual TLS, its relay appends, and their probes answer", async (t) => {
-  const dir = outside(t);
-  writeSecrets(dir);
-  const postgres = await Postgres.start("fsync=off");
-  t.after(() => postgres.close());
-  await postgres.query(`${createTableSql("proglog_outbox")}
+for (const version of [4, 6])
+  test(`on IPv${version}, the servers of the chart become a cluster with mutual TLS, its relay appends, and their probes answer`, async (t) => {
+    const values = `ipv6=${version === 6}`;
+    const addressOf = (pod: number) => `${version === 6 ? "fd00::" : "127.0.0."}${pod + 1}`;
+    const hostOf = (pod: number) => (version === 6 ? `[${addressOf(pod)}]` : addressOf(pod));
+    const dir = outside(t);
+    writeSecrets(dir);
+    const postgres = await Postgres.start("fsync=off");
+    t.after(() => postgres.close());
+    await postgres.query(`${createTableSql("proglog_outbox")}
     INSERT INTO proglog_outbox (topic, value) VALUES ('default', 'hello')`);
-  const deployment = render(SECRETS, RELAY)
-    .split("---")
-    .find((part) => part.includes("kind: Deployment"));
-  const relay = argumentsOf(dir, 0, deployment ?? "")
-    .join(" ")
-    .replace(/\/(ca|client)\//g, "/tls/");
-  const pods = [0, 1, 2, 3];
-  const names = pods.map((pod) => `127.0.0.${pod + 1} log-proglog-${pod}.${DOMAIN}\n`);
-  writeFileSync(join(dir, "hosts"), names.join(""));
-  const script = `
+    const deployment = render(SECRETS, RELAY, values)
+      .split("---")
+      .find((part) => part.includes("kind: Deployment"));
+    const relay = argumentsOf(dir, 0, deployment ?? "")
+      .join(" ")
+      .replace(/\/(ca|client)\//g, "/tls/");
+    const pods = [0, 1, 2, 3];
+    const names = pods.map((pod) => `${addressOf(pod)} log-proglog-${pod}.${DOMAIN}\n`);
+    writeFileSync(join(dir, "hosts"), names.join(""));
+    const script = `
+set -f
 ip link set lo up
 mount --bind "${dir}/hosts" /etc/hosts
-${startPods(dir, pods.length)}
-for address in ${pods.map((pod) => `127.0.0.${pod + 1}`).join(" ")}; do
+${version === 6 ? pods.map((pod) => `ip address add ${addressOf(pod)} dev lo nodad`).join("\n") : ""}
+${startPods(dir, pods.length, values)}
+for address in ${pods.map(hostOf).join(" ")}; do
   until "$PROGLOG" health $address:8401 >/dev/null 2>&1; do sleep 0.5; done
 done
 export PROGLOG_SERVER=https://log-proglog-3.${DOMAIN}:8400
 tls="--tls-ca ${dir}/tls/ca.crt --client-cert ${dir}/tls/tls.crt --client-key ${dir}/tls/tls.key"
 PGHOST=${postgres.dir} PGPORT=${postgres.port} PGUSER=postgres "$PROGLOG" relay ${relay} &
-until "$PROGLOG" health 127.0.0.1:8410 >/dev/null 2>&1; do sleep 0.5; done
+for address in 127.0.0.1 ${hostOf(0)}; do
+  until "$PROGLOG" health $address:8410 >/dev/null 2>&1; do sleep 0.5; done
+done
 "$PROGLOG" consume default --follow -n 1 $tls
 "$PROGLOG" cluster servers -o json $tls | grep -c log-proglog-
 `;
-  const env = { PATH: process.env["PATH"], PROGLOG: PROGRAM };
-  const said = spawnSync("unshare", [...ISOLATED, "sh", "-c", script], {
-    encoding: "utf8",
-    env,
-    timeout: 180_000,
+    const env = { PATH: process.env["PATH"], PROGLOG: PROGRAM };
+    const said = spawnSync("unshare", [...ISOLATED, "sh", "-c", script], {
+      encoding: "utf8",
+      env,
+      timeout: 180_000,
+    });
+    const log = () =>
+      spawnSync("tail", ["-n3", ...pods.map((pod) => `${dir}/pod-${pod}.log`)]).stdout;
+    assert.equal(said.stdout, "hello\n4\n", `${said.stderr}${log()}`);
   });
-  const log = () =>
-    spawnSync("tail", ["-n3", ...pods.map((pod) => `${dir}/pod-${pod}.log`)]).stdout;
-  assert.equal(said.stdout, "hello\n4\n", `${said.stderr}${log()}`);
-});

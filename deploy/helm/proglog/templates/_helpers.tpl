@@ -28,6 +28,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ ternary 3 1 (ge (int .Values.replicas) 3) }}
 {{- end -}}
 
+{{/* The host of every listener. [::] also accepts IPv4. */}}
+{{- define "proglog.listenHost" -}}
+{{ ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
+{{- end -}}
+
 {{- define "proglog.image" -}}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}

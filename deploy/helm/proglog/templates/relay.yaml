@@ -47,7 +47,7 @@ spec:
           args:
             - relay
             - --server={{ join "," $servers }}
-            - --probe-listen=0.0.0.0:8410
+            - --probe-listen={{ include "proglog.listenHost" . }}:8410
             {{- if $tls }}
             - --tls-ca=/etc/proglog/ca/ca.crt
             {{- end }}

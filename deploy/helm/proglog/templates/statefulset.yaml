@@ -93,13 +93,13 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:
             - serve
-            - --listen=0.0.0.0:8400
+            - --listen={{ include "proglog.listenHost" . }}:8400
             - --advertise=$(POD_NAME).{{ $domain }}:8400
             - --data-dir=/var/lib/proglog/data
             - --join={{ join "," $first }}
             - --bootstrap-expect={{ $founders }}
             # Probes cannot present a client certificate, so they use a separate port.
-            - --probe-listen=0.0.0.0:8401
+            - --probe-listen={{ include "proglog.listenHost" . }}:8401
             {{- if .Values.tls.secretName }}
             - --tls-cert=/etc/proglog/tls/tls.crt
             - --tls-key=/etc/proglog/tls/tls.key
