@@ -12,8 +12,10 @@ function instruction(pattern: RegExp): string {
 
 const commandOf = (pattern: RegExp): string[] => JSON.parse(instruction(pattern)) as string[];
 
-/** What the container file says about running the image. */
+/** What the container file says about building and running the image. */
 export const IMAGE = {
+  version: instruction(/^ARG VERSION=(.*)$/gm),
+  unpack: instruction(/^RUN (.*)$/gm),
   user: instruction(/^USER (.*)$/gm),
   env: Object.fromEntries(
     instruction(/^ENV (.*)$/gm)
