@@ -6,6 +6,7 @@ import { zipSync } from "fflate";
 import { create } from "tar";
 import { CODEC_LIBRARIES } from "../build/codec-sources.ts";
 import { BUN_VERSION, revision, VERSION } from "../build/compile.ts";
+import { IN_CONSOLE } from "./console-packages.ts";
 
 interface SpdxPackage {
   readonly name: string;
@@ -21,12 +22,6 @@ interface SpdxDocument {
   readonly relationships: readonly object[];
   readonly [field: string]: unknown;
 }
-
-/** Packages that only the console has, which `npm run generate` bundles. */
-const IN_CONSOLE = [
-  ...["@connectrpc/connect-web", "@preact/signals", "@preact/signals-core"],
-  ...["preact", "uplot"],
-];
 
 /**
  * Packs a folder with its name.

@@ -1,0 +1,5 @@
+/** Packages that only the console has, which `npm run generate` bundles. For npm, they are development dependencies. */
+export const IN_CONSOLE = [
+  ...["@connectrpc/connect-web", "@preact/signals", "@preact/signals-core"],
+  ...["preact", "uplot"],
+];
