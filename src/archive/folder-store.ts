@@ -25,11 +25,13 @@ const UNFINISHED = ".unfinished";
 /** An unfinished file that is older was left by a crash. */
 const UNFINISHED_MS_MAX = DAY_MS;
 
+const CLUSTER_ID = /^[0-9a-f-]{16,}$/;
+
 /** Codes that need an operator, besides those for permissions. Others may go away by themselves. */
 const LASTING = /^(ENOTDIR|EEXIST|EISDIR|EXDEV|ELOOP|ENAMETOOLONG|EFBIG)$/;
 
-/** A directory is gone already, or has entries, for which POSIX allows two codes. */
-const NOT_REMOVED = /^(ENOENT|ENOTEMPTY|EEXIST)$/;
+/** A directory is gone already, is a symbolic link, or has entries, for which POSIX allows two codes. */
+const NOT_REMOVED = /^(ENOENT|ENOTDIR|ENOTEMPTY|EEXIST)$/;
 
 /** Pieces are written together up to this size, because each write is a job of the thread pool. */
 const WRITE_BYTES = 2 * MIB;
@@ -104,13 +106,17 @@ export class FolderStore implements ArchiveStore {
     const entries = await this.#do("list", dir, () =>
       ifThere(readdir(join(this.name, dir), { withFileTypes: true })),
     );
-    const keys = (entries ?? [])
+    const keys: string[] = [];
+    for (const entry of entries ?? []) {
+      const key = folder + entry.name;
       // Others' files, such as "lost+found" and ".DS_Store", are no objects.
-      .filter(({ name }) => /^[a-z0-9-]+$/.test(name))
-      .map((entry) => `${folder}${entry.name}${entry.isDirectory() ? "/" : ""}`)
-      .sort();
-    for (const key of keys) {
-      if (!key.startsWith(prefix)) continue;
+      if (!/^[a-z0-9-]+$/.test(entry.name) || !key.startsWith(prefix)) continue;
+      // At the top, a link with another name than a cluster's ID is an operator's, such as "latest".
+      const isFollowed = entry.isSymbolicLink() && (folder !== "" || CLUSTER_ID.test(key));
+      const isDirectory = isFollowed ? await this.#linksToDirectory(key) : entry.isDirectory();
+      keys.push(isDirectory ? `${key}/` : key);
+    }
+    for (const key of keys.sort()) {
       if (key.endsWith("/") && !(isShallow && includesEmpty)) {
         for await (const object of this.#walk(key, prefix)) {
           yield isShallow ? { key, bytes: 0, modifiedMs: 0 } : object;
@@ -121,6 +127,23 @@ export class FolderStore implements ArchiveStore {
         if (found !== undefined) yield found;
       }
     }
+  }
+
+  /** A link may stand for a directory that was moved to another disk. Without its target, a listing would be incomplete. */
+  async #linksToDirectory(key: string): Promise<boolean> {
+    const path = join(this.name, key);
+    const isDirectory = await this.#do("list", key, async () => {
+      try {
+        return (await ifThere(stat(path)))?.isDirectory();
+      } catch (error) {
+        // A circular link hides nothing. It is listed as an object, which cannot be read.
+        if (platformCode(error) === "ELOOP") return false;
+        throw error;
+      }
+    });
+    if (isDirectory !== undefined) return isDirectory;
+    const message = `Cannot list ${path}: it is a symbolic link whose target is missing. Mount the target, or remove the link`;
+    throw new ProglogError("ARCHIVE_UNAVAILABLE", message);
   }
 
   /** A file whose inode is unreadable is listed as empty, and with the time of its directory, which is not earlier. */

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm, truncate } from "node:fs/promises";
+import { mkdtemp, rename, rm, symlink, truncate } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
@@ -58,4 +58,25 @@ test("only the first write looks for the leftovers of a crash", async (t) => {
   const listings = t.mock.method(NodeFileSystem.prototype, "list");
   await store.putIfAbsent("a/c", EMPTY_BYTES);
   assert.equal(listings.mock.callCount(), 0);
+});
+
+test("a directory behind a symbolic link is listed, and a missing one is an error", async (t) => {
+  const store = await start(t);
+  const id = "0123456789abcdef0123456789abcdef";
+  const keysOf = async (prefix: string, isShallow = false) =>
+    (await collect(store.list(prefix, { isShallow }))).map(({ key }) => key);
+  await store.putIfAbsent("moved/x", EMPTY_BYTES);
+  await rename(join(store.name, "moved"), join(store.name, ".disk"));
+  await symlink("../.disk", join(store.name, "a/c"));
+  await symlink(".disk", join(store.name, id));
+  await symlink("nowhere", join(store.name, "latest"));
+  assert.deepEqual(await keysOf(""), [`${id}/x`, "a/b", "a/c/x"]);
+  assert.deepEqual(await keysOf("a/", true), ["a/b", "a/c/"]);
+  await store.removeEmpty("a/");
+  await rm(join(store.name, ".disk"), { recursive: true });
+  await assert.rejects(keysOf("a/"), {
+    reason: "ARCHIVE_UNAVAILABLE",
+    message: /a\/c: .* missing/,
+  });
+  assert.deepEqual(await keysOf("a/b"), ["a/b"]);
 });
