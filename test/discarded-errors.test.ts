@@ -68,7 +68,8 @@ const ALLOWED: Record<string, Record<string, number>> = {
   },
   "It only cleans up, or looks for the cause of an error that is reported": {
     "src/archive/folder-store.ts": 1,
-    "src/archive/s3-store.ts": 3,
+    "src/archive/s3-credential-sources.ts": 2,
+    "src/archive/s3-store.ts": 2,
     "src/archive/store.ts": 1,
     "src/cluster/startup/data-folder.ts": 1,
     "src/journal/journal-file.ts": 1,
