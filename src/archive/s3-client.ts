@@ -1,5 +1,5 @@
 import { Readable } from "node:stream";
-import { S3Client } from "@aws-sdk/client-s3";
+import { S3Client, type S3ClientConfig } from "@aws-sdk/client-s3";
 import { ProglogError, platformCode, shortened } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { stateOf } from "../platform/platform-errors.ts";
@@ -23,18 +23,26 @@ export function variable(name: string): string | undefined {
   return process.env[name] || undefined;
 }
 
+type CredentialsProvider = Extract<S3ClientConfig["credentials"], () => unknown>;
+
 /**
  * Makes a client as AWS's standard variables and files say.
  * @param region instead of the one that is set
+ * @param credentials is called for each request, instead of the library's providers
  * @throws ARCHIVE_REFUSED when a variable has a value that cannot be meant
  */
-export async function makeClient(region?: string): Promise<S3Client> {
+export async function makeClient(
+  region?: string,
+  credentials?: CredentialsProvider,
+): Promise<S3Client> {
   checkAddress("AWS_ENDPOINT_URL");
   checkAddress("AWS_ENDPOINT_URL_S3");
   const attempts = variable("AWS_MAX_ATTEMPTS");
   const authorities = variable("AWS_CA_BUNDLE");
   const client = new S3Client({
     region: region ?? (await configuredRegion()),
+    // Without the flag, the library would cache the first result.
+    ...(credentials && { credentials: Object.assign(credentials, { memoized: true }) }),
     // A number, or the library's own reader would complain.
     ...(attempts === undefined ? { maxAttempts: ATTEMPTS } : {}),
     requestHandler: {
@@ -218,10 +226,12 @@ interface Place {
   readonly region: string;
   /** Texts that are never shown, also when the service repeats them. */
   readonly credentials: readonly string[];
+  /** Sentences about their source, for an error that refuses them. */
+  readonly origin?: string | undefined;
 }
 
 /** Fields of the library's errors. Others may have parts of the request, with its credentials. */
-interface ServiceError {
+export interface ServiceError {
   readonly name?: unknown;
   readonly message?: unknown;
   readonly $metadata?: {
@@ -275,7 +285,7 @@ const SAME_AS: Readonly<Record<string, string>> = {
 };
 
 /** Codes of connections that may be there again later. */
-const CONNECTIONS: Readonly<Record<string, string>> = {
+export const CONNECTIONS: Readonly<Record<string, string>> = {
   ECONNREFUSED: "connection refused",
   ENOTFOUND: "the host name was not found",
   EAI_AGAIN: "the DNS lookup failed",
@@ -286,22 +296,18 @@ const CONNECTIONS: Readonly<Record<string, string>> = {
   ETIMEDOUT: "the connection timed out",
 };
 
-const CERTIFICATE =
+export const CERTIFICATE =
   /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|UNABLE_TO_GET_ISSUER|ERR_TLS_CERT_ALTNAME_INVALID/;
 const NO_TLS = /^(?:EPROTO|ERR_SSL_.*)$/;
 
-/**
- * There are no credentials, or those that there are cannot be used. What the library says is not repeated: it may have
- * the command that a profile names, or what that has printed.
- */
-export function noCredentials(action: Action, object: string, profile?: string): ProglogError {
-  const where = profile === undefined ? "" : ` in the profile ${JSON.stringify(profile)}`;
-  const login = profile === undefined ? "" : ` (with SSO: aws sso login --profile ${profile})`;
-  return new ProglogError(
-    "ARCHIVE_REFUSED",
-    `Cannot ${action} ${object}: no valid credentials were found${where}. ` +
-      `Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set AWS_PROFILE to a profile in ~/.aws/credentials${login}`,
-  );
+/** Whether other credentials might be accepted. Services differ in their codes for a revoked key. */
+export function refusesCredentials(action: Action, thrown: unknown): boolean {
+  const { name, $metadata } = thrown as ServiceError;
+  const code = SAME_AS[String(name)] ?? String(name);
+  if (/^(ExpiredToken|Invalid(Token|AccessKeyId)|SignatureDoesNotMatch)$/.test(code)) return true;
+  if (code === "InvalidObjectState" || code === "RequestTimeTooSkewed") return false;
+  // A locked bucket refuses deletions all the time.
+  return action !== "delete" && [401, 403].includes($metadata?.httpStatusCode ?? 0);
 }
 
 /** Names that the library gives to answers without an S3 error in them, such as a proxy's page. */
@@ -323,7 +329,9 @@ export function requestFailed(place: Place, thrown: unknown): ProglogError {
     attempts,
     requestId: requestId && shown(requestId),
   };
-  const refused = (text: string) => new ProglogError("ARCHIVE_REFUSED", start + text, { metadata });
+  const origin = place.origin ? `. ${place.origin}` : "";
+  const refused = (text: string) =>
+    new ProglogError("ARCHIVE_REFUSED", start + text + origin, { metadata });
   const unavailable = (text: string) =>
     new ProglogError("ARCHIVE_UNAVAILABLE", start + text, { metadata });
 
@@ -366,7 +374,7 @@ export function requestFailed(place: Place, thrown: unknown): ProglogError {
 }
 
 /** Text of others for a message of one line. */
-function shown(text: string, hidden: readonly string[] = []): string {
+export function shown(text: string, hidden: readonly string[] = []): string {
   const open = hidden.reduce((rest, secret) => rest.replaceAll(secret, "***"), text);
   return shortened(open.replaceAll(/[\p{Cc}\p{Cf}\s]+/gu, " ").trim(), 300);
 }

@@ -1,4 +1,5 @@
 import { randomInt, randomUUID } from "node:crypto";
+import { isIP } from "node:net";
 import { setTimeout } from "node:timers/promises";
 import {
   AbortMultipartUploadCommand,
@@ -15,26 +16,33 @@ import {
   UploadPartCommand,
 } from "@aws-sdk/client-s3";
 import { bytesEqual, concat } from "../base/bytes.ts";
+import type { Clock } from "../base/environment.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
+import { untilAbandoned } from "../platform/abandon.ts";
 import { crc32 } from "../platform/crc32.ts";
+import { SystemClock } from "../platform/runtime.ts";
 import { hashInSteps } from "./hashing.ts";
 import {
   type Action,
   makeClient,
-  noCredentials,
+  refusesCredentials,
   requestFailed,
+  type ServiceError,
   STRANGE,
   TOO_LARGE,
-  variable,
 } from "./s3-client.ts";
+import type { Credentials } from "./s3-credential-sources.ts";
+import { BucketCredentials, secretsOf } from "./s3-credentials.ts";
 import { addGoogleCondition, isFromGoogle } from "./s3-google.ts";
+import { ListingCheck } from "./s3-listing.ts";
 import {
   type ArchiveStore,
   type ByteRange,
   checkKey,
   hasObject,
   isKey,
+  isStoreFailure,
   type ListOptions,
   objectTooLarge,
   type StoredObject,
@@ -82,7 +90,12 @@ export class S3Store implements ArchiveStore {
    */
   #hasConditions: boolean | undefined;
   readonly #signal: AbortSignal | undefined;
-  #client: S3Client;
+  readonly #credentials: BucketCredentials;
+  #client!: S3Client;
+  /** The configured address of the service. It is read once, so that a replaced config file cannot move the archive. */
+  #endpoint: string | undefined;
+  /** Whether that address is the bucket's own. Undefined: it is taken to be, until a listing has shown it. */
+  #isInHost: boolean | undefined;
   /** Host and port of the last request. */
   #host = "";
   /** Known from the response to the read that precedes the first write. */
@@ -93,21 +106,30 @@ export class S3Store implements ArchiveStore {
    * @param prefix empty, or ends with "/"
    * @throws ARCHIVE_REFUSED
    */
-  static async open(bucket: string, prefix: string, signal?: AbortSignal): Promise<S3Store> {
-    return new S3Store(bucket, prefix, await makeClient(), signal);
+  static async open(
+    bucket: string,
+    prefix: string,
+    signal?: AbortSignal,
+    clock: Clock = new SystemClock(),
+  ): Promise<S3Store> {
+    const store = new S3Store(bucket, prefix, signal, new BucketCredentials(clock));
+    store.#client = await store.#makeClient();
+    store.#endpoint = await store.#client.config.serviceConfiguredEndpoint?.();
+    if (!mayBeInHost(bucket, store.#endpoint)) store.#isInHost = false;
+    return store;
   }
 
   private constructor(
     bucket: string,
     prefix: string,
-    client: S3Client,
     signal: AbortSignal | undefined,
+    credentials: BucketCredentials,
   ) {
     this.name = `s3://${bucket}/${prefix}`.replace(/\/$/, "");
     this.#bucket = bucket;
     this.#prefix = prefix;
     this.#signal = signal;
-    this.#client = this.#addressed(client);
+    this.#credentials = credentials;
   }
 
   async putIfAbsent(key: string, body: Uint8Array | AsyncIterable<Uint8Array>): Promise<boolean> {
@@ -248,10 +270,20 @@ export class S3Store implements ArchiveStore {
       ...(after !== undefined && !isDirectoryBucket && { StartAfter: this.#prefix + after }),
       ...(isShallow && { Delimiter: "/" }),
     };
+    const check = new ListingCheck(command);
     let ContinuationToken: string | undefined;
     do {
       const next = new ListObjectsV2Command({ ...command, ContinuationToken });
       const page = await this.#send("list", next, "IsTruncated");
+      const flaw = check.add(page);
+      if (flaw !== undefined) {
+        // Not a refusal, which some callers take for a missing permission and ignore.
+        throw new ProglogError(
+          "ARCHIVE_UNAVAILABLE",
+          `Cannot list s3://${this.#bucket}/${command.Prefix} completely: ${this.#host} returned a page that ${flaw}. ` +
+            "Check that the service, and any proxy in front of it, supports ListObjectsV2",
+        );
+      }
       for (const { Key = "", Size = 0, LastModified, StorageClass } of page.Contents ?? []) {
         const key = Key.slice(this.#prefix.length);
         const modifiedMs = LastModified?.getTime() ?? 0;
@@ -280,6 +312,7 @@ export class S3Store implements ArchiveStore {
   }
 
   /**
+   * Sends a request. It is repeated once in the bucket's region, and once with new credentials, if the service asks for that.
    * @param proof a field that is in every answer of a real service: others may answer anything with 200
    * @throws ARCHIVE_UNAVAILABLE, ARCHIVE_REFUSED with what the service has answered, see {@link answerOf}
    */
@@ -291,11 +324,15 @@ export class S3Store implements ArchiveStore {
     const { Key, Prefix } = command.input as { readonly Key?: string; readonly Prefix?: string };
     const bucket = this.#bucket;
     const object = `s3://${bucket}/${Key ?? Prefix}`;
-    for (let isMoved = false; ; isMoved = true) {
+    if (this.#isInHost === undefined) await this.#locateBucket(Key ?? Prefix);
+    let isMoved = false;
+    /** Those that were made before the credentials were replaced. */
+    let earlierAttempts = 0;
+    for (;;) {
       this.#signal?.throwIfAborted();
       const client = this.#client;
       const region = await client.config.region();
-      const credentials = await this.#credentials(object, action);
+      const credentials = await this.#findCredentials(object, action);
       try {
         const abortSignal = this.#signal;
         const options = abortSignal === undefined ? {} : { abortSignal };
@@ -308,13 +345,70 @@ export class S3Store implements ArchiveStore {
         if ((error as Error).name === TOO_LARGE) throw objectTooLarge(object);
         const home = isMoved ? undefined : regionIn(error);
         if (home === undefined || home === region) {
-          const place = { action, object, bucket, region, host: this.#host, credentials };
-          throw requestFailed(place, error);
+          const isRefused = refusesCredentials(action, error);
+          const { $metadata = {} } = error as ServiceError;
+          const attempts = earlierAttempts + ($metadata.attempts ?? 1);
+          if (isRefused && earlierAttempts === 0) {
+            const replacing = this.#credentials.replace(credentials, client.config);
+            earlierAttempts = attempts;
+            if (await untilAbandoned(replacing, this.#signal)) continue;
+          } else if (earlierAttempts > 0) {
+            // One of them may have written the object.
+            Object.assign($metadata, { attempts });
+          }
+          const hidden = [credentials, this.#credentials.current].flatMap(secretsOf);
+          const origin = isRefused ? this.#credentials.describe() : undefined;
+          const place = { action, object, bucket, region, host: this.#host, origin };
+          throw requestFailed({ ...place, credentials: hidden }, error);
         }
-        const moved = this.#addressed(await makeClient(home));
+        isMoved = true;
+        const moved = await this.#makeClient(home);
         // Others that were refused at the same time may have done it. Some may still use the old one.
         if (this.#client === client) this.#client = moved;
       }
+    }
+  }
+
+  /**
+   * A host whose name begins with the bucket's may be the bucket, or a service that expects the bucket in the path. Only the
+   * right reading returns a listing. Any other request might succeed in the wrong place.
+   *
+   * @param prefix of the request that waits, because the credentials may not list others
+   */
+  async #locateBucket(prefix: string | undefined): Promise<void> {
+    const inHost = await this.#tryListing(prefix, true);
+    if (inHost === undefined) return;
+    if (!(Number(inHost.metadata["httpStatus"]) < 500)) throw inHost;
+    const inPath = await this.#tryListing(prefix, false);
+    // Credentials that may not list this prefix may still be allowed to make the request.
+    if (inPath === undefined || inHost.metadata["httpStatus"] === "403") return;
+    const message =
+      `${inHost.message}. That request took the endpoint for the bucket's own address. ` +
+      `With the bucket in the path: ${inPath.message}`;
+    const { reason, metadata } = inHost.reason === "ARCHIVE_REFUSED" ? inHost : inPath;
+    throw new ProglogError(reason, message, { metadata });
+  }
+
+  /** Adopts a reading of the address if it returns a listing. @returns the failure otherwise */
+  async #tryListing(
+    Prefix: string | undefined,
+    isInHost: boolean,
+  ): Promise<ProglogError | undefined> {
+    // Another store, so that no concurrent request uses an unproven reading.
+    const trial = new S3Store(this.#bucket, this.#prefix, this.#signal, this.#credentials);
+    trial.#endpoint = this.#endpoint;
+    trial.#isInHost = isInHost;
+    trial.#client = await trial.#makeClient(await this.#client.config.region());
+    try {
+      const command = new ListObjectsV2Command({ Bucket: this.#bucket, Prefix, MaxKeys: 1 });
+      await trial.#send("list", command, "IsTruncated");
+      this.#isInHost ??= isInHost;
+      return undefined;
+    } catch (error) {
+      if (!isStoreFailure(error)) throw error;
+      return error;
+    } finally {
+      await trial.close();
     }
   }
 
@@ -340,16 +434,12 @@ export class S3Store implements ArchiveStore {
     return await this.#send("write", command as PutObjectCommand, "ETag");
   }
 
-  /** Looks for credentials, which each attempt of a request would do again. @returns their texts */
-  async #credentials(object: string, action: Action): Promise<readonly string[]> {
-    try {
-      const { accessKeyId, secretAccessKey, sessionToken } =
-        await this.#client.config.credentials();
-      return [accessKeyId, secretAccessKey, sessionToken ?? ""].filter((text) => text !== "");
-    } catch {
-      this.#signal?.throwIfAborted();
-      throw noCredentials(action, object, variable("AWS_PROFILE"));
-    }
+  async #findCredentials(object: string, action: Action): Promise<Credentials> {
+    const found = await untilAbandoned(this.#credentials.get(this.#client.config), this.#signal);
+    if (found !== undefined) return found;
+    this.#signal?.throwIfAborted();
+    const message = `Cannot ${action} ${object}: ${this.#credentials.describe()}`;
+    throw new ProglogError("ARCHIVE_REFUSED", message);
   }
 
   /** Whether requests have checksums, as `AWS_REQUEST_CHECKSUM_CALCULATION` says. */
@@ -357,10 +447,14 @@ export class S3Store implements ArchiveStore {
     return (await this.#client.config.requestChecksumCalculation()) === "WHEN_SUPPORTED";
   }
 
-  #addressed(client: S3Client): S3Client {
+  async #makeClient(region?: string): Promise<S3Client> {
+    // Each request has found credentials before the library asks for them.
+    const client = await makeClient(region, async () => this.#credentials.current as Credentials);
     const { endpointProvider } = client.config;
     client.config.endpointProvider = (parameters, context) => {
-      const endpoint = endpointProvider({ ...parameters, ...addressing(parameters) }, context);
+      const configured = { ...parameters, Endpoint: this.#endpoint };
+      const address = addressing(configured, this.#isInHost);
+      const endpoint = endpointProvider({ ...configured, ...address }, context);
       this.#host = endpoint.url.host;
       return endpoint;
     };
@@ -378,14 +472,19 @@ interface Addressing {
  * that was set is that of the bucket itself.
  */
 export function addressing(
-  parameters: Addressing & { readonly Bucket?: string | undefined },
+  { Bucket = "", Endpoint }: Addressing & { readonly Bucket?: string | undefined },
+  isInHost = mayBeInHost(Bucket, Endpoint),
 ): Addressing {
-  if (parameters.Endpoint === undefined) return {};
-  const address = new URL(parameters.Endpoint);
-  const bucket = `${parameters.Bucket}.`;
-  if (!address.hostname.startsWith(bucket)) return { ForcePathStyle: true };
-  address.hostname = address.hostname.slice(bucket.length);
+  if (Endpoint === undefined) return {};
+  if (!isInHost) return { ForcePathStyle: true };
+  const address = new URL(Endpoint);
+  address.hostname = address.hostname.slice(`${Bucket}.`.length);
   return { Endpoint: address.href, ForcePathStyle: false };
+}
+
+function mayBeInHost(bucket: string, endpoint = ""): boolean {
+  const host = URL.canParse(endpoint) ? new URL(endpoint).hostname : "";
+  return host.startsWith(`${bucket}.`) && isIP(host) === 0;
 }
 
 /** The region where a bucket is, if a refusal says it. */

@@ -169,6 +169,7 @@ test("a certificate is trusted by AWS_CA_BUNDLE", async () => {
     setAwsVariables({ ...variables, AWS_CA_BUNDLE: join(dir, "none.pem") });
     await assert.rejects(openStore("s3://backups"), /Cannot read .*none\.pem \(from AWS_CA_BUNDLE/);
   } finally {
+    setAwsVariables({});
     await bucket.stop();
     await rm(dir, { recursive: true });
   }

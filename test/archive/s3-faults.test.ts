@@ -16,6 +16,7 @@ import {
   FakeBucket,
   type Fault,
   LOST_ANSWER,
+  MODIFIED,
   refusal,
 } from "../support/fake-bucket.ts";
 import { keysOf, text, textOf } from "../support/suites/archive-store-suite.ts";
@@ -153,7 +154,8 @@ describe("a bucket with faults", () => {
 
   test("reports the storage classes that cannot be read directly", async () => {
     const contents = ["STANDARD", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"].map(
-      (name, at) => `<Contents><Key>x/${at}</Key><StorageClass>${name}</StorageClass></Contents>`,
+      (name, at) =>
+        `<Contents><Key>x/${at}</Key><StorageClass>${name}</StorageClass>${MODIFIED}</Contents>`,
     );
     const page = `<ListBucketResult>${contents.join("")}<IsTruncated>false</IsTruncated></ListBucketResult>`;
     bucket.faults.push(

@@ -12,6 +12,8 @@ export function setAwsVariables(variables: Readonly<Record<string, string>>): vo
     AWS_SHARED_CREDENTIALS_FILE: "/dev/null",
     // Nothing listens there: a test that forgets the address of its service reaches no other.
     AWS_ENDPOINT_URL: "http://127.0.0.1:1",
+    // A profile's credential_source ignores AWS_EC2_METADATA_DISABLED.
+    AWS_EC2_METADATA_SERVICE_ENDPOINT: "http://127.0.0.1:1",
     ...variables,
   });
 }

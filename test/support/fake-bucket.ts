@@ -16,6 +16,8 @@ export type Fault = (
   serve: () => Promise<void>,
 ) => void | Promise<void>;
 
+export const MODIFIED = "<LastModified>2026-01-01T00:00:00Z</LastModified>";
+
 interface Stored {
   readonly bytes: Buffer;
   readonly upload: string;
@@ -129,7 +131,9 @@ export class FakeBucket {
     const keys = [...this.objects.keys()].toSorted().filter((key) => key > after);
     const wanted = keys.filter((key) => key.startsWith(query.get("prefix") ?? ""));
     const page = wanted.slice(0, 2);
-    const contents = page.map((key) => `<Contents><Key>${key}</Key><Size>1</Size></Contents>`);
+    const contents = page.map(
+      (key) => `<Contents><Key>${key}</Key><Size>1</Size>${MODIFIED}</Contents>`,
+    );
     const isTruncated = page.length < wanted.length;
     const token = isTruncated
       ? `<NextContinuationToken>${page.at(-1)}</NextContinuationToken>`
