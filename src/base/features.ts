@@ -121,6 +121,7 @@ export const FEATURES = {
   ],
   lossCounts: [23, "Blocked records count as lost to retention."],
   keyIndexSetting: [23, "The topic setting `key-index`."],
+  shortenedLeases: [23, "A renewal shortens a running lease if `lease` was lowered."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

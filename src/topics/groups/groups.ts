@@ -72,6 +72,7 @@ import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
 import { checkDivisible } from "./quota.ts";
 import { NOTHING_RECEIVED, readRecord } from "./received.ts";
+import { firstLeaseEnd, withoutShortening } from "./renewals.ts";
 import { POSTPONED_MS_MIN } from "./retry-rules.ts";
 import type { GroupState, Halt, HeldRecords, Settled } from "./state.ts";
 import type { Group } from "./table.ts";
@@ -546,10 +547,14 @@ export class GroupsHandle implements PartitionGroups {
     startMs: number,
   ): Promise<SettleResult> {
     const { settling } = this.#dispatcherOf(group);
+    const { logged, keptIds } = withoutShortening(
+      this.#led,
+      group,
+      settlements.map((one) => toLogged(one, this.#led.hasLevel)),
+    );
     let settled: Settled;
     try {
       const command = { kind: "settle", group, member, isReceive, sequence } as const;
-      const logged = settlements.map((one) => toLogged(one, this.#led.hasLevel));
       const count = settlements.reduce((sum, { offsets }) => sum + offsets.length, 0);
       ({ settled } = await this.#led.propose(
         { ...command, settlements: logged },
@@ -560,7 +565,8 @@ export class GroupsHandle implements PartitionGroups {
       settling.delete(settlements);
     }
     this.#changed(group);
-    const { lost, lostCount, leaseEndMs } = settled;
+    const { lost, lostCount } = settled;
+    const leaseEndMs = firstLeaseEnd(this.#led, group, keptIds, settled.leaseEndMs);
     const endsAfterMs =
       leaseEndMs === undefined ? undefined : this.#endsAfterMs(leaseEndMs, startMs);
     const result = { lost, lostCount, leaseEndsAfterMs: endsAfterMs };

@@ -99,6 +99,14 @@ export class LedGroups {
     return () => this.#deliveryWatchers.delete(watcher);
   }
 
+  /** Yields the commands of one consumer group that are proposed and not applied yet. */
+  *commandsInFlight(name: string): Generator<GroupCommand, void, void> {
+    for (const proposed of this.#raft.unapplied) {
+      const command = proposed.kind === "group" ? proposed.command : undefined;
+      if (command !== undefined && command.kind !== "tick" && command.group === name) yield command;
+    }
+  }
+
   /** Whether a command that is proposed now reaches `state`, and not a later consumer group with the same name. */
   isCurrent(name: string, state: GroupState): boolean {
     for (const proposed of this.#raft.unapplied) {

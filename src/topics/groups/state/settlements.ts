@@ -116,18 +116,23 @@ function remember(data: GroupData, name: string, isReceive: boolean, settled: Se
   else member.settledBySettle = settled;
 }
 
+/** Whether a renewal of this record is in time, and is not refused. */
+export function canRenew(data: GroupData, offset: number, deliveryId: number): boolean {
+  if (data.singleAt(offset, deliveryId) >= 0) return true;
+  const record = data.kept.get(offset) ?? data.leases.recordAt(offset, deliveryId);
+  if (record?.deliveryId !== deliveryId || record.status !== IN_FLIGHT) return false;
+  // A member that does not know cancellations stops its work if a renewal is refused.
+  return !data.cancelRequests.has(record) || data.isRenewable(deliveryId);
+}
+
 /** Applies any outcome but done to one record. @returns false if it comes too late */
 function settleOne(data: GroupData, offset: number, settlement: Settlement): boolean {
   const { deliveryId, outcome, delayMs, reason } = settlement;
-  const slot = data.singleAt(offset, deliveryId);
-  if (slot >= 0 && outcome === OUTCOME_RENEWED) return true;
-  data.openSingle(slot);
+  if (outcome === OUTCOME_RENEWED) return canRenew(data, offset, deliveryId);
+  data.openSingle(data.singleAt(offset, deliveryId));
   const record = data.kept.get(offset) ?? data.leases.recordAt(offset, deliveryId);
   if (record === undefined || record.deliveryId !== deliveryId) return false;
   const isHeld = record.status === IN_FLIGHT;
-  // A member that does not know cancellations stops its work if a renewal is refused.
-  if (outcome === OUTCOME_RENEWED)
-    return isHeld && (!data.cancelRequests.has(record) || data.isRenewable(deliveryId));
   if (data.isInTransaction(record)) return false;
   if (cancelIfRequested(data, record)) return true;
   const first = record.within?.open[0];
