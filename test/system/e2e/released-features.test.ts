@@ -15,6 +15,7 @@ import {
 import { isAtLeast } from "../../support/tier.ts";
 import * as AT_3AEF8F58 from "../released/3aef8f58/checks.ts";
 import * as AT_4B74C3E2 from "../released/4b74c3e2/checks.ts";
+import * as AT_4CF9629D from "../released/4cf9629d/checks.ts";
 import * as AT_6E8FAF32 from "../released/6e8faf32/checks.ts";
 import * as AT_7FF7D8C3 from "../released/7ff7d8c3/checks.ts";
 import * as AT_37D99A6E from "../released/37d99a6e/checks.ts";
@@ -49,6 +50,7 @@ const RELEASES = [
   { version: "0.17.0", revision: "1898af73", ...AT_1898AF73 },
   { version: "0.18.0", revision: "37d99a6e", ...AT_37D99A6E },
   { version: "0.19.0", revision: "43390f5f", ...AT_43390F5F },
+  { version: "0.20.0", revision: "4cf9629d", ...AT_4CF9629D },
 ];
 
 /** Returns the lines of each check, by its title. */
