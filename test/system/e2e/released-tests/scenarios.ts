@@ -13,12 +13,9 @@ const GO_DRIVER = "clients/go/internal/driver";
 /** The libraries, and a variant of the server. The harness keeps the release's source, so internal changes do not affect it. */
 const CURRENT = ["src/sdk", "clients/python/src", "test/system/clients/scenarios/late-outcomes.ts"];
 
-/** 0.19.0 changed scenarios of 0.18.0, so passing its scenarios does not imply passing those. */
-const CHECKED = RELEASES.slice(RELEASES.at(-1)?.version === "0.19.0" ? -2 : -1);
-
 /** Runs the scenarios and drivers of the previous release, unchanged, with the current server and libraries. */
 export function testReleasedScenarios(languages: readonly Language[] = LANGUAGES): void {
-  for (const release of CHECKED) {
+  for (const release of RELEASES.slice(-1)) {
     test(`the scenarios of ${release.version} pass`, async (t) => {
       const outcomes = await checkoutOf(release).check(SCENARIOS_FILE, {
         LANGUAGES: languages.join(),
