@@ -12,6 +12,7 @@
  *
  *   --replicas    runs the narrow simulation of one partition's replicas (test/system/sim/replicas/); it takes --seed,
  *                 --seeds, --minutes, --log and --mutant, with the mutants of that directory
+ *   --release V   with --replicas, runs at the feature level of that release, and compares each entry with its state machine
  *   --product     runs the model of the whole product (test/system/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --growth      runs only the part of that model that adds partitions
@@ -47,6 +48,7 @@ const VIOLATIONS_SHOWN = 10;
 const { values: options } = parseArgs({
   options: {
     replicas: { type: "boolean" },
+    release: { type: "string" },
     product: { type: "boolean" },
     settings: { type: "boolean" },
     queues: { type: "boolean" },

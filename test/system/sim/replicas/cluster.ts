@@ -53,7 +53,8 @@ export class Cluster {
   readonly #versions: Versions;
   readonly #print: ((line: string) => void) | undefined;
 
-  constructor(draw: Draw, core: RaftCore, print?: (line: string) => void) {
+  /** @param mayErr whether a replica may apply an entry wrongly */
+  constructor(draw: Draw, core: RaftCore, mayErr: boolean, print?: (line: string) => void) {
     this.#print = print;
     this.network = new SimNetwork({ clock: this.clock, random: draw.fork().random });
     const names = ["a", "b", "c", "d", "e"].slice(0, draw.one([3, 3, 3, 3, 3, 3, 4, 5]));
@@ -79,7 +80,7 @@ export class Cluster {
     });
     this.#versions = new Versions(names, draw.fork());
     // An old server cannot tell whether it is a copy.
-    this.wrong = new WrongOutcome(this, draw.fork(), !this.#versions.hasOldServers);
+    this.wrong = new WrongOutcome(this, draw.fork(), mayErr && !this.#versions.hasOldServers);
   }
 
   nodeOf({ server }: Machine): Node | undefined {

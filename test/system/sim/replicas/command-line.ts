@@ -1,8 +1,9 @@
 /* `npm run sim -- --replicas`. It loads none of the other simulations, and the product only after a mutant has edited it. */
 import { editSources } from "../../../support/edited-sources.ts";
-import { REPLICA_MUTANTS } from "./mutants.ts";
+import { RELEASE_MUTANTS, REPLICA_MUTANTS } from "./mutants.ts";
 
 const VIOLATIONS_SHOWN = 5;
+const MUTANTS = { ...REPLICA_MUTANTS, ...RELEASE_MUTANTS };
 
 interface Options {
   readonly first: number;
@@ -11,6 +12,8 @@ interface Options {
   readonly log?: boolean;
   /** A part of its name. The first seed that finds it is the last one. */
   readonly mutant?: string;
+  /** The version of a release whose state machine applies every entry too. */
+  readonly release?: string;
 }
 
 /** @returns the exit code */
@@ -18,19 +21,24 @@ export async function simulateReplicas(options: Options): Promise<number> {
   const { first, count, endMs, log, mutant } = options;
   const print = (line: string) => process.stdout.write(`${line}\n`);
   if (mutant !== undefined) {
-    const [, edits] = Object.entries(REPLICA_MUTANTS).find(([name]) => name.includes(mutant)) ?? [];
+    const [, edits] = Object.entries(MUTANTS).find(([name]) => name.includes(mutant)) ?? [];
     if (edits === undefined) {
-      const names = Object.keys(REPLICA_MUTANTS).join("\n  ");
+      const names = Object.keys(MUTANTS).join("\n  ");
       process.stderr.write(`No such mutant: there are\n  ${names}\n`);
       return 2;
     }
     editSources(edits);
   }
   const { runReplicas } = await import("./run.ts");
+  const { loadRelease } = await import("./released-replica.ts");
+  const release = options.release === undefined ? undefined : await loadRelease(options.release);
   const totals = new Map<string, number>();
   let [passed, failed] = [0, 0];
   for (let seed = first; seed < first + count && performance.now() < endMs; seed += 1) {
-    const { violations, counts, digest } = await runReplicas(seed, log ? print : undefined);
+    const { violations, counts, digest } = await runReplicas(seed, {
+      print: log ? print : undefined,
+      release,
+    });
     for (const [name, times] of counts) totals.set(name, (totals.get(name) ?? 0) + times);
     print(`seed ${seed}: ${violations.length === 0 ? "ok" : "FAILED"} (${digest})`);
     for (const text of violations.slice(0, VIOLATIONS_SHOWN)) print(`  ${text}`);

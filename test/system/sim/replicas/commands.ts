@@ -2,7 +2,11 @@
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/commands.ts";
 import { nextEnd } from "../../../../src/topics/compactor.ts";
-import { type GroupCommand, OUTCOME_SET_ASIDE } from "../../../../src/topics/groups/commands.ts";
+import {
+  type GroupCommand,
+  OUTCOME_RENEWED,
+  OUTCOME_SET_ASIDE,
+} from "../../../../src/topics/groups/commands.ts";
 import { ORDER_TOTAL } from "../../../../src/topics/settings.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
 import { nextErasedEnd } from "../../../../src/topics/transactions/eraser.ts";
@@ -40,8 +44,11 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "trim-counted": [1, trimPassed],
   settings: [
     2,
-    ({ draw, leader }) =>
-      leader.handle.update(drawTopicChanges(draw), draw.some(["segment.ms"] as const, 0.2)),
+    ({ draw, leader, featureLevel }) =>
+      leader.handle.update(
+        drawTopicChanges(draw, featureLevel),
+        draw.some(["segment.ms"] as const, 0.2),
+      ),
   ],
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
@@ -79,11 +86,20 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
 
   "group create-group": [
     3,
-    (turn) => turn.groups.create(turn.name("g"), turn.offset(), drawGroupSettings(turn.draw, true)),
+    (turn) =>
+      turn.groups.create(
+        turn.name("g"),
+        turn.offset(),
+        drawGroupSettings(turn.draw, turn.featureLevel, true),
+      ),
   ],
   "group update-group": [
-    1,
-    (turn) => turn.groups.update(turn.group(), drawGroupSettings(turn.draw, false), []),
+    2,
+    (turn) => {
+      if (turn.draw.chance(0.5)) return shortenLease(turn);
+      const changes = drawGroupSettings(turn.draw, turn.featureLevel, false);
+      return turn.groups.update(turn.group(), changes, []);
+    },
   ],
   "group delete-group": [0.3, (turn) => turn.groups.delete(turn.group())],
   "group move-group": [1, (turn) => turn.groups.move(turn.group(), turn.offset())],
@@ -228,6 +244,20 @@ async function trimPassed(turn: Turn): Promise<void> {
   await groups.settle({ ...call, settlements });
   await groups.receive({ ...call, settlements: [] }, new AbortSource(), NEVER);
   await leader.handle.trim(Math.min(state.startOffset + draw.scaled(2, 20), state.stableOffset));
+}
+
+/** Lowers the lease of a new consumer group while a record is in flight, and renews it during or after that change. */
+async function shortenLease(turn: Turn): Promise<void> {
+  const { draw, groups, state } = turn;
+  const group = turn.name("shortened");
+  await groups.create(group, state.startOffset, { leaseMs: 4_000 });
+  const call = { group, member: "w", sequence: 0, recordsMax: 1, bytesMax: 100_000, waitMs: 0 };
+  await groups.receive({ ...call, settlements: [] }, new AbortSource(), NEVER);
+  const renewal = { outcome: OUTCOME_RENEWED, delayMs: undefined, reason: "" };
+  const settlements = groups.heldBy(group, "w").map((held) => ({ ...held, ...renewal }));
+  const lowering = groups.update(group, { leaseMs: 1_000 }, []);
+  if (draw.chance(0.5)) await lowering;
+  await Promise.all([lowering, groups.settle({ ...call, settlements })]);
 }
 
 /** As the leader plans it, but without waiting for the records to age. */

@@ -35,3 +35,11 @@ export const REPLICA_MUTANTS: Readonly<Record<string, readonly Edit[]>> = {
     ],
   ],
 };
+
+/** Faults that only a replica of an earlier release reveals. */
+export const RELEASE_MUTANTS: Readonly<Record<string, readonly Edit[]>> = {
+  // Version 0.20.0 did this.
+  "shortens a lease at every feature level": [
+    ["src/topics/groups/renewals.ts", "groups.hasLevel(LEVELS.shortenedLeases)", "true"],
+  ],
+};

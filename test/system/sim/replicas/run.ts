@@ -10,6 +10,7 @@
  *
  * `witness.ts` compares the replicas after every entry, and `reads.ts` compares every read with `history.ts`. In some runs,
  * one replica applies an entry wrongly (`wrong-outcome.ts`), and `operator.ts` ends a difference that no majority decides.
+ * A run can also compare each entry with the state machine of a release (`released-replica.ts`).
  */
 import { seededCore } from "../../../../src/testing/open-server.ts";
 import { Draw } from "../draw.ts";
@@ -18,6 +19,7 @@ import { Ending } from "./ending.ts";
 import { Faults } from "./faults.ts";
 import { resolveDifferences } from "./operator.ts";
 import { Reads } from "./reads.ts";
+import { type ReleasedCode, ReleasedReplica } from "./released-replica.ts";
 import { restoreTopic } from "./restore.ts";
 import { drawTopicSettings } from "./settings.ts";
 import { Witness } from "./witness.ts";
@@ -35,18 +37,26 @@ export interface ReplicasResult {
   readonly digest: string;
 }
 
-/** @param print gets a line for each entry, fault and message of a server */
+interface Options {
+  /** Gets a line for each entry, fault and message of a server. */
+  readonly print?: ((line: string) => void) | undefined;
+  /** The cluster stays at this release's feature level, and its state machine applies every entry too. */
+  readonly release?: ReleasedCode | undefined;
+}
+
 export async function runReplicas(
   seed: number,
-  print?: (line: string) => void,
+  { print, release }: Options = {},
 ): Promise<ReplicasResult> {
   const draw = new Draw(seed);
-  const cluster = new Cluster(draw.fork(), await seededCore(seed), print);
-  const witness = new Witness(cluster);
+  const cluster = new Cluster(draw.fork(), await seededCore(seed), release === undefined, print);
+  const released = release && new ReleasedReplica(release, cluster);
+  const witness = new Witness(cluster, released);
   const { clock, violations, counts } = cluster;
   await witness.during(async () => {
     let isDone = false;
-    void runPhases(cluster, witness, draw)
+    // The few runs with a release must reach all commands of a restore.
+    void runPhases(cluster, witness, draw, release === undefined ? 0.25 : 0.75)
       .catch((error) => violations.report(error instanceof Error ? `${error.stack}` : `${error}`))
       .then(() => {
         isDone = true;
@@ -62,7 +72,13 @@ export async function runReplicas(
   return { violations: violations.found, counts, digest: witness.digest.toString(16) };
 }
 
-async function runPhases(cluster: Cluster, witness: Witness, draw: Draw): Promise<void> {
+/** @param restoredPart the part of the runs that restore the topic */
+async function runPhases(
+  cluster: Cluster,
+  witness: Witness,
+  draw: Draw,
+  restoredPart: number,
+): Promise<void> {
   const reads = new Reads(cluster, witness, draw.fork());
   const workload = new Workload(cluster, reads, draw.fork());
   const faults = new Faults(cluster, workload, draw.fork());
@@ -71,14 +87,14 @@ async function runPhases(cluster: Cluster, witness: Witness, draw: Draw): Promis
     reads.checkWindow(replica);
     faults.evictKeys(replica.machine);
   };
-  await form(cluster, draw.fork());
+  await form(cluster, witness.featureLevel, draw.fork());
   const working = workload.run();
   const restore = async (own: Draw) => {
     await cluster.wait(own.integer(500, 3_000));
     await restoreTopic(cluster, own);
   };
-  const restoring = !cluster.wrong.isPlanned && draw.chance(0.25) && restore(draw.fork());
-  await Promise.all([faults.run(), restoring]);
+  const restoring = !cluster.wrong.isPlanned && draw.chance(restoredPart) && restore(draw.fork());
+  await Promise.all([faults.run().then(() => keepRunning(cluster, restoring)), restoring]);
   if (cluster.wrong.hasHappened) void resolveDifferences(cluster);
   // The operator is patient, and a full load meanwhile would only cost time.
   if (cluster.wrong.isReported) workload.slowDown();
@@ -92,10 +108,24 @@ async function runPhases(cluster: Cluster, witness: Witness, draw: Draw): Promis
   await ending.checkConvergence();
 }
 
-async function form(cluster: Cluster, draw: Draw): Promise<void> {
+/** Restarts servers until `work` ends, because disk errors of the last round may have ended a majority. */
+async function keepRunning(cluster: Cluster, work: Promise<void> | false): Promise<void> {
+  if (work === false) return;
+  let isDone = false;
+  const end = () => {
+    isDone = true;
+  };
+  work.then(end, end);
+  await cluster.until(RUN_MS_MAX, () => {
+    for (const server of cluster.servers) if (!cluster.stopped.has(server)) server.start();
+    return isDone;
+  });
+}
+
+async function form(cluster: Cluster, featureLevel: number, draw: Draw): Promise<void> {
   const { servers, topic } = cluster;
   const settings = {
-    ...drawTopicSettings(draw),
+    ...drawTopicSettings(draw, featureLevel),
     replicationFactor: draw.integer(3, servers.length),
   };
   for (const server of servers) server.start();

@@ -1,10 +1,15 @@
 import { KIB } from "../../../../src/base/units.ts";
-import type { GroupSettings, TopicSettings } from "../../../../src/topics/settings.ts";
+import {
+  type GroupSettings,
+  levelOfGroupSettings,
+  levelOfSettings,
+  type TopicSettings,
+} from "../../../../src/topics/settings.ts";
 import type { Draw } from "../draw.ts";
 
 /** Segments are tiny, so that a copy or a compaction has many steps, and times are short, so that maintenance has work. */
-export function drawTopicSettings(draw: Draw): TopicSettings {
-  return {
+export function drawTopicSettings(draw: Draw, level: number): TopicSettings {
+  const settings: TopicSettings = {
     maxSegmentBytes: draw.scaled(KIB, 32 * KIB),
     maxSegmentRecords: draw.scaled(6, 100),
     compaction: Number(draw.chance(0.85)),
@@ -19,14 +24,16 @@ export function drawTopicSettings(draw: Draw): TopicSettings {
     retentionAgeMs: draw.chance(0.1) ? draw.scaled(2_000, 8_000) : 0,
     retentionBytes: draw.chance(0.1) ? draw.scaled(4 * KIB, 64 * KIB) : 0,
     stampWriter: Number(draw.chance(0.1)),
+    keyIndex: draw.one([0, 0, 0, 1, 2]),
   };
+  return upToLevel(settings, level, levelOfSettings);
 }
 
-export function drawTopicChanges(draw: Draw): TopicSettings {
-  return Object.fromEntries(draw.some(Object.entries(drawTopicSettings(draw)), 0.15));
+export function drawTopicChanges(draw: Draw, level: number): TopicSettings {
+  return Object.fromEntries(draw.some(Object.entries(drawTopicSettings(draw, level)), 0.15));
 }
 
-export function drawGroupSettings(draw: Draw, isNew: boolean): GroupSettings {
+export function drawGroupSettings(draw: Draw, level: number, isNew: boolean): GroupSettings {
   const settings: GroupSettings = {
     ...(isNew && { order: draw.integer(0, 2) }),
     attemptsMax: draw.integer(1, 3),
@@ -38,5 +45,12 @@ export function drawGroupSettings(draw: Draw, isNew: boolean): GroupSettings {
     concurrencyMax: draw.scaled(2, 100),
     paused: Number(draw.chance(0.1)),
   };
-  return { leaseMs: 1_000, ...Object.fromEntries(draw.some(Object.entries(settings))) };
+  const drawn = Object.fromEntries(draw.some(Object.entries(settings)));
+  return upToLevel({ leaseMs: 1_000, ...drawn }, level, levelOfGroupSettings);
+}
+
+/** One setting above the cluster's feature level would get the whole command refused. */
+function upToLevel<S extends object>(settings: S, level: number, levelOf: (one: S) => number): S {
+  const isAllowed = ([name, value]: [string, unknown]) => levelOf({ [name]: value } as S) <= level;
+  return Object.fromEntries(Object.entries(settings).filter(isAllowed)) as S;
 }

@@ -51,6 +51,10 @@ export class Turn {
     return this.leader.handle.groups;
   }
 
+  get featureLevel(): number {
+    return this.leader.node.work.catalogue.state.featureLevel;
+  }
+
   uses(feature: AppendFeature): boolean {
     return this.draw.chance(this.clients.mix[feature]);
   }

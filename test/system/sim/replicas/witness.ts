@@ -1,3 +1,4 @@
+import { FEATURE_LEVEL } from "../../../../src/base/features.ts";
 import { Checkpointer } from "../../../../src/cluster/replicas/checkpointer.ts";
 import { type LocalReplica, Reconciler } from "../../../../src/cluster/replicas/reconciler.ts";
 import { crc32 } from "../../../../src/platform/crc32.ts";
@@ -8,6 +9,8 @@ import type { CommandOutcome } from "../../../../src/topics/partition-state.ts";
 import type { Cluster } from "./cluster.ts";
 import { kindOf } from "./commands.ts";
 import { History } from "./history.ts";
+import { printOutcomes } from "./outcomes.ts";
+import type { ReleasedReplica } from "./released-replica.ts";
 
 /** What an entry was, and what came of it on one replica. */
 interface Applied {
@@ -41,12 +44,19 @@ export class Witness {
   /** Called after each comparison. */
   onApplied = (_replica: LocalReplica): void => {};
   readonly #cluster: Cluster;
+  readonly #released: ReleasedReplica | undefined;
   readonly #topics = new Map<number, Watched>();
   readonly #reconcilers: Reconciler[] = [];
   readonly #replicas = new WeakMap<PartitionMachine, LocalReplica>();
 
-  constructor(cluster: Cluster) {
+  constructor(cluster: Cluster, released?: ReleasedReplica) {
     this.#cluster = cluster;
+    this.#released = released;
+  }
+
+  /** The level at which the cluster runs. */
+  get featureLevel(): number {
+    return this.#released?.featureLevel ?? FEATURE_LEVEL;
   }
 
   /**
@@ -80,7 +90,9 @@ export class Witness {
       if (wrong.hasHappened && witness.#find(this) === undefined) return apply.apply(this, given);
       const replica = witness.#replicaOf(this);
       const [payload, index, term = 0] = given;
-      const outcomes = wrong.apply(replica, index, () => apply.apply(this, given));
+      const applyOwn = () => wrong.apply(replica, index, () => apply.apply(this, given));
+      const outcomes =
+        witness.#released?.applyBeside(replica, { payload, index, term }, applyOwn) ?? applyOwn();
       if (wrong.isSuspect(replica)) return outcomes;
       witness.#compare(this, { payload, index, term, frames }, outcomes);
       witness.onApplied(replica);
@@ -91,7 +103,7 @@ export class Witness {
       wrong.received(this.replicaId, offered);
     };
     try {
-      await work();
+      await (this.#released?.during(work) ?? work());
     } finally {
       PartitionMachine.prototype.apply = apply;
       Reconciler.prototype.recover = recover;
@@ -136,7 +148,7 @@ export class Witness {
       replicaId,
       startOffset: machine.state.startOffset,
       entry: `term ${term}, checksum ${crc32(payload)}`,
-      outcomes: JSON.stringify(outcomes, comparable),
+      outcomes: printOutcomes(outcomes),
       state: crc32(machine.state.encode()),
       frames,
     };
@@ -171,12 +183,4 @@ export class Witness {
 
 function isFaulty({ isDiskFaulty }: { readonly isDiskFaulty: boolean }): boolean {
   return isDiskFaulty;
-}
-
-/** The state is compared by itself, a block is a part of its entry, and the order of fields means nothing. */
-function comparable(name: string, value: unknown): unknown {
-  if (name === "state" || name === "block") return undefined;
-  if (value instanceof Uint8Array) return crc32(value);
-  if (value?.constructor !== Object) return value;
-  return Object.fromEntries(Object.entries(value).sort(([one], [other]) => (one < other ? -1 : 1)));
 }
