@@ -89,8 +89,8 @@ export class TopicRegistry implements Topics {
     }
     const given = TOPIC_SETTING_TABLE.check(settings);
     const isPartitioned = (given.partitions ?? 1) > 1;
-    const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
-    needLevelOfSettings(this.#node.hasLevel, "set", checked);
+    const wanted = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
+    const { changes: checked } = this.#toStored(wanted, [], {});
     const entries = await this.#createEntries(name, checked, restoreSource);
     await this.#untilUsable(entries);
     return this.#infoOf(entries);
@@ -122,9 +122,12 @@ export class TopicRegistry implements Topics {
     const handle = this.#handle(name);
     const given = TOPIC_SETTING_TABLE.check(changes);
     refuseRepartitioning(handle.info, given, cleared);
-    const checked = TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
-    const reset = cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting));
-    needLevelOfSettings(this.#node.hasLevel, "set", checked, reset);
+    const stored = this.#toStored(
+      TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS),
+      cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting)),
+      handle.info.settings,
+    );
+    const [checked, reset] = [stored.changes, [...stored.cleared]];
     // A stored codec without the setting would look like a config from before feature level 13, and still be described.
     const endsCompression = checked.compression === 0 || reset.includes("compression");
     if (endsCompression && checked["compression.type"] === undefined)
@@ -178,6 +181,19 @@ export class TopicRegistry implements Topics {
     const found = state.topicNames({ ...options, limit: limit + 1 });
     const topics = found.slice(0, limit).map((name) => this.#infoOf(state.partitionsOf(name)));
     return { topics, more: found.length > limit };
+  }
+
+  /** Omits the settings above the feature level, which must have their defaults. @throws FEATURE_LEVEL_LOW */
+  #toStored(changes: TopicSettings, cleared: readonly StoredSettingName[], present: TopicSettings) {
+    const { hasLevel, settings } = this.#node;
+    const stored = TOPIC_SETTING_TABLE.withoutUnknownDefaults(
+      hasLevel,
+      { changes, cleared },
+      present,
+      settings.topicDefaults,
+    );
+    needLevelOfSettings(hasLevel, "set", stored.changes, stored.cleared);
+    return stored;
   }
 
   #handle(name: string, topicId?: number): PartitionHandle {

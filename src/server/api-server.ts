@@ -279,8 +279,11 @@ function servicesOf(
   const own = [
     serve(LogService, log),
     serve(FollowService, followService(server, log.consumeStream, stats, limits)),
-    serve(TopicService, { ...topicService(self), getSchema: getSchemaMethod(schemas) }),
-    serve(GroupService, groupService(server.forwarding)),
+    serve(TopicService, {
+      ...topicService(self, server.service.hasLevel),
+      getSchema: getSchemaMethod(schemas),
+    }),
+    serve(GroupService, groupService(server.forwarding, server.service.hasLevel)),
     serve(TransactionService, transactionService(limits)),
     serve(ClusterService, clusterService()),
     serve(AccessService, ofAccess),

@@ -152,14 +152,7 @@ export interface UpdateRequest extends GroupRequest {
 
 export const UPDATE_GROUP = operation(TO_ALL_LEADERS, async (node, request: UpdateRequest) => {
   const { group, changes, cleared } = request;
-  const { groups } = unlessGrowing(node.topicOf(request));
-  if (changes.order === undefined && !cleared.includes("order"))
-    return await groups.update(group, changes, cleared);
-  throw new ProglogError(
-    "SETTING_INVALID",
-    "Cannot change settings.order: the order of a consumer group is fixed when it is created; create a new consumer group instead",
-    { metadata: { field: "settings.order" } },
-  );
+  return await unlessGrowing(node.topicOf(request)).groups.update(group, changes, cleared);
 });
 
 export const DELETE_GROUP = operation(TO_ALL_LEADERS, (node, request: GroupRequest) =>

@@ -1,6 +1,6 @@
 import { unknownAccess } from "../access/access-control.ts";
 import { InvariantError } from "../base/errors.ts";
-import { LEVELS } from "../base/features.ts";
+import { type HasLevel, LEVELS } from "../base/features.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
 import { topicNotFound } from "../topics/errors.ts";
@@ -130,10 +130,15 @@ export class Service {
     return this.#node.cluster?.nodeId;
   }
 
-  /** False if the cluster's feature level is too low for record IDs. While the server is starting, it is true. */
-  get hasRecordIds(): boolean {
+  /** Whether that feature level is in force. While the server is starting, it is true. */
+  readonly hasLevel: HasLevel = (level) => {
     const { cluster } = this.#node;
-    return cluster === undefined || cluster.access.featureLevel >= LEVELS.recordOptions;
+    return cluster === undefined || cluster.access.featureLevel >= level;
+  };
+
+  /** False if the cluster's feature level is too low for record IDs. */
+  get hasRecordIds(): boolean {
+    return this.hasLevel(LEVELS.recordOptions);
   }
 
   /** When a topic or partition was created; 0 if this server does not know it. This authorizes nothing. */

@@ -1,6 +1,6 @@
 import { type ByteReader, type ByteWriter, NewerFormatError } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
-import { LEVELS } from "../base/features.ts";
+import { type HasLevel, LEVELS } from "../base/features.ts";
 import {
   GROUP_SETTINGS,
   type SettingDefinition,
@@ -25,6 +25,12 @@ interface TextRule {
 type Values<N extends string, T extends string = never> = Readonly<
   Partial<Record<N, number>> & Partial<Record<T, string>>
 >;
+
+interface Update<N extends string, T extends string> {
+  readonly changes: Values<N, T>;
+  /** These get their defaults back. */
+  readonly cleared: readonly (N | T)[];
+}
 
 /** The settings of topics, or those of groups: how they are checked, changed and stored. */
 class SettingTable<N extends string, T extends string = never> {
@@ -71,6 +77,28 @@ class SettingTable<N extends string, T extends string = never> {
       result[name] = value;
     }
     return result as Values<N, T>;
+  }
+
+  /**
+   * Returns an update without the settings above the feature level that it leaves at their defaults, so that a caller can
+   * send back what it has read. Older servers could not read them.
+   * @param present a setting that is stored stays in the update, because `hasLevel` may lag behind the cluster
+   */
+  withoutUnknownDefaults(
+    hasLevel: HasLevel,
+    { changes, cleared }: Update<N, T>,
+    present: Values<N, T>,
+    defaults: Readonly<Record<N, number>> = this.fallbacks,
+  ): Update<N, T> {
+    const omitted = (Object.keys(this.fallbacks) as N[]).filter((name) => {
+      const { level = LEVELS.initial } = this.#rules[name] as SettingDefinition;
+      const isDefault = (changes[name] ?? defaults[name]) === defaults[name];
+      return isDefault && present[name] === undefined && level > LEVELS.initial && !hasLevel(level);
+    });
+    return {
+      changes: this.change(changes, {} as Values<N, T>, omitted),
+      cleared: cleared.filter((name) => !omitted.some((one) => one === name)),
+    };
   }
 
   /** Bytes: `[count varint]` then per setting, by rising tag, `[tag varint][value: varint or text]`. */

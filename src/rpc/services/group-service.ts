@@ -1,4 +1,5 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { HasLevel } from "../../base/features.ts";
 import { RECEIVE_RESPONSE_RECORDS_NUMBER } from "../../gen/fields.ts";
 import {
   type GroupSchema,
@@ -60,10 +61,13 @@ import { SCHEDULE_METHODS } from "./schedules.ts";
 import { WAITING_RECORD_METHODS } from "./waiting-records.ts";
 
 /** `proglog.v1.GroupService`, by the local names of its methods. */
-export function groupService(forwarding: ForwardingClient): Readonly<Record<string, Method>> {
+export function groupService(
+  forwarding: ForwardingClient,
+  hasLevel: HasLevel,
+): Readonly<Record<string, Method>> {
   const { method } = GroupService;
   const toResponse = (info: GroupInfo, { topic }: TopicRequest) => ({
-    group: toMessage(topic, info),
+    group: toMessage(topic, info, hasLevel),
   });
   return {
     createGroup: GROUP_FIELDS.withFieldNames(
@@ -114,7 +118,7 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
         }),
         ({ found, limit, hasKafkaGroups }, { list, topic }) => {
           const { items, nextPageToken } = pageOf(found, { limit, list }, ({ name }) => name);
-          const groups = items.map((info) => toMessage(topic, info));
+          const groups = items.map((info) => toMessage(topic, info, hasLevel));
           return { groups, nextPageToken, ...(hasKafkaGroups && { mayHaveKafkaGroups: true }) };
         },
       ),
@@ -237,7 +241,11 @@ const REACHED_LIMITS = {
   rateMax: ReachedLimit.RATE,
 } as const satisfies Record<Halt | QuotaLimit, ReachedLimit>;
 
-export function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof GroupSchema> {
+export function toMessage(
+  topic: string,
+  info: GroupInfo,
+  hasLevel: HasLevel,
+): MessageInitShape<typeof GroupSchema> {
   const { name, createTimeUs, settings, effectiveSettings, status } = info;
   const { halt, blockedRecords, blockingOffset, oldestOpenTimeUs } = status;
   const limit = halt ?? status.reachedQuota;
@@ -247,7 +255,7 @@ export function toMessage(topic: string, info: GroupInfo): MessageInitShape<type
     createTime: toTimestamp(createTimeUs),
     ...(info.activity && { activity: toActivityMessage(info.activity) }),
     settings: GROUP_FIELDS.toMessage(settings),
-    effectiveSettings: GROUP_FIELDS.toMessage(effectiveSettings),
+    effectiveSettings: GROUP_FIELDS.toEffectiveMessage(effectiveSettings, hasLevel),
     status: {
       position: BigInt(status.position),
       lagRecords: BigInt(status.lagRecords),

@@ -1,3 +1,4 @@
+import type { HasLevel } from "../../base/features.ts";
 import type { ArchiveStatus, PartitionRoute } from "../../cluster/cluster-view.ts";
 import type { TransactionSummary } from "../../cluster/transactions/messages.ts";
 import { Partitioning, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
@@ -40,9 +41,12 @@ export interface ServerSelf {
  * `proglog.v1.TopicService`, by the local names of its methods.
  * @param self returns undefined until it is known
  */
-export function topicService(self: () => ServerSelf | undefined): Readonly<Record<string, Method>> {
+export function topicService(
+  self: () => ServerSelf | undefined,
+  hasLevel: HasLevel,
+): Readonly<Record<string, Method>> {
   const { method } = TopicService;
-  const toResponse = (info: TopicInfo) => ({ topic: toTopicMessage(info) });
+  const toResponse = (info: TopicInfo) => ({ topic: toTopicMessage(info, hasLevel) });
   return {
     createTopic: TOPIC_FIELDS.withFieldNames(
       messages(
@@ -78,7 +82,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
           const { firstOffset, nextOffset, diskBytes, lastAppendTimeUs } = status;
           const leader = leaderOf(route, self());
           return {
-            topic: toTopicMessage(info),
+            topic: toTopicMessage(info, hasLevel),
             status: {
               firstOffset: BigInt(firstOffset),
               nextOffset: BigInt(nextOffset),
@@ -114,7 +118,7 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
       (message) => ({ ...readPage(message, message.namePrefix), prefix: message.namePrefix }),
       (found, page) => {
         const { items, nextPageToken } = pageOf(found, page, ({ name }) => name);
-        return { topics: items.map(toTopicMessage), nextPageToken };
+        return { topics: items.map((info) => toTopicMessage(info, hasLevel)), nextPageToken };
       },
     ),
 
@@ -207,13 +211,13 @@ function leaderOf(route: PartitionRoute, self: ServerSelf | undefined) {
   return { ...self, term: BigInt(route.term ?? 0) };
 }
 
-function toTopicMessage(info: TopicInfo) {
+function toTopicMessage(info: TopicInfo, hasLevel: HasLevel) {
   return {
     name: info.name,
     id: BigInt(info.id),
     createTime: toTimestamp(info.createTimeUs),
     settings: TOPIC_FIELDS.toMessage(info.settings),
-    effectiveSettings: TOPIC_FIELDS.toMessage(info.effectiveSettings),
+    effectiveSettings: TOPIC_FIELDS.toEffectiveMessage(info.effectiveSettings, hasLevel),
     kafkaConfigs: toKafkaConfigsField(info.settings),
   };
 }

@@ -1,7 +1,7 @@
 import { type Abortable, onAbort } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
-import { hasReason, type ProglogError } from "../../base/errors.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { countWorkers, stemOfMember } from "../../base/member-names.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
@@ -203,7 +203,7 @@ export class GroupsHandle implements PartitionGroups {
 
   async create(group: string, offset: number, given: GroupSettings): Promise<GroupInfo> {
     needLevel(this.#led.hasLevel, LEVELS.keys, "create a consumer group");
-    const settings = this.#toStored(given);
+    const { changes: settings } = this.#toStored(given, [], {});
     const topicsBefore = this.#topicsBefore;
     const idBase = this.#led.hasLevel(LEVELS.idBase) ? this.#idBase : undefined;
     const command = {
@@ -220,7 +220,7 @@ export class GroupsHandle implements PartitionGroups {
   }
 
   /** Checks settings. It omits those above the feature level, which must have their defaults. */
-  #toStored(settings: GroupSettings): GroupSettings {
+  #toStored(settings: GroupSettings, cleared: readonly GroupSettingName[], present: GroupSettings) {
     const { attemptsMax = 0 } = GROUP_SETTING_TABLE.check(settings);
     if (attemptsMax > OLD_ATTEMPTS_MAX) {
       needLevel(
@@ -239,22 +239,16 @@ export class GroupsHandle implements PartitionGroups {
         `keep more than ${OLD_ASIDE_MAX.max} dead letters`,
       );
     }
-    const unknown = this.#unknownSettings();
-    for (const name of unknown) {
-      const { field, fallback } = GROUP_SETTINGS[name];
-      if ((settings[name] ?? fallback) === fallback) continue;
-      needLevel(
-        this.#led.hasLevel,
-        levelOfGroupSetting(name),
-        `set "${field}" for a consumer group`,
-      );
+    const { hasLevel } = this.#led;
+    const update = { changes: settings, cleared };
+    const stored = GROUP_SETTING_TABLE.withoutUnknownDefaults(hasLevel, update, present);
+    for (const name of QUEUE_SETTING_NAMES) {
+      // For a setting that is stored, `Replica.propose` also accepts a level that the partition has used.
+      if (stored.changes[name] === undefined || present[name] !== undefined) continue;
+      const what = `set "${GROUP_SETTINGS[name].field}" for a consumer group`;
+      needLevel(hasLevel, levelOfGroupSetting(name), what);
     }
-    return GROUP_SETTING_TABLE.change(settings, {}, unknown);
-  }
-
-  /** The settings that another server of the cluster may not be able to read. */
-  #unknownSettings(): GroupSettingName[] {
-    return QUEUE_SETTING_NAMES.filter((name) => !this.#led.hasLevel(levelOfGroupSetting(name)));
+    return stored;
   }
 
   /** Reports that an append of these records was just proposed. */
@@ -297,9 +291,14 @@ export class GroupsHandle implements PartitionGroups {
     given: GroupSettings,
     reset: readonly GroupSettingName[],
   ): Promise<GroupInfo> {
-    const changes = this.#toStored(given);
-    const unknown = this.#unknownSettings();
-    const cleared = reset.filter((name) => !unknown.includes(name));
+    if (given.order !== undefined || reset.includes("order"))
+      refuseOtherOrder(this.#led.group(group), reset.includes("order") ? undefined : given.order);
+    const present = this.#led.table.get(group)?.settings ?? {};
+    const { changes, cleared } = this.#toStored(
+      GROUP_SETTING_TABLE.change(given, {}, ["order"]),
+      reset.filter((name) => name !== "order"),
+      present,
+    );
     const mayOversubscribe = this.#led.hasLevel(LEVELS.manyGroups);
     const command = { kind: "update-group", group, changes, cleared, mayOversubscribe } as const;
     const outcome = await this.#led.propose(command, "group-changed");
@@ -844,4 +843,14 @@ export class GroupsHandle implements PartitionGroups {
       throw error;
     }
   }
+}
+
+/** An update may repeat the order, as one does that sends back what it has read. @throws SETTING_INVALID */
+function refuseOtherOrder({ state }: Group, order: number = GROUP_SETTINGS.order.fallback): void {
+  if (order === state.settings.order) return;
+  throw new ProglogError(
+    "SETTING_INVALID",
+    "Cannot change settings.order: the order of a consumer group is fixed when it is created; create a new consumer group instead",
+    { metadata: { field: "settings.order" } },
+  );
 }
