@@ -23,11 +23,14 @@ export const HTTP_LIMITS = {
     headerTimeoutMs: 10_000,
     /** Longest silence inside the body of an HTTP/1.1 request. */
     bodyTimeoutMs: 60_000,
-    /** How long an HTTP/1.1 connection stays open between requests. */
-    keepAliveTimeoutMs: 65_000,
+    /**
+     * How long an HTTP/1.1 connection stays open between requests. A proxy must close it first, or it may send a request on
+     * a connection that is closing. docs/operations/proxies.md advises 90 seconds.
+     */
+    keepAliveTimeoutMs: 120_000,
     /** How often an HTTP/2 connection gets a PING. */
     pingIntervalMs: 60_000,
-    /** How long it may take to answer. */
+    /** How long it may take to answer. After half of this time it also gets SETTINGS, whose acknowledgement counts too. */
     pingTimeoutMs: 20_000,
     /** How often the time-outs above are checked. They may be late by this time. */
     scanIntervalMs: 1_000,

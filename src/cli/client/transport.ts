@@ -1,3 +1,4 @@
+import type { Http2Session, SecureClientSessionOptions } from "node:http2";
 import { Code, ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { CONNECTION_LIMIT_TEXT } from "../../base/connection-limit.ts";
@@ -9,10 +10,10 @@ import { unsentError } from "./failure.ts";
  * HTTP/2's own 64 KiB would hold a far server to 64 KiB a round trip.
  */
 const WINDOW_BYTES = 8 * 2 ** 20;
+const SETTINGS = { initialWindowSize: WINDOW_BYTES };
 
-/** A silent connection is asked for a sign of life after this time. */
-const PING_INTERVAL_MS = 30_000;
-const PING_TIMEOUT_MS = 10_000;
+/** When a silent connection is asked for a sign of life, and how long it may take to give one. */
+const PINGS = { pingIntervalMs: 30_000, pingTimeoutMs: 10_000 };
 
 /** The CA to trust, and the certificate to show. */
 export interface TransportTls {
@@ -44,17 +45,14 @@ export function connect(
   url: string,
   { ca, certificate }: TransportTls = {},
   token?: () => Promise<string | undefined>,
+  pings = PINGS,
 ): Connection {
-  const manager = new WideSessionManager(
-    url,
-    { pingIntervalMs: PING_INTERVAL_MS, pingTimeoutMs: PING_TIMEOUT_MS },
-    {
-      settings: { initialWindowSize: WINDOW_BYTES },
-      maxSessionMemory: SESSION_MEMORY_MIB,
-      ...(ca === undefined ? {} : { ca }),
-      ...certificate,
-    },
-  );
+  const manager = new WideSessionManager(url, pings, {
+    settings: SETTINGS,
+    maxSessionMemory: SESSION_MEMORY_MIB,
+    ...(ca === undefined ? {} : { ca }),
+    ...certificate,
+  });
   const authorize: Interceptor = (next) => async (request) => {
     const found = await token?.();
     if (found !== undefined) request.header.set("authorization", `Bearer ${found}`);
@@ -76,12 +74,19 @@ type Request = Http2SessionManager["request"];
 type Stream = Awaited<ReturnType<Request>>;
 
 /**
- * Adds three things to the library's connection: the connection's own window, for which there is no setting, the reason
- * for which a server has refused it, and an end to calls that it would wait on for ever.
+ * Adds four things to the library's connection: the connection's own window, for which there is no setting, the reason
+ * for which a server has refused it, an end to calls that it would wait on for ever, and a probe that every proxy answers.
  */
 class WideSessionManager extends Http2SessionManager {
   /** The open streams of each connection. */
   readonly #streams = new WeakMap<object, Set<Stream>>();
+
+  readonly #pingTimeoutMs: number;
+
+  constructor(url: string, pings: typeof PINGS, options: SecureClientSessionOptions) {
+    super(url, pings, options);
+    this.#pingTimeoutMs = pings.pingTimeoutMs;
+  }
 
   override async request(...call: Parameters<Request>): ReturnType<Request> {
     const stream = await super.request(...call);
@@ -109,6 +114,7 @@ class WideSessionManager extends Http2SessionManager {
     const streams = new Set<Stream>();
     this.#streams.set(session, streams);
     session.setLocalWindowSize(WINDOW_BYTES);
+    askTwice(session, this.#pingTimeoutMs / 2);
     // Its streams report it; without a listener it would end the process.
     session.on("error", () => {});
     // The errors that the runtimes give to the streams lack this text.
@@ -119,6 +125,29 @@ class WideSessionManager extends Http2SessionManager {
     });
     return streams;
   }
+}
+
+/**
+ * Makes the pings of a session send SETTINGS too, if no answer has come after `waitMs`. A proxy may ignore PING, but
+ * HTTP/2 does not work unless it acknowledges SETTINGS.
+ */
+function askTwice(session: Http2Session, waitMs: number): void {
+  const sendPing = session.ping.bind(session);
+  const ping = (onAnswer: (error: null, durationMs: number) => void) => {
+    let isAnswered = false;
+    // After an error, such as too many unanswered pings, the caller's timeout still applies.
+    const answer = (error: Error | null) => {
+      if (error || isAnswered) return;
+      isAnswered = true;
+      clearTimeout(timer);
+      onAnswer(null, 0);
+    };
+    const timer = setTimeout(() => {
+      if (!session.destroyed) session.settings(SETTINGS, answer);
+    }, waitMs).unref();
+    sendPing(answer);
+  };
+  Object.assign(session, { ping });
 }
 
 /** The items as a stream. */

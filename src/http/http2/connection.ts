@@ -85,7 +85,8 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
   /** Time of the last input, as of the last scan. */
   #heardMs: number;
   #isHeard = false;
-  #isAsked = false;
+  /** The last frame that has asked for a sign of life since that input. */
+  #probe: "none" | "ping" | "settings" = "none";
   #askedMs = 0;
   /** Set until a request shows that another server has made the connection, which may stay only then. */
   #onServer: (() => void) | undefined;
@@ -170,7 +171,7 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
     }
     if (this.#isHeard) {
       this.#heardMs = nowMs;
-      this.#isAsked = false;
+      this.#probe = "none";
       this.#isHeard = false;
     }
     const why = this.#faultOf(nowMs, stalledMs);
@@ -180,11 +181,15 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
       this.onClose();
       return;
     }
-    if (!this.#isAsked && nowMs - this.#heardMs >= limits.pingIntervalMs) {
-      this.#isAsked = true;
+    if (this.#probe === "none" && nowMs - this.#heardMs >= limits.pingIntervalMs) {
+      this.#probe = "ping";
       this.#askedMs = nowMs;
       this.frames.ping(0, PING_ALIVE);
       this.#requests.forget();
+    } else if (this.#probe === "ping" && nowMs - this.#askedMs >= limits.pingTimeoutMs / 2) {
+      // A proxy may ignore PING, but HTTP/2 does not work unless it acknowledges SETTINGS.
+      this.#probe = "settings";
+      this.frames.settings([]);
     }
     if (this.#lastId === 0 && nowMs - this.#openedMs >= http2Limits.unusedTimeoutMs) this.leave();
     for (const stream of this.messages.stalled(nowMs, http2Limits.responseTimeoutMs)) {
@@ -199,7 +204,7 @@ export class Http2Connection extends Endpoint<Http2Stream> implements StreamOwne
     const isNew = this.state === "new";
     if (isNew && nowMs - this.#openedMs >= limits.headerTimeoutMs)
       return "timed out waiting for SETTINGS";
-    if (this.#isAsked && nowMs - this.#askedMs >= limits.pingTimeoutMs)
+    if (this.#probe !== "none" && nowMs - this.#askedMs >= limits.pingTimeoutMs)
       return "timed out waiting for a PING reply";
     if (stalledMs >= http2Limits.writeTimeoutMs) return "the peer has stopped reading";
     const isPartial = this.incoming.isWithinFrame || this.header.openId !== 0;

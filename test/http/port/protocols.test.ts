@@ -1,12 +1,18 @@
 // @runtimes bun node deno
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import http from "node:http";
 import http2 from "node:http2";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import tls from "node:tls";
+import { AbortSource } from "../../../src/base/abortable.ts";
+import { HttpClient } from "../../../src/http/client.ts";
+import { HTTP_LIMITS } from "../../../src/http/limits.ts";
 import { FieldSection, type StreamHandler } from "../../../src/http/stream.ts";
+import { SystemClock } from "../../../src/platform/runtime.ts";
+import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { skipOnDeno } from "../../support/deno.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -21,6 +27,7 @@ import {
   request2,
   versionOf,
 } from "../../support/in-process/ports.ts";
+import { startPinglessProxy } from "../../support/pingless-proxy.ts";
 
 const PREFACE = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const EMPTY_SETTINGS = "\x00\x00\x00\x04\x00\x00\x00\x00\x00";
@@ -167,6 +174,12 @@ test("an HTTP/2 connection without SETTINGS is dropped", async (t) => {
   await connection.closed;
 });
 
+test("an idle HTTP/1.1 connection outlasts the timeout that the manual advises for proxies", () => {
+  const manual = readFileSync("docs/operations/proxies.md", "utf8");
+  const [, seconds] = /idle timeouts to (\d+) seconds/.exec(manual) ?? [];
+  assert.ok(HTTP_LIMITS.keepAliveTimeoutMs > Number(seconds) * 1_000);
+});
+
 test("an HTTP/2 connection that does not answer PING is dropped, one that does stays", async (t) => {
   const limits = { pingIntervalMs: 30, pingTimeoutMs: 100, scanIntervalMs: 10 };
   const { port } = await openPort(t, echo, { limits });
@@ -175,6 +188,31 @@ test("an HTTP/2 connection that does not answer PING is dropped, one that does s
   dead.socket.write(PREFACE + EMPTY_SETTINGS + SETTINGS_ACK, "latin1");
   await dead.closed;
   assert.equal((await request2(session, { ":path": "/alive" })).body, "2.0 /alive 0");
+});
+
+test("a quiet HTTP/2 connection outlives a proxy that ignores PING, but not a dead link", async (t) => {
+  const clock = new SimClock();
+  const { port } = await openPort(t, echo, { clock });
+  const proxy = await startPinglessProxy(t, port);
+  const client = new HttpClient(new SystemClock(), undefined, { dialTimeoutMs: FOR_EVER_MS });
+  t.after(() => client.close());
+  const fields = { ":method": "POST", ":path": "/" };
+  const call = await client.openDedicated(`127.0.0.1:${proxy.port}`, fields, new AbortSource());
+  call.read({ onData() {}, onEnd() {} });
+  // Each side has sent SETTINGS and acknowledged those of the other.
+  await eventually("the handshake", () => proxy.controlFrameCount, { is: 4 });
+  const { pingIntervalMs, pingTimeoutMs } = HTTP_LIMITS;
+  await clock.advance(pingIntervalMs + pingTimeoutMs * 0.75);
+  await eventually("a PING, SETTINGS and their reply", () => proxy.controlFrameCount, { is: 7 });
+  // The server reads the reply before it serves a later connection.
+  await request(port, "/", { headers: { connection: "close" } });
+  await clock.advance(pingTimeoutMs);
+  await request(port, "/", { headers: { connection: "close" } });
+  assert.ok(call.isOpen);
+
+  proxy.isFrozen = true;
+  await clock.advance(pingIntervalMs + pingTimeoutMs);
+  await eventually("the call to end", () => !call.isOpen);
 });
 
 test("an answer before the body is read reaches an HTTP/1.1 client", async (t) => {

@@ -4,9 +4,12 @@
 // @schedule own-process
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { request } from "node:https";
 import { type TestContext, test } from "node:test";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
+import { makeCertificates } from "../../support/certificates.ts";
 import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
 import { nginx, PROXIES, startProxy } from "./proxies/proxy.ts";
 import { type Client, SharedServer } from "./support/shared-server.ts";
@@ -54,6 +57,24 @@ async function checkThroughProxies(
 test("every proxy lets every protocol through", async (t) => {
   await checkThroughProxies(t, RUNS, []);
 });
+
+for (const name of ["nginx", "HAProxy"] as const) {
+  test(`${name} tells the server the scheme and host that its client has used`, async (t) => {
+    const dir = makeFolder("proxy-host");
+    const server = await ServerProcess.start(dir);
+    t.after(async () => {
+      await server.kill();
+      removeFolder(dir);
+    });
+    const { ca, server: tls } = makeCertificates();
+    const proxy = await startProxy(PROXIES[name], { server: server.address, isHttp2: true, tls });
+    t.after(() => proxy.stop());
+    const url = `https://localhost:${proxy.address.split(":")[1]}/streams/default/key`;
+    const headers = { "content-type": "text/plain" };
+    const [response] = await once(request(url, { method: "PUT", headers, ca }).end(), "response");
+    assert.equal(response.resume().headers.location, url);
+  });
+}
 
 // nginx keeps no header fields of earlier answers, which each way of answering must mind.
 test("nginx lets the answers of the library's path through", async (t) => {

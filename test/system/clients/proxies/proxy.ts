@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join, resolve } from "node:path";
+import type { Certificate } from "../../../support/certificates.ts";
 import { makeFolder, removeFolder } from "../../../support/child-process/server.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { installPython } from "../support/python-packages.ts";
@@ -19,6 +20,8 @@ export interface Ends {
   readonly server: string;
   /** nginx must be told which of the two its plaintext port speaks. */
   readonly isHttp2: boolean;
+  /** nginx and HAProxy terminate TLS with it. Absent: they listen in plaintext. */
+  readonly tls?: Certificate;
 }
 
 export interface Proxy {
@@ -26,21 +29,23 @@ export interface Proxy {
   readonly prepare: (ends: Ends, dir: string) => Promise<readonly string[]>;
 }
 
-/** The documentation's settings, with other addresses and without certificates. */
+/** The documentation's settings, with other addresses and certificates. */
 export const PROXIES = {
   nginx: {
     prepare: async (ends, dir) => {
-      const { port, isHttp2 } = ends;
+      const { port, isHttp2, tls } = ends;
+      const listen = `listen 127.0.0.1:${port}${tls ? " ssl" : ""}${isHttp2 ? " http2" : ""};`;
       const site = documentBlock("nginx", ends)
-        .replace(/listen .*;/, `listen 127.0.0.1:${port}${isHttp2 ? " http2" : ""};`)
-        .replaceAll(/^ *ssl_.*$/gm, "");
+        .replace(/listen .*;/, listen)
+        .replaceAll(/^ *(ssl_\w+) .*$/gm, tls ? `$1 ${writePem(dir, tls)};` : "");
       return nginx(site, dir);
     },
   },
   HAProxy: {
     prepare: async (ends, dir) => {
       const block = documentBlock("haproxy", ends);
-      const config = block.replace(/bind .*/, `bind 127.0.0.1:${ends.port}`);
+      const ssl = ends.tls ? ` ssl crt ${writePem(dir, ends.tls)}` : "";
+      const config = block.replace(/bind .*/, `bind 127.0.0.1:${ends.port}${ssl}`);
       return ["haproxy", "-db", "-f", write(dir, "haproxy.cfg", config)];
     },
   },
@@ -79,11 +84,11 @@ export interface RunningProxy {
 /** Starts a proxy before `server`; resolves when it takes connections. */
 export async function startProxy(
   { prepare }: Pick<Proxy, "prepare">,
-  { server, isHttp2 }: Omit<Ends, "port">,
+  ends: Omit<Ends, "port">,
 ): Promise<RunningProxy> {
   const dir = makeFolder("proxy");
   const port = await freePort();
-  const [command = "", ...args] = await prepare({ port, server, isHttp2 }, dir);
+  const [command = "", ...args] = await prepare({ ...ends, port }, dir);
   const child = spawn(command, args, { stdio: ["ignore", "ignore", "pipe"] });
   let errors = "";
   const ended = once(child, "close").catch((error: unknown) => {
@@ -112,6 +117,10 @@ function documentBlock(language: string, { server }: Ends): string {
   const [, config] = block.exec(readFileSync(DOCUMENT, "utf8")) ?? [];
   assert.ok(config !== undefined, `no ${language} in ${DOCUMENT}`);
   return config.replaceAll("10.0.0.1", host).replaceAll("8400", port);
+}
+
+function writePem(dir: string, { cert, key }: Certificate): string {
+  return write(dir, "tls.pem", `${cert}\n${key}`);
 }
 
 function write(dir: string, name: string, content: string): string {
