@@ -105,6 +105,8 @@ export interface ServerReport {
   readonly certificateExpireMs: number | undefined;
   /** A sentence for each CA in use that expires soon or has expired. */
   readonly expiringAuthorities?: readonly string[];
+  /** The address and the error for each peer that it cannot connect to with its new certificate. */
+  readonly renewalProblems?: readonly string[];
   /** Members that it sees as down. */
   readonly downNodes: readonly string[];
   /** Topics with a replica there that have no leader. */

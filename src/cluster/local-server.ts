@@ -80,6 +80,10 @@ export class LocalServer {
     return this.#options.expiringAuthorities?.() ?? [];
   }
 
+  get renewalProblems(): readonly string[] {
+    return this.#options.renewalProblems?.() ?? [];
+  }
+
   /** Servers to ask, as the settings name them. */
   get seeds(): readonly string[] {
     return this.#options.join;

@@ -168,6 +168,8 @@ export interface ClusterOptions {
   readonly certificateExpireMs?: () => number | undefined;
   /** A sentence for each CA in use that expires soon or has expired. */
   readonly expiringAuthorities?: () => readonly string[];
+  /** The address and the error for each peer that it cannot connect to with its new certificate. */
+  readonly renewalProblems?: () => readonly string[];
   /** Rack or zone; empty: none. */
   readonly zone: string;
   readonly version: string;

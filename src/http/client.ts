@@ -33,6 +33,14 @@ export type HttpCall = Pick<
   | ("write" | "whenDrained" | "end" | "cancel" | "isSilent")
 >;
 
+/** What the cluster adds to the connections of a client. */
+export interface ClientHooks {
+  /** Prepares a new connection before it gets calls. If it rejects, the connection is closed. */
+  readonly introduce?: ((connection: ClientConnection) => Promise<void>) | undefined;
+  /** Whether the server at `address` has yet to accept the current certificate. Default: it has accepted it. */
+  readonly isRenewalPending?: ((address: string) => boolean) | undefined;
+}
+
 /** Begins calls to other servers: {@link HttpClient}, or a simulated network. */
 export interface HttpCalls {
   /** See {@link HttpClient.open}. */
@@ -51,22 +59,19 @@ export class HttpClient implements HttpCalls {
   readonly #pools = new Map<string, Pool>();
   /** The certificate that each connection has shown. */
   readonly #certificates = new WeakMap<ClientConnection, ClientTls["cert"]>();
-  readonly #introduce: ((connection: ClientConnection) => Promise<void>) | undefined;
+  readonly #hooks: ClientHooks;
   readonly #closing = new AbortSource();
   #dialCount = 0;
   #cancelScan: (() => void) | undefined;
 
-  /**
-   * @param tls returns the current files; undefined: plaintext
-   * @param introduce prepares a new connection before it gets calls; if it rejects, the connection is closed
-   */
+  /** @param tls returns the current files; undefined: plaintext */
   constructor(
     clock: Clock,
     tls: () => ClientTls | undefined = () => undefined,
     limits: Partial<HttpClientLimits> = {},
-    introduce?: (connection: ClientConnection) => Promise<void>,
+    hooks: ClientHooks = {},
   ) {
-    this.#introduce = introduce;
+    this.#hooks = hooks;
     this.#clock = clock;
     this.#tls = tls;
     this.#limits = { ...HTTP_CLIENT_LIMITS, ...limits };
@@ -175,7 +180,7 @@ export class HttpClient implements HttpCalls {
     const connection = new ClientConnection(socket, address, scheme, windowBytes, this.#clock);
     this.#certificates.set(connection, tls?.cert);
     await whenOpen(connection, waiting, (settle) => connection.whenSettled(settle));
-    const introduce = this.#introduce;
+    const { introduce } = this.#hooks;
     if (introduce !== undefined) {
       await whenOpen(connection, waiting, (settle) => {
         introduce(connection).then(() => settle(), settle);
@@ -184,7 +189,6 @@ export class HttpClient implements HttpCalls {
     return connection;
   }
 
-  /** The other server may stop trusting a replaced certificate, so its connections get no more calls. */
   #hasOldCertificate(connection: ClientConnection): boolean {
     return this.#certificates.get(connection) !== this.#tls()?.cert;
   }
@@ -193,10 +197,14 @@ export class HttpClient implements HttpCalls {
     return this.#clock.schedule(this.#limits.pingIntervalMs / CHECKS_PER_PING, () => {
       const nowMs = this.#clock.monotonicMs();
       let count = 0;
-      for (const { connections } of this.#pools.values()) {
+      for (const [address, { connections }] of this.#pools) {
         for (const connection of [...connections]) {
-          connection.check(nowMs, this.#limits);
-          if (this.#hasOldCertificate(connection)) connection.leave();
+          // The other server may stop trusting a replaced certificate, so its connections get no more calls. But
+          // until the new one works, they cannot be replaced, and stay open even while they are idle.
+          const isOld = this.#hasOldCertificate(connection);
+          const isKept = isOld && this.#hooks.isRenewalPending?.(address) === true;
+          connection.check(nowMs, this.#limits, isKept);
+          if (isOld && !isKept) connection.leave();
         }
         count += connections.length;
       }

@@ -15,7 +15,7 @@ import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
-import { type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
+import { type ClientHooks, type ClientTls, type HttpCalls, HttpClient } from "../http/client.ts";
 import type { HttpConnection, HttpStream } from "../http/stream.ts";
 import type { KafkaServer } from "../kafka/kafka-server.ts";
 import type { AcceptedSocket } from "../kafka/socket.ts";
@@ -64,6 +64,7 @@ export interface ApiServerOptions {
   readonly node: ServedNode | Promise<ServedNode>;
   /** Returns the current files. Absent, or returns undefined: other servers are called in plaintext. */
   readonly clientTls?: () => ClientTls | undefined;
+  readonly isRenewalPending?: ClientHooks["isRenewalPending"];
   /** The pool for large request messages. Default: a poisoning pool. */
   readonly buffers?: BufferPool;
   /** Forwards calls in place of HTTP/2: in simulations. */
@@ -142,7 +143,10 @@ export class ApiServer {
       clock,
       clientTls,
       {},
-      access && ((connection) => access.trust.introduce(connection)),
+      {
+        introduce: access && ((connection) => access.trust.introduce(connection)),
+        isRenewalPending: options.isRenewalPending,
+      },
     );
     const node = new NodeSource(options.node, clock, limits.startWaitMs);
     node.whenOpen(({ freshness }) => options.state.follow(freshness));

@@ -193,6 +193,7 @@ export class Server {
     this.#api = new ApiServer({
       node: this.#opened.promise,
       clientTls,
+      isRenewalPending: (address) => this.#network.renewal.isPending(address),
       access: { control: this.#access.control, trust: this.#access.trust, random: this.#random },
       peers: this.#network.server,
       kafka: settings.kafka
@@ -374,6 +375,7 @@ export class Server {
         certificateExpireMs: () => certificateExpireMs(this.#access.tls),
         expiringAuthorities: () =>
           describeExpiring(this.#authoritiesInUse(), this.#clock.wallUs() / 1_000),
+        renewalProblems: () => this.#network.renewal.problems(),
         zone: settings.zone,
         version: versionInfo().version,
       },
@@ -409,6 +411,7 @@ export class Server {
     } finally {
       const { tls } = this.#access;
       if (tls !== undefined) this.#port?.reloadTls(tls);
+      this.#network.renewal.update();
     }
   }
 

@@ -40,6 +40,7 @@ import {
 } from "../../src/platform/certificate.ts";
 import { isServerOf } from "../../src/platform/certificate-trust.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
+import { SimClock } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
 import { answer, openPort } from "../support/in-process/ports.ts";
 import { fromTier } from "../support/tier.ts";
@@ -224,6 +225,39 @@ test("a server's calls show its new certificate once it is replaced", async (t) 
   });
   assert.equal(shown[0], "old");
   assert.equal(hasEnded, false, "calls in progress continue");
+});
+
+test("an idle connection with the old certificate stays in use until the new one is accepted", async (t) => {
+  const shown: (string | undefined)[] = [];
+  const { port } = await openPort(
+    t,
+    (stream) => {
+      shown.push(stream.connection.clientCertificate?.trusted?.name);
+      answer(stream, "");
+    },
+    { tls: { ...own, clientCa: authority.cert } },
+  );
+  let pair = await certify("old", []);
+  let isPending = true;
+  const clock = new SimClock();
+  const tls = () => ({ ...pair, ca: authority.cert });
+  const limits = { idleMs: 1_000, pingTimeoutMs: 60_000 };
+  const client = new HttpClient(clock, tls, limits, { isRenewalPending: () => isPending });
+  t.after(() => client.close());
+  const call = async () => {
+    const fields = { ":method": "GET", ":path": "/" };
+    const stream = await client.open(`localhost:${port}`, fields, new AbortSource());
+    stream.end();
+    await new Promise((onEnd) => stream.read({ onData() {}, onEnd }));
+  };
+  await call();
+  pair = await certify("new", []);
+  await clock.advance(2 * limits.idleMs);
+  await call();
+  isPending = false;
+  await clock.advance(limits.idleMs / 2);
+  await call();
+  assert.deepEqual(shown, ["old", "old", "new"]);
 });
 
 test("a resumed session proves what its first connection proved", fromTier("ci"), async (t) => {

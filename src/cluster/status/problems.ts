@@ -169,6 +169,11 @@ export function problemsOf(
         false,
       );
     }
+    // A restart of either server would end the only connections that work.
+    for (const what of answer.renewalProblems ?? []) {
+      const message = `${serverName(member)} still uses connections with its previous certificate, because the new one does not work with ${what}`;
+      add("certificateExpires", message, member.nodeId);
+    }
     const expireMs = answer.certificateExpireMs;
     if (expireMs === undefined || expireMs - nowMs > EXPIRES_SOON_MS) continue;
     const isOver = expireMs <= nowMs;

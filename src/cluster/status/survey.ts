@@ -115,7 +115,7 @@ export class Survey {
     const archive = this.#archiver.verification;
     const missingTopics = this.#view.kafka.missingTopics.list();
     const oldTransactions = reportOldTransactions(this.#node);
-    const { expiringAuthorities } = this.#node.server;
+    const { expiringAuthorities, renewalProblems } = this.#node.server;
     const overdueMaintenance = this.#overdue.describe();
     const keyIndexBuilds = keyIndexBuildsOf(this.#node).slice(0, KEY_INDEX_BUILDS_MAX);
     const failedGroups = this.#ledGroups(({ name }, { handle }) => handle.groups.isFailed(name));
@@ -136,6 +136,7 @@ export class Survey {
       ...(this.addressClaim.isActive && { isAddressClaimed: true }),
       certificateExpireMs: this.#node.server.certificateExpireMs,
       ...(expiringAuthorities.length > 0 && { expiringAuthorities }),
+      ...(renewalProblems.length > 0 && { renewalProblems }),
       downNodes: down.map(({ nodeId }) => nodeId),
       leaderless: topicSetOf(this.#view.leaderless()),
       underReplicated: topicSetOf(this.#view.underReplicated()),

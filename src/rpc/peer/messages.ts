@@ -550,6 +550,7 @@ export function fromServerReport(report: ServerReport) {
     ...(disk && { disk: toDiskMessage(disk) }),
     certificateExpireMs: BigInt(certificateExpireMs),
     expiringAuthorities: [...(report.expiringAuthorities ?? [])],
+    renewalProblems: [...(report.renewalProblems ?? [])],
     isStale: report.isStale === true,
     bootstrapsAlone: report.bootstrapsAlone === true,
     isAddressClaimed: report.isAddressClaimed === true,
@@ -604,6 +605,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.expiringAuthorities.length > 0 && {
       expiringAuthorities: message.expiringAuthorities,
     }),
+    ...(message.renewalProblems.length > 0 && { renewalProblems: message.renewalProblems }),
     ...(message.isStale && { isStale: true }),
     ...(message.bootstrapsAlone && { bootstrapsAlone: true }),
     ...(message.isAddressClaimed && { isAddressClaimed: true }),

@@ -5,6 +5,7 @@ import { ProglogError } from "../../base/errors.ts";
 import type { NetworkedNode, NodeNetwork, PeerCalls } from "../../cluster/peers/peers.ts";
 import { type ClientTls, HttpClient } from "../../http/client.ts";
 import type { RaftEnvelope, RaftTransport } from "../../raft/state-machine.ts";
+import { CertificateRenewal } from "./certificate-renewal.ts";
 import { PEER_LIMITS, type PeerLimits, type PeerProcess } from "./identity.ts";
 import { OutboundCalls } from "./outbound-calls.ts";
 import { type PeerContext, PeerLink } from "./raft-stream.ts";
@@ -36,6 +37,8 @@ export class PeerNetwork implements NodeNetwork, RaftTransport {
   readonly transport: RaftTransport = this;
   readonly peers: PeerCalls;
   readonly server: PeerServer;
+  /** Its owner updates it when the files for TLS have been read again. */
+  readonly renewal: CertificateRenewal;
   readonly #context: PeerContext;
   /** Ends the calls to other nodes. */
   readonly #closing = new AbortSource();
@@ -51,19 +54,34 @@ export class PeerNetwork implements NodeNetwork, RaftTransport {
       clock,
       random,
       logger,
-      client: new HttpClient(clock, clientTls, { dialTimeoutMs }, (connection) =>
-        trust.introduce(connection),
+      client: new HttpClient(
+        clock,
+        clientTls,
+        { dialTimeoutMs },
+        {
+          introduce: (connection) => trust.introduce(connection),
+          isRenewalPending: (address) => this.renewal.isPending(address),
+        },
       ),
       limits,
       processNonce: BigInt(random.safeInteger()),
       node: () => this.#node,
     };
-    this.peers = new OutboundCalls(this.#context, this.#closing);
+    const peers = new OutboundCalls(this.#context, this.#closing);
+    this.peers = peers;
+    this.renewal = new CertificateRenewal({
+      clock,
+      logger,
+      certificate: () => clientTls?.()?.cert,
+      links: this.#links,
+      probe: (nodeId) => peers.probe(nodeId),
+    });
     this.server = new PeerServer(this.#context, trust, (peer) => this.#received(peer));
   }
 
   attach(node: NetworkedNode): void {
     this.#node = node;
+    this.renewal.update();
   }
 
   send(nodeId: string, envelope: RaftEnvelope): boolean {
@@ -119,6 +137,7 @@ export class PeerNetwork implements NodeNetwork, RaftTransport {
     this.#isClosed = true;
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
+    this.renewal.stop();
     this.#closing.abort(new ProglogError("CANCELED", "The server is stopping"));
     this.#context.client.close();
     this.server.close();

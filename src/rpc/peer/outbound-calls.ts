@@ -6,7 +6,7 @@ import type {
   MessageShape,
 } from "@bufbuild/protobuf";
 import { type Abortable, AbortSource, onAbort } from "../../base/abortable.ts";
-import { ProglogError } from "../../base/errors.ts";
+import { hasReason, ProglogError } from "../../base/errors.ts";
 import type {
   CopyPiece,
   CopyRequest,
@@ -43,6 +43,11 @@ const SHARING: readonly DescMethod[] = [
   METHODS.confirmArchived,
   METHODS.pinLeader,
 ];
+
+interface CallOptions extends PeerCallOptions {
+  /** Opens a connection even for a method of {@link SHARING}. */
+  readonly isDedicated?: boolean;
+}
 
 /** Longest silence while a call waits. */
 const TIMEOUT_MS = 5_000;
@@ -142,6 +147,17 @@ export class OutboundCalls implements PeerCalls {
     await this.#ask(METHODS.pinLeader, address, message, options);
   };
 
+  /** Calls a member on a new connection. @throws unless it accepts that as a connection of this server */
+  async probe(nodeId: string): Promise<void> {
+    const { address, hello } = this.#memberOf(nodeId);
+    try {
+      await this.#ask(METHODS.report, address, { hello }, { isDedicated: true });
+    } catch (thrown) {
+      // The first versions have no such call.
+      if (!hasReason(thrown, "UNIMPLEMENTED")) throw thrown;
+    }
+  }
+
   async *copyRange(
     nodeId: string,
     request: CopyRequest,
@@ -181,7 +197,7 @@ export class OutboundCalls implements PeerCalls {
     method: DescMethodUnary<Input, Output>,
     address: string,
     request: MessageInitShape<Input>,
-    options: PeerCallOptions = {},
+    options: CallOptions = {},
   ): Promise<MessageShape<Output>> {
     let found: Uint8Array | undefined;
     // The status follows the message.
@@ -203,7 +219,7 @@ export class OutboundCalls implements PeerCalls {
     method: DescMethod & { readonly input: Input },
     address: string,
     request: MessageInitShape<Input>,
-    { signal, timeoutMs = TIMEOUT_MS }: PeerCallOptions,
+    { signal, timeoutMs = TIMEOUT_MS, isDedicated = !SHARING.includes(method) }: CallOptions,
   ): AsyncGenerator<Uint8Array> {
     const { client, clock, limits } = this.#context;
     const body = encodeMessage(method.input, request);
@@ -230,7 +246,7 @@ export class OutboundCalls implements PeerCalls {
         address,
         caller,
         method: `${PeerService.typeName}/${method.name}`,
-        isDedicated: !SHARING.includes(method),
+        isDedicated,
         messageBytesMax: limits.requestBytesMax,
       });
       stream.send([body]);

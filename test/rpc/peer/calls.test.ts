@@ -369,6 +369,7 @@ test("how a server is comes whole, with all that it says", async (t) => {
     disk: { freeBytes: 2 ** 40, totalBytes: 2 ** 41, isFull: false },
     certificateExpireMs: 1_800_000_000_000,
     expiringAuthorities: ["The CA expires"],
+    renewalProblems: ["two:8400: it closed the connection"],
     downNodes: ["three"],
     leaderless: { topicIds: [2 ** 48, 7], count: 2 },
     underReplicated: { topicIds: [7], count: 1001 },

@@ -51,6 +51,10 @@ export class LocalServer extends TestedServer {
     return this.#server.budgets;
   }
 
+  reloadFiles(): Promise<void> {
+    return this.#server.reloadFiles();
+  }
+
   stop(): Promise<void> {
     return this.#server.stop();
   }

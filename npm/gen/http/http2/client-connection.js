@@ -129,15 +129,18 @@ export class ClientConnection extends Endpoint {
     /**
      * Closes an idle connection, pings a silent one, and ends one that does not answer. Counts checks, not time: after
      * a pause of this process, answers that arrived meanwhile must be read first.
+     *
+     * @param isKept it counts as in use even without calls
      */
-    check(nowMs, { pingIntervalMs, pingTimeoutMs, idleMs }) {
+    check(nowMs, limits, isKept = false) {
+        const { pingIntervalMs, pingTimeoutMs, idleMs } = limits;
         if (this.#unansweredChecks > 0) {
             this.#unansweredChecks += 1;
             const silentMs = (this.#unansweredChecks - 1) * (pingIntervalMs / CHECKS_PER_PING);
             if (silentMs >= pingTimeoutMs)
                 this.destroy();
         }
-        else if (this.streams.size === 0) {
+        else if (this.streams.size === 0 && !isKept) {
             if (nowMs - this.#sinceMs >= idleMs)
                 this.destroy();
         }

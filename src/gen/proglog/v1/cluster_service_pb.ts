@@ -1422,7 +1422,8 @@ export const ProblemKind = {
   DISK_FULL: 8,
 
   /**
-   * The server's certificate has expired or expires within two weeks.
+   * The server's certificate has expired or expires within two weeks, or was replaced by one
+   * that does not work with another server yet.
    *
    * @generated from enum value: PROBLEM_KIND_CERTIFICATE_EXPIRES = 9;
    */
