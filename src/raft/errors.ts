@@ -1,54 +1,72 @@
 import { madeByNewer, ProglogError } from "../base/errors.ts";
 
+export interface NamedPartition {
+  readonly partitionId: number;
+  /** What messages call it, such as `topic "orders"`. */
+  readonly name: string;
+}
+
 /** Nothing was proposed. */
-export function notLeader(partitionId: number, leaderReplica: number | undefined): ProglogError {
-  const message = `Cannot append to topic ${partitionId}: this replica is not the leader`;
+export function notLeader(
+  { name, partitionId }: NamedPartition,
+  leaderReplica: number | undefined,
+): ProglogError {
+  const message = `Cannot append to ${name}: this replica is not the leader`;
   return new ProglogError("NOT_LEADER", message, {
     metadata: { topicId: partitionId, leaderReplica, outcome: "none" },
   });
 }
 
 /** The entry may still be appended: there is no leader that knows. */
-export function outcomeUnknown(partitionId: number): ProglogError {
-  const message = `Cannot determine whether the append to topic ${partitionId} succeeded: the topic lost its leader`;
+export function outcomeUnknown({ name, partitionId }: NamedPartition): ProglogError {
+  const message = `Cannot determine whether the append to ${name} succeeded: the topic lost its leader`;
   return new ProglogError("NO_QUORUM", message, {
     metadata: { topicId: partitionId, outcome: "unknown" },
   });
 }
 
 /** A majority answers, but does not store the entry: disks are full or hang, here or elsewhere. */
-export function notStored(partitionId: number, waitedMs: number): ProglogError {
-  const message = `Cannot acknowledge the append to topic ${partitionId}: a majority of its replicas did not store it within ${waitedMs} ms`;
+export function notStored({ name, partitionId }: NamedPartition, waitedMs: number): ProglogError {
+  const message = `Cannot acknowledge the append to ${name}: a majority of its replicas did not store it within ${waitedMs} ms`;
   return new ProglogError("NO_QUORUM", message, { metadata: { topicId: partitionId } });
 }
 
 /** The error at a deadline when no majority has answered for so long. */
-export function quorumSilent(partitionId: number, silentMs: number): ProglogError {
-  const message = `Cannot acknowledge the append to topic ${partitionId}: a majority of its replicas has not responded for ${silentMs} ms`;
+export function quorumSilent(
+  { name, partitionId }: NamedPartition,
+  silentMs: number,
+): ProglogError {
+  const message = `Cannot acknowledge the append to ${name}: a majority of its replicas has not responded for ${silentMs} ms`;
   return new ProglogError("NO_QUORUM", message, { metadata: { topicId: partitionId } });
 }
 
 /** A change of membership was not proposed. */
-export function confChangePending(partitionId: number): ProglogError {
-  const message = `Cannot change the replicas of topic ${partitionId}: another change is in progress`;
+export function confChangePending({ name, partitionId }: NamedPartition): ProglogError {
+  const message = `Cannot change the replicas of ${name}: another change is in progress`;
   return new ProglogError("CONF_CHANGE_PENDING", message, { metadata: { topicId: partitionId } });
 }
 
-export function notAVoter(partitionId: number, replicaId: number): ProglogError {
-  const message = `Cannot make replica ${replicaId} the leader of topic ${partitionId}: it is not a voter`;
+export function notAVoter({ name, partitionId }: NamedPartition, replicaId: number): ProglogError {
+  const message = `Cannot make replica ${replicaId} the leader of ${name}: it is not a voter`;
   return new ProglogError("NOT_A_VOTER", message, {
     metadata: { topicId: partitionId, replicaId },
   });
 }
 
-export function transferFailed(partitionId: number, replicaId: number): ProglogError {
-  const message = `Cannot transfer the leadership of topic ${partitionId}: replica ${replicaId} did not take over in time`;
+export function transferFailed(
+  { name, partitionId }: NamedPartition,
+  replicaId: number,
+): ProglogError {
+  const message = `Cannot transfer the leadership of ${name}: replica ${replicaId} did not take over in time`;
   return new ProglogError("NO_QUORUM", message, { metadata: { topicId: partitionId, replicaId } });
 }
 
 /** The core has failed in this partition, which is opened again from disk. */
-export function partitionFailed(partitionId: number, cause: unknown): ProglogError {
-  const message = `Cannot continue with topic ${partitionId}: its replica on this server is being reopened`;
+export function partitionFailed(
+  { name, partitionId }: NamedPartition,
+  cause: unknown,
+): ProglogError {
+  const message = `Cannot continue with ${name}: its replica on this server is being reopened`;
   return new ProglogError("NOT_LEADER", message, { metadata: { topicId: partitionId }, cause });
 }
 

@@ -3,7 +3,7 @@ import { type ProglogError, withOutcome } from "../base/errors.ts";
 import type { Applier } from "./applier.ts";
 import type { ConfChange, ConfState, CorePartition } from "./core.ts";
 import type { CoreSlot } from "./core-slot.ts";
-import { confChangePending, notAVoter, transferFailed } from "./errors.ts";
+import { confChangePending, type NamedPartition, notAVoter, transferFailed } from "./errors.ts";
 import { Eviction } from "./leadership.ts";
 import type { Lifecycle } from "./lifecycle.ts";
 import type { RaftLog } from "./raft-log.ts";
@@ -11,8 +11,7 @@ import type { RaftLogWriter } from "./raft-log-writer.ts";
 import type { RaftNode } from "./raft-node.ts";
 
 /** The public members of a replica that are needed here. */
-interface ReconfiguredReplica {
-  readonly partitionId: number;
+interface ReconfiguredReplica extends NamedPartition {
   readonly replicaId: number;
   readonly conf: ConfState;
   readonly term: number;
@@ -94,7 +93,7 @@ export class Reconfiguration {
     if (core === undefined || !this.#isLeader) throw this.#owner.notLeader();
     this.#owner.unquiesce();
     if (this.#log.confChangeAbove(this.#applier.index) !== Number.POSITIVE_INFINITY) {
-      throw confChangePending(this.#replica.partitionId);
+      throw confChangePending(this.#replica);
     }
     this.#owner.processReady();
     const { term } = this.#replica;
@@ -102,7 +101,7 @@ export class Reconfiguration {
     this.#owner.processReady();
     if (!this.#isLeader) throw this.#owner.notLeader();
     const index = this.#log.lastConfChange;
-    if (!isProposed || index === undefined) throw confChangePending(this.#replica.partitionId);
+    if (!isProposed || index === undefined) throw confChangePending(this.#replica);
     await this.#lifecycle.until(() => this.#applier.index >= index);
     // Undefined: a snapshot came instead of entries.
     const appliedTerm = this.#log.termAt(index);
@@ -159,8 +158,7 @@ export class Reconfiguration {
     if (toReplica === undefined) return;
     this.#lifecycle.checkNotStopped();
     if (!this.#isLeader) throw this.#owner.notLeader();
-    if (!this.#replica.conf.voters.includes(toReplica))
-      throw notAVoter(this.#replica.partitionId, toReplica);
+    if (!this.#replica.conf.voters.includes(toReplica)) throw notAVoter(this.#replica, toReplica);
     if (toReplica === this.#replica.replicaId) return;
     this.#owner.unquiesce();
     const endTick = this.#node.tick + this.#node.limits.electionTicks;
@@ -174,8 +172,7 @@ export class Reconfiguration {
       this.#transferCount -= 1;
     }
     this.#lifecycle.checkNotStopped();
-    if (this.#replica.leaderReplicaId !== toReplica)
-      throw transferFailed(this.#replica.partitionId, toReplica);
+    if (this.#replica.leaderReplicaId !== toReplica) throw transferFailed(this.#replica, toReplica);
   }
 
   /** Transfers the leadership, or steps down, when this node's disk is full or hangs. */

@@ -84,6 +84,8 @@ const ROOM_MAKING_BYTES_MAX = 4_096;
 export interface ReplicaStart {
   readonly partitionId: number;
   readonly replicaId: number;
+  /** What errors call the partition. By default, they use its ID. */
+  readonly name?: string;
   /** Last entry that the machine's state includes. */
   readonly appliedIndex: number;
   readonly appliedTerm: number;
@@ -128,6 +130,8 @@ interface Divergence {
 export class Replica<O, C> implements SendingReplica, InstallingReplica, ProposalOwner<O, C> {
   readonly partitionId: number;
   readonly replicaId: number;
+  /** What errors call the partition. It changes when a topic gets more partitions. */
+  name: string;
   readonly #node: RaftNode;
   readonly #journal: ReplicaJournal;
   readonly #machine: StateMachine<O, C>;
@@ -196,6 +200,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { replicaId, conf } = start;
     this.partitionId = start.partitionId;
     this.replicaId = replicaId;
+    this.name = start.name ?? `topic ${start.partitionId}`;
     this.#node = node;
     this.#journal = journal;
     this.#machine = machine;
@@ -404,7 +409,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
 
   #notLeader(): ProglogError {
     const other = this.leaderReplicaId === this.replicaId ? undefined : this.leaderReplicaId;
-    return notLeader(this.partitionId, other);
+    return notLeader(this, other);
   }
 
   /**
@@ -416,10 +421,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const { silentTicks, tickMs } = limits;
     if (tick - sinceTick < silentTicks) return undefined;
     if (!this.#node.hasHeardMajority(this, tick - silentTicks)) {
-      return quorumSilent(this.partitionId, silentTicks * tickMs);
+      return quorumSilent(this, silentTicks * tickMs);
     }
     const isStored = this.#appliedTick > sinceTick || this.#proposals.proposedCount === 0;
-    return isStored ? undefined : notStored(this.partitionId, (tick - sinceTick) * tickMs);
+    return isStored ? undefined : notStored(this, (tick - sinceTick) * tickMs);
   }
 
   // --- Input: messages ---
@@ -906,13 +911,13 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const isLeaderless = this.leaderReplicaId === undefined && !this.#isOnlyVoter;
     this.#leaderlessTicks = isLeaderless ? this.#leaderlessTicks + 1 : 0;
     if (this.#leaderlessTicks === limits.leaderlessTicksMax) {
-      this.#proposals.rejectProposed(outcomeUnknown(this.partitionId));
+      this.#proposals.rejectProposed(outcomeUnknown(this));
     }
     // A majority answers, but it does not store the entries, or they cannot be applied here.
     const { unstoredTicksMax, tickMs } = limits;
     const isStuck = !this.isSole && this.#proposals.proposedCount > 0;
     if (isStuck && tick - Math.max(this.#appliedTick, this.#proposingTick) >= unstoredTicksMax) {
-      const error = notStored(this.partitionId, unstoredTicksMax * tickMs);
+      const error = notStored(this, unstoredTicksMax * tickMs);
       this.#proposals.rejectSince(tick - unstoredTicksMax, error);
     }
     this.#refuseShared();
@@ -1250,7 +1255,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       error instanceof CorePartitionFailedError ||
       error instanceof LogContradictedError
     ) {
-      this.stop(isDamaged ? error : partitionFailed(this.partitionId, error));
+      this.stop(isDamaged ? error : partitionFailed(this, error));
       listener.replicaFailed(this.partitionId, error);
       return;
     }

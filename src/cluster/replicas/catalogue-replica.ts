@@ -116,6 +116,7 @@ export class CatalogueClient {
     const machine = new Catalogue(this.state, this.#context, (later) => this.#lostIn(later));
     this.#replica = new Checkpointer(this.#context, machine, {
       ...found,
+      name: "the cluster metadata",
       // What was acknowledged about topics and servers is soon known wherever it is asked for.
       tellsCommitAtOnce: true,
       // It is small, and what it says of topics and servers is needed to recover what a power cut took.

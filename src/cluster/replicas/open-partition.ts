@@ -324,6 +324,7 @@ async function openFound(
   const partition: PartitionCheckpointer = new Checkpointer(context, machine, {
     partitionId,
     replicaId,
+    name: `topic "${entry.name}"`,
     appliedIndex,
     appliedTerm,
     conf,

@@ -152,6 +152,7 @@ export class Reconciler {
       if (open === undefined || generations === undefined) continue;
       if (generations.length === open.entry.generations?.length) continue;
       open.entry = { ...open.entry, name, generations };
+      open.checkpointer.raft.name = `topic "${name}"`;
       open.handle.grown(open.entry);
     }
   }
