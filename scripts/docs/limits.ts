@@ -58,6 +58,10 @@ import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
 import { SCHEDULE_LIMITS } from "../../src/topics/schedules/limits.ts";
 import { COPY_OVERHEAD_BYTES } from "../../src/topics/server-headers.ts";
 import { OLD_ASIDE_MAX } from "../../src/topics/settings.ts";
+import {
+  TEMPORARY_PRODUCERS_MAX,
+  TEMPORARY_PRODUCERS_MIN,
+} from "../../src/topics/temporary-producers.ts";
 import { COMMIT_ID_LIFETIME_MS, COMMIT_IDS_MAX } from "../../src/topics/transactions/decisions.ts";
 import {
   OPEN_TRANSACTIONS_MAX,
@@ -125,6 +129,7 @@ cluster should be within a few milliseconds of each other. See [Run a cluster](.
 | Size of a batch | ${flag("batch-bytes-max", size)}. With more than one replica, at most ${size(REPLICATED_BATCH_BYTES_MAX)}, including the headers that the server adds. |
 | Size of a request message | ${flag("request-bytes-max", size)} |
 | Idempotent producers per partition | ${PRODUCERS_MAX}. Opening another one evicts the producer that has been idle the longest. Callers with only \`append\` share [another ${PRODUCERS_MAX}](access-rules.md#callers-that-may-only-append). |
+| Temporary producers of \`proglog produce\` among these | About ${TEMPORARY_PRODUCERS_MAX}, or ${TEMPORARY_PRODUCERS_MIN} if the partition has no room for more producers. Opening another one reuses the ID of the one that has been idle the longest. |
 | Producer ID | ${range(PRODUCER_ID)} characters |
 | Record ID | Up to ${RECORD_ID_LENGTH_MAX} characters. Those above U+FFFF, such as emoji, count twice. |
 | Record IDs per partition | ${RECORD_IDS_MAX}. Further ones evict the oldest IDs of the callers that have the most. |

@@ -82,6 +82,9 @@ export function checkProducerId(id: string): void {
   );
 }
 
+/** The start of the producer IDs for which the server may open another one (`temporary-producers.ts`). */
+export const TEMPORARY_PRODUCER_PREFIX = "proglog-cli-temporary-";
+
 /** Characters of the ID of a record. */
 export const RECORD_ID_LENGTH_MAX = 256;
 

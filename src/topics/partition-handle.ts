@@ -29,7 +29,7 @@ import { idBaseOf } from "./id-base.ts";
 import { JobsHandle } from "./jobs/jobs.ts";
 import { hashOfKey, toNumber } from "./key-hash.ts";
 import { PartitionKeyedRecords } from "./keys/keyed-records.ts";
-import { checkProducerId } from "./names.ts";
+import { checkProducerId, TEMPORARY_PRODUCER_PREFIX } from "./names.ts";
 import type { PartitionMachine } from "./partition-machine.ts";
 import type { CommandOutcome } from "./partition-state.ts";
 import {
@@ -48,6 +48,7 @@ import { ArchivedKafkaBatches, confirmRetry } from "./restored-retries.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import { type AnnotatedBatch, annotateBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
+import { TemporaryProducers } from "./temporary-producers.ts";
 import type {
   Acknowledgement,
   Appending,
@@ -141,6 +142,7 @@ export class PartitionHandle implements Partition {
   readonly delays: Releaser;
   readonly schedules: Schedules;
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
+  #temporaryProducers: TemporaryProducers | undefined;
   #held: Promise<unknown> | undefined;
   #archivedBatches: ArchivedKafkaBatches | undefined;
   #gone: ProglogError | undefined;
@@ -453,9 +455,19 @@ export class PartitionHandle implements Partition {
 
   async openProducer(producerId: string, { caller, owner }: Appending = {}) {
     checkProducerId(producerId);
-    const opening = this.#opening(ownedId(owner, producerId));
-    const { epoch } = await this.#propose(opening, "opened", { caller });
-    return { epoch, maxInFlight: IN_FLIGHT_MAX };
+    const open = async (id: string) => {
+      const { epoch } = await this.#propose(this.#opening(ownedId(owner, id)), "opened", {
+        caller,
+      });
+      return { epoch, maxInFlight: IN_FLIGHT_MAX };
+    };
+    if (!producerId.startsWith(TEMPORARY_PRODUCER_PREFIX)) return await open(producerId);
+    this.#temporaryProducers ??= new TemporaryProducers();
+    const { knownProducers } = this.#replica.state;
+    return await this.#temporaryProducers.open(knownProducers, owner, producerId, async (id) => ({
+      ...(await open(id)),
+      producerId: id,
+    }));
   }
 
   #opening(producerId: string): ProposedCommand {

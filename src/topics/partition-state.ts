@@ -269,6 +269,10 @@ export class PartitionState {
     return this.#data.producers.count;
   }
 
+  get knownProducers(): ProducerTable["known"] {
+    return this.#data.producers.known;
+  }
+
   /** The highest epoch of a known producer; 0 when there is none. */
   get highestEpoch(): number {
     return this.#data.producers.highestEpoch;

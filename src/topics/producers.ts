@@ -4,6 +4,7 @@ import type { Reason } from "../base/reasons.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { clientIdOf } from "./producer-owners.ts";
 import { ProducerSlots } from "./producer-slots.ts";
+import type { KnownProducers } from "./temporary-producers.ts";
 import type { ProducerBatch } from "./topics.ts";
 
 /** Batches of a producer whose answers are remembered, so that a retry gets the first answer. */
@@ -52,6 +53,10 @@ export class ProducerTable {
 
   get count(): number {
     return this.#slots.all.size;
+  }
+
+  get known(): KnownProducers {
+    return this.#slots;
   }
 
   /** 0 when there is no producer. */

@@ -557,11 +557,19 @@ export interface Partition extends PartitionView {
     range: { readonly since: number; readonly before: number },
     options?: Waiting,
   ): Promise<number | "none" | "unknown">;
-  /** Begins a new epoch of a producer. @throws FIELD_INVALID, DISK_FULL, RATE_LIMITED, DRAINING, ... */
+  /**
+   * Begins a new epoch of a producer.
+   * @returns for a temporary producer, also the ID that was opened
+   * @throws FIELD_INVALID, DISK_FULL, RATE_LIMITED, DRAINING, ...
+   */
   openProducer(
     producerId: string,
     options?: Appending,
-  ): Promise<{ readonly epoch: number; readonly maxInFlight: number }>;
+  ): Promise<{
+    readonly epoch: number;
+    readonly maxInFlight: number;
+    readonly producerId?: string;
+  }>;
   /** Removes the records below an offset. @throws OFFSET_OUT_OF_RANGE when it is above the next one */
   trim(beforeOffset: number, options?: Waiting): Promise<{ readonly firstOffset: number }>;
   /** As {@link RecordSource.readRun}, but with the copies of delayed records (`delays/copies.ts`): for backups. */

@@ -13,7 +13,7 @@ import { decodeRecord } from "../../src/storage/frame.ts";
 import { Log } from "../../src/storage/log.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { flipByte, LogFolder, NUMBERED, SEGMENT_RECORDS } from "./support/log-folder.ts";
-import { StubServer } from "./support/stub-server.ts";
+import { refusal, StubServer } from "./support/stub-server.ts";
 
 // Goal: the offline tools tell the truth about a log, and repair mends what it can and never loses
 // a record. Method: damage a log of three segments in every way, and look at what they say and leave.
@@ -390,6 +390,26 @@ test("import appends each frame as the value of a record", async () => {
   } finally {
     await server.stop();
   }
+});
+
+test("import continues after a change of the leader and after a lost response", async (t) => {
+  // Each of these fills a batch.
+  const values = ["a", "b", "c"].map((letter) => letter.repeat(200_000));
+  await folder.writeRaw(values);
+  const server = await new StubServer().start();
+  t.after(() => server.stop());
+  server.onBatch = () => {
+    server.onBatch = () => {};
+    throw refusal("NOT_LEADER", "It has moved", { outcome: "none" });
+  };
+  server.onAppended = () => {
+    if (server.records.length === 2) server.cut();
+  };
+  const env = { PROGLOG_SERVER: server.address };
+  const { code, stderr } = await runCli(["log", "import", folder.dir, "orders"], { env });
+  assert.equal(code, 0, stderr);
+  const initials = server.records.map(({ value }) => Buffer.from(value).toString("utf8", 0, 1));
+  assert.deepEqual(initials, ["a", "b", "c"]);
 });
 
 test("import begins at --offset, and refuses one beyond the log", async () => {

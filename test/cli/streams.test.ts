@@ -154,6 +154,65 @@ test("with a producer it gives up after the time it was given", async () => {
   assert.match(stderr, /Line 1 may or may not have been appended/);
 });
 
+const BATCH_PER_LINE = ["produce", "orders", "--batch-records", "1"];
+
+test("a single batch follows the leader without opening a producer", async () => {
+  server.onBatch = () => {
+    server.onBatch = () => {};
+    throw refusal("NOT_LEADER", "It has moved", { outcome: "none" });
+  };
+  const { code, stderr } = await runCli(["produce", "orders"], { env, input: "a\nb\n" });
+  assert.deepEqual([code, values(), server.openedIds], [0, ["a", "b"], []], stderr);
+});
+
+test("a single batch is not sent again if the former leader may have appended it", async () => {
+  server.onAppended = () => {
+    throw refusal("NOT_LEADER", "It has moved", { outcome: "unknown" });
+  };
+  const { code, stderr } = await runCli(["produce", "orders", "-m", "a"], { env });
+  assert.deepEqual([code, values()], [5, ["a"]], stderr);
+});
+
+test("further batches have a producer, under the ID that the server has chosen", async () => {
+  server.onOpen = () => "reused";
+  server.onAppended = () => {
+    if (server.records.length === 2) server.cut();
+  };
+  const { code, stderr } = await runCli(BATCH_PER_LINE, { env, input: "a\nb\nc\n" });
+  assert.deepEqual([code, values()], [0, ["a", "b", "c"]], stderr);
+  assert.equal(server.requests.at(-1)?.producer?.id, "reused");
+});
+
+test("a producer that was not asked for does not make the command wait for a limit", async () => {
+  server.onBatch = ({ producer }) => {
+    if (producer === undefined) return;
+    server.onBatch = () => {};
+    throw refusal("RATE_LIMITED", "Cannot append: too much");
+  };
+  const { code, stderr } = await runCli(BATCH_PER_LINE, { env, input: "a\nb\n" });
+  assert.equal(code, 5, stderr);
+});
+
+for (const reason of ["ACCESS_DENIED", "RATE_LIMITED", "NO_QUORUM"] as const) {
+  test(`a caller whose producer is refused with ${reason} appends without one`, async () => {
+    server.onOpen = () => {
+      throw refusal(reason, "Cannot open it");
+    };
+    const input = "a\nb\nc\nd\ne\nf\n";
+    const { code, stderr } = await runCli(BATCH_PER_LINE, { env, input });
+    assert.equal(stderr, "proglog: Produced 6 records to orders, offsets 0-5\n");
+    assert.deepEqual([code, values().join(""), server.openedIds.length], [0, "abcdef", 3]);
+  });
+}
+
+test("a run whose temporary producer was reused continues with a regular one", async () => {
+  server.onBatch = ({ producer }) => {
+    if (producer?.id.includes("temporary")) throw refusal("PRODUCER_FENCED", "It was reused");
+  };
+  const { code, stderr } = await runCli(BATCH_PER_LINE, { env, input: "a\nb\nc\n" });
+  assert.deepEqual([code, values(), server.openedIds.length], [0, ["a", "b", "c"], 2], stderr);
+});
+
 test("an idle producer outlives a restart of the server", async () => {
   const process = new CliProcess(["produce", "orders"], env);
   process.write("a\n");

@@ -12,6 +12,7 @@ import { layoutOf, type PartitionLayout } from "../../client-core/partition-layo
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { encodeRequest } from "../../client-core/produce-request.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
+import { isUnavailable } from "../../client-core/servers.ts";
 import { PRODUCE_STREAM_REQUEST_BATCHES_NUMBER } from "../../gen/fields.ts";
 import { LogService, type ProduceResponse } from "../../gen/proglog/v1/log_service_pb.ts";
 import { type Failure, failureOf } from "./failure.ts";
@@ -24,18 +25,36 @@ const RAW_PRODUCE_STREAM = { ...LogService.method.produceStream, input: EmptySch
 /** A batch of many MiB may need longer than any wait for an answer: 1 MiB a second is a slow line. */
 const SLOW_LINE_BYTES_PER_MS = 2 ** 20 / 1_000;
 
+/** The default of `retryMs` in the commands. */
+export const RETRY_MS = 60_000;
+
+/** A writer continues without a producer when `openLater` has failed this often. */
+const OPEN_FAILURES_MAX = 3;
+
+/** Reasons for which the next attempt goes to the new leader, or waits for one on the server. */
+const MOVED: readonly unknown[] = ["NOT_LEADER", "DRAINING"];
+
 interface WriteAddress extends WriteRoute {
   readonly topic: string;
 }
+
+export type OpenedProducer = ProducerEpoch & { readonly inFlightMax: number };
 
 export interface PipelinedWriterOptions extends WriteAddress {
   readonly clock: Clock;
   readonly random: JitterSource;
   readonly topicId: number;
   /** With a producer a lost batch is sent again, and appended once. */
-  readonly producer?: ProducerEpoch & { readonly inFlightMax: number };
+  readonly producer?: OpenedProducer;
   /** Opens the producer before the first batch, in place of `producer`. It is retried like a batch. */
   readonly open?: () => Promise<WriteTarget>;
+  /**
+   * Opens a producer once there is a second batch, in place of `producer` and `open`. A single batch needs none to follow a
+   * leader, because no later batch can overtake it. If this fails, the writer continues without a producer.
+   */
+  readonly openLater?: (() => Promise<OpenedProducer>) | undefined;
+  /** The user has not chosen the producer's ID, so the producer is also reopened when it has been fenced. */
+  readonly hasGeneratedId?: boolean;
   /** Ends a stream when it has taken all batches, for a program that has too many writers to keep one open for each. */
   readonly endsIdleStream?: boolean;
   /**
@@ -50,7 +69,7 @@ export interface PipelinedWriterOptions extends WriteAddress {
   readonly unchanged?: UnchangedKeys | undefined;
   /** Longest wait for the answer to a batch, besides the time of its bytes on a slow line; 0: for ever. */
   readonly answerMs: number;
-  /** How long to try again, with a producer, before giving up. */
+  /** How long to try again before giving up. */
   readonly retryMs: number;
   readonly signal: AbortSignal;
   readonly onLost?: (failure: Failure) => void;
@@ -126,6 +145,9 @@ export class PipelinedWriter {
   #outdated: unknown;
   /** `onLost` was called, and `onResumed` not yet. */
   #isLost = false;
+  /** The call of `openLater` that is in progress. No batch is sent meanwhile. */
+  #opening: Promise<{ mayRetry: boolean }> | undefined;
+  #openFailureCount = 0;
   #recordCount = 0;
   #isFinishing = false;
   #failure: WriteError | undefined;
@@ -208,8 +230,12 @@ export class PipelinedWriter {
       const isUnanswered = !isIdle && this.summary.records === answeredBefore;
       const isUntaken = isUnanswered && !failure.mayBeDone && !isRefusal(failure);
       if (isUntaken && stream.leader !== undefined && this.#hasMoved(stream)) continue;
-      const retry = queue.failed(failure, clock.monotonicMs());
-      if (!retry || (retry.reopens && !reopen) || signal.aborted) return this.#fail(thrown);
+      // A producer whose ID the server has given to a later command is as good as forgotten.
+      const isReused = this.#options.hasGeneratedId && failure.reason === "PRODUCER_FENCED";
+      const reason = isReused ? "PRODUCER_UNKNOWN" : failure.reason;
+      const retry = queue.failed({ ...failure, reason }, clock.monotonicMs());
+      const isFinal = !retry || (retry.reopens ? !reopen : !this.#waitsFor(failure));
+      if (isFinal || signal.aborted) return this.#fail(thrown);
       if (retry.reopens) this.#outdated = thrown;
       else if (!this.#isLost) this.#options.onLost?.(failure);
       this.#isLost ||= !retry.reopens;
@@ -218,6 +244,15 @@ export class PipelinedWriter {
     }
     // Nothing was lost: the next send opens another stream.
     this.#running = undefined;
+  }
+
+  /** Of the failures that allow a retry, a writer that requires no producer waits only for those of a failover. */
+  #waitsFor(failure: Failure): boolean {
+    const { open, producer, retryMs } = this.#options;
+    if ((producer ?? open ?? this.#outdated) !== undefined) return true;
+    if (retryMs === 0) return false;
+    if (failure.mayBeDone) return true;
+    return this.#queue.producer.isOpen ? isUnavailable(failure) : MOVED.includes(failure.reason);
   }
 
   /** @returns what went wrong, if anything. That is `#outdated` if the target cannot be opened again */
@@ -257,8 +292,9 @@ export class PipelinedWriter {
     this.#silence = new AbortController();
     const { signal: silent } = this.#silence;
     this.#watchAnswer();
-    const { producer, open } = this.#options;
-    const isWaiting = (producer ?? open) && (() => this.inFlight > 0);
+    const { producer, open, openLater } = this.#options;
+    const isWaiting =
+      (producer ?? open ?? openLater) && (() => this.#queue.producer.isOpen && this.inFlight > 0);
     try {
       const response = await this.#address.transport.stream(
         RAW_PRODUCE_STREAM,
@@ -293,7 +329,7 @@ export class PipelinedWriter {
     this.#cancelWatch?.();
     const [oldest] = this.#queue.batches;
     const { answerMs } = this.#options;
-    if (oldest === undefined || answerMs === 0) return;
+    if (oldest === undefined || answerMs === 0 || this.#opening !== undefined) return;
     const silence = this.#silence;
     const waitMs = answerMs + oldest.bytes.length / SLOW_LINE_BYTES_PER_MS;
     this.#cancelWatch = this.#options.clock.schedule(waitMs, () =>
@@ -309,6 +345,15 @@ export class PipelinedWriter {
         // The next stream begins only when this one has been answered in full, which keeps the batches in order.
         stream.isLeft = this.#hasMoved(stream);
         if (stream.isLeft) return;
+        if (this.#lacksProducer) {
+          if (this.#queue.sentCount > 0) {
+            await this.#changed.promise;
+            continue;
+          }
+          this.#opening ??= this.#openLater();
+          const { mayRetry } = await this.#opening;
+          if (mayRetry || stream.isOver) continue;
+        }
         const [batch, stamp] = this.#queue.take();
         const message = create(EmptySchema);
         message.$unknown = [
@@ -327,6 +372,30 @@ export class PipelinedWriter {
       } else {
         await this.#changed.promise;
       }
+    }
+  }
+
+  /** True if `openLater` is due. Batches without a stamp cannot be sent again, so those in flight must be answered first. */
+  get #lacksProducer(): boolean {
+    if (this.#options.openLater === undefined || this.#queue.producer.isOpen) return false;
+    const hasSecondBatch = this.summary.records > 0 || this.inFlight > 1;
+    return hasSecondBatch && this.#openFailureCount < OPEN_FAILURES_MAX;
+  }
+
+  /** Never rejects. After any other failure than that of a leader, a batch is sent first, whose response may tell more. */
+  async #openLater(): Promise<{ mayRetry: boolean }> {
+    // The call has its own time limit.
+    this.#cancelWatch?.();
+    try {
+      const producer = await this.#options.openLater?.();
+      this.#queue.open(producer, producer?.inFlightMax);
+      return { mayRetry: false };
+    } catch (thrown) {
+      this.#openFailureCount += 1;
+      return { mayRetry: isUnavailable(failureOf(thrown)) };
+    } finally {
+      this.#opening = undefined;
+      this.#watchAnswer();
     }
   }
 

@@ -8,7 +8,7 @@ import { idOfRecord, RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import { clientTimeBytesOf } from "../../topics/record.ts";
 import { RECORD_IDS_MAX } from "../../topics/record-ids.ts";
 import type { Failure } from "../client/failure.ts";
-import { WriteError } from "../client/pipelined-writer.ts";
+import { RETRY_MS, WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type CommandInput, DURATION, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, exitCodeOf, InterruptedError, UsageError, withFix } from "../errors.ts";
@@ -34,7 +34,6 @@ const BATCH_RECORDS = integer({ min: 1, max: 1_000_000 });
 const BATCH_RECORDS_MAX = 10_000;
 const BATCH_BYTES = size({ min: KIB, max: 64 * MIB });
 const BATCH_BYTES_MAX = 256 * KIB;
-const RETRY_MS = 60_000;
 const DELAY = duration({ min: 0, max: TOPIC_SETTINGS.maxDelayMs.max });
 
 const CARRIAGE_RETURN = 13;
@@ -112,7 +111,7 @@ export const produceCommand = serverCommand({
     ),
     flag(
       "--retry-for DURATION",
-      "How long to keep retrying. Applies with --producer-id, with several servers, and to a partitioned topic.",
+      "How long to keep retrying without an acknowledgement, for example while the topic has no leader.",
       {
         fallback: "60s",
       },
@@ -145,7 +144,8 @@ export const produceCommand = serverCommand({
     "In --input json and kcat, the headers proglog-id and proglog-writer are dropped, because only a server can set them. The header proglog-not-before keeps its effect.",
     "A record with --delay or --not-before is in the topic at once, and readers see it at once. Only consumer groups wait for it. The topic's max-delay limits how far ahead it can be due.",
     "With --unchanged-since, the records are appended only if the keys have not changed since you read them (optimistic concurrency). Pass the offset that follows the last record you read. Exit code 4 means that a key has changed and nothing was appended: read the keys again before you retry.",
-    "Use each --producer-id in only one process at a time: a new process fences the previous one. When several servers are listed and no ID is given, each run generates its own, so that records resent after a failover are not appended twice.",
+    "The command continues when the topic's leader changes, and appends no record twice. With several servers, a partitioned topic or --producer-id, it also retries after any lost response and waits for rate limits. Otherwise it opens an idempotent producer only for its second batch, so it exits with code 5 if the response to the first one is lost.",
+    "Use each --producer-id in only one process at a time: a new process fences the previous one. Without this flag, each run generates its own ID.",
     "In a partitioned topic, a record goes to the partition of its key, or else to that of its ID. Other records go to the partitions in turn, so only a key or --partition keeps their order. Each partition has its own producer, so its records are retried and appended exactly once. If a partition fails, the command stops reading, appends what it has read for the other partitions, and lists the lines that were not appended. To be able to run it again with the same input, set --id.",
     "A condition applies to one partition, so all of its keys and records must belong to the same one. If the topic is partitioned by client, select that partition with --partition.",
     "If partitions are added to the topic, the command prints a notice at its next append and continues. The lines that it has read by then go to the earlier partitions, and later lines to all of them. A conditional append continues only with --partition.",
@@ -235,7 +235,7 @@ function readFlags(input: CommandInput) {
       recordsMax: input.read("batch-records", BATCH_RECORDS) ?? BATCH_RECORDS_MAX,
       bytesMax: input.read("batch-bytes", BATCH_BYTES) ?? BATCH_BYTES_MAX,
     },
-    /** With a producer: how long to try again. */
+    /** How long to try again. */
     retryMs: input.read("retry-for", DURATION) ?? RETRY_MS,
     producerId: input.value("producer-id"),
     unchanged,
@@ -457,7 +457,7 @@ async function produce(server: ServerConnection, context: CommandContext, flags:
     }
     if (!(cause instanceof WriteError)) return cause;
     const address = server.lostAt ?? server.names.join(", ");
-    return errorOf(explainFailure(cause, run, address, target.hasProducer), cause.failure);
+    return errorOf(explainFailure(cause, run, address, target.hasProducer()), cause.failure);
   };
 
   // When a file is read, the terminal is free for the progress.

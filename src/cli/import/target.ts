@@ -12,7 +12,8 @@ import type { StreamState } from "../../streams/state.ts";
 import { decodeState } from "../../streams/state.ts";
 import { withoutServerHeaders } from "../../topics/record.ts";
 import { failureOf } from "../client/failure.ts";
-import { PipelinedWriter } from "../client/pipelined-writer.ts";
+import { PipelinedWriter, RETRY_MS } from "../client/pipelined-writer.ts";
+import { newProducerId, openProducer } from "../client/producers.ts";
 import { BatchOptions } from "../produce/batch-options.ts";
 import type { CopiedHeaders } from "../produce/copied-headers.ts";
 import { STREAMS_MAX } from "../produce/topic-writer.ts";
@@ -91,7 +92,9 @@ export class ImportTarget {
       topic,
       topicId: Number(this.#topicId),
       answerMs: server.callOptions.timeoutMs,
-      retryMs: 0,
+      retryMs: RETRY_MS,
+      // An import does not reopen its producer, so it takes none that the server may reuse.
+      openLater: () => openProducer(server, topic, newProducerId(false)),
       endsIdleStream: found.partitionCount > STREAMS_MAX,
       signal,
     });

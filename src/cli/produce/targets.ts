@@ -1,4 +1,3 @@
-import { randomUUID } from "node:crypto";
 import { allPartitions, partitionName, partitionOfKey } from "../../base/partitions.ts";
 import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
@@ -9,6 +8,7 @@ import { SystemClock } from "../../platform/runtime.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import { type Failure, failureOf } from "../client/failure.ts";
 import type { WriteTarget } from "../client/pipelined-writer.ts";
+import { newProducerId, openProducer } from "../client/producers.ts";
 import { printKey } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT } from "../errors.ts";
@@ -33,7 +33,7 @@ export interface TargetFlags {
   /** The key of all records; empty if they have none, or each has its own. */
   readonly key: Uint8Array;
   readonly limits: BatchLimits;
-  /** With a producer: how long to try again. */
+  /** How long to try again. */
   readonly retryMs: number;
   readonly producerId: string | undefined;
   readonly unchanged: UnchangedKeys | undefined;
@@ -46,7 +46,7 @@ export interface Target {
   readonly writer: TopicWriter;
   /** Largest encoded record that the topic takes. */
   readonly recordBytesMax: number;
-  readonly hasProducer: boolean;
+  hasProducer(): boolean;
   /**
    * Asks for the topic again before a record is refused, because it may have been changed or replaced.
    * @returns the present {@link recordBytesMax}
@@ -72,18 +72,17 @@ export async function openTarget(
   let wasReplaced = false;
   const partition = isPartitioned ? partitionOfAll(flags, found) : 0;
   const inspected = isPartitioned ? await inspect(server, topic, partition) : found;
-  // A producer of this run's own prevents duplicates when records without an answer are sent again to another server,
-  // and keeps a condition from failing because of the run's own records.
+  // These runs promise to append even a single batch exactly once, and a condition must not fail because of the run's own
+  // records. Other runs open a producer only for a second batch, and can do without it.
   const isRepeated = isPartitioned || server.names.length > 1 || unchanged !== undefined;
-  const hasProducer = isRepeated || flags.producerId !== undefined;
-  // Each attempt to open it has a new ID, because an abandoned attempt that arrives late would fence its successor.
-  const nextProducerId = (own: number) =>
-    hasProducer || own > 0 ? (flags.producerId ?? `proglog-cli-${randomUUID()}`) : undefined;
+  const needsProducer = isRepeated || flags.producerId !== undefined;
+  let hasProducer = needsProducer;
   const nameOf = (own: number) => (layout.partitionCount > 1 ? partitionName(topic, own) : topic);
   // The producer of a topic's only partition is opened before any input is read.
-  const opened = isPartitioned
-    ? undefined
-    : await openProducer(server, topic, layout.topicId, nextProducerId(0));
+  const opened =
+    needsProducer && !isPartitioned
+      ? await openProducer(server, topic, flags.producerId ?? newProducerId(true))
+      : undefined;
   /** @returns false if the run cannot continue, because a condition now requires --partition */
   const grow = (next: PartitionLayout): boolean => {
     if (unchanged !== undefined && flags.partition === undefined) return false;
@@ -96,11 +95,21 @@ export async function openTarget(
   };
   const optionsOf = (own: number) => {
     let attempts = 0;
-    const open = () => {
+    // A run that has outlasted its temporary producer is not short, and would only lose the next one too.
+    let isTemporary = true;
+    const openOwn = async () => {
       const timeoutMs = Math.min(server.callOptions.timeoutMs, OPEN_MS_MIN * 2 ** attempts++);
+      const id = flags.producerId ?? newProducerId(isTemporary);
       // Without the signal of the interrupt, after which what was read is still appended.
-      return openProducer(server, nameOf(own), layout.topicId, nextProducerId(own), { timeoutMs });
+      const producer = await openProducer(server, nameOf(own), id, { timeoutMs });
+      hasProducer = true;
+      return producer;
     };
+    const isOptional = !needsProducer && own === 0;
+    const open = async (): Promise<WriteTarget> => ({
+      topicId: layout.topicId,
+      ...(!isOptional && { producer: await openOwn() }),
+    });
     const reopen = async () => {
       const next = layoutOfFound(await findTopic(server, topic));
       // The records that wait for this partition would belong to others.
@@ -111,6 +120,7 @@ export async function openTarget(
         layout = next;
         wasReplaced = true;
       }
+      isTemporary = false;
       return await open();
     };
     const address = () => ({
@@ -118,8 +128,13 @@ export async function openTarget(
       topic: nameOf(own),
     });
     const onGrown = (next: PartitionLayout) => (grow(next) ? address() : undefined);
-    const target = (own === 0 && opened) || { topicId: layout.topicId, open };
-    return { ...writerOptions(server, flags), ...address(), ...target, reopen, onGrown };
+    const opening = isOptional
+      ? { openLater: openOwn }
+      : own === 0 && opened
+        ? { producer: opened }
+        : { open };
+    const { topicId } = layout;
+    return { ...writerOptions(server, flags), ...address(), ...opening, topicId, reopen, onGrown };
   };
   const writer = new TopicWriter({
     clock: new SystemClock(),
@@ -140,7 +155,7 @@ export async function openTarget(
       return recordBytesMax;
     });
   const describe = () => describeAppended(topic, writer.summaries, wasReplaced);
-  return { writer, hasProducer, recordBytesMax, refresh, describe };
+  return { writer, hasProducer: () => hasProducer, recordBytesMax, refresh, describe };
 }
 
 function partitionLossReport(topic: string, context: CommandContext) {
@@ -236,21 +251,10 @@ function recordBytesMaxOf(found: GetTopicResponse | undefined): number {
   return max === undefined ? Number.POSITIVE_INFINITY : max - ENVELOPE_BYTES_MAX;
 }
 
-async function openProducer(
-  { log }: ServerConnection,
-  topic: string,
-  topicId: number,
-  id: string | undefined,
-  options: { readonly timeoutMs?: number } = {},
-): Promise<WriteTarget> {
-  if (id === undefined) return { topicId };
-  const { epoch, maxInFlight } = await log.openProducer({ topic, producerId: id }, options);
-  return { topicId, producer: { id, epoch: Number(epoch), inFlightMax: maxInFlight } };
-}
-
-function writerOptions(server: ServerConnection, { unchanged, retryMs }: TargetFlags) {
+function writerOptions(server: ServerConnection, { producerId, retryMs, unchanged }: TargetFlags) {
   return {
     unchanged,
+    hasGeneratedId: producerId === undefined,
     clock: new SystemClock(),
     random: WEB_RANDOM,
     answerMs: server.callOptions.timeoutMs,

@@ -27,7 +27,7 @@ export interface AppendFailure extends CallFailure {
 export interface BatchQueueOptions {
   readonly kind: ProducerKind;
   readonly random: JitterSource;
-  /** Without a producer, batches have no stamp, and are sent again only to a topic that has replaced theirs. */
+  /** False if the writer does not require a producer. Until it opens one, its batches have no stamp. */
   readonly hasProducer: boolean;
   /** How long to retry without an acknowledgement. By default, only the deadline of a batch limits its retries. */
   readonly retryMs?: number;
@@ -119,15 +119,17 @@ export class BatchQueue<Batch extends { readonly bytes: Uint8Array }> {
    * @returns when to begin the next attempt, or undefined if the writer has to {@link giveUp}
    */
   failed(failure: AppendFailure, nowMs: number, endMs = Number.POSITIVE_INFINITY) {
-    const { hasProducer, retryMs = Number.POSITIVE_INFINITY } = this.#options;
+    const { retryMs = Number.POSITIVE_INFINITY } = this.#options;
     // Opening waits for a leader, and that time counts.
     this.#failingSinceMs ??= this.needsOpening ? this.#beganMs : nowMs;
     const reopens = this.producer.needsReopening(failure);
     if (reopens) this.#isOutdated = true;
     else if (failure.mayBeDone) this.lost();
     else this.#markBehind(failure);
+    // A batch without a stamp may be sent again only if none can have been appended.
     const mayRetry =
-      this.producer.callFailed(failure, this.#sentCount) && (hasProducer || this.#isOutdated);
+      this.producer.callFailed(failure, this.#sentCount) &&
+      (this.producer.isOpen || this.producer.canRenumber);
     const delayMs = this.#backoff.nextDelayMs();
     const isLate = nowMs + delayMs > endMs || nowMs - this.#failingSinceMs > retryMs;
     return mayRetry && !isLate ? { delayMs, reopens } : undefined;

@@ -87,7 +87,11 @@ export function logService(limits: RequestLimits, service: Pick<Service, "hasRec
       LogService.method.openProducer,
       OPEN_PRODUCER,
       ({ topic, producerId }) => ({ topic, producerId }),
-      ({ epoch, maxInFlight }) => ({ epoch: BigInt(epoch), maxInFlight }),
+      ({ epoch, maxInFlight, producerId = "" }) => ({
+        epoch: BigInt(epoch),
+        maxInFlight,
+        producerId,
+      }),
     ),
     consume: CONSUME,
     consumeStream: consumeStream(),

@@ -34,6 +34,10 @@ export function refusal(
 export class StubServer {
   records: LogRecord[] = [];
   requests: ProduceRequest[] = [];
+  /** The IDs in all calls of OpenProducer. */
+  readonly openedIds: string[] = [];
+  /** Throws to refuse a producer, or returns the ID that it gets instead of its own. */
+  onOpen: () => string | undefined = () => undefined;
   /** Returned by GetTopic. */
   topicId = 3n;
   /** Answered to producers, by id and sequence, as the real one does for retries. */
@@ -105,7 +109,10 @@ export class StubServer {
   #routes(router: ConnectRouter): void {
     const self = this;
     router.service(LogService, {
-      openProducer: () => ({ epoch: 7n, maxInFlight: 5 }),
+      openProducer: ({ producerId }) => {
+        this.openedIds.push(producerId);
+        return { epoch: 7n, maxInFlight: 5, producerId: this.onOpen() ?? "" };
+      },
       async *produceStream(messages) {
         let batchNumber = 0;
         for await (const { batches } of messages) {

@@ -93,7 +93,7 @@ export class BatchQueue {
      * @returns when to begin the next attempt, or undefined if the writer has to {@link giveUp}
      */
     failed(failure, nowMs, endMs = Number.POSITIVE_INFINITY) {
-        const { hasProducer, retryMs = Number.POSITIVE_INFINITY } = this.#options;
+        const { retryMs = Number.POSITIVE_INFINITY } = this.#options;
         // Opening waits for a leader, and that time counts.
         this.#failingSinceMs ??= this.needsOpening ? this.#beganMs : nowMs;
         const reopens = this.producer.needsReopening(failure);
@@ -103,7 +103,9 @@ export class BatchQueue {
             this.lost();
         else
             this.#markBehind(failure);
-        const mayRetry = this.producer.callFailed(failure, this.#sentCount) && (hasProducer || this.#isOutdated);
+        // A batch without a stamp may be sent again only if none can have been appended.
+        const mayRetry = this.producer.callFailed(failure, this.#sentCount) &&
+            (this.producer.isOpen || this.producer.canRenumber);
         const delayMs = this.#backoff.nextDelayMs();
         const isLate = nowMs + delayMs > endMs || nowMs - this.#failingSinceMs > retryMs;
         return mayRetry && !isLate ? { delayMs, reopens } : undefined;

@@ -104,12 +104,14 @@ class OpenProducerRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., producer_id: _Optional[str] = ...) -> None: ...
 
 class OpenProducerResponse(_message.Message):
-    __slots__ = ("epoch", "max_in_flight")
+    __slots__ = ("epoch", "max_in_flight", "producer_id")
     EPOCH_FIELD_NUMBER: _ClassVar[int]
     MAX_IN_FLIGHT_FIELD_NUMBER: _ClassVar[int]
+    PRODUCER_ID_FIELD_NUMBER: _ClassVar[int]
     epoch: int
     max_in_flight: int
-    def __init__(self, epoch: _Optional[int] = ..., max_in_flight: _Optional[int] = ...) -> None: ...
+    producer_id: str
+    def __init__(self, epoch: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., producer_id: _Optional[str] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
     __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions")
