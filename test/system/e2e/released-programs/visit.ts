@@ -1,12 +1,13 @@
 import { execFile } from "node:child_process";
 import { LATE_COMPILATION } from "../../../../scripts/test/environment.ts";
+import { EXECUTABLE } from "../../../support/child-process/server.ts";
 import type { Credentials, Role } from "./access.ts";
 import type { Options } from "./transcript.ts";
 
 /** Only turns a hang into a difference. */
 const COMMAND_MS_MAX = 120_000;
 
-/** New topics make the servers move leaderships. In every version, `produce` without a producer ID then leaves the retry to its user. */
+/** New topics make the servers move leaderships. Up to 0.20.0, `produce` without a producer ID then leaves the retry to its user. */
 const LEADER_MOVED = /not the leader\n.* Try again\.\n +Produced 0 records/;
 
 /** The use of one server by all programs. The visits share their topics, so each topic is used through its leader and its followers. */
@@ -65,7 +66,8 @@ export async function command(
   const args = [...line.split(" "), ...more];
   const run = () => startCommand(visit, role, args, input).ended;
   const first = await run();
-  const { code, stdout, message } = LEADER_MOVED.test(first.message) ? await run() : first;
+  const isRepeated = visit.executable !== EXECUTABLE && LEADER_MOVED.test(first.message);
+  const { code, stdout, message } = isRepeated ? await run() : first;
   const lines = stdout.match(/.+/g) ?? [];
   const output = arrange(lines.map((text) => (text.startsWith("{") ? JSON.parse(text) : text)));
   visit.observe(`proglog ${line} as ${role}`, code !== 0, { code, output, message }, options);
