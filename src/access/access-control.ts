@@ -434,7 +434,7 @@ function readClaim({ trusted, refusal }: CertificateVerdict): CertificateClaim {
     return { key: `certificate ${expireTimeUs} ${name}`, identity, expireTimeUs };
   }
   return refused(
-    "The client certificate has no usable name: expected a URI or a common name of 1 to 256 characters",
+    "The client certificate has no usable name: expected a URI or a common name of 1 to 256 characters that does not imitate a subject with several common names",
   );
 }
 

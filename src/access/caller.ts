@@ -18,6 +18,8 @@ export const EVERY_JWT = "jwt:*";
  */
 export interface Policy {
   allows(name: string, action: WideAction, topic: string | undefined): boolean;
+  /** Whether a rule has exactly this name as one of its values. */
+  mentions(name: string): boolean;
 }
 
 export interface Caller {
@@ -110,7 +112,9 @@ export function refusal(
     );
   }
   const who = kind === "token" ? "token" : "caller";
-  return new ProglogError("ACCESS_DENIED", `Cannot ${deed}: ${who} ${quoted(name)} ${why}`, known);
+  // The name is not shortened, because an administrator copies it into a grant.
+  const message = `Cannot ${deed}: ${who} ${JSON.stringify(name)} ${why}`;
+  return new ProglogError("ACCESS_DENIED", message, known);
 }
 
 /**

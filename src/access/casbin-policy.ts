@@ -48,10 +48,13 @@ export async function readCasbinPolicy(modelText: string, policyText: string): P
     throw new RangeError(`the model cannot be evaluated: ${messageOf(cause)}`, { cause });
   }
   checkColumnsAreUsed(model);
-  if (!isPlain(model)) return cachedPolicy(enforcer, definitionOf(model, "e") === DENY_OVERRIDE);
+  const values = new Set(allRulesOf(model).flat());
+  const mentions = (name: string) => values.has(name);
+  if (!isPlain(model))
+    return { mentions, ...cachedPolicy(enforcer, definitionOf(model, "e") === DENY_OVERRIDE) };
   const rules = rulesOf(model, "p");
   const unknown = rules.find(([, , action = ""]) => !isPolicyAction(action));
-  if (unknown === undefined) return plainPolicy(rules);
+  if (unknown === undefined) return { mentions, ...plainPolicy(rules) };
   throw new RangeError(
     `the policy has the unknown action "${shortened(unknown[2] ?? "", SHOWN_CHARACTERS_MAX)}"; expected one of ${WIDE_ACTION_NAMES.join(", ")}`,
   );
@@ -167,6 +170,11 @@ function rulesOf(model: Model, kind: string): readonly (readonly string[])[] {
   return assertionOf(model, kind)?.policy ?? [];
 }
 
+function allRulesOf(model: Model): (readonly string[])[] {
+  const kinds = ["p", "g"].flatMap((section) => [...(model.model.get(section)?.keys() ?? [])]);
+  return kinds.flatMap((kind) => rulesOf(model, kind));
+}
+
 function countRules(model: Model): number {
   let count = 0;
   for (const section of ["p", "g"]) {
@@ -184,7 +192,7 @@ function isPlain(model: Model): boolean {
 }
 
 /** The plain model as a set: Casbin would go through all rules for each decision. */
-function plainPolicy(rules: readonly (readonly string[])[]): Policy {
+function plainPolicy(rules: readonly (readonly string[])[]): Pick<Policy, "allows"> {
   const known = new Set(rules.map(([name = "", topic = "", act = ""]) => keyOf(name, topic, act)));
   return {
     allows: (name, action, topic = ALL_TOPICS) =>
@@ -197,7 +205,7 @@ function plainPolicy(rules: readonly (readonly string[])[]): Policy {
  * no, counts before what they say of `*`.
  * @param allowsByDefault the model allows whatever no rule denies
  */
-function cachedPolicy(enforcer: Enforcer, allowsByDefault: boolean): Policy {
+function cachedPolicy(enforcer: Enforcer, allowsByDefault: boolean): Pick<Policy, "allows"> {
   const decisions = new Map<string, boolean>();
   const decide = (name: string, action: WideAction, topic: string) => {
     // The rule that decided; empty when none has.

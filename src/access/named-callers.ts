@@ -1,3 +1,4 @@
+import { isSubjectName } from "../platform/certificate-subject.ts";
 import { type AccessState, type CallerLimits, NO_LIMITS } from "./access-state.ts";
 import { ANONYMOUS, type Caller, GROUP_PREFIX, type Policy } from "./caller.ts";
 import { type Grant, GrantSet, isOnlyNarrow, matches, WIDE_ACTION_NAMES } from "./grants.ts";
@@ -26,7 +27,8 @@ export interface Identity extends Pick<Caller, "kind" | "issuer"> {
 
 /** The stored grants that apply to the identity. */
 function holdersOf({ groups = [], issuer, kind, name }: Identity, state: AccessState) {
-  const hasOwn = kind === "anonymous" || isPlainSubject(issuer, name);
+  const isImitation = kind === "jwt" && issuer === undefined && isSubjectName(name);
+  const hasOwn = kind === "anonymous" || (isPlainSubject(issuer, name) && !isImitation);
   return {
     hasOwn,
     own: hasOwn ? state.grantsOf(qualified(issuer, name)) : undefined,
@@ -43,8 +45,9 @@ export function namedCaller(identity: Identity, state: AccessState, anyPolicy: P
   const { claims = {}, endUsers, grants: carried = [], issuer, kind } = identity;
   const { everyone, groups, hasOwn, own } = holdersOf(identity, state);
   const name = qualified(issuer, identity.name);
-  // A pattern in a policy could match the same subject of any issuer.
-  const policy = hasOwn && issuer === undefined ? anyPolicy : undefined;
+  // A pattern in a policy could match the same subject of any issuer, or any part of a certificate's subject.
+  const isInPolicy = issuer === undefined && (!isSubjectName(name) || anyPolicy?.mentions(name));
+  const policy = hasOwn && isInPolicy ? anyPolicy : undefined;
   const personal = [own, ...groups].flatMap((holder) => holder?.grants ?? []);
   const stored = fillPlaceholders([...personal, ...(everyone?.grants ?? [])], (path) =>
     findClaim(claims, path),

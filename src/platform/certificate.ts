@@ -1,6 +1,7 @@
 /** Reads X.509 certificates. Names and usages come from a library, because each runtime summarizes them differently. */
 import { constants, verify, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
+import { isSubjectName, nameOfSubject, type SubjectAttribute } from "./certificate-subject.ts";
 import { IS_DENO } from "./runtime.ts";
 
 /** Extended key usages. */
@@ -10,6 +11,7 @@ export const ANY_USAGE = "2.5.29.37.0";
 
 const RSA_PSS = "1.2.840.113549.1.1.10";
 const COMMON_NAME = "2.5.4.3";
+const SEQUENCE = 0x30;
 /** The tags of DNS names and URIs among the alternative names. */
 const NAME_TAGS: ReadonlySet<number | undefined> = new Set([0x82, 0x86]);
 
@@ -20,7 +22,9 @@ async function importLibrary() {
   /** A sequence whose items stay encoded. */
   class EncodedItems extends AsnArray<ArrayBuffer> {}
   AsnType({ type: AsnTypeTypes.Sequence, itemType: AsnPropTypes.Any })(EncodedItems);
-  return { AsnConvert, EncodedItems, asn: await import("@peculiar/asn1-x509") };
+  class EncodedSet extends AsnArray<ArrayBuffer> {}
+  AsnType({ type: AsnTypeTypes.Set, itemType: AsnPropTypes.Any })(EncodedSet);
+  return { AsnConvert, EncodedItems, EncodedSet, asn: await import("@peculiar/asn1-x509") };
 }
 
 let library: Awaited<ReturnType<typeof importLibrary>> | undefined;
@@ -30,9 +34,28 @@ export async function loadCertificateLibrary(): Promise<void> {
   library ??= await importLibrary();
 }
 
-function readFields(der: Uint8Array) {
+function loadedLibrary() {
   if (library === undefined) throw new Error("The certificate library has not been loaded");
-  const { AsnConvert, EncodedItems, asn } = library;
+  return library;
+}
+
+/** The values stay encoded, because the library decodes some different ones to the same text. */
+function readSubject(tbsCertificate: Uint8Array): SubjectAttribute[][] {
+  const { AsnConvert, EncodedItems, EncodedSet, asn } = loadedLibrary();
+  const items = [...AsnConvert.parse(tbsCertificate, EncodedItems)];
+  // The signature algorithm, the issuer and the validity precede it.
+  const subject = items.filter((item) => new Uint8Array(item)[0] === SEQUENCE)[3];
+  if (subject === undefined) throw new Error("The certificate has no subject");
+  return [...AsnConvert.parse(subject, EncodedItems)].map((set) =>
+    [...AsnConvert.parse(set, EncodedSet)].map((attribute) => ({
+      type: AsnConvert.parse(attribute, asn.AttributeTypeAndValue).type,
+      value: new Uint8Array(AsnConvert.parse(attribute, EncodedItems)[1] ?? new ArrayBuffer(0)),
+    })),
+  );
+}
+
+function readFields(der: Uint8Array) {
+  const { AsnConvert, EncodedItems, asn } = loadedLibrary();
   const { tbsCertificate, tbsCertificateRaw, signatureAlgorithm, signatureValue } =
     AsnConvert.parse(der, asn.Certificate);
   const extensions = [...(tbsCertificate.extensions ?? [])];
@@ -48,19 +71,22 @@ function readFields(der: Uint8Array) {
     ...[asn.id_ce_subjectAltName, asn.id_ce_basicConstraints],
     ...[asn.id_ce_keyUsage, asn.id_ce_extKeyUsage],
   ];
+  const commonNames = [...tbsCertificate.subject]
+    .flatMap((attributes) => [...attributes])
+    .filter(({ type }) => type === COMMON_NAME)
+    .map(({ value }) => value.toString());
+  const signed = new Uint8Array(tbsCertificateRaw ?? new ArrayBuffer(0));
   return {
     isVersion3: tbsCertificate.version === asn.Version.v3,
-    commonNames: [...tbsCertificate.subject]
-      .flatMap((attributes) => [...attributes])
-      .filter(({ type }) => type === COMMON_NAME)
-      .map(({ value }) => value.toString()),
+    commonNames,
+    subjectName: commonNames.length > 1 ? nameOfSubject(readSubject(signed)) : undefined,
     uris: names.flatMap((name) => name.uniformResourceIdentifier ?? []),
     dnsNames: names.flatMap((name) => name.dNSName ?? []),
     keyUsages: read(asn.id_ce_keyUsage, asn.KeyUsage)?.toJSON(),
     extendedUsages: read(asn.id_ce_extKeyUsage, asn.ExtendedKeyUsage),
     basicConstraints: read(asn.id_ce_basicConstraints, asn.BasicConstraints),
     signatureAlgorithm: signatureAlgorithm.algorithm,
-    signed: new Uint8Array(tbsCertificateRaw ?? new ArrayBuffer(0)),
+    signed,
     signature: new Uint8Array(signatureValue),
     /** It has restrictions that these fields do not express. */
     hasOtherConstraints: extensions.some(
@@ -92,9 +118,15 @@ export class Certificate {
     return this.#fields;
   }
 
-  /** The name of its holder: the first URI among the alternative names, or else the common name. */
+  /**
+   * The name of its holder: the first URI among the alternative names, or else the only common name, or else the subject
+   * that has several. A URI or a common name that imitates such a subject names nobody.
+   */
   get name(): string | undefined {
-    return this.fields.uris[0] ?? this.fields.commonNames[0];
+    const { uris, commonNames, subjectName } = this.fields;
+    if (uris.length === 0 && subjectName !== undefined) return subjectName;
+    const name = uris[0] ?? commonNames[0];
+    return name !== undefined && isSubjectName(name) ? undefined : name;
   }
 
   /** The last second is part of the validity (RFC 5280, section 4.1.2.5). */

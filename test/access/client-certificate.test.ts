@@ -17,12 +17,17 @@ import {
   type JsonGeneralName,
   KeyUsageFlags,
   KeyUsagesExtension,
+  Name,
   SubjectAlternativeNameExtension,
   X509Certificate,
   X509CertificateGenerator,
 } from "@peculiar/x509";
 import { AccessControl } from "../../src/access/access-control.ts";
-import { AccessState } from "../../src/access/access-state.ts";
+import { AccessState, NO_LIMITS } from "../../src/access/access-state.ts";
+import { type Caller, denied } from "../../src/access/caller.ts";
+import { readCasbinPolicy } from "../../src/access/casbin-policy.ts";
+import { EVERYTHING } from "../../src/access/grants.ts";
+import { namedCaller } from "../../src/access/named-callers.ts";
 import { AbortSource } from "../../src/base/abortable.ts";
 import {
   type KeyPair,
@@ -64,7 +69,7 @@ after(() => void child.kill());
 
 /** A client's certificate with these names, by whomever. */
 async function certify(
-  common: string,
+  common: string | Name,
   names: JsonGeneralName[],
   {
     by = authority,
@@ -77,7 +82,8 @@ async function certify(
   const keys = await crypto.subtle.generateKey(ALGORITHM, true, ["sign", "verify"]);
   const signer = Buffer.from(by.key.replaceAll(/-----[^-]+-----|\s/g, ""), "base64");
   // As a value with its type: as a text it would be read, and quotes in it taken for others.
-  const subject = [{ CN: [{ utf8String: common } as unknown as string] }];
+  const subject =
+    typeof common === "string" ? [{ CN: [{ utf8String: common } as unknown as string] }] : common;
   const certificate = await X509CertificateGenerator.create({
     subject,
     issuer: isRoot ? subject : new X509Certificate(by.cert).subjectName,
@@ -168,6 +174,77 @@ test("a client is called as its certificate says, whatever is in the name", asyn
   }
   assert.notEqual(await callerOf(await certify("\ufeffroot", [])), "certificate root");
   assert.equal(await callerOf({}), "anonymous anonymous");
+});
+
+const der = (tag: number, ...parts: Uint8Array[]) => {
+  const content = Buffer.concat(parts);
+  const length =
+    content.length < 128 ? [content.length] : [0x82, content.length >> 8, content.length];
+  return Buffer.concat([Uint8Array.of(tag, ...length), content]);
+};
+const attribute =
+  (id: number) =>
+  (value: string | Buffer, tag = 0x0c) =>
+    der(0x30, der(6, Uint8Array.of(0x55, 4, id)), der(tag, Buffer.from(value)));
+const [cn, org, title] = [attribute(3), attribute(10), attribute(12)];
+/** An array stands for a relative name with several values. */
+const subjectOf = (...parts: (Buffer | Buffer[])[]) =>
+  new Name(der(0x30, ...parts.map((part) => der(0x31, ...[part].flat()))));
+const ALICE = "subject:CN=alice,CN=Users,O=x";
+
+test("a certificate with several common names is named by its whole subject", async (t) => {
+  const { callerOf } = await serve(t);
+  const users = cn("Users");
+  const known: readonly (readonly [Name, string])[] = [
+    [subjectOf(org("x"), users, cn("alice")), ALICE],
+    [subjectOf(org("x"), cn("Users", 0x13), cn("\0a\0l\0i\0c\0e", 0x1e)), ALICE],
+    [subjectOf(org("y"), users, cn("alice")), "subject:CN=alice,CN=Users,O=y"],
+    [subjectOf(cn("alice"), users, org("x")), "subject:O=x,CN=Users,CN=alice"],
+    [subjectOf(org("x"), [users, cn("alice")]), "subject:CN=Users+CN=alice,O=x"],
+    [subjectOf(cn("Users,O=x"), cn("alice")), "subject:CN=alice,CN=Users%2CO%3Dx"],
+    [subjectOf(users, cn('Jö "%2C"\n ')), "subject:CN=Jö %22%252C%22%0A%20,CN=Users"],
+    [subjectOf(users, cn(""), title("Dr")), "subject:2.5.4.12=Dr,CN=,CN=Users"],
+    [subjectOf(org("x"), [org("y"), cn("alice")]), "alice"],
+    [subjectOf(cn("subject:alice")), "subject:alice"],
+  ];
+  for (const [subject, name] of known)
+    assert.equal(await callerOf(await certify(subject, [])), `certificate ${name}`);
+  const withUri = await certify(subjectOf(users, cn("alice")), [{ type: "url", value: "u:a" }]);
+  assert.equal(await callerOf(withUri), "certificate u:a");
+
+  const long = (name: string) => certify(subjectOf(cn(name), ...Array(30).fill(users)), []);
+  const hashed = await callerOf(await long("alice"));
+  assert.match(hashed, /^certificate subject:sha256:[\da-f]{64}$/);
+  assert.notEqual(await callerOf(await long("bob")), hashed);
+  for (const name of [ALICE, hashed.slice("certificate ".length)]) {
+    assert.match(await callerOf(await certify(name, [])), /has no usable name/);
+    const pair = await certify("bob", [{ type: "url", value: name }]);
+    assert.match(await callerOf(pair), /has no usable name/);
+  }
+});
+
+test("only its holder has the permissions of a subject, and no pattern adds others", async () => {
+  const model = `[request_definition]\nr = sub, obj, act\n[policy_definition]\np = sub, obj, act
+[policy_effect]\ne = some(where (p.eft == allow))
+[matchers]\nm = regexMatch(r.sub, p.sub) && r.obj == p.obj && r.act == p.act`;
+  const policy = await readCasbinPolicy(model, `p, "${ALICE}", *, produce\np, root, *, produce`);
+  const holder = { name: ALICE, grants: EVERYTHING, limits: NO_LIMITS };
+  const state = { grantsOf: (name: string) => (name === ALICE ? holder : undefined) };
+  const permissions = (kind: "certificate" | "jwt", name: string) => {
+    const caller = namedCaller({ kind, name }, state as AccessState, policy);
+    return [caller.grants.length > 0, caller.policy?.allows(name, "produce", "t") === true];
+  };
+  assert.deepEqual(permissions("certificate", ALICE), [true, true]);
+  assert.deepEqual(permissions("jwt", ALICE), [false, false]);
+  assert.deepEqual(permissions("certificate", "root"), [false, true]);
+  assert.deepEqual(permissions("certificate", "subject:CN=bob,CN=root"), [false, false]);
+});
+
+test("a refusal shows the whole name of the caller", () => {
+  const name = ALICE.padEnd(256, "x");
+  assert.ok(
+    denied({ kind: "certificate", name } as Caller, "produce").message.includes(`"${name}"`),
+  );
 });
 
 test("alternative names of rare kinds are skipped", async () => {
