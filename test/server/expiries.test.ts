@@ -20,6 +20,8 @@ import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const days = (count: number) => validFor(Date.now(), count * DAY_MS);
+/** The last days of a year. */
+const lastDays = (count: number) => validFor(Date.now() - (365 - count) * DAY_MS, 365 * DAY_MS);
 const issue = (name: string, by: KeyPair) => makeCertificate(name, ["127.0.0.1"], by, days(90));
 
 async function start(t: TestContext, issuer: KeyPair, clientCa?: string) {
@@ -60,7 +62,10 @@ async function start(t: TestContext, issuer: KeyPair, clientCa?: string) {
 }
 
 test("an expiring CA of a bundle is reported only while a client uses it", async (t) => {
-  const [old, next] = [await makeAuthority("old", days(3)), await makeAuthority("next", days(365))];
+  const [old, next] = [
+    await makeAuthority("old", lastDays(3)),
+    await makeAuthority("next", days(365)),
+  ];
   const { run, doctor } = await start(t, next, old.cert + next.cert);
   const ops = await issue("ops", next);
   assert.match(await doctor(ops), /^ok +certificates/m);
@@ -74,7 +79,7 @@ test("an expiring CA of a bundle is reported only while a client uses it", async
 });
 
 test("doctor warns of a CA that only clients know, of its own certificate and of tokens", async (t) => {
-  const ca = await makeAuthority("old", days(10));
+  const ca = await makeAuthority("old", lastDays(10));
   const { run, file, address } = await start(t, ca);
   const client = await makeCertificate("ops", [], ca, days(6));
   const token = file("token", await run("token create billing --may admin --topic * --expires 6d"));
@@ -93,7 +98,10 @@ test("doctor warns of a CA that only clients know, of its own certificate and of
 
 test("the metric includes the server's CA and the last CA of each file", async () => {
   await loadCertificateLibrary();
-  const [old, next] = [await makeAuthority("old", days(3)), await makeAuthority("next", days(365))];
+  const [old, next] = [
+    await makeAuthority("old", lastDays(3)),
+    await makeAuthority("next", days(365)),
+  ];
   const daysLeft = async (issuer: KeyPair, ...files: KeyPair[][]) => {
     const authorityFiles = files.map((file) => file.map(({ cert }) => cert));
     const tls = { ...(await issue("server", issuer)), authorityFiles };
