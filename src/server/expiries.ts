@@ -11,7 +11,7 @@ import type { TlsFiles } from "./tls-files.ts";
 export const EXPIRY_METRICS = {
   proglog_tls_certificate_expiry_seconds: {
     kind: "gauge",
-    help: "Earliest expiry time of the server's certificate, its issuers and the CAs in use, in seconds since the Unix epoch. Absent without TLS.",
+    help: "Earliest expiry time of the server's certificate, its issuers and the CAs in use, in seconds since the Unix epoch. A CA that was issued for less than six weeks counts only when it is due for renewal. Absent without TLS.",
   },
   proglog_tokens_expiring: {
     kind: "gauge",
@@ -52,18 +52,28 @@ export function authoritiesInUse(
   return used.filter((one, at) => used.findIndex((other) => other.equals(one)) === at);
 }
 
-/** A sentence for each CA that expires soon or has expired. */
+/** Such as `"O=example, CN=ca"`. */
+export function printSubject({ x509 }: Certificate): string {
+  // The runtimes return undefined for an empty subject.
+  return JSON.stringify((x509.subject ?? "").replaceAll("\n", ", "));
+}
+
+/** A sentence for each CA that is due for renewal or has expired. */
 export function describeExpiring(authorities: readonly Certificate[], nowMs: number): string[] {
   return authorities
-    .filter(({ endMs }) => endMs - nowMs <= EXPIRES_SOON_MS)
-    .map(({ x509, endMs }) => {
-      const name = JSON.stringify(`${x509.subject}`.replaceAll("\n", ", "));
-      return `The CA ${name} ${endMs < nowMs ? "expired" : "expires"} at ${new Date(endMs).toISOString()}`;
+    .filter((authority) => needsReplacement(authority, nowMs))
+    .map((authority) => {
+      const { endMs } = authority;
+      return `The CA ${printSubject(authority)} ${endMs < nowMs ? "expired" : "expires"} at ${new Date(endMs).toISOString()}`;
     });
 }
 
+function needsReplacement({ startMs, endMs }: Certificate, nowMs: number): boolean {
+  return endMs <= nowMs || isDue(startMs, endMs, nowMs);
+}
+
 /**
- * Whether a client's credential is due for renewal: in the last third of its life, and for two weeks at most. One that
+ * Whether a CA or a client's credential is due for renewal: in the last third of its life, and for two weeks at most. One that
  * was issued for a day or less is meant to expire.
  */
 export function isDue(startMs: number, endMs: number, nowMs: number): boolean {
@@ -87,7 +97,12 @@ export function expiryMetrics(current: () => Expiring): MetricSource {
     read() {
       const { nowMs, tls, authorities, tokens } = current();
       const ownMs = certificateExpireMs(tls);
-      const ends = authorities.map(({ endMs }) => endMs);
+      // The alert fires two weeks ahead, which is too early for a short-lived CA.
+      const ends = authorities
+        .filter(
+          (one) => one.endMs - one.startMs >= 3 * EXPIRES_SOON_MS || needsReplacement(one, nowMs),
+        )
+        .map(({ endMs }) => endMs);
       const due = tokens
         ?.flatMap(({ secrets }) => secrets.slice(-1))
         .filter((secret) => isDue(secret.createTimeUs / 1_000, secret.expireTimeUs / 1_000, nowMs));

@@ -13,8 +13,13 @@ import {
   makeCertificate,
   validFor,
 } from "../../src/cli/commands/cert.ts";
-import { loadCertificateLibrary } from "../../src/platform/certificate.ts";
-import { authoritiesInUse, expiryMetrics, isDue } from "../../src/server/expiries.ts";
+import { Certificate, loadCertificateLibrary } from "../../src/platform/certificate.ts";
+import {
+  authoritiesInUse,
+  describeExpiring,
+  expiryMetrics,
+  isDue,
+} from "../../src/server/expiries.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
@@ -117,6 +122,23 @@ test("the metric includes the server's CA and the last CA of each file", async (
   assert.equal(await daysLeft(old, [old, next]), 3);
   assert.equal(await daysLeft(next, [old, next]), 90);
   assert.equal(await daysLeft(next, [old], [next]), 3);
+});
+
+test("a short-lived CA is reported only when it is due or has expired", async () => {
+  const tls = await issue("server", await makeAuthority("ca", days(365)));
+  const reports = async (life: number, age: number) => {
+    const nowMs = Date.now();
+    const { cert } = await makeAuthority("clients", validFor(nowMs - age * DAY_MS, life * DAY_MS));
+    const authorities = [new Certificate(cert)];
+    const [sample] = expiryMetrics(() => ({ nowMs, tls, authorities, tokens: undefined })).read();
+    const daysLeft = Math.round((Number(sample?.value) * 1_000 - nowMs) / DAY_MS);
+    return [daysLeft, describeExpiring(authorities, nowMs).length];
+  };
+  assert.deepEqual(await reports(1, 0.9), [90, 0]);
+  assert.deepEqual(await reports(1, 2), [-1, 1]);
+  assert.deepEqual(await reports(9, 1), [90, 0]);
+  assert.deepEqual(await reports(9, 7), [2, 1]);
+  assert.deepEqual(await reports(60, 10), [50, 0]);
 });
 
 test("a credential is due near the end of a long life", () => {

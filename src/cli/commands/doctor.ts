@@ -244,7 +244,7 @@ async function* examineSettings(
     const expiring = describeExpiring(authoritiesInUse(tls), Date.now());
     for (const what of expiring) yield warning("certificates", what, RENEW);
     if (faults.length + expiring.length === 0)
-      yield fine("certificates", "valid for at least two more weeks");
+      yield fine("certificates", "valid for at least two more weeks, and no CA is due for renewal");
   } catch (error) {
     if (!(error instanceof SettingError)) throw error;
     const fix = "Correct the setting, then validate it with proglog serve --check-config.";
