@@ -1,7 +1,8 @@
 /** Reads X.509 certificates. Names and usages come from a library, because each runtime summarizes them differently. */
-import { constants, verify, X509Certificate } from "node:crypto";
+import { constants, type KeyObject, verify, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { isSubjectName, nameOfSubject, type SubjectAttribute } from "./certificate-subject.ts";
+import { isSignedWithP521 } from "./p521.ts";
 import { IS_DENO } from "./runtime.ts";
 
 /** Extended key usages. */
@@ -10,6 +11,7 @@ export const CLIENT_AUTH = "1.3.6.1.5.5.7.3.2";
 export const ANY_USAGE = "2.5.29.37.0";
 
 const RSA_PSS = "1.2.840.113549.1.1.10";
+const ECDSA_SHA256 = "1.2.840.10045.4.3.2";
 const COMMON_NAME = "2.5.4.3";
 const SEQUENCE = 0x30;
 /** The tags of DNS names and URIs among the alternative names. */
@@ -152,6 +154,7 @@ export class Certificate {
     const isPss = signatureAlgorithm === RSA_PSS;
     if (!isPss && key.asymmetricKeyDetails?.namedCurve !== "secp521r1")
       return this.x509.verify(key);
+    if (signatureAlgorithm === ECDSA_SHA256) return isSignedWithP521(signed, key, signature);
     return [256, 384, 512].some((bits) => {
       const options = isPss && { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: bits / 8 };
       return verify(`sha${bits}`, signed, { key, ...options }, signature);
