@@ -429,7 +429,7 @@ function readClaim({ trusted, refusal }: CertificateVerdict): CertificateClaim {
   if (trusted === undefined) return refused(`The client certificate was rejected: ${refusal}`);
   const { name } = trusted;
   if (name !== undefined && isCallerName(name)) {
-    const expireTimeUs = trusted.expireMs * 1_000;
+    const expireTimeUs = trusted.hasExpiry ? trusted.expireMs * 1_000 : 0;
     const identity = { kind: "certificate", name } as const;
     return { key: `certificate ${expireTimeUs} ${name}`, identity, expireTimeUs };
   }

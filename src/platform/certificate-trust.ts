@@ -5,7 +5,7 @@
  * dates need another check. Deno calls every resumed connection authorized, and ignores key usages and the dates of CAs,
  * so there the whole path is checked here. Dates are compared with the system's clock, as in the handshake.
  */
-import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
+import type { TLSSocket } from "node:tls";
 import { messageOf } from "../base/errors.ts";
 import {
   ANY_USAGE,
@@ -15,7 +15,7 @@ import {
   loadCertificateLibrary,
   SERVER_AUTH,
 } from "./certificate.ts";
-import { IS_DENO } from "./runtime.ts";
+import { IS_BUN, IS_DENO } from "./runtime.ts";
 
 /** A connection without a certificate has no verdict. */
 export type CertificateVerdict =
@@ -64,7 +64,7 @@ export class ClientTrust {
   /** Call it when the handshake has ended. */
   judge(socket: TLSSocket): CertificateVerdict | undefined {
     try {
-      const shown = socket.getPeerCertificate();
+      const shown = shownBy(socket, false);
       if (shown?.raw === undefined) return undefined;
       if (!socket.authorized) return { refusal: `${socket.authorizationError ?? UNKNOWN_ISSUER}` };
       const key = shown.fingerprint256;
@@ -152,23 +152,35 @@ export function issuersOf(
   return issuers.slice(0, issuers.findLastIndex((one) => authorities.includes(one)) + 1);
 }
 
+interface Shown {
+  readonly raw: Uint8Array;
+  readonly fingerprint256: string;
+  readonly issuerCertificate?: Shown | undefined;
+}
+
+function shownBy(socket: TLSSocket, hasIssuers: boolean): Shown | undefined {
+  // On Node.js, `getPeerCertificate` crashes the process if a key is on a curve without a NIST name, such as Brainpool.
+  if (!IS_BUN && !IS_DENO) return socket.getPeerX509Certificate();
+  return socket.getPeerCertificate(hasIssuers);
+}
+
 /** The other side's certificate and its issuers, among those that are valid at the time. */
 export function pathOf(
   socket: TLSSocket,
   authorities: readonly Certificate[],
   nowMs: number,
 ): Path {
-  const shown = socket.getPeerCertificate(true);
-  const sent = new Set<DetailedPeerCertificate>();
-  let next: DetailedPeerCertificate | undefined = shown.issuerCertificate;
+  const shown = shownBy(socket, true);
+  if (shown === undefined) throw new Error("The other side has sent no certificate");
+  const sent = new Set<Shown>();
+  let next = shown.issuerCertificate;
   for (; next?.raw && !sent.has(next) && sent.size < ISSUERS_MAX; next = next.issuerCertificate) {
     sent.add(next);
   }
   const leaf = new Certificate(shown.raw);
   const isValid = (one: Certificate) => one.isValidAt(nowMs);
   // A certificate that is itself configured needs no issuer.
-  if (isValid(leaf) && leaf.x509.subject === leaf.x509.issuer && isAmong(leaf, authorities))
-    return { leaf, issuers: [leaf] };
+  if (isValid(leaf) && leaf.isRoot && isAmong(leaf, authorities)) return { leaf, issuers: [leaf] };
   const intermediates = [...sent].map(({ raw }) => new Certificate(raw)).filter(isValid);
   return { leaf, issuers: issuersOf(leaf, intermediates, authorities.filter(isValid)) };
 }

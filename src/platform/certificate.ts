@@ -136,6 +136,11 @@ export class Certificate {
     return this.endMs + 1_000;
   }
 
+  /** The end of the year 9999 means that it never expires (RFC 5280, section 4.1.2.5). No timestamp can be later. */
+  get hasExpiry(): boolean {
+    return this.expireMs < Date.UTC(10_000, 0);
+  }
+
   isValidAt(nowMs: number): boolean {
     return this.startMs <= nowMs && nowMs < this.expireMs;
   }
@@ -145,9 +150,23 @@ export class Certificate {
     return this.fields.extendedUsages?.includes(usage) ?? true;
   }
 
-  isIssuedBy({ x509: issuer }: Certificate): boolean {
-    if (!this.x509.checkIssued(issuer)) return false;
-    const key = issuer.publicKey;
+  /** Undefined if this runtime does not support its algorithm. */
+  get publicKey(): KeyObject | undefined {
+    try {
+      return this.x509.publicKey;
+    } catch {
+      return undefined;
+    }
+  }
+
+  /** Whether it names itself as its issuer. Like a handshake, this does not check the signature of a root. */
+  get isRoot(): boolean {
+    return this.x509.subject === this.x509.issuer || this.x509.checkIssued(this.x509);
+  }
+
+  isIssuedBy(issuer: Certificate): boolean {
+    const key = this.x509.checkIssued(issuer.x509) ? issuer.publicKey : undefined;
+    if (key === undefined) return false;
     if (!IS_DENO) return this.x509.verify(key);
     // Deno's method lacks two algorithms that its handshake accepts.
     const { signatureAlgorithm, signed, signature } = this.fields;
@@ -166,8 +185,9 @@ export class Certificate {
   }
 
   /** Whether both have the same subject and key, as when one renews the other. */
-  hasHolderOf({ x509 }: Certificate): boolean {
-    return this.x509.subject === x509.subject && this.x509.publicKey.equals(x509.publicKey);
+  hasHolderOf(other: Certificate): boolean {
+    const key = this.x509.subject === other.x509.subject ? other.publicKey : undefined;
+    return key !== undefined && this.publicKey?.equals(key) === true;
   }
 
   /** Whether it includes a host name or an IP address. */
@@ -192,6 +212,12 @@ export class Certificate {
       [exact, wildcard].includes(one.toLowerCase()),
     );
   }
+}
+
+/** RSA, Ed25519, P-256, P-384 or P-521. The runtimes have no other kind of key in common. */
+export function isCommonKey({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): boolean {
+  const kind = asymmetricKeyType === "ec" ? asymmetricKeyDetails?.namedCurve : asymmetricKeyType;
+  return ["rsa", "ed25519", "prime256v1", "secp384r1", "secp521r1"].includes(kind ?? "");
 }
 
 export function certificatesIn(pem: string | Buffer): Certificate[] {

@@ -3,8 +3,9 @@ import { createSecureContext, type SecureContextOptions } from "node:tls";
 import { messageOf } from "../base/errors.ts";
 import { encodingOf } from "../base/text.ts";
 import type { TlsMaterial } from "../http/port.ts";
-import { loadCertificateLibrary } from "../platform/certificate.ts";
+import { isCommonKey, loadCertificateLibrary } from "../platform/certificate.ts";
 import { describeUnreadable } from "../platform/platform-errors.ts";
+import { IS_DENO } from "../platform/runtime.ts";
 import { readSettingsFile } from "../platform/settings-files.ts";
 import { READ_ONCE, type ReadSetting } from "./last-usable.ts";
 import { SettingError } from "./load-settings.ts";
@@ -136,15 +137,16 @@ async function readPrivateKey(file: NamedFile): Promise<KeyObject> {
       `the key is encrypted; save it without a passphrase (openssl pkey -in ${file.path} -out plain.key)`,
     );
   }
+  const why = `the ${found.label} at line ${found.line} is corrupt or of an unsupported type`;
+  let key: KeyObject;
   try {
-    return createPrivateKey(found.pem);
+    key = createPrivateKey(found.pem);
   } catch (cause) {
-    throw unusable(
-      file,
-      `the ${found.label} at line ${found.line} is corrupt or of an unsupported type`,
-      cause,
-    );
+    throw unusable(file, why, cause);
   }
+  // Deno reads other keys, but then fails every handshake.
+  if (IS_DENO && !isCommonKey(key)) throw unusable(file, why);
+  return key;
 }
 
 async function readBlocks(file: NamedFile) {

@@ -6,19 +6,36 @@ import {
   type Certificate,
   CLIENT_AUTH,
   certificatesIn,
+  isCommonKey,
   SERVER_AUTH,
 } from "../platform/certificate.ts";
+import { IS_BUN, IS_DENO } from "../platform/runtime.ts";
+import { printSubject } from "./expiries.ts";
+import { SettingError } from "./load-settings.ts";
 import type { Settings } from "./settings.ts";
+import type { TlsFiles } from "./tls-files.ts";
+
+const COMMON_KEYS = "use RSA, Ed25519, P-256, P-384 or P-521";
+
+/**
+ * For `--check-config`. A server only warns of this, because it reloads a corrected file.
+ * @throws {SettingError} if the server depends on certificates of others, and its CAs can verify none
+ */
+export function checkAuthorities(settings: Settings, tls: TlsFiles | undefined): void {
+  if (tls?.clientCa === undefined) return;
+  // With `--join` alone, it may be the only member of its cluster.
+  const needsPeers = settings["bootstrap-expect"] > 1;
+  if (!needsPeers && tls.isClientOptional === true) return;
+  const authorities = certificatesIn(tls.clientCa);
+  if (anchoredAmong(authorities).length === 0)
+    throw new SettingError(describeUnanchored(caFlagsOf(settings), authorities));
+}
 
 /**
  * These are not errors, because a proxy may present another certificate, and other servers may trust other CAs.
  * @param nowMs milliseconds since 1970
  */
-export function warnOfTls(
-  settings: Settings,
-  tls: TlsMaterial | undefined,
-  nowMs: number,
-): string[] {
+export function warnOfTls(settings: Settings, tls: TlsFiles | undefined, nowMs: number): string[] {
   if (tls === undefined) {
     return settings["cluster-ca"] === ""
       ? []
@@ -26,13 +43,49 @@ export function warnOfTls(
   }
   const isClustered = settings.join.length > 0;
   const chain = certificatesIn(tls.cert);
-  return [
+  const warnings = [
     ...warnOfDates(settings, tls, nowMs),
     ...warnOfUsage(tls, isClustered),
+    ...warnOfAnchors(tls),
     ...warnOfHosts(settings, chain),
     ...warnOfPreflights(settings),
     ...(isClustered ? warnOfIssuer(settings, chain, tls) : []),
   ];
+  return [...new Set(warnings)];
+}
+
+/** The CAs that lead to a root among them. Only Deno also ends a path at an intermediate CA. */
+function anchoredAmong(authorities: readonly Certificate[]): Certificate[] {
+  const usable = authorities.filter(({ publicKey }) => publicKey !== undefined);
+  const anchored = new Set(usable.filter(({ isRoot }) => isRoot || IS_DENO));
+  for (const issuer of anchored) {
+    for (const one of usable) if (!anchored.has(one) && one.isIssuedBy(issuer)) anchored.add(one);
+  }
+  return [...anchored];
+}
+
+function describeUnanchored(flag: string, authorities: readonly Certificate[]): string {
+  const unsupported = authorities.find(({ publicKey }) => publicKey === undefined);
+  const [name] = (unsupported ? [unsupported] : authorities).map(printSubject);
+  return unsupported
+    ? `The CA ${name} of ${flag} has a type of key that this runtime does not support, so its certificates will be rejected: ${COMMON_KEYS}`
+    : `${flag} lacks the root CA of ${name}, so its certificates will be rejected: add the root and any CA between them to that file`;
+}
+
+/** Finds a file in which no CA is usable. A bundle may keep unused ones beside the others. */
+function warnOfAnchors({ cert, authorityFiles = [] }: TlsFiles): string[] {
+  const files = authorityFiles.map((file) => certificatesIn(file.join("")));
+  const anchored = anchoredAmong([...files.flat(), ...linksIn(certificatesIn(cert))]);
+  return ["--tls-client-ca", "--cluster-ca"].flatMap((flag, at) => {
+    const file = files[at] ?? [];
+    const isUsable = file.length === 0 || file.some((one) => anchored.includes(one));
+    return isUsable ? [] : describeUnanchored(flag, file);
+  });
+}
+
+/** The intermediate CAs of a chain. Sending a root does not make it trusted. */
+function linksIn(chain: readonly Certificate[]): Certificate[] {
+  return IS_DENO ? [] : chain.slice(1).filter(({ isRoot }) => !isRoot);
 }
 
 function warnOfHosts(settings: Settings, [certificate]: readonly Certificate[]): string[] {
@@ -63,7 +116,7 @@ function warnOfIssuer(
   chain: readonly Certificate[],
   { clientCa }: TlsMaterial,
 ): string[] {
-  const authorities = certificatesIn(clientCa ?? getCACertificates().join(""));
+  const authorities = certificatesIn(clientCa ?? defaultAuthorities().join("\n"));
   const isTrusted = (certificate: Certificate) =>
     authorities.some((authority) => certificate.isIssuedBy(authority));
   const problem = (ca: string) =>
@@ -75,11 +128,21 @@ function warnOfIssuer(
         ]
       : [`${problem(`the CA of ${caFlagsOf(settings)}`)}: use the same CA for all servers`];
   }
+  if (clientCa === undefined) return [];
+  const anchored = anchoredAmong([...authorities, ...linksIn(chain)]);
+  const issuers = authorities.filter((one) => chain.some((below) => below.isIssuedBy(one)));
+  if (!issuers.some((one) => anchored.includes(one)))
+    return [describeUnanchored(caFlagsOf(settings), issuers)];
   // `isServerOf` does not follow a chain when it authenticates a server.
   const needsIssuer = settings["cluster-ca"] !== "" && settings["cluster-secret-file"] === "";
   return needsIssuer && !chain.slice(0, 1).some(isTrusted)
     ? [`${problem("the CA of --cluster-ca itself")}: add the intermediate CA to that file`]
     : [];
+}
+
+/** Bun also trusts the system's store, but does not list it among its defaults. */
+function defaultAuthorities(): string[] {
+  return [...getCACertificates(), ...(IS_BUN ? getCACertificates("system") : [])];
 }
 
 type CaSettings = Pick<Settings, "tls-client-ca" | "cluster-ca">;
@@ -129,6 +192,12 @@ export function warnOfUsage({ cert, clientCa }: TlsMaterial, isClustered: boolea
   const [certificate] = certificatesIn(cert);
   if (certificate === undefined) return [];
   const warnings: string[] = [];
+  const { publicKey } = certificate;
+  if (publicKey !== undefined && !isCommonKey(publicKey)) {
+    warnings.push(
+      `The certificate of --tls-cert has a type of key that many clients do not support: ${COMMON_KEYS}`,
+    );
+  }
   if (!certificate.allows(SERVER_AUTH)) {
     warnings.push(
       "The certificate of --tls-cert is not valid for server authentication (no serverAuth): clients will reject it",

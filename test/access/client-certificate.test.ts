@@ -4,12 +4,13 @@
 import "reflect-metadata";
 import assert from "node:assert/strict";
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import { generateKeyPairSync, sign } from "node:crypto";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { after, before, type TestContext, test } from "node:test";
 import type { TLSSocket } from "node:tls";
 import { AsnConvert } from "@peculiar/asn1-schema";
-import { Certificate as AsnCertificate, Version } from "@peculiar/asn1-x509";
+import { Certificate as AsnCertificate, SubjectPublicKeyInfo, Version } from "@peculiar/asn1-x509";
 import {
   BasicConstraintsExtension,
   ExtendedKeyUsageExtension,
@@ -44,7 +45,7 @@ import {
   SERVER_AUTH,
 } from "../../src/platform/certificate.ts";
 import { isServerOf } from "../../src/platform/certificate-trust.ts";
-import { SystemClock } from "../../src/platform/runtime.ts";
+import { IS_BUN, IS_DENO, SystemClock } from "../../src/platform/runtime.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
 import { answer, openPort } from "../support/in-process/ports.ts";
@@ -221,6 +222,14 @@ test("a certificate with several common names is named by its whole subject", as
     const pair = await certify("bob", [{ type: "url", value: name }]);
     assert.match(await callerOf(pair), /has no usable name/);
   }
+});
+
+test("a server without alternative names is valid for each of its common names", async () => {
+  const { cert } = await certify(subjectOf(cn("db1.test"), [cn("db2.test"), org("x")]), []);
+  assert.deepEqual(
+    ["db1.test", "db2.test", "x"].map((host) => new Certificate(cert).isValidFor(host)),
+    [true, true, false],
+  );
 });
 
 test("only its holder has the permissions of a subject, and no pattern adds others", async () => {
@@ -510,6 +519,25 @@ test(
     );
   },
 );
+
+test("a client of a CA on a Brainpool curve is served on Node.js", fromTier("ci"), async (t) => {
+  if (IS_BUN || IS_DENO) return t.skip("only Node.js supports the curve");
+  const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "brainpoolP256r1" });
+  const resign = (pem: string, spki?: Uint8Array) => {
+    const parsed = AsnConvert.parse(new Certificate(pem).x509.raw, AsnCertificate);
+    if (spki)
+      parsed.tbsCertificate.subjectPublicKeyInfo = AsnConvert.parse(spki, SubjectPublicKeyInfo);
+    delete parsed.tbsCertificateRaw;
+    const signed = new Uint8Array(AsnConvert.serialize(parsed.tbsCertificate));
+    parsed.signatureValue = new Uint8Array(sign("sha256", signed, privateKey)).buffer;
+    return new X509Certificate(AsnConvert.serialize(parsed)).toString("pem");
+  };
+  const root = await newRoot("root");
+  const { cert, key } = await certify("ann", [], { by: root });
+  const spki = publicKey.export({ type: "spki", format: "der" });
+  const { callerOf } = await serve(t, resign(root.cert, spki));
+  assert.equal(await callerOf({ cert: resign(cert), key }), "certificate ann");
+});
 
 test("signatures with RSA-PSS and P-521 are verified", fromTier("ci"), async () => {
   const rsa = {

@@ -64,7 +64,7 @@ test("callers that a released version could serve are no end users", () => {
   const streamsOf = (more: Partial<Identity>, policy?: Caller["policy"]) =>
     namedCaller({ kind: "jwt", name: "ann", endUsers, ...more }, state, policy).limits.streams;
   assert.equal(streamsOf({}), 7);
-  assert.equal(streamsOf({}, { allows: () => false }), 0);
+  assert.equal(streamsOf({}, { allows: () => false, mentions: () => false }), 0);
   assert.equal(streamsOf({ grants: grants("read") }), 7);
   assert.equal(streamsOf({ grants: grants("consume") }), 0);
   grant("anonymous", "consume");

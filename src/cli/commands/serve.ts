@@ -15,7 +15,7 @@ import {
 import { choice } from "../../server/setting-types.ts";
 import { envNameOf, SETTING_NAMES, type SettingName, settingOf } from "../../server/settings.ts";
 import { readTlsFiles } from "../../server/tls-files.ts";
-import { warnOfTls } from "../../server/tls-warnings.ts";
+import { checkAuthorities, warnOfTls } from "../../server/tls-warnings.ts";
 import { holderOf } from "../../storage/folder-lock.ts";
 import {
   type Command,
@@ -126,6 +126,7 @@ export const serveCommand: Command = {
     if (input.has("check-config")) {
       const { settings, warnings } = await load();
       const tls = await readTlsFiles(settings);
+      checkAuthorities(settings, tls);
       await readClusterProofs(settings);
       await readAccessRules(settings, new SystemClock(), SILENT_LOGGER);
       const faults = warnOfTls(settings, tls, Date.now());

@@ -29,6 +29,10 @@ const EXPLANATIONS: readonly (readonly [code: RegExp, explanation: string])[] = 
   [/^X509_VERSION_3_REQUIRED$/, "Issue its --tls-cert with a subjectAltName"],
   [/^INVALID_PURPOSE$/, "Issue its --tls-cert with extendedKeyUsage serverAuth,clientAuth"],
   [
+    /^UNABLE_TO_GET_ISSUER_CERT$/,
+    "This server has the intermediate CA of its certificate, but not the root. Add the root CA to --cluster-ca or --tls-client-ca",
+  ],
+  [
     /^UNABLE_TO_(VERIFY|GET_ISSUER)|SELF_SIGNED|^CERT_(SIGNATURE_FAILURE|UNTRUSTED)$/,
     "Its certificate is not from a CA that this server trusts. Check its --tls-cert, and set --cluster-ca to the servers' CA. " +
       "If that CA also signs other certificates, use --tls-client-ca with --cluster-secret-file instead" +

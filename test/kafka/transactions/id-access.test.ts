@@ -12,7 +12,10 @@ function accessOf(fields: Partial<Caller>): IdAccess {
 }
 
 test("the ID of a caller with a policy does not pass to another caller with that policy", () => {
-  const policy = { allows: (name: string, _: string, topic?: string) => topic === name };
+  const policy = {
+    allows: (name: string, _: string, topic?: string) => topic === name,
+    mentions: () => false,
+  };
   const owner = accessOf({ name: "a", policy });
   const machine = new Machine();
   machine.run({ ...initOf("app", "token:a"), scope: owner.scope });
