@@ -124,7 +124,7 @@ function warnOfIssuer(
   if (!chain.some(isTrusted)) {
     return clientCa === undefined
       ? [
-          `${problem("a CA that the system trusts")}: set --cluster-ca to the servers' CA. If that CA also signs other certificates, use --tls-client-ca with --cluster-secret-file instead`,
+          `${problem("a public CA")}: set --cluster-ca to the servers' CA. If that CA also signs other certificates, use --tls-client-ca with --cluster-secret-file instead`,
         ]
       : [`${problem(`the CA of ${caFlagsOf(settings)}`)}: use the same CA for all servers`];
   }

@@ -79,7 +79,7 @@ test("--check-config names the setting of each mistake that one server can detec
     [CORRECT, VALID],
     [{ ...pair("server"), ...SECRET, "tls-client-ca": "ca.pem" }, VALID],
     [{ ...CORRECT, ...pair("misnamed"), advertise: "DB9.example.com.:8400" }, VALID],
-    [{ ...pair("server"), ...SECRET }, /a CA that the system trusts.*set --cluster-ca/],
+    [{ ...pair("server"), ...SECRET }, /a public CA.*set --cluster-ca/],
     [
       { ...CORRECT, "cluster-ca": "other-ca.pem" },
       /--tls-cert is not signed by the CA of --cluster-ca/,
