@@ -1,4 +1,4 @@
-import { randomUUID } from "node:crypto";
+import { randomId } from "../../client-core/random.ts";
 import { TEMPORARY_PRODUCER_PREFIX } from "../../topics/names.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import type { OpenedProducer } from "./pipelined-writer.ts";
@@ -9,7 +9,7 @@ import type { OpenedProducer } from "./pipelined-writer.ts";
  * @param isTemporary the server may give the ID to a later command, which fences this one
  */
 export function newProducerId(isTemporary: boolean): string {
-  return `${isTemporary ? TEMPORARY_PRODUCER_PREFIX : "proglog-cli-"}${randomUUID()}`;
+  return `${isTemporary ? TEMPORARY_PRODUCER_PREFIX : "proglog-cli-"}${randomId()}`;
 }
 
 export async function openProducer(

@@ -25,8 +25,7 @@ export const PRODUCE_COMMAND: Feature = {
         "--retry-for=4s",
         ...more,
       ];
-      // With several servers the command would choose a producer id that does not depend on the seed.
-      if (host.urls.length > 1 || world.chance(0.7)) words.push(`--producer-id=${producerId}`);
+      if (world.chance(0.7)) words.push(`--producer-id=${producerId}`);
       return proglog(world, host, words, { token: world.applicationToken });
     };
 
