@@ -288,6 +288,8 @@ export class ReadWindow {
   #bytes = new Uint8Array(0);
   #start = 0;
   #end = 0;
+  /** The sum of all reads from the file. */
+  readBytes = 0;
 
   /** @param fileEnd no more than what is before it is read ahead */
   constructor(fileEnd: number, file: Pick<File, "read">) {
@@ -312,5 +314,6 @@ export class ReadWindow {
     const got = await readAt(this.#file, this.#bytes.subarray(0, size), at);
     this.#start = at;
     this.#end = at + got;
+    this.readBytes += got;
   }
 }

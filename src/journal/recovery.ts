@@ -326,6 +326,11 @@ export class RecoveredFile {
     this.#window = new ReadWindow(sizeBytes, file);
   }
 
+  /** What has been read of it, also ahead and repeatedly. */
+  get readBytes(): number {
+    return this.#window.readBytes;
+  }
+
   /**
    * @returns false when the head is damaged, or is not that of the file of this name
    * @throws {ProglogError} DATA_DIR_INVALID for another version

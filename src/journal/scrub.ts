@@ -15,7 +15,7 @@ export interface JournalDamage {
   readonly why: string;
 }
 
-/** Called with the bytes of each flush. It may pause, or end the work by throwing. */
+/** Called with the bytes of each read. It may pause, or end the work by throwing. */
 type Pace = (bytes: number) => Promise<void>;
 
 /** Finds the newest damaged file. Files are freed from the oldest on, so its repair includes all older ones. */
@@ -48,16 +48,22 @@ async function damageIn(
     position,
     why,
   });
+  let pacedBytes = 0;
+  const paced = async <T>(read: Promise<T>): Promise<T> => {
+    const result = await read;
+    const bytes = reader.readBytes - pacedBytes;
+    pacedBytes += bytes;
+    if (bytes > 0) await pace(bytes);
+    return result;
+  };
   try {
-    if (!(await reader.readHead())) return damage("the file header is corrupt", 0);
+    if (!(await paced(reader.readHead()))) return damage("the file header is corrupt", 0);
     let last: Parameters<RecoveredFile["nextFlush"]>[0];
     while (reader.endPosition < endPosition) {
-      const found = await reader.nextFlush(last);
+      const found = await paced(reader.nextFlush(last));
       if ("why" in found) return damage(found.why);
       last = found.header;
-      const bytes = flushBytes(found.header.frameBytes);
-      reader.endPosition += bytes;
-      await pace(bytes);
+      reader.endPosition += flushBytes(found.header.frameBytes);
     }
     return undefined;
   } catch (error) {

@@ -9,8 +9,8 @@ import {
   viewOf,
 } from "../base/bytes.ts";
 import { BYTES, type Codec, type Decoded, FLAG, INTEGER, struct } from "../base/codec.ts";
-import { hasReason, madeByNewer } from "../base/errors.ts";
-import { toOffset, toPosition } from "../base/units.ts";
+import { hasReason, ifThere, madeByNewer } from "../base/errors.ts";
+import { MIB, toOffset, toPosition } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import { readWhole, writeAtomically } from "./atomic-file.ts";
@@ -74,6 +74,9 @@ const VERSION_ERASED = 3;
 const VERSION_BATCHES = 4;
 const CRC_BYTES = 4;
 const NO_ERASURE = 0;
+
+/** What a step of {@link verifyCheckpoint} reads. */
+const VERIFIED_BYTES = MIB;
 
 /** A larger file is no checkpoint: states are bounded far below. */
 const CHECKPOINT_BYTES_MAX = 256 * 1024 * 1024;
@@ -143,6 +146,75 @@ export async function readCheckpoint(
   );
   if (bytes === undefined) return undefined;
   return bytes === "too-large" ? "damaged" : decodeCheckpoint(bytes, path);
+}
+
+/** A step of {@link verifyCheckpoint}. */
+export interface VerifiedWindow {
+  readonly readBytes: number;
+  /** Set in the last step. "replaced": another checkpoint was written between two steps. */
+  readonly found?: Decoded<typeof HEAD> | "damaged" | "replaced";
+}
+
+/**
+ * Verifies the checksum of a topic's checkpoint, one window in each step. The file is closed between the steps, so that
+ * it can be replaced then. A missing file counts as damaged.
+ *
+ * @throws DISK_FAILED
+ */
+export async function* verifyCheckpoint(
+  fs: FileSystem,
+  dir: string,
+): AsyncGenerator<VerifiedWindow, void, void> {
+  const path = joinPath(dir, CHECKPOINT_NAME);
+  const read = (at: number) =>
+    namingPlatformErrors(`read "${path}"`, () => readWindow(fs, path, at));
+  let window = await read(0);
+  const head = window && headOf(window.bytes);
+  if (window === undefined || head === undefined)
+    return yield { readBytes: window?.readBytes ?? 0, found: "damaged" };
+  const { bodyBytes, storedCrc } = window;
+  for (let [at, crc] = [0, 0]; ; ) {
+    const { bytes, readBytes } = window;
+    crc = crc32(bytes, crc);
+    at += VERIFIED_BYTES;
+    if (at >= bodyBytes) return yield { readBytes, found: crc === storedCrc ? head : "damaged" };
+    yield { readBytes };
+    window = await read(at);
+    if (window === undefined) return yield { readBytes: 0, found: "damaged" };
+    if (window.bodyBytes !== bodyBytes || window.storedCrc !== storedCrc)
+      return yield { readBytes: window.readBytes, found: "replaced" };
+  }
+}
+
+/** Reads a part of what the checksum covers, and the checksum. @returns undefined if the file cannot be a checkpoint */
+async function readWindow(fs: FileSystem, path: string, at: number) {
+  const file = await ifThere(fs.open(path, { mode: "read" }));
+  if (file === undefined) return undefined;
+  try {
+    const size = await file.size();
+    if (size < CRC_BYTES || size > CHECKPOINT_BYTES_MAX) return undefined;
+    const bodyBytes = size - CRC_BYTES;
+    const bytes = new Uint8Array(Math.max(0, Math.min(VERIFIED_BYTES, bodyBytes - at)));
+    const crc = new Uint8Array(CRC_BYTES);
+    const readBytes =
+      (await file.read(bytes, toPosition(at))) + (await file.read(crc, toPosition(bodyBytes)));
+    return { bytes, readBytes, bodyBytes, storedCrc: viewOf(crc).getUint32(0, true) };
+  } finally {
+    await file.close();
+  }
+}
+
+/** @returns undefined unless the bytes begin as a checkpoint of a known version does */
+function headOf(bytes: Uint8Array): Decoded<typeof HEAD> | undefined {
+  if (!bytesEqual(bytes.subarray(0, MAGIC.length), MAGIC)) return undefined;
+  try {
+    const reader = new ByteReader(bytes.subarray(MAGIC.length));
+    const version = reader.u32();
+    return version >= VERSION && version <= VERSION_BATCHES ? HEAD.read(reader) : undefined;
+  } catch (error) {
+    if (error instanceof MalformedBytesError) return undefined;
+    throw error;
+  }
 }
 
 /** What the journal says of a replica's last snapshot, its own or one that a leader sent. */

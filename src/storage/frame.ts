@@ -206,6 +206,20 @@ function dataCrc(bytes: Uint8Array, start: number, end: number, offset: number):
   return crc32Range(bytes, start + CRC_BYTES, end, prefix);
 }
 
+/** Whether the data of a frame, which has `length` bytes and is given in parts, has its checksum. */
+export async function hasChecksum(
+  parts: AsyncIterable<Uint8Array>,
+  { length, offset }: { readonly length: number; readonly offset: number },
+): Promise<boolean> {
+  let stored: number | undefined;
+  let crc = crc32OfU64(offset, crc32OfU64(length));
+  for await (const part of parts) {
+    crc = crc32Range(part, stored === undefined ? CRC_BYTES : 0, part.length, crc);
+    stored ??= readU32(part, 0);
+  }
+  return crc === stored;
+}
+
 /** All records of one entry: they are appended together. */
 interface BatchInput extends EnvelopeInput {
   /** Offset of the first record: the CRCs cover it. */

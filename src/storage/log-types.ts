@@ -4,6 +4,7 @@ import { type Offset, type Position, toOffset } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { BatchCache } from "./batches/batch-cache.ts";
 import type { BlockCache } from "./block-cache.ts";
+import type { StoredFrames } from "./frame-run.ts";
 import type { OpenSegments } from "./open-segments.ts";
 import type { FrameCheck, ScanStop } from "./scan.ts";
 import type { WriteBuffer } from "./write-buffer.ts";
@@ -169,7 +170,19 @@ export function assertExtent({ segments }: LogExtent): void {
   }
 }
 
-/** What `Log.scrubFiles` has found. */
+/** Called after each step of `Log.scrubFiles`. It may pause, or end the work by throwing. */
+export type ScrubVisitor = (readBytes: number, verified: StoredFrames | undefined) => Promise<void>;
+
+/** The result of `Log.scrubFiles`. */
+export interface ScrubbedFiles {
+  /** The frames below this offset were sound, and the visitor has seen them. */
+  readonly soundEnd: number;
+  /** They are all that the files had at the call. */
+  readonly isComplete: boolean;
+  readonly damage: SegmentDamage | undefined;
+}
+
+/** What a read of the records does not show. */
 export interface SegmentDamage {
   readonly kind: "storeLost" | "indexRebuilt";
   readonly file: string;

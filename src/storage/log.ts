@@ -15,13 +15,15 @@ import type {
   LogOptions,
   LogRecord,
   LogRecovery,
+  ScrubbedFiles,
+  ScrubVisitor,
   SegmentDamage,
   SegmentExtent,
   SegmentInfo,
   SegmentLimits,
 } from "./log-types.ts";
 import { LogWriter } from "./log-writer.ts";
-import { copiedBatches, endOfFrames } from "./peer-frames.ts";
+import { copiedBatches, endOfFrames, toPeerFrames } from "./peer-frames.ts";
 import type { BatchLimits, FrameLimits, FrameRange, OffsetRange } from "./read-types.ts";
 import {
   type LoadedLog,
@@ -192,23 +194,41 @@ export class Log {
   }
 
   /**
-   * Checks what a read of the records does not show: that the store of the segment of `offset` still has its name, and
-   * that its whole index is right. A wrong index is rebuilt. What is written by now must not be cut back meanwhile.
-   *
-   * @returns undefined if all is well
+   * Checks the files of the segment of `offset` in one pass: that the store still has its name, its frames up to the first
+   * damaged or quarantined one, and its index. A wrong index is corrected. The segment may be deleted or replaced while
+   * `visit` pauses, which ends the check. What is written by now must not be cut back meanwhile.
    */
-  async scrubFiles(offset: Offset): Promise<SegmentDamage | undefined> {
+  async scrubFiles(offset: Offset, visit: ScrubVisitor): Promise<ScrubbedFiles> {
     this.#refuseClosed();
     const segment = this.#segments.find(offset);
-    const { index, store, written } = segment;
-    if (written.records === 0) return undefined;
-    return await leased([segment], async () => {
-      const isThere = await this.#home.fs.exists(store.path);
+    const { base, index, store, written } = segment;
+    let soundEnd: number = base;
+    if (written.records === 0) return { soundEnd, isComplete: true, damage: undefined };
+    if (!(await leased([segment], () => this.#home.fs.exists(store.path)))) {
       this.#refuseClosed();
-      if (!isThere) return { kind: "storeLost", file: store.path };
-      const isRebuilt = await this.#files.read(segment, () => segment.scrubIndex(written));
-      return isRebuilt ? { kind: "indexRebuilt", file: index.path } : undefined;
+      return { soundEnd, isComplete: false, damage: { kind: "storeLost", file: store.path } };
+    }
+    let damage: SegmentDamage | undefined;
+    let [readBytes, isDone] = [0, false];
+    const steps = segment.scrub(written, (bytes) => {
+      readBytes += bytes;
     });
+    while (!isDone && this.#segments.find(base) === segment) {
+      this.#refuseClosed();
+      readBytes = 0;
+      const step = await leased([segment], () => this.#files.read(segment, () => steps.next()));
+      isDone = step.done === true;
+      const { stored, isIndexCorrected = false } = step.value ?? {};
+      if (isIndexCorrected) damage = { kind: "indexRebuilt", file: index.path };
+      const end = stored?.offsets.at(-1) ?? soundEnd;
+      const isSound =
+        stored?.offsets[0] === soundEnd &&
+        segment.quarantine.ranges.every(({ first }) => first >= end);
+      const verified = isSound ? toPeerFrames({ ...stored, first: toOffset(soundEnd) }) : undefined;
+      if (isSound) soundEnd = end;
+      if (readBytes > 0) await visit(readBytes, verified);
+    }
+    return { soundEnd, isComplete: soundEnd >= base + written.records, damage };
   }
 
   /** Sets when segments are closed, from the next append on. */

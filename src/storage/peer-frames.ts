@@ -36,7 +36,7 @@ const envelope = newEnvelope();
 
 /** The first `count` frames of `range`, without their headers. */
 export function toPeerFrames(
-  { bytes, ends, first }: FrameRange,
+  { bytes, ends, first }: Pick<FrameRange, "first"> & Pick<StoredRuns, "bytes" | "ends">,
   count = ends.length,
 ): StoredFrames {
   const frames = Array.from({ length: count }, (_, at) =>

@@ -87,6 +87,9 @@ export function frameBytesOf(header: Uint8Array): number {
 
 const WINDOW_BYTES = 1024 * 1024;
 
+/** Gets the size of each read from a file. */
+export type OnRead = (bytes: number) => void;
+
 export interface FileScanOptions {
   readonly size: number;
   /** Offset of the file's first frame. */
@@ -99,6 +102,7 @@ export interface FileScanOptions {
   readonly check?: ((data: Uint8Array, offset: Offset) => FrameCheck) | undefined;
   /** Bytes held at a time, unless a checked frame is larger; default 1 MiB, at least a header. */
   readonly windowBytes?: number | undefined;
+  readonly onRead?: OnRead | undefined;
 }
 
 /** Frames that follow each other. */
@@ -134,6 +138,7 @@ export async function* scanFile(
     const count = Math.min(wanted, size - position);
     if (buffer.length < count) buffer = new Uint8Array(count);
     const got = await read(buffer.subarray(0, count), position);
+    options.onRead?.(got);
     // Cut since its size was asked for: what is left decides.
     if (got < count) size = position + got;
     const window = buffer.subarray(0, got);

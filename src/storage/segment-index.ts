@@ -178,18 +178,15 @@ export class SegmentIndex extends SegmentFile {
   /** Makes {@link matches} true. @returns false when it was */
   async correct(starts: readonly number[], record: number): Promise<boolean> {
     if (await this.matches(starts, record)) return false;
-    this.#block = undefined;
-    await this.ensure();
-    const entries = this.#encode(starts, record);
-    await this.write((file) => file.write([entries], toPosition(record * ENTRY_BYTES)));
+    await this.writeEntries(record, this.#encode(starts, record));
     return true;
   }
 
-  /** Replaces the first entries. */
-  async writeFirst(entries: Uint8Array): Promise<void> {
+  /** Replaces the entries from number `first` on. */
+  async writeEntries(first: number, entries: Uint8Array): Promise<void> {
     this.#block = undefined;
     await this.ensure();
-    await this.write((file) => file.write([entries], toPosition(0)));
+    await this.write((file) => file.write([entries], toPosition(first * ENTRY_BYTES)));
   }
 
   /** Cuts what lies after the first `records` entries. @returns true when there was something */

@@ -1,12 +1,13 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { EMPTY_BYTES, readU64, viewOf } from "../base/bytes.ts";
-import { hasReason } from "../base/errors.ts";
+import { hasReason, platformCode } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { type Offset, toPosition } from "../base/units.ts";
 import { damagedRecord } from "./errors.ts";
+import { compareIndex, type ScrubStep } from "./index-check.ts";
 import type { FrameLimits, FrameRange } from "./read-types.ts";
-import { HEADER_BYTES } from "./scan.ts";
-import type { StoreSize } from "./segment-index.ts";
+import { HEADER_BYTES, type OnRead } from "./scan.ts";
+import { ENTRY_BYTES, type StoreSize } from "./segment-index.ts";
 import { isStoreSound, rebuildIndex, type SegmentParts } from "./segment-repair.ts";
 
 export type Work = () => Promise<void>;
@@ -80,18 +81,60 @@ export class SegmentReader {
     this.#checking = undefined;
   }
 
-  /** Compares all entries of the index with the store, and rebuilds it if they differ. @returns true if it was rebuilt */
-  async scrubIndex(size: StoreSize): Promise<boolean> {
-    const { base, index, store } = this.#segment;
+  /**
+   * Verifies the frames of `size` and compares all entries of the index with them, one window in each step. It corrects
+   * wrong entries.
+   *
+   * @throws the platform's error after the last step, if an entry could not be written
+   */
+  async *scrub(size: StoreSize, onRead: OnRead): AsyncGenerator<ScrubStep, void, void> {
+    const { index } = this.#segment;
     this.lookAgain();
-    const scan = store.scan({ size: size.bytes, base, recordEnd: size.records });
-    for await (const { starts, record } of scan) {
-      if (await index.matches(starts, record)) continue;
-      await this.#checkIndex(size);
-      this.lookAgain();
-      return await index.matches(starts, record);
+    let from = { record: 0, position: 0 };
+    let failure: unknown;
+    for await (const window of compareIndex(this.#segment, size.bytes, onRead)) {
+      const { stored, firstFrame, entries, isRight } = window;
+      if (!isRight && failure === undefined) {
+        await this.#writeIndex?.(() => index.writeEntries(firstFrame, entries)).catch((error) => {
+          if (platformCode(error) === undefined) throw error;
+          failure = error;
+        });
+      }
+      from = { record: firstFrame + stored.ends.length, position: window.endPosition };
+      yield { stored, isIndexCorrected: !isRight && failure === undefined };
     }
-    return false;
+    if (failure !== undefined) throw failure;
+    if (from.record < size.records) yield* this.#scrubAfterDamage(size, from, onRead);
+  }
+
+  /** Without checksums, the lengths of the frames count only if they lead exactly to the end of the store. */
+  async *#scrubAfterDamage(
+    size: StoreSize,
+    from: { readonly record: number; readonly position: number },
+    onRead: OnRead,
+  ): AsyncGenerator<ScrubStep, void, void> {
+    const { base, index, store } = this.#segment;
+    const scan = () =>
+      store.scan({ size: size.bytes, base, from, recordEnd: size.records, onRead });
+    let [isRight, isWhole] = [true, false];
+    try {
+      for await (const { starts, record, end } of scan()) {
+        isRight = (await index.matches(starts, record)) && isRight;
+        isWhole = end === size.bytes && record + starts.length === size.records;
+        onRead(starts.length * ENTRY_BYTES);
+        yield { isIndexCorrected: false };
+      }
+    } catch (error) {
+      if (!hasReason(error, "STORE_CORRUPT")) throw error;
+    }
+    // The read of the damaged frame need not repeat the comparison.
+    this.#isChecked ||= !isWhole;
+    if (isRight || !isWhole) return;
+    for await (const { starts, record } of scan()) {
+      await this.#writeIndex?.(async () => void (await index.correct(starts, record)));
+      onRead(starts.length * ENTRY_BYTES);
+      yield { isIndexCorrected: true };
+    }
   }
 
   async #find(wanted: Wanted): Promise<Found> {

@@ -8,12 +8,14 @@ import { Dirty } from "./dirty.ts";
 import { ifSound } from "./errors.ts";
 import type { FrameBatch } from "./frame.ts";
 import { decodeFrames, type FrameRun } from "./frame-run.ts";
+import type { ScrubStep } from "./index-check.ts";
 import { indexName, joinPath, storeName } from "./layout.ts";
 import type { SegmentExtent, SegmentInfo } from "./log-types.ts";
 import { POINT_BYTES_MAX, PointReader } from "./point-reader.ts";
 import { Quarantine } from "./quarantine.ts";
 import { giveBackReadBuffer, takeReadBuffer } from "./read-buffers.ts";
 import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
+import type { OnRead } from "./scan.ts";
 import {
   ENTRY_BYTES,
   encodeEntries,
@@ -380,9 +382,9 @@ export class Segment {
     return (await this.#sparse?.frameAt(offset)) ?? { first: offset, end: offset + 1 };
   }
 
-  /** See `SegmentReader.scrubIndex`. @param size what was written at some time, and will not be cut back */
-  scrubIndex(size: StoreSize): Promise<boolean> {
-    return (this.#sparse ?? this.#reader).scrubIndex(size);
+  /** See `SegmentReader.scrub`. @param size what was written at some time, and will not be cut back */
+  scrub(size: StoreSize, onRead: OnRead): AsyncGenerator<ScrubStep, void, void> {
+    return (this.#sparse ?? this.#reader).scrub(size, onRead);
   }
 
   /** Replaces damaged written frames by sound ones; see {@link repairRange}. */

@@ -1,4 +1,5 @@
-import { concat, readU64, viewOf } from "../base/bytes.ts";
+import { readU64, viewOf } from "../base/bytes.ts";
+import { elementAt } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { type BlockCache, CachedBlocks } from "./block-cache.ts";
 import { ENTRY_BYTES, type SegmentIndex, type StoreSize } from "./segment-index.ts";
@@ -17,6 +18,14 @@ interface IndexedPlace extends Place {
   readonly frameIndex: number;
 }
 
+/** Replaces the entries [first, end), which are wrong in the file. */
+export interface Correction {
+  readonly first: number;
+  readonly end: number;
+  /** The result is short if the store has been damaged since. */
+  read(): Promise<Uint8Array>;
+}
+
 /** Finds frames through the index of a sparse segment, which has one entry for each frame. The results may be wrong. */
 export class SparseIndex {
   readonly #base: number;
@@ -26,8 +35,8 @@ export class SparseIndex {
   /** The block that was read last, with the first entry of the next one. */
   #block: { readonly number: number; readonly view: DataView } | undefined;
   readonly #hotBlocks: CachedBlocks<DataView>;
-  /** Replaces the first entries of the file. */
-  #corrected: Uint8Array | undefined;
+  /** In the order of their entries. */
+  #corrections: readonly Correction[] = [];
   /** The size of the index, if it is not part of the segment's size. It never changes then. */
   #fileEntryCount: number | undefined;
 
@@ -37,9 +46,9 @@ export class SparseIndex {
     this.#hotBlocks = new CachedBlocks(cache, MISSES_PER_BLOCK);
   }
 
-  /** Forgets what it has read from the file. @param corrected entries to use instead of the first ones there */
-  reset(corrected?: Uint8Array): void {
-    this.#corrected = corrected;
+  /** Forgets what it has read from the file, and replaces the corrections if others are given. */
+  reset(corrections = this.#corrections): void {
+    this.#corrections = corrections;
     this.#firstOffsets = new Map();
     this.#block = undefined;
     this.#hotBlocks.clear();
@@ -81,7 +90,7 @@ export class SparseIndex {
 
   async #countEntries(): Promise<number> {
     this.#fileEntryCount ??= Math.floor((await this.#file.sizeIfThere()) / ENTRY_BYTES);
-    return Math.max(this.#fileEntryCount, (this.#corrected?.length ?? 0) / ENTRY_BYTES);
+    return Math.max(this.#fileEntryCount, this.#corrections.at(-1)?.end ?? 0);
   }
 
   async #findBlock(offset: number, entryCount: number): Promise<number> {
@@ -116,11 +125,21 @@ export class SparseIndex {
   }
 
   async #read(first: number, count: number): Promise<DataView> {
-    const corrected = this.#corrected?.subarray(first * ENTRY_BYTES, (first + count) * ENTRY_BYTES);
-    if (corrected === undefined) return viewOf(await this.#file.readEntries(first, count));
-    const known = corrected.length / ENTRY_BYTES;
-    if (known === count) return viewOf(corrected);
-    return viewOf(concat([corrected, await this.#file.readEntries(first + known, count - known)]));
+    const all = this.#corrections;
+    const stored = await this.#file.readEntries(first, count);
+    const from = firstNotBefore(0, all.length, (at) => elementAt(all, at).end <= first);
+    const to = firstNotBefore(from, all.length, (at) => elementAt(all, at).first < first + count);
+    if (from === to) return viewOf(stored);
+    const bytes = new Uint8Array(count * ENTRY_BYTES);
+    bytes.set(stored);
+    let { length } = stored;
+    for (const correction of all.slice(from, to)) {
+      const shift = (correction.first - first) * ENTRY_BYTES;
+      const entries = (await correction.read()).subarray(Math.max(0, -shift), bytes.length - shift);
+      bytes.set(entries, Math.max(0, shift));
+      length = Math.max(length, Math.max(0, shift) + entries.length);
+    }
+    return viewOf(bytes.subarray(0, length));
   }
 }
 

@@ -1,6 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 
-import { bytesEqual } from "../base/bytes.ts";
 import { platformCode } from "../base/errors.ts";
 import { KIB, type Offset, toOffset, toPosition } from "../base/units.ts";
 import type { BatchCache } from "./batches/batch-cache.ts";
@@ -11,14 +10,15 @@ import type { BlockCache } from "./block-cache.ts";
 import { damagedRecord, ifSound } from "./errors.ts";
 import { hasBatch, KIND_BYTES } from "./frame.ts";
 import { decodeFrames, type FrameRun } from "./frame-run.ts";
+import { type ComparedWindow, compareIndex, correctionsOf, type ScrubStep } from "./index-check.ts";
 import { giveBackReadBuffer, READ_BUFFER_BYTES, takeReadBuffer } from "./read-buffers.ts";
 import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
-import { HEADER_BYTES } from "./scan.ts";
+import { HEADER_BYTES, type OnRead } from "./scan.ts";
 import { ENTRY_BYTES, type StoreSize } from "./segment-index.ts";
 import type { WriteIndex } from "./segment-reader.ts";
 import type { SegmentParts } from "./segment-repair.ts";
-import { SparseIndex } from "./sparse-index.ts";
-import { indexOfStore } from "./sparse-walk.ts";
+import { type Correction, SparseIndex } from "./sparse-index.ts";
+import { readableFrameBytes } from "./sparse-walk.ts";
 import { framesFrom, type Place, type PlacedRuns, splitFrames } from "./stored-runs.ts";
 
 /** The result of `Log.readBatches`. */
@@ -79,7 +79,7 @@ export class SparseReader {
 
   /** Forgets what it has read, because the files were cut or closed. */
   reset(): void {
-    this.#index.reset();
+    this.#index.reset([]);
     this.#cache.forget(this.#segment);
     this.#checking = undefined;
   }
@@ -88,15 +88,15 @@ export class SparseReader {
   async readStored(from: number, bytesMax: number): Promise<PlacedRuns> {
     const { store } = this.#segment;
     for (let isChecked = false; ; isChecked = true) {
-      const [place] = await this.#index.placesFrom(from, this.#segment.written);
-      const found = place && (await this.#readAt(place, bytesMax));
+      const [place, next] = await this.#index.placesFrom(from, this.#segment.written);
+      const found = place && (await this.#readAt(place, next, bytesMax));
       if (found !== undefined && (found.offsets[1] ?? from) > from) return found;
       if (isChecked)
         throw damagedRecord(
           { offset: from, file: store.path, position: place?.position },
           "a complete frame",
         );
-      this.#checking ??= this.#checkIndex(this.#segment.written).catch((error) => {
+      this.#checking ??= this.#checkWholeIndex().catch((error) => {
         this.#checking = undefined;
         throw error;
       });
@@ -104,7 +104,12 @@ export class SparseReader {
     }
   }
 
-  async #readAt({ offset, position }: Place, bytesMax: number): Promise<PlacedRuns | undefined> {
+  /** @param next the place of the next frame, which limits what a corrupt length can cost */
+  async #readAt(
+    { offset, position }: Place,
+    next: Place | undefined,
+    bytesMax: number,
+  ): Promise<PlacedRuns | undefined> {
     const { store, written } = this.#segment;
     const read = async (sizeBytes: number) => {
       const bytes = await ifSound(
@@ -115,35 +120,51 @@ export class SparseReader {
     const found = await read(bytesMax);
     if (found !== undefined && found.ends.length > 0) return found;
     // The frame is longer, or the disk cannot read what follows it.
-    const frameBytes = await ifSound(store.frameBytes(position, written.bytes));
+    const end = next?.position ?? written.bytes;
+    const frameBytes = await ifSound(readableFrameBytes(store, { offset, position }, end));
     return frameBytes === undefined
       ? undefined
       : await this.#cache.withLargeRead(() => read(frameBytes));
   }
 
-  /** See `SegmentReader.scrubIndex`. A read of many frames uses only the entry of the first one. */
-  scrubIndex(size: StoreSize): Promise<boolean> {
+  /** See `SegmentReader.scrub`. A read of many frames uses only the entry of the first one. */
+  async *scrub(size: StoreSize, onRead: OnRead): AsyncGenerator<ScrubStep, void, void> {
     this.#checking = undefined;
-    return this.#checkIndex(size);
+    let endPosition = 0;
+    for await (const window of this.#checkIndex(size, onRead)) {
+      ({ endPosition } = window);
+      yield { stored: window.stored, isIndexCorrected: !window.isRight };
+    }
+    // The read of the damaged frame need not repeat the comparison.
+    if (endPosition < size.bytes) this.#checking ??= Promise.resolve();
   }
 
-  /**
-   * Corrects the entries of the frames before the first damaged one. The later entries still lead past the damage.
-   * @returns true if some were wrong
-   */
-  async #checkIndex(size: StoreSize): Promise<boolean> {
-    const { index } = this.#segment;
-    const { entries } = await indexOfStore(this.#segment, size.bytes);
-    const isRight = bytesEqual(entries, await index.readEntries(0, entries.length / ENTRY_BYTES));
-    this.#index.reset(isRight ? undefined : entries);
-    if (isRight || this.#writeIndex === undefined) return !isRight;
-    try {
-      await this.#writeIndex(() => index.writeFirst(entries));
-      this.#index.reset();
-    } catch (error) {
-      // The entries in memory serve until the next start.
-      if (platformCode(error) === undefined) throw error;
+  async #checkWholeIndex(): Promise<void> {
+    const windows = this.#checkIndex(this.#segment.written);
+    while ((await windows.next()).done !== true);
+  }
+
+  /** Corrects the entries of the frames before the first damaged one. The later entries still lead past the damage. */
+  async *#checkIndex(size: StoreSize, onRead?: OnRead): AsyncGenerator<ComparedWindow, void, void> {
+    const corrections: Correction[] = [];
+    for await (const window of compareIndex(this.#segment, size.bytes, onRead)) {
+      if (!window.isRight && !(await this.#writeEntries(window)))
+        corrections.push(...correctionsOf(this.#segment, window));
+      yield window;
     }
+    this.#index.reset(corrections);
+  }
+
+  /** @returns false if they cannot be written */
+  async #writeEntries({ firstFrame, entries }: ComparedWindow): Promise<boolean> {
+    if (this.#writeIndex === undefined) return false;
+    try {
+      await this.#writeIndex(() => this.#segment.index.writeEntries(firstFrame, entries));
+    } catch (error) {
+      if (platformCode(error) === undefined) throw error;
+      return false;
+    }
+    this.#index.reset();
     return true;
   }
 

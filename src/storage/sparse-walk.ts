@@ -1,27 +1,59 @@
-// biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
-/* Reads a sparse segment from front to back, without relying on its index. */
-import { concat } from "../base/bytes.ts";
+/* Reads a segment from front to back, without relying on its index. */
 import { hasReason } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
-import { type FrameBatch, singleFrame } from "./frame.ts";
-import { ENTRY_BYTES, encodePlaces, type StoreSize } from "./segment-index.ts";
+import { type FrameBatch, hasChecksum, singleFrame } from "./frame.ts";
+import { HEADER_BYTES, type OnRead, RECORD_BYTES_MAX } from "./scan.ts";
+import { ENTRY_BYTES, type StoreSize } from "./segment-index.ts";
 import type { SegmentParts } from "./segment-repair.ts";
 import { EMPTY_WITH_BATCHES, grownBy } from "./segment-size.ts";
 import { eachFrame, type Place, type PlacedRuns, splitFrames } from "./stored-runs.ts";
 
 const WINDOW_BYTES = MIB;
 
+/** A corrupt length must not decide how much memory is taken, so a longer frame is verified in windows first. */
+const UNVERIFIED_BYTES_MAX = 8 * MIB;
+
+/**
+ * The size of the frame at a place, if it may be read as a whole.
+ * @throws STORE_CORRUPT when the disk cannot read it
+ */
+export async function readableFrameBytes(
+  store: SegmentParts["store"],
+  { offset, position }: Place,
+  sizeBytes: number,
+  onRead?: OnRead,
+): Promise<number | undefined> {
+  const frameBytes = await store.frameBytes(position, sizeBytes);
+  onRead?.(HEADER_BYTES);
+  if (frameBytes === undefined || frameBytes <= UNVERIFIED_BYTES_MAX) return frameBytes;
+  const length = frameBytes - HEADER_BYTES;
+  if (length > RECORD_BYTES_MAX) return undefined;
+  async function* parts() {
+    const buffer = new Uint8Array(WINDOW_BYTES);
+    for (let at = 0; at < length; at += WINDOW_BYTES) {
+      const part = buffer.subarray(0, Math.min(WINDOW_BYTES, length - at));
+      await store.readInto(part, position + HEADER_BYTES + at);
+      onRead?.(part.length);
+      yield part;
+    }
+  }
+  return (await hasChecksum(parts(), { length, offset })) ? frameBytes : undefined;
+}
+
 /** Walks the frames from a place on, up to the first that is damaged or cannot be read. */
 export async function* walkStored(
   { base, store }: Pick<SegmentParts, "base" | "store">,
   sizeBytes: number,
   from: Place = { offset: base, position: 0 },
+  onRead?: OnRead,
 ): AsyncGenerator<PlacedRuns, void, void> {
   let { offset, position } = from;
   while (position < sizeBytes) {
     try {
-      const frameBytes = (await store.frameBytes(position, sizeBytes)) ?? 0;
+      const frameBytes = await readableFrameBytes(store, { offset, position }, sizeBytes, onRead);
+      if (frameBytes === undefined) return;
       const end = Math.min(sizeBytes, position + Math.max(WINDOW_BYTES, frameBytes));
+      onRead?.(end - position);
       const found = splitFrames(await store.readRange(position, end), offset);
       if (found.ends.length === 0) return;
       yield { ...found, position };
@@ -32,20 +64,6 @@ export async function* walkStored(
       throw error;
     }
   }
-}
-
-/** The index entries of the frames before the first damaged one, and the place at which those frames end. */
-export async function indexOfStore(
-  segment: SegmentParts,
-  sizeBytes: number,
-): Promise<{ readonly entries: Uint8Array; readonly end: Place }> {
-  const parts: Uint8Array[] = [];
-  let end: Place = { offset: segment.base, position: 0 };
-  for await (const stored of walkStored(segment, sizeBytes)) {
-    parts.push(encodePlaces(eachFrame(stored), stored.position));
-    end = { offset: stored.offsets.at(-1)!, position: stored.position + stored.ends.at(-1)! };
-  }
-  return { entries: concat(parts), end };
 }
 
 /** The size of the frames that begin below the offset `end`, up to the first damaged one. */

@@ -20,7 +20,12 @@ import { compressFrames } from "../storage/batches/batch-builder.ts";
 import { encodeBatch, encodeBatchFrame, encodeBatchHead } from "../storage/frame.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { Log } from "../storage/log.ts";
-import { emptyExtent, extentFrom, type SegmentDamage } from "../storage/log-types.ts";
+import {
+  emptyExtent,
+  extentFrom,
+  type ScrubbedFiles,
+  type ScrubVisitor,
+} from "../storage/log-types.ts";
 import { endOfFrames } from "../storage/peer-frames.ts";
 import { framesOfBlock, type RecordBlock } from "../storage/record-block.ts";
 import { AcceptedRecords, type NewRecords } from "./accepted-records.ts";
@@ -538,9 +543,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   /** See `Log.scrubFiles`. It checks nothing during a copy, whose records may be cut off again. */
-  async scrubFiles(offset: number): Promise<SegmentDamage | undefined> {
+  async scrubFiles(offset: number, visit: ScrubVisitor): Promise<ScrubbedFiles | undefined> {
     if (!this.mayReplaceFiles || !this.canCapture) return undefined;
-    return await this.#log.scrubFiles(toOffset(offset));
+    return await this.#log.scrubFiles(toOffset(offset), visit);
   }
 
   /** See `RecordRepair.quarantineGaps`. */

@@ -9,6 +9,7 @@ import {
   encodeRun,
   type RemovedRun,
 } from "../../storage/frame.ts";
+import { compareIndex } from "../../storage/index-check.ts";
 import { joinPath, storeName, topicDir } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import { writeMarker } from "../../storage/quarantine.ts";
@@ -16,7 +17,6 @@ import { HEADER_BYTES, RECORD_BYTES_MAX } from "../../storage/scan.ts";
 import { Segment } from "../../storage/segment.ts";
 import { ENTRY_BYTES, listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
 import { rebuildIndex } from "../../storage/segment-repair.ts";
-import { indexOfStore } from "../../storage/sparse-walk.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import { EXIT } from "../errors.ts";
 import {
@@ -212,10 +212,14 @@ async function remakeIndex(
     await segment.index.ensure();
     await segment.index.cutAfter(size.records);
   } else {
-    const { end, entries } = await indexOfStore(segment, size.bytes);
-    await segment.index.writeFirst(entries);
+    await segment.index.ensure();
+    let [frameCount, end] = [0, 0];
+    for await (const { firstFrame, entries, endPosition } of compareIndex(segment, size.bytes)) {
+      await segment.index.writeEntries(firstFrame, entries);
+      [frameCount, end] = [firstFrame + entries.length / ENTRY_BYTES, endPosition];
+    }
     // Only the old entries lead past a damaged frame.
-    if (end.position === size.bytes) await segment.index.cutAfter(entries.length / ENTRY_BYTES);
+    if (end === size.bytes) await segment.index.cutAfter(frameCount);
   }
   await segment.index.sync();
   await fs.syncDir(dir);
@@ -356,10 +360,10 @@ async function missingFrameCount(
   if (segment.generation === 0) return offsetCount;
   if (synced.batches === undefined)
     return Math.min(offsetCount, Math.ceil((synced.bytes - sound.bytes) / RECORD_BYTES_MAX));
-  const { end, entries } = await indexOfStore(segment, sound.bytes);
-  return end.position === sound.bytes
-    ? synced.batches.frames - entries.length / ENTRY_BYTES
-    : undefined;
+  let [frameCount, end] = [0, 0];
+  for await (const { stored, endPosition } of compareIndex(segment, sound.bytes))
+    [frameCount, end] = [frameCount + stored.ends.length, endPosition];
+  return end === sound.bytes ? synced.batches.frames - frameCount : undefined;
 }
 
 /** The record before number `record` of the segment, also when that is in the segment before. */

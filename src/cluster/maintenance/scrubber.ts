@@ -2,8 +2,10 @@ import { hasReason, ProglogError } from "../../base/errors.ts";
 import { HOUR_MS, KIB, MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
-import type { SegmentDamage } from "../../storage/log-types.ts";
+import type { ScrubbedFiles, ScrubVisitor, SegmentDamage } from "../../storage/log-types.ts";
 import { endOfFrames } from "../../storage/peer-frames.ts";
+import { HEADER_BYTES } from "../../storage/scan.ts";
+import { ENTRY_BYTES } from "../../storage/segment-index.ts";
 import type { NodeContext } from "../context.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { OffsetRange } from "../replicas/repair-sources.ts";
@@ -14,6 +16,9 @@ const BYTES_PER_SECOND_MAX = 8 * MIB;
 
 /** A smaller read counts as this size, so that thousands of small files are paced too. */
 const READ_BYTES_MIN = 4 * KIB;
+
+/** What a read takes from the files beside the data of a frame. */
+const FRAME_OVERHEAD_BYTES = HEADER_BYTES + ENTRY_BYTES;
 
 /** Shorter pauses are saved up. */
 const PAUSE_MS_MIN = 10;
@@ -43,7 +48,7 @@ export interface ScrubbedPartition {
     readonly keys: { scrub(pace: ScrubPace): Promise<void> };
     segments(): readonly ScrubbedSegment[];
     stored(range: OffsetRange): AsyncGenerator<StoredFrames, void, void>;
-    scrubFiles(offset: number): Promise<SegmentDamage | undefined>;
+    scrubFiles(offset: number, visit: ScrubVisitor): Promise<ScrubbedFiles | undefined>;
     repair(offset: number): Promise<boolean>;
     repairGaps(piece: StoredFrames): Promise<void>;
   };
@@ -151,22 +156,38 @@ export class Scrubber {
 
   /** The records are those that the segment had when the pass began. Compaction may have moved them to another one. */
   async #scrub(replica: ScrubbedPartition, { base, nextOffset }: ScrubbedSegment): Promise<void> {
-    const { damage, logger } = this.#node;
-    const { checkpointer, entry, machine } = replica;
+    const { checkpointer, machine } = replica;
     // The records of an unfinished copy are not part of the topic yet.
     const endOffset = Math.min(nextOffset, machine.state.nextOffset);
     const keptFrom = (offset: number) => Math.max(offset, machine.state.startOffset);
-    for (let next = keptFrom(base); next < endOffset && !checkpointer.isStopped; ) {
+    const scrubFiles = async () => {
+      if (keptFrom(base) >= endOffset || checkpointer.isStopped) return undefined;
+      return await machine.scrubFiles(keptFrom(base), async (readBytes, verified) => {
+        if (verified !== undefined) await machine.repairGaps(verified);
+        await this.#pace(readBytes);
+      });
+    };
+    const first = await scrubFiles();
+    if (first?.damage?.kind === "indexRebuilt") this.#report(replica, first.damage);
+    // The rest is not written yet, is in other files by now, or begins with a record that needs a repair.
+    let next = keptFrom(Math.max(base, first?.soundEnd ?? base));
+    while (next < endOffset && !checkpointer.isStopped) {
       const reached = await this.#read(replica, next, endOffset);
       if (reached === endOffset || !(await machine.repair(reached))) break;
       next = keptFrom(reached);
     }
-    if (keptFrom(base) >= endOffset || checkpointer.isStopped) return;
-    const found = await machine.scrubFiles(keptFrom(base));
-    if (found === undefined) return;
+    if (first?.isComplete === true) return;
+    const found = (await scrubFiles())?.damage;
+    if (found !== undefined) this.#report(replica, found);
+  }
+
+  #report({ entry }: ScrubbedPartition, found: SegmentDamage): void {
+    const { damage, logger } = this.#node;
     const fields = { topic: entry.name, file: found.file };
-    if (found.kind === "indexRebuilt")
-      return logger.warn("Rebuilt a corrupt segment index", fields);
+    if (found.kind === "indexRebuilt") {
+      logger.warn("Rebuilt a corrupt segment index", fields);
+      return;
+    }
     damage.found += 1;
     logger.error(SEGMENT_DELETED, fields);
   }
@@ -182,7 +203,9 @@ export class Scrubber {
       for await (const piece of machine.stored({ firstOffset, endOffset })) {
         next = endOfFrames(piece);
         await machine.repairGaps(piece);
-        await this.#pace(piece.frames.reduce((sum, { length }) => sum + length, 0));
+        await this.#pace(
+          piece.frames.reduce((sum, { length }) => sum + length + FRAME_OVERHEAD_BYTES, 0),
+        );
       }
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;

@@ -81,8 +81,7 @@ async function checkCheckpoint(
   replica: Checkpointer,
   pace: ScrubPace,
 ): Promise<void> {
-  const bytes = await replica.scrub();
-  if (bytes !== "damaged") return await pace(bytes);
+  if (await replica.scrub(pace)) return;
   const { replicaId } = replica;
   await repairing(node, fieldsOf(node, replica, CHECKPOINT_NAME), async () => {
     // The backlog tries again while the disk is full.

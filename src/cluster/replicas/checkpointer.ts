@@ -20,6 +20,8 @@ import {
   keepCopied,
   markTransactions,
   readCheckpoint,
+  type VerifiedWindow,
+  verifyCheckpoint,
   writeCheckpoint,
   writeCopiedExtent,
 } from "../../storage/checkpoint.ts";
@@ -160,26 +162,44 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
 
   /**
    * Reads the last checkpoint back. If a start could not use it, the state counts as unsaved until the next one.
-   * @returns the size of the state that was read
+   *
+   * @param pace called with the bytes of each read. Checkpoints can be written while it pauses
+   * @returns false if it is damaged
    */
-  async scrub(): Promise<number | "damaged"> {
-    if (this.#isInstalling) return 0;
-    return await this.#turns.run(async () => {
-      if (this.isStopped || this.isUnsaved) return 0;
-      const found = await readCheckpoint(this.#context.fs, this.#dir).catch((error: unknown) => {
+  async scrub(pace: (bytes: number) => Promise<void>): Promise<boolean> {
+    const steps = verifyCheckpoint(this.#context.fs, this.#dir);
+    while (!this.#isInstalling) {
+      const step = await this.#turns.run(() => this.#scrubStep(steps));
+      if (step === undefined) break;
+      await pace(step.readBytes);
+      if (step.found !== undefined) return step.found !== "damaged";
+    }
+    return true;
+  }
+
+  /** @returns undefined if there is no checkpoint to verify now */
+  async #scrubStep(
+    steps: AsyncGenerator<VerifiedWindow, void>,
+  ): Promise<VerifiedWindow | undefined> {
+    if (this.isStopped || this.isUnsaved) return undefined;
+    const step = await steps.next().then(
+      ({ value }) => value ?? undefined,
+      (error: unknown): VerifiedWindow => {
         if (!isUnreadable(error)) throw error;
-        return "damaged" as const;
-      });
-      if (this.isStopped) return 0;
-      const isSound =
-        typeof found === "object" &&
-        found.partitionId === this.partitionId &&
-        found.replicaId === this.replicaId &&
-        found.appliedIndex >= this.#savedIndex;
-      if (isSound) return found.state.length;
-      this.isUnsaved = true;
-      return "damaged";
-    });
+        return { readBytes: 0, found: "damaged" };
+      },
+    );
+    if (this.isStopped || step === undefined) return undefined;
+    const { found, readBytes } = step;
+    const isDamaged =
+      typeof found === "object"
+        ? found.partitionId !== this.partitionId ||
+          found.replicaId !== this.replicaId ||
+          found.appliedIndex < this.#savedIndex
+        : found === "damaged";
+    if (!isDamaged) return step;
+    this.isUnsaved = true;
+    return { readBytes, found: "damaged" };
   }
 
   /** Replaces a corrupt `copied.json`: everything that is applied may have been copied. @returns false if it was left alone */

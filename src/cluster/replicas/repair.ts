@@ -80,10 +80,10 @@ export class ReplicaRepair implements RecordRepair {
   }
 
   async quarantineGaps(piece: StoredFrames): Promise<boolean> {
-    const { gapEnd } = this.#partitionOf().machine.state;
+    const { gapEnd, startOffset } = this.#partitionOf().machine.state;
     const wasIdle = this.#quarantinedOffsets.length === 0;
     let isFound = false;
-    for (const gap of await gapsIn(piece, gapEnd)) {
+    for (const gap of await gapsIn(piece, Math.max(gapEnd, startOffset))) {
       const range = { firstOffset: gap.first, endOffset: gap.end };
       if (!(await this.#sources.hasRecordIn(range))) continue;
       await this.#log.quarantine.add(gap);

@@ -399,6 +399,8 @@ export class KeyFiles {
       let bytes = 0;
       const isThere = await this.inspect(file, async (opened) => {
         if (number < opened.sectionCount) bytes = await opened.checkSection(number);
+        // Opening has read the directory and the footer.
+        if (number === 0) bytes += opened.memoryBytes;
         isDone = number + 1 >= opened.sectionCount;
         isStamped = opened.footer.stamp !== NO_STAMP;
       });

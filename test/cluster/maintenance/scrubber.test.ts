@@ -9,6 +9,8 @@ import type { ScrubbedPartition } from "../../../src/cluster/maintenance/scrubbe
 import { CYCLE_MS, Scrubber } from "../../../src/cluster/maintenance/scrubber.ts";
 import { TaskRunner } from "../../../src/cluster/task-runner.ts";
 import { SCRUBBING } from "../../../src/cluster/tasks.ts";
+import { HEADER_BYTES } from "../../../src/storage/scan.ts";
+import { ENTRY_BYTES } from "../../../src/storage/segment-index.ts";
 import { SimClock, SimLifeClock } from "../../../src/testing/sim-clock.ts";
 
 const FRAME_BYTES = 10_000;
@@ -84,7 +86,7 @@ test("All segments are read, at no more than the rate", async () => {
     read,
     Array.from({ length: 20 }, (_, at) => at),
   );
-  assert.equal(damage.scrubbedBytes, 20 * FRAME_BYTES);
+  assert.equal(damage.scrubbedBytes, 20 * (HEADER_BYTES + FRAME_BYTES + ENTRY_BYTES));
   await runner.close();
   assert.equal(clock.timerCount, 0);
 });
