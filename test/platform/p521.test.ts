@@ -1,3 +1,4 @@
+// @tiers fast release
 // @runtimes node
 
 import assert from "node:assert/strict";
