@@ -25,7 +25,9 @@ const UNFINISHED = ".unfinished";
 /** An unfinished file that is older was left by a crash. */
 const UNFINISHED_MS_MAX = DAY_MS;
 
-const CLUSTER_ID = /^[0-9a-f-]{16,}$/;
+/** The names that an archive may use. A symbolic link with any other name, such as "latest", is an operator's. */
+const OWN_TOP_NAME = /^[0-9a-f]{32}$/;
+const OWN_NAME = /^(cluster|cuts|deleted|heads|parts|states|topics|\d+)$|[0-9a-f]{16}/;
 
 /** Codes that need an operator, besides those for permissions. Others may go away by themselves. */
 const LASTING = /^(ENOTDIR|EEXIST|EISDIR|EXDEV|ELOOP|ENAMETOOLONG|EFBIG)$/;
@@ -111,8 +113,8 @@ export class FolderStore implements ArchiveStore {
       const key = folder + entry.name;
       // Others' files, such as "lost+found" and ".DS_Store", are no objects.
       if (!/^[a-z0-9-]+$/.test(entry.name) || !key.startsWith(prefix)) continue;
-      // At the top, a link with another name than a cluster's ID is an operator's, such as "latest".
-      const isFollowed = entry.isSymbolicLink() && (folder !== "" || CLUSTER_ID.test(key));
+      const isFollowed =
+        entry.isSymbolicLink() && (folder === "" ? OWN_TOP_NAME : OWN_NAME).test(entry.name);
       const isDirectory = isFollowed ? await this.#linksToDirectory(key) : entry.isDirectory();
       keys.push(isDirectory ? `${key}/` : key);
     }

@@ -67,16 +67,25 @@ test("a directory behind a symbolic link is listed, and a missing one is an erro
     (await collect(store.list(prefix, { isShallow }))).map(({ key }) => key);
   await store.putIfAbsent("moved/x", EMPTY_BYTES);
   await rename(join(store.name, "moved"), join(store.name, ".disk"));
-  await symlink("../.disk", join(store.name, "a/c"));
+  await symlink("../.disk", join(store.name, "a/parts"));
   await symlink(".disk", join(store.name, id));
   await symlink("nowhere", join(store.name, "latest"));
-  assert.deepEqual(await keysOf(""), [`${id}/x`, "a/b", "a/c/x"]);
-  assert.deepEqual(await keysOf("a/", true), ["a/b", "a/c/"]);
+  assert.deepEqual(await keysOf(""), [`${id}/x`, "a/b", "a/parts/x"]);
+  assert.deepEqual(await keysOf("a/", true), ["a/b", "a/parts/"]);
   await store.removeEmpty("a/");
   await rm(join(store.name, ".disk"), { recursive: true });
   await assert.rejects(keysOf("a/"), {
     reason: "ARCHIVE_UNAVAILABLE",
-    message: /a\/c: .* missing/,
+    message: /a\/parts: .* missing/,
   });
   assert.deepEqual(await keysOf("a/b"), ["a/b"]);
+});
+
+test("an operator's symbolic links are not followed", async (t) => {
+  const store = await start(t);
+  await symlink("nowhere", join(store.name, "a/latest"));
+  await symlink("..", join(store.name, "a/up"));
+  await symlink("a", join(store.name, "2026-01-01-00-00-00"));
+  const keys = (await collect(store.list(""))).map(({ key }) => key);
+  assert.deepEqual(keys, ["2026-01-01-00-00-00", "a/b", "a/up"]);
 });
