@@ -1,5 +1,7 @@
 import type { ListObjectsV2Output, ListObjectsV2Request } from "@aws-sdk/client-s3";
 
+export type Page = ListObjectsV2Output & { readonly NextMarker?: string | undefined };
+
 /**
  * Checks that the pages of one listing are complete. A missing key would be taken for a deleted object, and so shorten a
  * restore or a verification, or let a clean-up delete what is still needed.
@@ -16,7 +18,7 @@ export class ListingCheck {
   }
 
   /** Takes the next page. @returns what is wrong with it, as words that follow "a page that" */
-  add(page: ListObjectsV2Output): string | undefined {
+  add(page: Page): string | undefined {
     const { Contents = [], CommonPrefixes = [], KeyCount = 0, NextContinuationToken } = page;
     const names = [
       ...Contents.map(({ Key }) => Key),
@@ -30,17 +32,22 @@ export class ListingCheck {
     if (!names.every(isRelated)) return "has keys without the requested prefix";
     if (!this.#isShallow && CommonPrefixes.some(({ Prefix }) => Prefix !== this.#prefix))
       return "has a directory instead of its objects";
-    if (Contents.some(({ Key, LastModified }) => !LastModified && !Key?.endsWith("/")))
-      return "has an object without its modification time";
     const firstKey = Contents[0]?.Key;
     if (firstKey !== undefined && firstKey !== this.#prefix) {
       if (this.#firstKeys.has(firstKey)) return "repeats an earlier page";
       this.#firstKeys.add(firstKey);
     }
     if (page.IsTruncated !== true) return undefined;
-    if (!NextContinuationToken) return "is truncated, but has no continuation token";
-    if (this.#tokens.has(NextContinuationToken)) return "repeats an earlier continuation token";
-    this.#tokens.add(NextContinuationToken);
+    const token = NextContinuationToken || markerOf(page);
+    if (!token) return "is truncated, but has no continuation token";
+    if (this.#tokens.has(token)) return "repeats an earlier continuation token";
+    this.#tokens.add(token);
     return undefined;
   }
+}
+
+/** Where version 1 of ListObjects continues. A service that has no other version sends no continuation token. */
+export function markerOf(page: Page): string | undefined {
+  const lasts = [page.Contents?.at(-1)?.Key, page.CommonPrefixes?.at(-1)?.Prefix];
+  return page.NextMarker || lasts.filter(Boolean).sort().at(-1);
 }

@@ -8,6 +8,7 @@ import {
   CreateMultipartUploadCommand,
   DeleteObjectCommand,
   GetObjectCommand,
+  ListObjectsCommand,
   ListObjectsV2Command,
   PutObjectCommand,
   type S3Client,
@@ -35,7 +36,7 @@ import {
 import type { Credentials } from "./s3-credential-sources.ts";
 import { BucketCredentials, secretsOf } from "./s3-credentials.ts";
 import { addGoogleCondition, isFromGoogle } from "./s3-google.ts";
-import { ListingCheck } from "./s3-listing.ts";
+import { ListingCheck, markerOf, type Page } from "./s3-listing.ts";
 import {
   type ArchiveStore,
   type ByteRange,
@@ -100,6 +101,8 @@ export class S3Store implements ArchiveStore {
   #host = "";
   /** Known from the response to the read that precedes the first write. */
   #isGoogle = false;
+  /** The latest modification time that the service has listed. An object without one gets it, and so never looks old. */
+  #latestMs = 0;
 
   /**
    * Reads the settings, without a request.
@@ -271,10 +274,8 @@ export class S3Store implements ArchiveStore {
       ...(isShallow && { Delimiter: "/" }),
     };
     const check = new ListingCheck(command);
-    let ContinuationToken: string | undefined;
-    do {
-      const next = new ListObjectsV2Command({ ...command, ContinuationToken });
-      const page = await this.#send("list", next, "IsTruncated");
+    let page: Page = await this.#send("list", new ListObjectsV2Command(command), "IsTruncated");
+    for (;;) {
       const flaw = check.add(page);
       if (flaw !== undefined) {
         // Not a refusal, which some callers take for a missing permission and ignore.
@@ -284,9 +285,11 @@ export class S3Store implements ArchiveStore {
             "Check that the service, and any proxy in front of it, supports ListObjectsV2",
         );
       }
+      for (const { LastModified } of page.Contents ?? [])
+        this.#latestMs = Math.max(this.#latestMs, LastModified?.getTime() ?? 0);
       for (const { Key = "", Size = 0, LastModified, StorageClass } of page.Contents ?? []) {
         const key = Key.slice(this.#prefix.length);
-        const modifiedMs = LastModified?.getTime() ?? 0;
+        const modifiedMs = LastModified?.getTime() ?? this.#latestMs;
         const cold = COLD_CLASSES.includes(StorageClass) && { hasColdClass: true };
         if (isKey(key) && key.startsWith(prefix)) yield { key, bytes: Size, modifiedMs, ...cold };
       }
@@ -295,8 +298,16 @@ export class S3Store implements ArchiveStore {
         if (isKey(key.slice(0, -1)) && key.startsWith(prefix))
           yield { key, bytes: 0, modifiedMs: 0 };
       }
-      ContinuationToken = page.IsTruncated === true ? page.NextContinuationToken : undefined;
-    } while (ContinuationToken !== undefined);
+      if (page.IsTruncated !== true) return;
+      const ContinuationToken = page.NextContinuationToken;
+      if (ContinuationToken) {
+        const next = new ListObjectsV2Command({ ...command, ContinuationToken });
+        page = await this.#send("list", next, "IsTruncated");
+      } else {
+        const next = new ListObjectsCommand({ ...command, Marker: markerOf(page) });
+        page = await this.#send("list", next, "IsTruncated");
+      }
+    }
   }
 
   async delete(key: string): Promise<void> {
