@@ -183,6 +183,29 @@ test("further batches have a producer, under the ID that the server has chosen",
   assert.equal(server.requests.at(-1)?.producer?.id, "reused");
 });
 
+test("a producer that was not asked for does not make the command wait for its server", async () => {
+  let cutCount = 0;
+  server.onBatch = ({ producer }) => {
+    if (producer === undefined || ++cutCount > 2) return;
+    return new Promise(() => server.cut());
+  };
+  const { code, stderr } = await runCli(BATCH_PER_LINE, { env, input: "a\nb\n" });
+  assert.equal(code, 5, stderr);
+  assert.match(stderr, /Lines 1-2 may or may not have been appended/);
+});
+
+test("a producer that was not asked for does not repeat a batch that has timed out", async () => {
+  let isFirst = true;
+  server.onBatch = ({ producer }) => {
+    if (producer === undefined || !isFirst) return;
+    isFirst = false;
+    return new Promise(() => {});
+  };
+  const args = [...BATCH_PER_LINE, "--timeout", "500ms"];
+  const { code, stderr } = await runCli(args, { env, input: "a\nb\n" });
+  assert.equal(code, 5, stderr);
+});
+
 test("a producer that was not asked for does not make the command wait for a limit", async () => {
   server.onBatch = ({ producer }) => {
     if (producer === undefined) return;

@@ -148,6 +148,8 @@ export class PipelinedWriter {
   /** The call of `openLater` that is in progress. No batch is sent meanwhile. */
   #opening: Promise<{ mayRetry: boolean }> | undefined;
   #openFailureCount = 0;
+  /** The streams to the usual server that have failed without a response since the last acknowledgement. */
+  #unansweredCount = 0;
   #recordCount = 0;
   #isFinishing = false;
   #failure: WriteError | undefined;
@@ -234,7 +236,8 @@ export class PipelinedWriter {
       const isReused = this.#options.hasGeneratedId && failure.reason === "PRODUCER_FENCED";
       const reason = isReused ? "PRODUCER_UNKNOWN" : failure.reason;
       const retry = queue.failed({ ...failure, reason }, clock.monotonicMs());
-      const isFinal = !retry || (retry.reopens ? !reopen : !this.#waitsFor(failure));
+      if (failure.reason === undefined && stream.leader === undefined) this.#unansweredCount += 1;
+      const isFinal = !retry || (retry.reopens ? !reopen : !this.#waitsFor(failure, stream));
       if (isFinal || signal.aborted) return this.#fail(thrown);
       if (retry.reopens) this.#outdated = thrown;
       else if (!this.#isLost) this.#options.onLost?.(failure);
@@ -246,11 +249,17 @@ export class PipelinedWriter {
     this.#running = undefined;
   }
 
-  /** Of the failures that allow a retry, a writer that requires no producer waits only for those of a failover. */
-  #waitsFor(failure: Failure): boolean {
+  /**
+   * Of the failures that allow a retry, a writer that requires no producer waits only for those of a failover. If its own
+   * server is lost, it reconnects once, and does not wait for a restart.
+   */
+  #waitsFor(failure: Failure, { leader }: Stream): boolean {
     const { open, producer, retryMs } = this.#options;
     if ((producer ?? open ?? this.#outdated) !== undefined) return true;
     if (retryMs === 0) return false;
+    if (failure.reason === undefined && leader === undefined) {
+      if (this.#unansweredCount > 1 || failure.code === Code.DeadlineExceeded) return false;
+    }
     if (failure.mayBeDone) return true;
     return this.#queue.producer.isOpen ? isUnavailable(failure) : MOVED.includes(failure.reason);
   }
@@ -402,6 +411,7 @@ export class PipelinedWriter {
   #answered(acknowledgement: ProduceResponse): void {
     const batch = this.#queue.acknowledge();
     if (batch === undefined) return;
+    this.#unansweredCount = 0;
     this.summary.records += batch.recordCount;
     const { duplicateRecords } = acknowledgement;
     if (duplicateRecords.length > 0) {
