@@ -85,6 +85,13 @@ export function checkProducerId(id: string): void {
 /** The start of the producer IDs for which the server may open another one (`temporary-producers.ts`). */
 export const TEMPORARY_PRODUCER_PREFIX = "proglog-cli-temporary-";
 
+const TEMPORARY_PRODUCER_ID = new RegExp(`^${TEMPORARY_PRODUCER_PREFIX}[0-9a-f]{32}$`);
+
+/** True only for the IDs that the command line generates, and not for a user's ID with the same prefix. */
+export function isTemporaryProducerId(id: string): boolean {
+  return TEMPORARY_PRODUCER_ID.test(id);
+}
+
 /** Characters of the ID of a record. */
 export const RECORD_ID_LENGTH_MAX = 256;
 

@@ -29,7 +29,7 @@ import { idBaseOf } from "./id-base.ts";
 import { JobsHandle } from "./jobs/jobs.ts";
 import { hashOfKey, toNumber } from "./key-hash.ts";
 import { PartitionKeyedRecords } from "./keys/keyed-records.ts";
-import { checkProducerId, TEMPORARY_PRODUCER_PREFIX } from "./names.ts";
+import { checkProducerId, isTemporaryProducerId } from "./names.ts";
 import type { PartitionMachine } from "./partition-machine.ts";
 import type { CommandOutcome } from "./partition-state.ts";
 import {
@@ -141,8 +141,8 @@ export class PartitionHandle implements Partition {
   readonly #dueTimes: DueTimes;
   readonly delays: Releaser;
   readonly schedules: Schedules;
-  /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #temporaryProducers: TemporaryProducers | undefined;
+  /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #held: Promise<unknown> | undefined;
   #archivedBatches: ArchivedKafkaBatches | undefined;
   #gone: ProglogError | undefined;
@@ -461,7 +461,7 @@ export class PartitionHandle implements Partition {
       });
       return { epoch, maxInFlight: IN_FLIGHT_MAX };
     };
-    if (!producerId.startsWith(TEMPORARY_PRODUCER_PREFIX)) return await open(producerId);
+    if (!isTemporaryProducerId(producerId)) return await open(producerId);
     this.#temporaryProducers ??= new TemporaryProducers();
     const { knownProducers } = this.#replica.state;
     return await this.#temporaryProducers.open(knownProducers, owner, producerId, async (id) => ({

@@ -1,4 +1,4 @@
-import { TEMPORARY_PRODUCER_PREFIX } from "./names.ts";
+import { isTemporaryProducerId, TEMPORARY_PRODUCER_PREFIX } from "./names.ts";
 import { clientIdOf, ownedId } from "./producer-owners.ts";
 import { PRODUCERS_MAX, type ProducerSlots } from "./producer-slots.ts";
 
@@ -37,7 +37,9 @@ export class TemporaryProducers {
 
   #idToReuse({ all, owned }: KnownProducers, owner: string | undefined): string | undefined {
     const prefix = ownedId(owner, TEMPORARY_PRODUCER_PREFIX);
-    const storedIds = [...all.keys()].filter((id) => id.startsWith(prefix));
+    const storedIds = [...all.keys()].filter(
+      (id) => id.startsWith(prefix) && isTemporaryProducerId(clientIdOf(id)),
+    );
     const isFull = (owner === undefined ? all.size - owned.total : owned.total) >= PRODUCERS_MAX;
     if (storedIds.length < (isFull ? TEMPORARY_PRODUCERS_MIN : TEMPORARY_PRODUCERS_MAX)) return;
     const idlest = storedIds.find((id) => !this.#opening.has(id));

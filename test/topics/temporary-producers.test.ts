@@ -17,6 +17,8 @@ import { startNode } from "../support/simulated/node.ts";
 /** How many commands run at the same time. */
 const WAVE = 64;
 
+const idOf = (prefix: string, number: number) => prefix + `${number}`.padStart(32, "0");
+
 async function withTopic(owner?: string) {
   const { node, clock } = await startNode();
   const topic = node.topics.topic("default");
@@ -31,7 +33,7 @@ async function withTopic(owner?: string) {
     const all = [];
     for (let first = 0; first < count; first += WAVE) {
       const wave = await Promise.all(
-        Array.from({ length: WAVE }, (_, at) => open(`${prefix}${first + at}`)),
+        Array.from({ length: WAVE }, (_, at) => open(idOf(prefix, first + at))),
       );
       if (appends) await Promise.all(wave.map(({ append }) => append()));
       all.push(...wave);
@@ -47,13 +49,15 @@ async function withTopic(owner?: string) {
 for (const owner of [undefined, ownerFor("alice")]) {
   test(`thousands of temporary producers ${owner ? "with" : "without"} an owner evict no other, and do not fence those of their time`, async () => {
     const { open, openMany } = await withTopic(owner);
-    const idle = await open("idle");
-    const foreign = await open(`${TEMPORARY_PRODUCER_PREFIX}bob`, ownerFor("bob"));
-    const first = await open(`${TEMPORARY_PRODUCER_PREFIX}first`);
+    const idle = await open(`${TEMPORARY_PRODUCER_PREFIX}chosen-by-a-user`);
+    const foreign = await open(TEMPORARY_PRODUCER_PREFIX + "b".repeat(32), ownerFor("bob"));
+    const first = await open(TEMPORARY_PRODUCER_PREFIX + "f".repeat(32));
     const opened = await openMany(TEMPORARY_PRODUCER_PREFIX, PRODUCERS_MAX + WAVE, true);
     const ids = new Set(opened.map(({ producerId }) => producerId));
     assert.ok(ids.size <= TEMPORARY_PRODUCERS_MAX + WAVE, `${ids.size} IDs were used`);
     await idle.append();
+    const chosen = `${TEMPORARY_PRODUCER_PREFIX}another`;
+    assert.equal((await open(chosen)).producerId, chosen);
     await foreign.append();
     await assert.rejects(first.append(), { reason: "PRODUCER_FENCED" });
   });
