@@ -262,7 +262,7 @@ These limits apply to each server.
 | Request headers | ${size(HTTP_LIMITS.headerBytesMax)}, and ${HTTP2_LIMITS.headerFieldsMax} fields with HTTP/2 |
 | Time to complete a TLS handshake, or to send HTTP/1.1 request headers | ${time(HTTP_LIMITS.headerTimeoutMs)} |
 | Pause within a request message | ${time(calls.REQUEST_LIMITS.bodyTimeoutMs)}. There is no limit between the messages of a stream. |
-| Idle time of an HTTP/1.1 connection between requests | ${time(HTTP_LIMITS.keepAliveTimeoutMs)} |
+| Idle time of an HTTP/1.1 connection between requests | ${time(HTTP_LIMITS.keepAliveTimeoutMs)}, or ${time(HTTP_LIMITS.evictableAfterMs)} at the connection limit |
 
 The server also protects itself against HTTP/2 floods. For example, a client can cancel a burst of ${HTTP2_LIMITS.resets.burst} requests, and
 then ${HTTP2_LIMITS.resets.perSecond} per second. If it exceeds such a limit, the server closes the connection with a \`GOAWAY\` frame that contains

@@ -106,6 +106,8 @@ export class Http1Connections {
   readonly #server: Server;
   readonly #port: PortContext;
   readonly #connections = new Map<Socket, Connection>();
+  /** Those that had been idle for `evictableAfterMs` at the last scan. */
+  #evictable: Connection[] = [];
   /** The most memory that a paused body takes. */
   readonly #readAheadBytes: number;
 
@@ -140,6 +142,7 @@ export class Http1Connections {
 
   /** Closes connections that were silent for too long. */
   scan(nowMs: number): void {
+    this.#evictable = [];
     for (const [socket, connection] of this.#connections) {
       const silentMs = nowMs - connection.sinceMs;
       const pendingMs = connection.pendingMs(nowMs);
@@ -156,10 +159,25 @@ export class Http1Connections {
       } else if (connection.state === "idle") {
         if (silentMs > this.#port.limits.keepAliveTimeoutMs) socket.destroy();
         else if (connection.hasProgress(nowMs)) connection.state = "header";
+        else if (silentMs >= this.#port.limits.evictableAfterMs) this.#evictable.push(connection);
       } else if (silentMs > this.#port.limits.headerTimeoutMs) {
         socket.destroy();
       }
     }
+  }
+
+  /** Closes a connection that has been idle for long. @returns false if there is none */
+  evictIdle(): boolean {
+    for (let next = this.#evictable.pop(); next !== undefined; next = this.#evictable.pop()) {
+      const { socket, active, bytesRead, sinceMs } = next;
+      const idleMs = this.#port.clock.monotonicMs() - sinceMs;
+      const isInUse =
+        active.size > 0 || socket.bytesRead !== bytesRead || socket.writableLength > 0;
+      if (isInUse || socket.destroyed || idleMs < this.#port.limits.evictableAfterMs) continue;
+      socket.destroy();
+      return true;
+    }
+    return false;
   }
 
   /** Closes idle connections now, and the others that are open after their responses. */

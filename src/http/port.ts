@@ -395,7 +395,10 @@ export class Port {
    */
   #track(socket: Socket): boolean {
     socket.on("error", () => {}); // "close" follows
-    const isFull = this.#sockets.size >= this.#limits.connectionsMax && !this.#dropAnonymous();
+    const isFull =
+      this.#sockets.size >= this.#limits.connectionsMax &&
+      !this.#evictIdle() &&
+      !this.#dropAnonymous();
     if (isFull && !this.#isCandidate(socket)) {
       this.#countRefusal();
       resetSocket(socket);
@@ -414,6 +417,10 @@ export class Port {
       closed.resolve();
     });
     return true;
+  }
+
+  #evictIdle(): boolean {
+    return [...this.#listeners].some(({ http1 }) => http1.evictIdle());
   }
 
   /**

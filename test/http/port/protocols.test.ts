@@ -266,6 +266,18 @@ test("connections over the limit are closed, and let in when there is room", asy
   assert.equal((await request(listener.port, "/in")).body, "1.1 /in 0");
 });
 
+test("at the limit, an HTTP/1.1 connection that was idle for long makes room for a new one", async (t) => {
+  const limits = { connectionsMax: 1, evictableAfterMs: 20, scanIntervalMs: 10 };
+  const { port } = await openPort(t, echo, { limits });
+  const idle = await RawConnection.open(t, port);
+  idle.socket.write("GET /one HTTP/1.1\r\nHost: x\r\n\r\n");
+  await idle.receives("1.1 /one 0");
+  await eventually("a connection to be accepted", () =>
+    request(port, "/in").catch(() => undefined),
+  );
+  await idle.closed;
+});
+
 test("clients that hold all connections do not keep other servers out", async (t) => {
   const listener = await openPort(t, echo, {
     limits: { connectionsMax: 2, serverConnectionsMax: 2 },
