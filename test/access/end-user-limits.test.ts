@@ -173,6 +173,32 @@ test("an end user holds only a part of the memory for requests and for unread re
   assert.equal(all.bytes, MIB);
 });
 
+test("one OpenProducer during each ProduceStream does not count as a call", () => {
+  const meters = new CallerMeters(new SimClock());
+  const limits = { ...NO_LIMITS, callsPerSecond: 1 };
+  const endings: (() => void)[] = [];
+  const call = (user: string, method: string) => {
+    const entrance = {
+      name: `proglog.v1.LogService/${method}`,
+      isStreaming: method.endsWith("Stream"),
+    };
+    const request = {
+      entrance,
+      meter: undefined,
+      whenOver: (end: () => void) => endings.push(end),
+    };
+    meters.begin(request, { kind: "jwt", name: user, limits } as Caller);
+  };
+  for (const user of ["open", "ended"]) {
+    call(user, "Produce");
+    call(user, "ProduceStream");
+  }
+  call("open", "OpenProducer");
+  assert.throws(() => call("open", "OpenProducer"), { reason: "RATE_LIMITED" });
+  for (const end of endings) end();
+  assert.throws(() => call("ended", "OpenProducer"), { reason: "RATE_LIMITED" });
+});
+
 test("meters are kept for users with open streams, not for all that have called", () => {
   const meters = new CallerMeters(new SimClock());
   const limits = { ...NO_LIMITS, streams: 1 };

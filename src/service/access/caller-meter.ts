@@ -19,8 +19,11 @@ const IDLE_METERS_MAX = 10_000;
 /** How often a batch checks whether another one of its caller has been counted. */
 const TURN_CHECK_MS = 2;
 
+const PRODUCE_STREAM = "proglog.v1.LogService/ProduceStream";
+const OPEN_PRODUCER = "proglog.v1.LogService/OpenProducer";
+
 interface MeteredRequest {
-  readonly entrance: { readonly isStreaming: boolean };
+  readonly entrance: { readonly name: string; readonly isStreaming: boolean };
   meter: CallerMeter | undefined;
   whenOver(ending: () => void): void;
 }
@@ -67,8 +70,11 @@ export class CallerMeters {
   /** Counts a new call, and gives it the caller's meter. @throws RATE_LIMITED */
   begin(context: MeteredRequest, caller: Caller): void {
     const meter = this.of(caller);
-    meter.begin();
-    if (context.entrance.isStreaming) context.whenOver(meter.openStream());
+    const { name, isStreaming } = context.entrance;
+    if (name === OPEN_PRODUCER && meter.prepaidOpenCount > 0) meter.prepaidOpenCount -= 1;
+    else meter.begin();
+    if (isStreaming) context.whenOver(meter.openStream());
+    if (name === PRODUCE_STREAM) meter.prepaidOpenCount += 1;
     context.meter = meter;
   }
 
@@ -83,6 +89,8 @@ type Measure = (typeof MEASURES)[number];
 
 /** Limits what a caller uses. A call may exceed a limit once it has begun; then the next one waits longer. */
 export class CallerMeter {
+  /** An open ProduceStream includes one OpenProducer, so that `produce` costs the same with and without a producer. */
+  prepaidOpenCount = 0;
   readonly #clock: Clock;
   readonly #name: string;
   #limits: Readonly<Record<Measure, number>> = { calls: 0, records: 0, bytes: 0 };
@@ -126,6 +134,7 @@ export class CallerMeter {
     this.#streams += 1;
     return () => {
       this.#streams -= 1;
+      this.prepaidOpenCount = Math.min(this.prepaidOpenCount, this.#streams);
     };
   }
 
