@@ -161,7 +161,24 @@ export class Certificate {
 
   /** Whether it names itself as its issuer. Like a handshake, this does not check the signature of a root. */
   get isRoot(): boolean {
-    return this.x509.subject === this.x509.issuer || this.x509.checkIssued(this.x509);
+    const subject = this.#print("subject");
+    if (subject !== undefined && subject === this.#print("issuer")) return true;
+    return this.x509.checkIssued(this.x509);
+  }
+
+  /** One attribute in each line. Only the common names, if the runtime cannot print it. */
+  get subject(): string {
+    return this.#print("subject") ?? this.fields.commonNames.map((one) => `CN=${one}`).join("\n");
+  }
+
+  /** Undefined on Deno if the name has a BMPString or a TeletexString that is not also valid UTF-8. */
+  #print(name: "subject" | "issuer"): string | undefined {
+    try {
+      // The runtimes return undefined for an empty name.
+      return this.x509[name] ?? "";
+    } catch {
+      return undefined;
+    }
   }
 
   isIssuedBy(issuer: Certificate): boolean {
@@ -186,7 +203,7 @@ export class Certificate {
 
   /** Whether both have the same subject and key, as when one renews the other. */
   hasHolderOf(other: Certificate): boolean {
-    const key = this.x509.subject === other.x509.subject ? other.publicKey : undefined;
+    const key = this.subject === other.subject ? other.publicKey : undefined;
     return key !== undefined && this.publicKey?.equals(key) === true;
   }
 

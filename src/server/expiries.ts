@@ -53,9 +53,8 @@ export function authoritiesInUse(
 }
 
 /** Such as `"O=example, CN=ca"`. */
-export function printSubject({ x509 }: Certificate): string {
-  // The runtimes return undefined for an empty subject.
-  return JSON.stringify((x509.subject ?? "").replaceAll("\n", ", "));
+export function printSubject({ subject }: Certificate): string {
+  return JSON.stringify(subject.replaceAll("\n", ", "));
 }
 
 /** A sentence for each CA that is due for renewal or has expired. */

@@ -16,6 +16,7 @@ import {
 } from "../../src/cli/commands/cert.ts";
 import { Certificate, loadCertificateLibrary } from "../../src/platform/certificate.ts";
 import { IS_BUN, IS_DENO } from "../../src/platform/runtime.ts";
+import { printSubject } from "../../src/server/expiries.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
@@ -43,6 +44,29 @@ uRoQQGQiS1K1mqKjUzBRMB0GA1UdDgQWBBSEufcvcR+QH5c5A7QM3b1xa//+GTAf
 BgNVHSMEGDAWgBSEufcvcR+QH5c5A7QM3b1xa//+GTAPBgNVHRMBAf8EBTADAQH/
 MAoGCCqGSM49BAMCA0cAMEQCIBRTxdPoCtXAXpVssvqTeNpjs1LYVSAH8CxqJo2P
 VnIpAiB80XhYjhvNb0v80oOeH/kB8ewm4NyWrl0W4Xk/HXPRRQ==
+-----END CERTIFICATE-----
+`;
+/** The common names are of the type BMPString: the CA "Büro", and its client "Müller". */
+const BMP_CA = `-----BEGIN CERTIFICATE-----
+MIIBWDCB/6ADAgECAhRcyVgmZorha9gshF7iexKSLnBNKzAKBggqhkjOPQQDAjAT
+MREwDwYDVQQDHggAQgD8AHIAbzAgFw0yNzAxMDQxODAzMTdaGA8yMTI2MTIxMTE4
+MDMxN1owEzERMA8GA1UEAx4IAEIA/AByAG8wWTATBgcqhkjOPQIBBggqhkjOPQMB
+BwNCAAS3q8XCCmfwGtCQyeftHzeS5eKsqJR0SPoQGqG3t/cAX6TA96taNcPspgww
+FmcWGi1+QFY1xA7YCiK/hAbDpSt2oy8wLTAMBgNVHRMEBTADAQH/MB0GA1UdDgQW
+BBSRiz8qQJW+nsaTCu0vqVJCSJ20oDAKBggqhkjOPQQDAgNIADBFAiB8INFrFPdj
+MOdG6laXHKLBoPgi/Ek1vtYy6k/YhfSzggIhAKM2WgoN+TRY/WZV2zCetbZokMEK
+L2VK5Abakg57b6cf
+-----END CERTIFICATE-----
+`;
+const BMP_CLIENT = `-----BEGIN CERTIFICATE-----
+MIIBfDCCASGgAwIBAgIUGyfQZ4iAPsE092ZKx6MnDnw+zawwCgYIKoZIzj0EAwIw
+EzERMA8GA1UEAx4IAEIA/AByAG8wIBcNMjcwMTA0MTgwMzE3WhgPMjEyNjA5MDIx
+ODAzMTdaMBcxFTATBgNVBAMeDABNAPwAbABsAGUAcjBZMBMGByqGSM49AgEGCCqG
+SM49AwEHA0IABGJcqLSj0sjN9wyADIaE9Gnkf/9pVw69VorhxQpq/oFJvd6or5sU
+VDF6+Npq7GjFLniHnV0DNHdDJ42f4hHbSKejTTBLMAkGA1UdEwQCMAAwHQYDVR0O
+BBYEFNEJVxPf0sRk7F9EgWfSdHSVIIbqMB8GA1UdIwQYMBaAFJGLPypAlb6expMK
+7S+pUkJInbSgMAoGCCqGSM49BAMCA0kAMEYCIQCeBqybZOisQzQd8MR6ns1Draep
+IFKBBUoVC2loPi5tdgIhANDlRASnhEL6XQTzv8i1IAWwDAr5vwcjT6s8cRaD7ScC
 -----END CERTIFICATE-----
 `;
 
@@ -160,4 +184,15 @@ test("a signature with P-521 and SHA-256 is verified", async () => {
   const der = new Uint8Array(root.x509.raw);
   const altered = new Certificate(der.with(-1, ~(der.at(-1) ?? 0)));
   assert.deepEqual([root.isIssuedBy(root), altered.isIssuedBy(root)], [true, false]);
+});
+
+test("names of the type BMPString are read", async (t) => {
+  const validity = validFor(Date.now(), 100 * DAY_MS);
+  const ca = await makeAuthority("ca", validity);
+  const own = await makeCertificate("server", ["127.0.0.1"], ca, validity);
+  assert.match(await check(t, own, ca.cert + BMP_CA), VALID);
+  const [root, client] = [new Certificate(BMP_CA), new Certificate(BMP_CLIENT)];
+  assert.deepEqual([root.isRoot, client.isRoot, client.isIssuedBy(root)], [true, false, true]);
+  assert.deepEqual([root.hasHolderOf(root), root.hasHolderOf(client)], [true, false]);
+  assert.deepEqual([printSubject(root), client.name], ['"CN=Büro"', "Müller"]);
 });
