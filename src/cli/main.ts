@@ -1,5 +1,6 @@
 import { STOP_SIGNALS } from "../platform/signals.ts";
 import { exitProcess, QUOTAS } from "../platform/thread-pool.ts";
+import { protectTlsClients } from "../platform/tls-clients.ts";
 import { versionInfo } from "../server/version.ts";
 import {
   type Command,
@@ -119,6 +120,7 @@ export async function main(
     interrupt.abort(new Error("Interrupted", { cause: signal }));
   };
   for (const signal of STOP_SIGNALS) process.on(signal, onSignal);
+  protectTlsClients();
   let input: CommandInput | undefined;
   try {
     if (args[0] === COMPLETE_WORD) await complete(args.slice(1), COMMANDS, context);

@@ -1,6 +1,7 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { messageOf } from "../base/errors.ts";
 import { releaseLocks } from "../platform/file-lock.ts";
+import { protectTlsClients } from "../platform/tls-clients.ts";
 import { resolveSettings } from "./load-settings.ts";
 
 export interface ThreadData {
@@ -27,6 +28,7 @@ void run().finally(() => {
 });
 
 async function run(): Promise<void> {
+  protectTlsClients();
   const { dataDir, listen, settings } = workerData as ThreadData;
   const flags = { "data-dir": dataDir, listen };
   const file = { path: "settings", values: { "log-level": "warn", ...settings } };
