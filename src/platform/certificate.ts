@@ -1,8 +1,7 @@
 /** Reads X.509 certificates. Names and usages come from a library, because each runtime summarizes them differently. */
-import { constants, type KeyObject, verify, X509Certificate } from "node:crypto";
+import { constants, createHash, type KeyObject, verify, X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
 import { isSubjectName, nameOfSubject, type SubjectAttribute } from "./certificate-subject.ts";
-import { isSignedWithP521 } from "./p521.ts";
 import { IS_DENO } from "./runtime.ts";
 
 /** Extended key usages. */
@@ -14,6 +13,7 @@ const RSA_PSS = "1.2.840.113549.1.1.10";
 const ECDSA_SHA256 = "1.2.840.10045.4.3.2";
 const COMMON_NAME = "2.5.4.3";
 const SEQUENCE = 0x30;
+const UNCOMPRESSED_POINT = 4;
 /** The tags of DNS names and URIs among the alternative names. */
 const NAME_TAGS: ReadonlySet<number | undefined> = new Set([0x82, 0x86]);
 
@@ -26,7 +26,9 @@ async function importLibrary() {
   AsnType({ type: AsnTypeTypes.Sequence, itemType: AsnPropTypes.Any })(EncodedItems);
   class EncodedSet extends AsnArray<ArrayBuffer> {}
   AsnType({ type: AsnTypeTypes.Set, itemType: AsnPropTypes.Any })(EncodedSet);
-  return { AsnConvert, EncodedItems, EncodedSet, asn: await import("@peculiar/asn1-x509") };
+  const asn = await import("@peculiar/asn1-x509");
+  const p521 = IS_DENO ? (await import("@noble/curves/nist.js")).p521 : undefined;
+  return { AsnConvert, EncodedItems, EncodedSet, asn, p521 };
 }
 
 let library: Awaited<ReturnType<typeof importLibrary>> | undefined;
@@ -39,6 +41,16 @@ export async function loadCertificateLibrary(): Promise<void> {
 function loadedLibrary() {
   if (library === undefined) throw new Error("The certificate library has not been loaded");
   return library;
+}
+
+/** Only for Deno, whose `node:crypto` refuses SHA-256 with such a key. */
+function isSignedWithP521(message: Uint8Array, key: KeyObject, signature: Uint8Array): boolean {
+  const { x = "", y = "" } = key.export({ format: "jwk" });
+  const coordinates = [x, y].map((one) => Buffer.from(one, "base64url"));
+  const point = Buffer.concat([Uint8Array.of(UNCOMPRESSED_POINT), ...coordinates]);
+  const hash = createHash("sha256").update(message).digest();
+  const options = { prehash: false, lowS: false, format: "der" } as const;
+  return loadedLibrary().p521?.verify(signature, hash, point, options) === true;
 }
 
 /** The values stay encoded, because the library decodes some different ones to the same text. */
