@@ -774,13 +774,8 @@ export class PartitionState {
     if (endOffset > removableEndOf(data) || !fitsPoint) {
       return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
     }
-    const windowStart = this.conflictWindowStart;
-    if (hasKafkaSchedule(data.settings)) {
-      if (endOffset > windowStart) data.conflictFloor = endOffset;
-    } else if (endOffset > Math.max(point.endOffset, data.delays.copies.skipMerged(windowStart))) {
-      // Only a leader whose replica differs can plan this (ADR 66). It would remove records on which conditions depend.
-      return refuse("OFFSET_OUT_OF_RANGE", { offset: endOffset });
-    }
+    if (hasKafkaSchedule(data.settings) && endOffset > this.conflictWindowStart)
+      data.conflictFloor = endOffset;
     data.compaction = {
       ...point,
       ...(endOffset > point.endOffset && { endOffset, endTimeUs: clockUs }),

@@ -115,12 +115,6 @@ export class OffsetRanges {
     return this.#exactAt(offset)?.end ?? offset;
   }
 
-  /** As {@link skip}, but also for a merged range. The result is at least what `skip` has returned at any earlier time. */
-  skipMerged(offset: number): number {
-    const range = this.#ranges[this.#indexOf(offset)];
-    return range !== undefined && range.start <= offset ? range.end : offset;
-  }
-
   /** Returns the start of the exact range that contains the offset before `end`, or else `end`. */
   skipBack(end: number): number {
     return this.#exactAt(end - 1)?.start ?? end;

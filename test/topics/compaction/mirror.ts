@@ -29,9 +29,6 @@ import { keptBatch } from "../../support/stored-batches.ts";
 import { recordsOf } from "../../support/topic-reads.ts";
 import { applyCommand } from "../apply-command.ts";
 
-/** With Kafka's schedule, a compaction may end at any offset. Otherwise it must spare the conflict window. */
-export const COMPACTS_ALL = { "cleanup.policy": "compact" };
-
 /** The leader's clock before the first entry; it goes on by a microsecond with each. */
 const FIRST_US = new SimClock().wallUs();
 
@@ -58,7 +55,7 @@ export class History {
   /** The entry of each of them. */
   readonly indexes: number[] = [];
   /** After all entries. */
-  readonly state = PartitionState.empty(COMPACTS_ALL);
+  readonly state = PartitionState.empty({});
 
   get lastIndex(): number {
     return this.payloads.length + 1;
@@ -150,9 +147,7 @@ export class Mirror {
     const options = checkedOptions(this.fs, { ...this.limits, clock });
     const log = await Log.openAt(options, checkpoint?.extent ?? { segments: [] });
     const state =
-      checkpoint === undefined
-        ? PartitionState.empty(COMPACTS_ALL)
-        : PartitionState.decode(checkpoint.state);
+      checkpoint === undefined ? PartitionState.empty({}) : PartitionState.decode(checkpoint.state);
     this.appliedIndex = checkpoint?.appliedIndex ?? 1;
     this.#log = log;
     this.#recent = new RecentRecords(new RecentRecordsMemory(MIB), MIB);

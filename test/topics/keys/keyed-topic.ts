@@ -24,7 +24,7 @@ import type {
 import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
 import { PartitionUsage } from "../../../src/topics/usage.ts";
 import { checkedOptions } from "../../storage/fixture.ts";
-import { COMPACTS_ALL, plainHost } from "../compaction/mirror.ts";
+import { plainHost } from "../compaction/mirror.ts";
 import { recordsOf } from "./support.ts";
 
 /** What a checkpoint has of a topic. */
@@ -33,10 +33,7 @@ export interface Saved {
   readonly state: Uint8Array;
 }
 
-const EMPTY: Saved = {
-  extent: { segments: [] },
-  state: PartitionState.empty(COMPACTS_ALL).encode(),
-};
+const EMPTY: Saved = { extent: { segments: [] }, state: PartitionState.empty({}).encode() };
 
 /** Goes on when a topic is opened again. */
 let nowUs = 1_767_225_600_000_000;
