@@ -94,6 +94,9 @@ export class Reads {
         for (const [at, frame] of frames.entries()) {
           const known = history.at(firstOffset + at);
           if (hasRecord(frame) || known === undefined || known.isCopy) continue;
+          // Only a wrong leader plans a compaction of the window, which ADR 66 names as a limit.
+          if (this.#cluster.wrong.hasHappened && known.offset < machine.state.compaction.endOffset)
+            continue;
           this.#cluster.violations.report(
             `Replica ${entry.replicaId} of ${entry.name} lacks offset ${known.offset}, although its ` +
               `conditions look back to ${conflictWindowStart} and its gaps end at ${gapEnd}`,
