@@ -8,8 +8,11 @@ import { PARTITION_COUNT_MAX } from "./partitions.ts";
 import { ATTEMPTS_MAX, RETRY_DELAY_MS_MAX } from "./retries.ts";
 import { DAY_MS, GIB, KIB, MIB } from "./units.ts";
 
-/** Every value is stored as an integer: a duration in milliseconds, a switch as 0 or 1, and a choice as its index. */
-export type SettingKind = "count" | "size" | "duration" | "switch" | "choice";
+/**
+ * Every value is stored as an integer: a duration in milliseconds, a switch as 0 or 1, a choice as its index, and a character
+ * as its code.
+ */
+export type SettingKind = "count" | "size" | "duration" | "switch" | "choice" | "character";
 
 export interface SettingDefinition {
   /** Identifies the setting in commands and states. It is never changed or reused. */
@@ -53,6 +56,16 @@ export type SettingDefinitions<Name extends string = string> = Readonly<
 /** The name of a setting in the CLI and the console: the field `max_record_bytes` is `max-record-bytes`. */
 export function flagOf({ field, flag }: SettingDefinition): string {
   return flag ?? field.replaceAll("_", "-");
+}
+
+/** A printable ASCII character, or none. */
+const CHARACTER = { kind: "character", min: 0x20, max: 0x7e, orZero: true } as const;
+
+/** The stored value of a setting of the kind "character". @returns undefined if the text is not valid */
+export function codeOfCharacter(text: string): number | undefined {
+  if (text === "") return 0;
+  const code = text.charCodeAt(0);
+  return text.length === 1 && code >= CHARACTER.min && code <= CHARACTER.max ? code : undefined;
 }
 
 const SWITCH = { kind: "switch", min: 0, max: 1 } as const;
@@ -185,6 +198,16 @@ export const TOPIC_SETTINGS = {
     help: "Keep only the latest record of each key.",
     hint: "Keep only the latest record of each key.",
   },
+  eraseDeletedKeys: {
+    tag: 21,
+    field: "erase_deleted_keys",
+    ...SWITCH,
+    fallback: 0,
+    level: 24,
+    canRemoveRecords: true,
+    help: "Let a tombstone remove the earlier records of its key, and no others. It also applies to earlier tombstones.",
+    hint: "Let a tombstone remove the earlier records of its key. It also applies to earlier tombstones.",
+  },
   compactionMinLagMs: {
     tag: 9,
     field: "compaction_min_lag",
@@ -202,8 +225,8 @@ export const TOPIC_SETTINGS = {
     fallback: 7 * DAY_MS,
     level: 4,
     hidesFallback: true,
-    help: "Maximum time before a record is compacted, even if few new records have arrived. 0 means no limit.",
-    hint: "Maximum time before a record is compacted. 0 means no limit.",
+    help: "Maximum time before a record is compacted or erased, even if few new records have arrived. 0 means no limit.",
+    hint: "Maximum time before a record is compacted or erased. 0 means no limit.",
   },
   deletionRetentionMs: {
     tag: 11,
@@ -279,6 +302,17 @@ export const TOPIC_SETTINGS = {
     isAdvanced: true,
     help: "Index for reads by key: `auto` builds it when a partition is first read by key, `on` builds it for all partitions, and `off` deletes it, so that such reads scan the partition.",
     hint: "Index for reads by key. With auto, the first such read builds it. With off, they scan the partition.",
+  },
+  /** The replicated state depends on it, so the fallback never changes. */
+  prefixDelimiter: {
+    tag: 20,
+    field: "prefix_delimiter",
+    ...CHARACTER,
+    fallback: 0,
+    level: 24,
+    zeroText: "none",
+    help: "Character that separates the parts of keys, such as `/`. Prefixes of up to three parts that end with it are indexed.",
+    hint: "Character that separates the parts of keys, such as /. Prefixes that end with it are indexed.",
   },
 } as const satisfies SettingDefinitions;
 

@@ -10,6 +10,7 @@ import {
 import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { assert } from "../base/errors.ts";
 import {
+  codeOfCharacter,
   GROUP_SETTINGS as GROUP_DEFINITIONS,
   type SettingDefinition,
   type SettingDefinitions,
@@ -37,6 +38,19 @@ interface ValueType {
 
 const same = (value: unknown) => value;
 
+/** One character, or "none". */
+const CHARACTER: SettingType<string> = {
+  placeholder: "CHARACTER",
+  parse(text) {
+    if (text === "none") return "";
+    if (codeOfCharacter(text) !== undefined) return text;
+    throw new RangeError(
+      `"${text}" is not one printable ASCII character; use one such as /, or none`,
+    );
+  },
+  print: (text) => text,
+};
+
 function valueTypeOf(definition: SettingDefinition, field: DescField, limits: Limits): ValueType {
   const { kind, choices = [] } = definition;
   switch (kind) {
@@ -50,6 +64,8 @@ function valueTypeOf(definition: SettingDefinition, field: DescField, limits: Li
         toField: (word) => choices.indexOf(String(word)) + 1,
         fromField: (number) => choices[Number(number) - 1] ?? number,
       };
+    case "character":
+      return { type: CHARACTER, toField: same, fromField: (text) => text || 0 };
     case "size":
     case "count":
       return {
@@ -73,6 +89,7 @@ function printFallback(
   { kind, choices, fallback }: SettingDefinition,
   { type }: ValueType,
 ): string {
+  if (kind === "character") return "none";
   return choices?.[fallback] ?? type.print(kind === "switch" ? fallback === 1 : fallback);
 }
 

@@ -189,12 +189,23 @@ export interface StoppedGroup {
   readonly group: string;
 }
 
+/** See the message of the same name in topic_service.proto. */
+export interface KeyErasureStatus {
+  readonly erasedOffset: number;
+  readonly waitingCount: number | undefined;
+  readonly waitingFor: "nothing" | "index" | "due-time" | "transaction" | "archive";
+  readonly dueTimeUs: number | undefined;
+  readonly rewritingNodeIds: readonly string[];
+}
+
 export interface CompactedPartition {
   readonly replicaId: number;
   /** Below this offset each key has one record at most there, also after a power cut. */
   readonly cleanOffset: number;
   /** Below this one it has no aborted record, also after a power cut. */
   readonly erasedEnd: number;
+  /** See `PartitionMachine.savedKeysErasedOffset`. */
+  readonly keysErasedOffset: number;
 }
 
 export function topicSetOf(entries: readonly { readonly id: number }[]): TopicSet {
@@ -390,6 +401,8 @@ export interface ClusterView {
   archiveStatusOf(topicId: number): ArchiveStatus | "unknown" | undefined;
   /** The open transactions of a replica on this server; undefined if it has none. */
   openTransactionsOf(partitionId: number): TransactionSummary | undefined;
+  /** Undefined unless this server leads the partition, and that erases deleted keys or has not finished doing so. */
+  keyErasureOf(partitionId: number): Promise<KeyErasureStatus | undefined>;
   readonly kafka: KafkaCluster;
   readonly transactions: ClusterTransactions;
   /** The advertised address of a server's external listener; empty if none is known. */

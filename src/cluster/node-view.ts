@@ -79,6 +79,8 @@ export class NodeView implements ClusterView {
   survey = async (): Promise<ClusterSurvey> => {
     return { status: this.status(), problems: [], reports: new Map() };
   };
+  /** The node replaces it by that of its retention. */
+  keyErasureOf: ClusterView["keyErasureOf"] = async () => undefined;
   /** The node replaces them by those of its survey. */
   histories: Histories = { load: async () => [], lag: () => [] };
   /** The node replaces it by that of its archiver. */
@@ -143,8 +145,10 @@ export class NodeView implements ClusterView {
     if (entry === undefined)
       return state.members().length > 1 && !state.partitioned(name) ? MISSING : HERE;
     const partition = replicas.get(entry.id)?.checkpointer;
-    if (partition !== undefined)
-      return this.#routeReplica(partition, need, isByKey && partition.machine.keys.isBehind);
+    if (partition !== undefined) {
+      const { erased, indexes } = partition.machine;
+      return this.#routeReplica(partition, need, (isByKey || erased.isActive) && indexes.isBehind);
+    }
     // What is wrong with it is told here, unless others have it too.
     if (replicas.damage(entry.id) !== undefined && entry.replicas.length < 2) return HERE;
     return this.#routeAway(entry);

@@ -331,6 +331,7 @@ export class Node implements NodeListener {
     const retention = new Retention(local, archiver, stopping);
     const callCount = options.callCount ?? (() => 0);
     const survey = new Survey(local, view, health, archiver, retention.overdue, callCount);
+    view.keyErasureOf = (partitionId) => retention.keyErasure.statusOf(partitionId);
     view.survey = () => survey.ask();
     view.histories = survey.histories;
     view.archiveStatusOf = (topicId) => archiver.verificationOf(topicId);

@@ -134,6 +134,8 @@ function print({ definition, field }: SettingField, message: Message | undefined
       return wordsOf(definition)[value ? 0 : 1];
     case "choice":
       return definition.choices?.[Number(value) - 1] ?? `${value}`;
+    case "character":
+      return `${value}` || (definition.zeroText ?? "");
     case "count":
       return `${value}`;
   }
@@ -143,6 +145,7 @@ function parse({ definition, field }: SettingField, text: string): unknown {
   const { kind } = definition;
   if (kind === "duration") return durationFromMs(atMost(parseDuration(text)));
   if (kind === "switch") return text === wordsOf(definition)[0];
+  if (kind === "character") return text === definition.zeroText ? "" : text;
   if (kind === "choice") return (definition.choices?.indexOf(text) ?? -1) + 1;
   const value = kind === "size" ? parseSize(text) : parseCount(text);
   return field.scalar === ScalarType.UINT64 ? BigInt(atMost(value)) : atMost(value, UINT32_MAX);

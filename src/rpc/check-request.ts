@@ -130,7 +130,9 @@ const GRANTS = { min: 1, max: GRANTS_PER_HOLDER_MAX };
 function settingLimits(definitions: SettingDefinitions): Record<string, FieldLimit> {
   const limits: Record<string, FieldLimit> = {};
   for (const { field, kind, min, max } of Object.values(definitions)) {
-    if (kind !== "switch" && kind !== "choice") limits[field] = { min, max, isCheckedLater: true };
+    if (kind === "character") limits[field] = { min: 0, max: 1, isCheckedLater: true };
+    else if (kind !== "switch" && kind !== "choice")
+      limits[field] = { min, max, isCheckedLater: true };
   }
   return limits;
 }
@@ -154,6 +156,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.ConsumeRequest": { topic: TOPIC, ...START },
   "proglog.v1.ConsumeStreamRequest": { topic: TOPIC, ...START },
   "proglog.v1.GetLatestRequest": { topic: TOPIC, read_offset: ANY },
+  "proglog.v1.ListKeysRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
 
   "proglog.v1.Subscription": {
     read: { min: 1, max: 1 },

@@ -632,6 +632,13 @@ export interface TopicSettings {
    * partitions. `"off"` deletes it, so that such reads scan the partition.
    */
   readonly keyIndex?: "auto" | "on" | "off";
+  /** One character, such as `/`. Key prefixes of up to three parts that end with it are indexed. By default there is none. */
+  readonly prefixDelimiter?: string;
+  /**
+   * Makes a tombstone remove the earlier records of its key within `compactionMaxLag`, and no others. It also applies to the
+   * tombstones that the topic already has. The default is false.
+   */
+  readonly eraseDeletedKeys?: boolean;
   /** The longest `delay` that a record may have. Defaults to 30 days. */
   readonly maxDelay?: Duration;
   /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */

@@ -1,6 +1,6 @@
 import { unknownAccess } from "../access/access-control.ts";
 import { InvariantError } from "../base/errors.ts";
-import { type HasLevel, LEVELS } from "../base/features.ts";
+import { type HasLevel, LEVELS, needLevel } from "../base/features.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
 import { topicNotFound } from "../topics/errors.ts";
@@ -177,6 +177,11 @@ export class Service {
     const { meter } = context;
     if (meter !== undefined) operation.meterRequest?.(request, meter);
     const node = this.#node;
+    const level = operation.levelOf?.(request);
+    if (level !== undefined) {
+      await node.get(context);
+      needLevel(node.view.access.featureLevel, ...level);
+    }
     const { cluster } = node;
     const target = operation.targetOf(request);
     context.partition = target;

@@ -1,4 +1,5 @@
 import { mayKnow } from "../access/caller.ts";
+import type { TopicNeed } from "../cluster/cluster-view.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART } from "./access/topic-use.ts";
@@ -7,6 +8,7 @@ import { requirePosition } from "./log/positions.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { placeOf, toOffset } from "./log/selection.ts";
 import { preferCommitted, requireNative } from "./log/stable-offset.ts";
+import type { NodeSource } from "./node-source.ts";
 import type { ConsistentRead, PageRequest, TopicRequest } from "./operation.ts";
 import {
   ANYWHERE,
@@ -30,19 +32,31 @@ export const CREATE_TOPIC = operation(
 
 const OF_LAYOUT = { ...OF_END, informsProducers: true } as const;
 
+/** The topic of a request, with the status that the request's consistency asks for. */
+async function currentTopic(
+  node: NodeSource,
+  request: ConsistentRead,
+  caller: RequestContext,
+  need: TopicNeed,
+) {
+  const topic = node.topicOf(request);
+  if (need === "leader") {
+    await topic.confirm({ caller });
+    // By default it must not fail, because it shows operators the transaction that is stuck.
+    await (request.consistency === "leader" ? requireNative : preferCommitted)(topic, {}, caller);
+  }
+  return topic;
+}
+
 export const GET_TOPIC = operation(
   OF_LAYOUT,
   async (node, request: ConsistentRead, caller, need) => {
-    const topic = node.topicOf(request);
-    if (need === "leader") {
-      await topic.confirm({ caller });
-      // By default it must not fail, because it shows operators the transaction that is stuck.
-      await (request.consistency === "leader" ? requireNative : preferCommitted)(topic, {}, caller);
-    }
+    const topic = await currentTopic(node, request, caller, need);
     const { info, compaction, deduplication } = topic;
     return {
       info,
       compaction,
+      keyErasure: await node.view.keyErasureOf(info.id),
       deduplication,
       hasArchivedName: topic.hasArchivedName === true,
       archive: node.view.archiveStatusOf(info.id),
@@ -67,10 +81,11 @@ export interface TopicBounds {
 export const GET_BOUNDS = operation(
   OF_END,
   async (node, request: ConsistentRead, context, need): Promise<TopicBounds> => {
-    const { hasArchivedName, info, status } = await GET_TOPIC.serve(node, request, context, need);
+    const topic = await currentTopic(node, request, context, need);
+    const { info } = topic;
     return {
-      hasArchivedName,
-      firstOffset: status.firstOffset,
+      hasArchivedName: topic.hasArchivedName === true,
+      firstOffset: topic.status().firstOffset,
       isStamped: info.effectiveSettings.stampWriter === 1,
       recordBytesMax: info.effectiveSettings.maxRecordBytes,
     };

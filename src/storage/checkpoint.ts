@@ -72,6 +72,8 @@ const VERSION_COMPACTED = 2;
 const VERSION_ERASED = 3;
 /** Checkpoints of logs with batch frames, which exist since feature level 13. */
 const VERSION_BATCHES = 4;
+/** Checkpoints with the progress of the erasure of deleted keys, which exist since feature level 24. */
+const VERSION_KEYS_ERASED = 5;
 const CRC_BYTES = 4;
 const NO_ERASURE = 0;
 
@@ -305,6 +307,7 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
   // If a log was copied in part, only its generations are known.
   if (version >= VERSION_COMPACTED) COMPACTED.write(writer, compacted ?? NOT_COMPACTED);
   if (version >= VERSION_ERASED) writer.varint(compacted?.erasureId ?? NO_ERASURE);
+  if (version >= VERSION_KEYS_ERASED) writer.varint(compacted?.keysErasedOffset ?? 0);
   const { state } = checkpoint;
   const head = writer.varint(state.length).bytes;
   // A checkpoint that is too large to be read must not replace the one before.
@@ -316,6 +319,7 @@ function partsOf(checkpoint: Checkpoint): Uint8Array[] {
 
 /** The oldest version that can describe the extent. */
 function versionOf({ compacted, segments }: LogExtent): number {
+  if (compacted?.keysErasedOffset !== undefined) return VERSION_KEYS_ERASED;
   if (segments.some(({ batches }) => batches !== undefined)) return VERSION_BATCHES;
   if (compacted?.erasureId !== undefined) return VERSION_ERASED;
   const isCompacted = compacted !== undefined || segments.some(({ generation }) => generation);
@@ -331,7 +335,7 @@ export function decodeCheckpoint(bytes: Uint8Array, path: string): Checkpoint | 
   try {
     const reader = new ByteReader(body.subarray(MAGIC.length));
     const version = reader.u32();
-    if (version > VERSION_BATCHES) {
+    if (version > VERSION_KEYS_ERASED) {
       throw madeByNewer(`"${path}"`, { metadata: { file: path, version } });
     }
     if (version < VERSION) return "damaged";
@@ -360,7 +364,11 @@ function decodeFields(reader: ByteReader, version: number): Checkpoint {
   }
   const progress = isCompacted && COMPACTED.read(reader);
   const erasureId = version >= VERSION_ERASED ? reader.varint() : NO_ERASURE;
-  const compacted = progress && (erasureId === NO_ERASURE ? progress : { ...progress, erasureId });
+  const compacted = progress && {
+    ...progress,
+    ...(erasureId !== NO_ERASURE && { erasureId }),
+    ...(version >= VERSION_KEYS_ERASED && { keysErasedOffset: reader.varint() }),
+  };
   const state = BYTES.read(reader);
   if (reader.remaining > 0) throw new MalformedBytesError("The checkpoint has trailing bytes");
   return { ...head, extent: { segments, ...(compacted && { compacted }) }, state };

@@ -12,6 +12,7 @@ import type { Offset } from "../base/units.ts";
  *       00000000000000000000.log   store of the segment that begins at offset 0
  *       00000000000000000000.idx   its index
  *       00000000000000000000-0.keys  which of 65,536 records have which keys; higher levels cover more
+ *       00000000000000000000-0.prefix-47-1.keys  the same for another index: see `topics/keys/partition-indexes.ts`
  *       00000000000000000000.2.log a later generation of the same segment: see `storeName`
  *       00000000000000000000.log.quarantined-5-8  empty; see `quarantine.ts`
  *       checkpoint                 what of the topic is synced
@@ -43,7 +44,7 @@ export const DIFFERENCES_NAME = "differences.json";
 export const COPIED_NAME = "copied.json";
 export const SPILL_NAME = "compaction.tmp";
 
-export const KEYS_SUFFIX = ".keys";
+const KEYS_SUFFIX = ".keys";
 const DELETED_SUFFIX = ".deleted";
 /** Digits of a base offset: enough for 2^64-1, as `%020d`. */
 const BASE_DIGITS = 20;
@@ -76,16 +77,17 @@ export function parseSegmentFileName(name: string): SegmentFileName | undefined 
   return { kind, base: Number(base), generation: Number(generation) };
 }
 
-/** Name of the key file that begins at `first`. The level says how many records it covers. */
-export function keyFileName(first: number, level: number): string {
-  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${level}${KEYS_SUFFIX}`;
+/** Name of the key file that begins at `first`. The level says how many records it covers, and the variant which index it belongs to. */
+export function keyFileName(first: number, level: number, variant = ""): string {
+  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${level}${variant && `.${variant}`}${KEYS_SUFFIX}`;
 }
 
 export function parseKeyFileName(
   name: string,
-): { readonly first: number; readonly level: number } | undefined {
-  const found = /^(\d{20})-(\d)\.keys$/.exec(name);
-  return found === null ? undefined : { first: Number(found[1]), level: Number(found[2]) };
+): { readonly first: number; readonly level: number; readonly variant: string } | undefined {
+  const found = /^(\d{20})-(\d)(?:\.([a-z\d-]+))?\.keys$/.exec(name);
+  if (found === null) return undefined;
+  return { first: Number(found[1]), level: Number(found[2]), variant: found[3] ?? "" };
 }
 
 export function topicDir(partitionId: number): string {

@@ -101,6 +101,8 @@ export interface CompactedExtent {
   readonly freedBytes: number;
   /** The last erasure of copies of delayed records that was carried out; absent: none. */
   readonly erasureId?: number;
+  /** The files lack what the tombstones below this offset erase. It is 0 after a repair, and absent before the first erasure. */
+  readonly keysErasedOffset?: number;
 }
 
 export const NOT_COMPACTED: CompactedExtent = {

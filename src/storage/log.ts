@@ -22,6 +22,7 @@ import type {
   SegmentInfo,
   SegmentLimits,
 } from "./log-types.ts";
+import { NOT_COMPACTED } from "./log-types.ts";
 import { LogWriter } from "./log-writer.ts";
 import { copiedBatches, endOfFrames, toPeerFrames } from "./peer-frames.ts";
 import type { BatchLimits, FrameLimits, FrameRange, OffsetRange } from "./read-types.ts";
@@ -514,6 +515,8 @@ export class Log {
     if (!repairing.mayReplace()) throw rewriteStopped();
     if (this.#segments.find(offset) === this.#segments.newest) this.roll();
     this.#compactAgain(await this.#replacer.repair(offset, repairing, this.#refuseReplacing));
+    if (repairing.hasErasedKeys)
+      this.compacted = { ...(this.compacted ?? NOT_COMPACTED), keysErasedOffset: 0 };
   }
 
   readonly #refuseReplacing = (): void => {

@@ -251,6 +251,8 @@ const SINGLE_COMMANDS = {
     struct({ beforeOffset: INTEGER, losses: listOf(struct({ group: TEXT, total: INTEGER })) }),
     LEVELS.lossCounts,
   ],
+  /** Makes the tombstones below `endOffset` erase the earlier records of their keys (`erasure/point.ts`). */
+  "erase-keys": [34, struct({ endOffset: INTEGER }), LEVELS.keyErasure],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;

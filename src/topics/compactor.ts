@@ -149,7 +149,7 @@ export class Compactor {
         maySpill = false;
         continue;
       }
-      this.#dropFromMemory(step.end);
+      this.dropFromMemory(step.end);
       // The peer that a repair has asked may not have removed yet what was gone here.
       const { repairedFrom } = this.#log;
       this.#log.compacted = {
@@ -162,8 +162,8 @@ export class Compactor {
     }
   }
 
-  /** Readers must not find in memory what is gone from the files. */
-  #dropFromMemory(endOffset: number): void {
+  /** Readers must not find in memory what is gone from the files, or erased. */
+  dropFromMemory(endOffset: number): void {
     this.#topic.recent.dropBefore(endOffset);
     this.removalCount += 1;
   }
@@ -184,7 +184,7 @@ export class Compactor {
       while (next < groupEnd) next = (await this.#readWith(next, groupEnd, host, visit)).next;
       return { offsets, ...NO_TALLY };
     });
-    this.#dropFromMemory(end);
+    this.dropFromMemory(end);
     // A repair may have brought back a copy.
     if (this.#log.repairedFrom >= end) this.#log.compacted = { ...this.done, erasureId };
     await host.save();
@@ -447,7 +447,7 @@ function groupsOf(
 }
 
 /** True when the oldest segment was left empty: there are no records up to the next one. */
-function hasGap([oldest]: readonly SegmentInfo[]): boolean {
+export function hasGap([oldest]: readonly SegmentInfo[]): boolean {
   return oldest !== undefined && !oldest.isOpen && oldest.nextOffset === oldest.base;
 }
 

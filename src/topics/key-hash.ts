@@ -154,8 +154,17 @@ export function hashRecordKeys(
   }
 }
 
+/** A function that hashes records as {@link hashRecordKeys} does. */
+export type HashRecords = typeof hashRecordKeys;
+
 /** Hashes the bytes from `start` to `end` in two words of 32 bits. Each step is reversible, so no entropy is lost. */
-function hashKey(view: DataView, start: number, end: number, result: Int32Array, to: number): void {
+export function hashKey(
+  view: DataView,
+  start: number,
+  end: number,
+  result: Int32Array,
+  to: number,
+): void {
   let one = (end - start) ^ 0x2545f491;
   let two = (end - start) ^ 0x5bd1e995;
   let at = start;

@@ -2,7 +2,14 @@
 
 import type { RecordSpans } from "../base/bytes.ts";
 import type { ProglogError } from "../base/errors.ts";
-import { HASHED_RECORDS, hashRecordKeys, KEYLESS, type KeyHash, toNumber } from "./key-hash.ts";
+import {
+  HASHED_RECORDS,
+  type HashRecords,
+  hashRecordKeys,
+  KEYLESS,
+  type KeyHash,
+  toNumber,
+} from "./key-hash.ts";
 import type { WaitingReader } from "./topics.ts";
 
 export const NOTHING_TO_END = () => {};
@@ -61,10 +68,10 @@ export class KeyWaiters {
   }
 
   /** As {@link appended}, for records whose keys have no hashes yet. */
-  allAppended(records: RecordSpans): void {
+  allAppended(records: RecordSpans, hash: HashRecords = hashRecordKeys): void {
     for (let first = 0; first < records.count; first += HASHED_RECORDS) {
       const end = Math.min(records.count, first + HASHED_RECORDS);
-      hashRecordKeys(records, first, end, hashes);
+      hash(records, first, end, hashes);
       for (let at = 0; at < 2 * (end - first); at += 2) {
         this.appended(hashes[at] ?? KEYLESS, hashes[at + 1]!);
       }

@@ -20,6 +20,7 @@ import { LEVELS } from "../base/features.ts";
 import { PartsWriter, writeParts } from "../base/parts-writer.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "./delays/erasure.ts";
 import { DelayTable } from "./delays/table.ts";
+import { KEY_ERASURE, type KeyErasure, NO_KEY_ERASURE } from "./erasure/point.ts";
 import { ScopedTokens } from "./fencing.ts";
 import { levelOfGroups } from "./groups/levels.ts";
 import { GroupTable } from "./groups/table.ts";
@@ -31,7 +32,7 @@ import { RecordIdTable } from "./record-ids.ts";
 import { RECORD_SIZES, type RecordSizes } from "./record-sizes.ts";
 import { RESTORE_POINT, type RestorePoint } from "./restore.ts";
 import { ScheduleTable } from "./schedules/table.ts";
-import { KEY_INDEX_ON, TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
+import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "./settings.ts";
 import { DecisionTable } from "./transactions/decisions.ts";
 import { StagedEffects } from "./transactions/staged.ts";
 import { TransactionTable } from "./transactions/table.ts";
@@ -112,8 +113,10 @@ interface SectionData {
   jobRequests: RecentRequests;
   schedules: ScheduleTable;
   staged: StagedEffects;
-  /** No outcome depends on it. A read by key sets it, unless the setting `keyIndex` is on or off and so decides it. */
+  /** No outcome depends on it. A read by key sets it, unless the settings `keyIndex` and `prefixDelimiter` decide it. */
   isReadByKey: boolean;
+  /** Invariant: `endOffset <= recordsEnd <= nextOffset`. */
+  keyErasure: KeyErasure;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -151,7 +154,8 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     jobRequests: new RecentRequests(),
     schedules: new ScheduleTable(),
     staged: new StagedEffects(),
-    isReadByKey: extent.settings.keyIndex === KEY_INDEX_ON,
+    isReadByKey: needsKeyIndex(extent.settings),
+    keyErasure: NO_KEY_ERASURE,
   };
 }
 
@@ -349,6 +353,13 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     what: "a key index",
     codec: FLAG,
     isUsed: (isRead) => isRead,
+  },
+  keyErasure: {
+    tag: 27,
+    level: LEVELS.keyErasure,
+    what: "erased keys",
+    codec: KEY_ERASURE,
+    isUsed: ({ endOffset }) => endOffset > 0,
   },
 };
 

@@ -28,7 +28,7 @@ import { LossCount } from "./groups/loss-count.ts";
 import { idBaseOf } from "./id-base.ts";
 import { JobsHandle } from "./jobs/jobs.ts";
 import { hashOfKey, toNumber } from "./key-hash.ts";
-import { PartitionKeyedRecords } from "./keys/keyed-records.ts";
+import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
 import { checkProducerId, isTemporaryProducerId } from "./names.ts";
 import type { PartitionMachine } from "./partition-machine.ts";
 import type { CommandOutcome } from "./partition-state.ts";
@@ -58,6 +58,7 @@ import type {
   DeletionMarks,
   KafkaProducerBatch,
   KeyedRecords,
+  KeySelector,
   Partition,
   PartitionStatus,
   PartitionView,
@@ -549,6 +550,11 @@ export class PartitionHandle implements Partition {
     await this.#propose({ kind: "index-keys" }, "index-keys", { caller });
   }
 
+  /** Makes the tombstones below the offset erase the earlier records of their keys. */
+  async eraseKeys(endOffset: number): Promise<void> {
+    await this.#propose({ kind: "erase-keys", endOffset }, "compacted");
+  }
+
   /** Makes all replicas erase copies of delayed records. */
   async eraseCopies(range: ErasureRange): Promise<void> {
     await this.#propose({ kind: "erase-copies", ...range }, "compacted");
@@ -613,8 +619,23 @@ export class PartitionHandle implements Partition {
 
   ofKey(key: Uint8Array): KeyedRecords {
     checkKeyBelongs(this.partition, key);
-    const { reader, keys } = this.#replica;
-    return new PartitionKeyedRecords(this, reader, keys, this.#clock, key);
+    return new PartitionKeyedRecords(this, this.#searched(this.#replica.reader), { key });
+  }
+
+  select(selector: KeySelector): KeyedRecords {
+    const { key, isPrefix } = selector;
+    const searched = this.#searched(this.#replica.reader);
+    if (isPrefix || key.length === 0) return new PartitionKeyedRecords(this, searched, selector);
+    checkKeyBelongs(this.partition, key);
+    return new PartitionKeyedRecords(this, { ...searched, history: this.#replica }, selector);
+  }
+
+  #searched(reader: PartitionReader): SearchedPartition {
+    return { name: this.#entry.name, reader, indexes: this.#replica.indexes, clock: this.#clock };
+  }
+
+  get erasedKeysOffset(): number {
+    return this.#replica.state.keyErasure.endOffset;
   }
 
   get outcomes(): Partition["outcomes"] {
@@ -630,7 +651,7 @@ export class PartitionHandle implements Partition {
   }
 
   get uncommitted(): PartitionView {
-    const { uncommitted: reader, keys } = this.#replica;
+    const { uncommitted: reader } = this.#replica;
     this.#uncommitted ??= {
       usage: this.usage,
       status: () => ({ ...this.status(), nextOffset: reader.endOffset }),
@@ -647,7 +668,7 @@ export class PartitionHandle implements Partition {
       whenAppended: (offset, waiting) => reader.waiting.whenAppended(offset, waiting),
       ofKey: (key) => {
         checkKeyBelongs(this.partition, key);
-        return new PartitionKeyedRecords(this.uncommitted, reader, keys, this.#clock, key);
+        return new PartitionKeyedRecords(this.uncommitted, this.#searched(reader), { key });
       },
     };
     return this.#uncommitted;
@@ -670,7 +691,7 @@ export class PartitionHandle implements Partition {
     this.delays.close();
     this.#replica.reader.waiting.close(this.#gone);
     this.#replica.uncommitted.waiting.close(this.#gone);
-    this.#replica.keys.waiters.close(this.#gone);
+    this.#replica.indexes.failWaiters(this.#gone);
   }
 
   /**

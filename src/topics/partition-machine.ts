@@ -46,13 +46,17 @@ import { Compactor, newBytesOf } from "./compactor.ts";
 import { Compressor } from "./compression.ts";
 import { ConflictWindow } from "./conflict-window.ts";
 import { EntryDecoder } from "./entry-decoder.ts";
+import { ErasedFilter } from "./erasure/erased-filter.ts";
+import { KeyEraser } from "./erasure/key-eraser.ts";
 import { inTopic, outOfRange } from "./errors.ts";
 import { Fingerprints } from "./fingerprints.ts";
 import { BacklogMemory } from "./groups/backlog-memory.ts";
 import { COMPARED_OFFSETS_MAX, compareHistories, type History } from "./history.ts";
 import { segmentMsOf } from "./kafka-configs.ts";
 import type { KeyFiles } from "./keys/key-files.ts";
-import { KeyIndex } from "./keys/key-index.ts";
+import type { KeyIndex } from "./keys/key-index.ts";
+import { PartitionIndexes } from "./keys/partition-indexes.ts";
+import { Tombstones } from "./keys/tombstones.ts";
 import { refusalOfCommand } from "./levels.ts";
 import { decodeNextOffset, decodePartitionData } from "./partition-data.ts";
 import { type CommandOutcome, PartitionState } from "./partition-state.ts";
@@ -129,10 +133,16 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly reader: PartitionReader;
   /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
   readonly uncommitted: PartitionReader;
+  /** Also reads erased records while the files have them. It is only for the indexes and the conflict window. */
+  readonly unfiltered: PartitionReader;
   readonly changes = new PartitionChanges();
   readonly cutHooks = new CutHooks();
-  /** Finds records by their keys. */
+  readonly indexes: PartitionIndexes;
+  /** The one of {@link indexes} that finds records by their keys. */
   readonly keys: KeyIndex;
+  readonly tombstones: Tombstones;
+  readonly erased: ErasedFilter;
+  readonly keyEraser: KeyEraser;
   readonly conflicts: ConflictWindow;
   readonly compactor: Compactor;
   readonly compressor: Compressor;
@@ -165,12 +175,23 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.state = state;
     this.#recent = recent;
     this.#received = new ReceivedCopy(log, options.unfinishedCopy, options.onCutOff);
-    this.reader = new PartitionReader(options);
-    this.uncommitted = new PartitionReader(options, "uncommitted");
-    const { onFirstKeyRead: onFirstRead } = options;
-    this.keys = new KeyIndex({ files: keyFiles, reader: this.uncommitted, state, onFirstRead });
-    this.conflicts = new ConflictWindow(this.uncommitted, state, keyFiles.memory);
+    this.erased = new ErasedFilter(log, state, () => this.tombstones);
+    this.reader = new PartitionReader(options, this.erased);
+    this.uncommitted = new PartitionReader(options, this.erased, "uncommitted");
+    this.unfiltered = new PartitionReader(options, undefined, "uncommitted");
+    this.indexes = new PartitionIndexes({
+      files: keyFiles,
+      reader: this.unfiltered,
+      state,
+      onFirstRead: options.onFirstKeyRead,
+      hasErasedRecords: () => this.erased.isActive,
+    });
+    this.keys = this.indexes.keys;
+    this.tombstones = new Tombstones(this.indexes, this.unfiltered, state);
+    this.conflicts = new ConflictWindow(this.unfiltered, state, keyFiles.memory);
     const mayReplace = () => this.mayReplaceFiles;
+    const { keys, tombstones } = this;
+    this.keyEraser = new KeyEraser(options, { keys, tombstones, mayReplace });
     this.compactor = new Compactor(options, mayReplace);
     this.compressor = new Compressor(options, mayReplace);
     this.eraser = new AbortedEraser(options, mayReplace);
@@ -269,7 +290,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
         if (command.annotations?.ids.length) this.#noteOccurrences(command, outcome, accepted);
       } else if (outcome.kind === "restored")
         this.#restored(outcome.block, index, command.kind === "restore" && command.usesRuns);
-      else if (plansRemoval(command)) this.copies.removalPlanned(index);
+      else if (plansRemoval(command)) this.#removalPlanned(command, index);
       else if (outcome.kind !== "due") this.#carryOut(outcome);
       else if (outcome.copies.length > 0)
         this.#append([{ ...outcome, ...spansOf(outcome.copies) }], index);
@@ -285,6 +306,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (waitingCount < this.state.delays.waiting.count) this.onDelayed?.();
     if (wasPlain && this.state.transactions.lastUseUs > 0) this.#options.onCheckpointDue();
     return outcomes;
+  }
+
+  #removalPlanned({ kind }: PartitionCommand, index: number): void {
+    this.copies.removalPlanned(index);
+    if (kind !== "erase-keys") return;
+    this.compactor.dropFromMemory(this.state.keyErasure.recordsEnd);
+    this.indexes.followState();
   }
 
   /** An occurrence has an ID, so other appends cost nothing. It is never in a transaction, which could abort. */
@@ -313,7 +341,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     assert(endOffset === this.state.nextOffset, "An entry's records do not end at the next offset");
     for (const part of parts) this.#write(part, raftIndex, part === last, held);
     for (const part of parts) {
-      this.keys.appended(part, part.firstOffset);
+      this.indexes.appended(part, part.firstOffset);
       this.conflicts.add(part);
     }
     this.conflicts.dropOld();
@@ -365,8 +393,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       frames.buffer?.release();
     } else if (!this.state.isRestoring) {
       this.effectiveSettings = this.#configure();
-      this.keys.reset();
-      this.keys.followState();
+      this.indexes.reset();
       this.conflicts.evict();
       this.onDelayed?.();
     }
@@ -383,9 +410,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     } else if (outcome.kind === "settings") {
       this.effectiveSettings = this.#configure();
       // A restart from an older checkpoint would delete the index again.
-      if (this.keys.followState()) this.#options.onCheckpointDue();
+      if (this.indexes.followState()) this.#options.onCheckpointDue();
     } else if (outcome.kind === "index-keys") {
-      this.keys.followState();
+      this.indexes.followState();
     }
   }
 
@@ -510,6 +537,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     return this.#savedCompacted?.cleanOffset ?? 0;
   }
 
+  /** The files lack what the tombstones below this offset erase, also after a power cut. */
+  get savedKeysErasedOffset(): number {
+    const offsets = [this.#savedCompacted, this.#log.compacted].map((one) => one?.keysErasedOffset);
+    return Math.min(...offsets.map((offset) => offset ?? 0));
+  }
+
   /**
    * Stored frames of [firstOffset, endOffset) for a peer; see `Log.stored`. Damage that it finds is repaired in the
    * background, if possible.
@@ -553,7 +586,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (!(await this.#options.repair?.quarantineGaps(piece))) return;
     // These keys were collected without the missing records.
     this.conflicts.evict();
-    await this.keys.discard();
+    await this.indexes.discard();
   }
 
   get quarantine(): Log["quarantine"] {
@@ -621,8 +654,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#times.clear();
     this.sizes.reset();
     this.#recent.clear();
-    this.keys.reset();
-    this.keys.followState();
+    this.indexes.reset();
     this.conflicts.evict();
     this.#wakeReaders();
   }
@@ -664,13 +696,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       await this.#log.deleteReplaced(captured.replaced);
     }
     await this.#log.trimBefore(toOffset(Math.min(offset, this.#received.deletableEnd)));
-    await this.keys.freeBefore(offset);
+    await this.indexes.freeBefore(offset);
   }
 
   async close({ discard = false }: { readonly discard?: boolean } = {}): Promise<void> {
     this.#recent.clear();
     this.#options.repair?.close();
-    await this.keys.close();
+    await this.indexes.close();
     await this.#log.close({ discardPending: discard });
   }
 
@@ -733,7 +765,7 @@ async function findDifference(own: History, other: History): Promise<number | un
 /** Whether the command lets compaction or erasure remove more records. */
 function plansRemoval(command: PartitionCommand): boolean {
   if (command.kind === "transaction") return command.command.kind === "erase-aborted";
-  return command.kind === "compact" || command.kind === "erase-copies";
+  return ["compact", "erase-copies", "erase-keys"].includes(command.kind);
 }
 
 /** The error for a snapshot that comes while the disk has no room for a checkpoint of compacted files. */

@@ -6,6 +6,7 @@ import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CommandOf, PartitionCommand } from "./commands.ts";
 import { type Erasure, erasureAfter } from "./delays/erasure.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "./delays/table.ts";
+import { type KeyErasure, keyErasureAfter } from "./erasure/point.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import type { GroupCommand } from "./groups/commands.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "./groups/table.ts";
@@ -37,7 +38,7 @@ import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.
 import type { ScheduleOutcome, ScheduleTable } from "./schedules/table.ts";
 import {
   KEY_INDEX_OFF,
-  KEY_INDEX_ON,
+  needsKeyIndex,
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "./settings.ts";
@@ -242,8 +243,9 @@ export class PartitionState {
 
   /** Offsets below this one may lack a record, because it was compacted or erased, or the archive of a restore lacked it. */
   get gapEnd(): number {
-    const { compaction, restore, transactions } = this.#data;
-    return Math.max(compaction.endOffset, restore?.gapEnd ?? 0, transactions.erasedEnd);
+    const { compaction, keyErasure, restore, transactions } = this.#data;
+    const erasedEnd = Math.max(transactions.erasedEnd, keyErasure.recordsEnd);
+    return Math.max(compaction.endOffset, restore?.gapEnd ?? 0, erasedEnd);
   }
 
   /** A restore has written no record from this offset on. It is the end of the restore, or a later offset. */
@@ -263,6 +265,10 @@ export class PartitionState {
 
   get erasure(): Erasure {
     return this.#data.erasure;
+  }
+
+  get keyErasure(): KeyErasure {
+    return this.#data.keyErasure;
   }
 
   get producerCount(): number {
@@ -448,6 +454,15 @@ export class PartitionState {
       case "erase-copies":
         data.erasure = erasureAfter(this, command, raftIndex);
         return { kind: "compacted" };
+      case "erase-keys":
+        if (command.endOffset > removableEndOf(data))
+          return refuse("OFFSET_OUT_OF_RANGE", { offset: command.endOffset });
+        data.keyErasure = keyErasureAfter(
+          data.keyErasure,
+          command.endOffset,
+          data.delays.copies.end,
+        );
+        return { kind: "compacted" };
       case "release":
         return this.#release(command);
       case "change-delayed": {
@@ -508,7 +523,9 @@ export class PartitionState {
     const firstOffset = data.nextOffset;
     const appendTimeUs = Math.max(clockUs, data.lastAppendTimeUs ?? 0);
     const outcome = { kind: "due", firstOffset, appendTimeUs } as const;
-    if (data.delays.copies.end > seenOffset) return { ...outcome, copies: [], lostCount: 0 };
+    // An erasure that the leader has not seen would miss the copies of its records.
+    const isOutdated = Math.max(data.delays.copies.end, data.keyErasure.endOffset) > seenOffset;
+    if (isOutdated) return { ...outcome, copies: [], lostCount: 0 };
     for (const [at, copy] of copies.entries()) {
       data.delays.note(copy, 0, copy.length, firstOffset + at);
     }
@@ -717,7 +734,7 @@ export class PartitionState {
     // A compaction that was planned by Kafka's schedule may still follow, and reach into the window.
     if (hasKafkaSchedule(data.settings) && !hasKafkaSchedule(settings))
       data.conflictFloor = data.nextOffset;
-    if (settings.keyIndex === KEY_INDEX_ON) data.isReadByKey = true;
+    if (needsKeyIndex(settings)) data.isReadByKey = true;
     if (settings.keyIndex === KEY_INDEX_OFF) data.isReadByKey = false;
     data.settings = settings;
   }

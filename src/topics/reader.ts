@@ -49,6 +49,18 @@ export interface RecordRepair {
   close(): void;
 }
 
+/** Hides the records that the topic has erased, while the files of this replica may still have them. */
+export interface ErasedRecords {
+  /** Whether the files may have some from `offset` on. */
+  covers(offset: number): boolean;
+  /** Reads the files with `read`, and leaves the erased records out. */
+  read(
+    offset: number,
+    limits: ReadLimits,
+    read: (limits: ReadLimits) => Promise<RecordRun>,
+  ): Promise<RecordRun>;
+}
+
 /** The records of one replica of a topic, and its state. */
 export interface StoredPartition {
   /** For errors. */
@@ -73,10 +85,15 @@ export class PartitionReader {
   readonly #topic: StoredPartition;
   readonly #state: PartitionState;
   readonly #isFiltered: boolean;
+  readonly #erased: ErasedRecords | undefined;
 
-  /** @param isolation see `PartitionMachine.uncommitted` */
-  constructor(topic: StoredPartition, isolation?: "uncommitted") {
+  /**
+   * @param erased without it, the reader also returns erased records while the files have them
+   * @param isolation see `PartitionMachine.uncommitted`
+   */
+  constructor(topic: StoredPartition, erased?: ErasedRecords, isolation?: "uncommitted") {
     this.#topic = topic;
+    this.#erased = erased;
     this.#state = topic.state;
     this.#isFiltered = isolation === undefined;
     this.waiting = new WaitingReaders(this.endOffset);
@@ -218,7 +235,14 @@ export class PartitionReader {
     return Math.min(limits.endOffset ?? endOffset, endOffset);
   }
 
-  async #readAll(offset: number, limits: ReadLimits): Promise<RecordRun> {
+  /** Memory has no erased records, because an erasure drops it. */
+  #readAll(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    if (this.#erased === undefined || offset >= this.#state.keyErasure.recordsEnd)
+      return this.#readStored(offset, limits);
+    return this.#erased.read(offset, limits, (some) => this.#readStored(offset, some));
+  }
+
+  async #readStored(offset: number, limits: ReadLimits): Promise<RecordRun> {
     this.#checkRange(offset);
     const inMemory = this.#topic.recent.read(offset, limits);
     if (inMemory !== undefined) return inMemory;
@@ -249,6 +273,7 @@ export class PartitionReader {
   async readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames> {
     const { log, recent } = this.#topic;
     if (offset < this.#state.startOffset || recent.has(offset)) return NO_BATCH_FRAMES;
+    if (this.#erased?.covers(offset)) return NO_BATCH_FRAMES;
     const abortedOffset = this.#aborted.nextFrom(offset);
     if (abortedOffset === offset) return { frames: [], retryOffset: this.skipAborted(offset) };
     // Only consumer groups may see the copies of delayed records.

@@ -103,6 +103,17 @@ export function valueOfRecord(bytes: Uint8Array, start = 0, end = bytes.length):
   return bytes.subarray(valueStart, valueEnd);
 }
 
+/** A valid record without its value. */
+export function withoutValue(bytes: Uint8Array): Uint8Array {
+  const kept = new ByteWriter();
+  let fieldStart = 0;
+  eachField(bytes, (tag, _start, end) => {
+    if (tag !== RECORD_VALUE_TAG) kept.raw(bytes.subarray(fieldStart, end));
+    fieldStart = end;
+  });
+  return kept.bytes;
+}
+
 /** Whether a valid record is a tombstone. */
 export function isTombstone(bytes: Uint8Array): boolean {
   let isSet = false;

@@ -7,6 +7,7 @@ import type { RecordBlock } from "../storage/record-block.ts";
 import type { CommandOf } from "./commands.ts";
 import { restoredErasure } from "./delays/erasure.ts";
 import { TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "./delays/table.ts";
+import { restoredKeyErasure } from "./erasure/point.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { idBaseAfter } from "./id-base.ts";
 import {
@@ -155,6 +156,7 @@ function merged(end: RestoreEnd): PartitionData {
     kafkaOffsets: archived.kafkaOffsets.restored(nextOffset, clockUs),
     schedules: archived.schedules.restored(nextOffset),
     isReadByKey: archived.isReadByKey,
+    keyErasure: restoredKeyErasure(archived.keyErasure, nextOffset),
     archived: own.archived,
     sizes: own.sizes,
     jobRequests: own.jobRequests,

@@ -173,6 +173,11 @@ export const PARTITIONED_BY_CLIENT = 1;
 export const KEY_INDEX_ON = 1;
 export const KEY_INDEX_OFF = 2;
 
+/** Whether the settings make every replica keep the key index. A list by prefix needs it. */
+export function needsKeyIndex({ keyIndex, prefixDelimiter = 0 }: TopicSettings): boolean {
+  return keyIndex === KEY_INDEX_ON || (prefixDelimiter !== 0 && keyIndex !== KEY_INDEX_OFF);
+}
+
 export type TopicSettingName = keyof typeof TOPIC_SETTINGS;
 
 /**

@@ -222,6 +222,8 @@ export interface ReadLimits {
    * repair that it has started. That resolves with true if the record can be read again.
    */
   readonly onRepair?: ((repair: Promise<boolean>) => void) | undefined;
+  /** A read by key stops searching at this monotonic time. The default is a second after it began. */
+  readonly dueMs?: number | undefined;
 }
 
 /**
@@ -532,6 +534,14 @@ export interface Partition extends PartitionView {
   readonly marks: DeletionMarks;
   /** Undefined: compaction was never on. */
   readonly compaction: CompactionProgress | undefined;
+  /** See `KeyErasure.endOffset`. */
+  readonly erasedKeysOffset: number;
+  /**
+   * The records that a caller gets for a key or a prefix. Unlike in {@link PartitionView.ofKey}, those of a key begin with
+   * its last tombstone if the topic erases deleted keys.
+   * @throws WRONG_PARTITION, PREFIX_NOT_INDEXED
+   */
+  select(selector: KeySelector): KeyedRecords;
   /** Undefined if the topic has no record IDs and has evicted none. */
   readonly deduplication: DeduplicationStatus | undefined;
   readonly groups: PartitionGroups;
@@ -574,6 +584,15 @@ export interface Partition extends PartitionView {
   trim(beforeOffset: number, options?: Waiting): Promise<{ readonly firstOffset: number }>;
   /** As {@link RecordSource.readRun}, but with the copies of delayed records (`delays/copies.ts`): for backups. */
   readStored(offset: number, limits: ReadLimits): Promise<RecordRun>;
+}
+
+/** Which keys a read wants. */
+export interface KeySelector {
+  /** An empty one selects all records. */
+  readonly key: Uint8Array;
+  readonly isPrefix?: boolean | undefined;
+  /** The caller's grant covers only keys that begin with so many bytes of the prefix, so it may not search among others. */
+  readonly grantedBytes?: number | undefined;
 }
 
 /** All the ways to read a topic at one isolation level. */
@@ -626,7 +645,7 @@ export interface RecordSource {
 }
 
 /**
- * The records of a topic with one key. Where the topic was never read by key, its records must be searched once. So a read
+ * The records of a topic with one key or prefix. Where the topic was never read by key, its records must be searched once. So a read
  * may return none although there are more: it returns after a second at the latest.
  */
 export interface KeyedRecords extends RecordSource {

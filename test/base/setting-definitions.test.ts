@@ -25,6 +25,7 @@ function typeOfDefinition({ kind, choices, max }: SettingDefinition): string {
   if (choices !== undefined) return choices.map((word, index) => `${index + 1}=${word}`).join();
   if (kind === "duration") return "Duration";
   if (kind === "switch") return "BOOL";
+  if (kind === "character") return "STRING";
   return max < 2 ** 32 ? "UINT32" : "UINT64";
 }
 

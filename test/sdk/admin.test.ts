@@ -35,6 +35,8 @@ test("a topic takes every setting of the API, and reports it", async () => {
     compression: true,
     transactions: false,
     keyIndex: "off" as const,
+    prefixDelimiter: "/",
+    eraseDeletedKeys: true,
     maxDelay: 0,
     partitions: 2,
     partitioning: "client" as const,

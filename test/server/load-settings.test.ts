@@ -610,6 +610,8 @@ test("the defaults for topics take what a topic takes, and nothing else", () => 
     | "compression"
     | "transactions"
     | "keyIndex"
+    | "prefixDelimiter"
+    | "eraseDeletedKeys"
     | "maxDelayMs"
     | `compaction${string}`
     | `partition${string}`

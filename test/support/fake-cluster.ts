@@ -48,6 +48,8 @@ export class FakeCluster implements ClusterView {
   readonly access = { state: new AccessState(), featureLevel: 9, isCurrent: true };
   openTransactionsOf(): undefined {}
 
+  async keyErasureOf(): Promise<undefined> {}
+
   get transactions(): never {
     throw new Error("A fake cluster has no transactions");
   }

@@ -16,6 +16,7 @@ import type {
   Acknowledgement,
   CompactionProgress,
   KeyedRecords,
+  KeySelector,
   Partition,
   PartitionGroups,
   PartitionStatus,
@@ -167,6 +168,13 @@ export class FakeTopic implements Partition {
 
   ofKey(key: Uint8Array): KeyedRecords {
     return new FakeKeyedRecords(this, key);
+  }
+
+  readonly erasedKeysOffset = 0;
+
+  select({ key, isPrefix }: KeySelector): KeyedRecords {
+    if (isPrefix) throw new Error("A fake topic has no prefixes");
+    return this.ofKey(key);
   }
 
   async openProducer(producerId: string): Promise<{ epoch: number; maxInFlight: number }> {

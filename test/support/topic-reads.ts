@@ -1,4 +1,4 @@
-import type { PartitionView, ReadLimits, RecordRun } from "../../src/topics/topics.ts";
+import type { PartitionView, ReadLimits, RecordRun, RecordSource } from "../../src/topics/topics.ts";
 
 /** A record by itself: what tests compare. */
 export interface StoredRecord {
@@ -23,9 +23,9 @@ export function recordsOf(run: RecordRun): StoredRecord[] {
   }));
 }
 
-/** One `PartitionView.readRun`, record by record. */
+/** One `RecordSource.readRun`, record by record. */
 export async function readRecords(
-  topic: PartitionView,
+  topic: RecordSource,
   offset: number,
   limits: ReadLimits,
 ): Promise<ReadRecords> {
@@ -38,7 +38,7 @@ export async function readRecords(
  * @throws a run that is empty before the end
  */
 export async function readToEnd(
-  topic: PartitionView,
+  topic: RecordSource,
   offset: number,
   limits: ReadLimits,
 ): Promise<StoredRecord[]> {

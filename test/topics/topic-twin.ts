@@ -59,6 +59,7 @@ export class TopicTwin {
       case "delete-schedule":
       case "sizes":
       case "index-keys":
+      case "erase-keys":
       case "compact":
       case "restore":
       case "restore-state":

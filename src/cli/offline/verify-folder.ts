@@ -37,7 +37,11 @@ import { Segment } from "../../storage/segment.ts";
 import { listSegmentFiles } from "../../storage/segment-index.ts";
 import { EMPTY, sizeOfExtent } from "../../storage/segment-size.ts";
 import { KeyFile } from "../../topics/keys/key-file.ts";
-import { DamagedKeyFileError, ForeignKeyFileError } from "../../topics/keys/key-format.ts";
+import {
+  DamagedKeyFileError,
+  ForeignKeyFileError,
+  stampIdOf,
+} from "../../topics/keys/key-format.ts";
 import { KeyMemory } from "../../topics/keys/memory.ts";
 import { plural } from "../results.ts";
 import { type DataFolder, topicIds } from "./data-folder.ts";
@@ -478,9 +482,10 @@ export async function* verifyKeyFiles(
   topicId: number,
 ): AsyncGenerator<Finding> {
   for (const name of await fs.list(dir)) {
-    if (parseKeyFileName(name) === undefined) continue;
+    const found = parseKeyFileName(name);
+    if (found === undefined) continue;
     const path = joinPath(dir, name);
-    const what = await faultOf(fs, path, topicId);
+    const what = await faultOf(fs, path, stampIdOf(topicId, found.variant));
     if (what === undefined) continue;
     yield {
       severity: "note",
@@ -490,11 +495,11 @@ export async function* verifyKeyFiles(
   }
 }
 
-async function faultOf(fs: FileSystem, path: string, topicId: number): Promise<string | undefined> {
+async function faultOf(fs: FileSystem, path: string, stampId: number): Promise<string | undefined> {
   try {
     const file = await KeyFile.open(
       await fs.open(path, { mode: "read" }),
-      topicId,
+      stampId,
       new KeyMemory(0),
     );
     try {

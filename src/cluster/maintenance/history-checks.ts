@@ -7,10 +7,10 @@ import {
   type History,
 } from "../../topics/history.ts";
 import type { LocalNode } from "../local-node.ts";
+import { callReplicas } from "../peers/replica-calls.ts";
 import { peerHistory } from "../replicas/peer-history.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { DifferencePlace, OpenCase, OtherReplica } from "./open-cases.ts";
-import { callReplicas } from "./replica-calls.ts";
 import { type Agreement, type Difference, otherReplicasOf, type Verdicts } from "./verdicts.ts";
 
 /** One round checks so many replicas, and so many of them at the same time. */

@@ -16,9 +16,9 @@ import { forEachOf } from "../../base/for-each.ts";
 import { waitFor, withDeadline } from "../../base/wait.ts";
 import type { KeyIndexBuild } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
+import { callReplicas, type ReplicaHandlers } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { callerOf } from "../waiting.ts";
-import { callReplicas, type ReplicaHandlers } from "./replica-calls.ts";
 
 const ANNOUNCED_AT_ONCE = 16;
 const ANNOUNCE_MS = 2_000;
@@ -45,7 +45,9 @@ export class KeyIndexer {
   async announce(): Promise<void> {
     const { errors, hasLevel, replicaIndex } = this.#node;
     if (!hasLevel(LEVELS.keyIndex)) return;
-    const unknown = replicaIndex.using("keyIndex").filter((one) => !one.machine.state.isReadByKey);
+    const unknown = replicaIndex
+      .using("keyIndex")
+      .filter(({ machine: { keys } }) => keys.isWanted && !keys.isKept);
     await forEachOf(unknown, ANNOUNCED_AT_ONCE, async (replica) => {
       if (!this.#stopping.aborted)
         await this.#announce(replica).catch(errors.tolerate(replica.entry.id));
@@ -89,7 +91,7 @@ export class KeyIndexer {
       if (!this.#stopping.aborted && isReadable(replica)) return;
       throw new ProglogError("DRAINING", "Indexing stopped: the replica is closed or being copied");
     };
-    const result = await machine.keys
+    const result = await machine.indexes
       .catchUp(machine.status.decodedBytes, pace)
       .catch(errors.tolerate(entry.id));
     if (result === "current") return false;
@@ -117,7 +119,7 @@ function isReadable({ machine, checkpointer }: LocalReplica): boolean {
 export function keyIndexBuildsOf({ replicaIndex }: LocalNode): KeyIndexBuild[] {
   const builds: KeyIndexBuild[] = [];
   for (const { entry, machine } of replicaIndex.using("keyIndex")) {
-    const remainingRecords = machine.keys.isBehind ? machine.keys.missingCount : 0;
+    const remainingRecords = machine.indexes.missingCount;
     if (remainingRecords) builds.push({ topic: entry.name, remainingRecords });
   }
   return builds.sort((one, other) => other.remainingRecords - one.remainingRecords);
@@ -144,6 +146,7 @@ export function keyIndexHandlers(
       if (raft?.isLeaderReady) void handle?.indexKeys().catch(node.errors.tolerate(partitionId));
       return {};
     },
-    hasKeyIndex: (partitionId) => node.replicas.get(partitionId)?.machine.keys.isBehind === false,
+    hasKeyIndex: (partitionId) =>
+      node.replicas.get(partitionId)?.machine.indexes.isBehind === false,
   };
 }

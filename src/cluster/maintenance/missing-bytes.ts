@@ -1,6 +1,6 @@
 import type { LocalNode } from "../local-node.ts";
+import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import { callReplicas } from "./replica-calls.ts";
 
 /** A follower that is behind, and the replica here that leads it. */
 export interface LaggingReplica {

@@ -5,10 +5,10 @@ import {
 } from "../../topics/fingerprints.ts";
 import { compareRange } from "../../topics/history.ts";
 import type { LocalNode } from "../local-node.ts";
+import { callReplicas } from "../peers/replica-calls.ts";
 import { peerHistory } from "../replicas/peer-history.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { DifferencePlace, OtherReplica } from "./open-cases.ts";
-import { callReplicas } from "./replica-calls.ts";
 import { type Agreement, type Difference, otherReplicasOf, type Verdicts } from "./verdicts.ts";
 
 /** The fingerprints of so many partitions are in one response, and in memory together. */

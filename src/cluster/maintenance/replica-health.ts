@@ -6,6 +6,7 @@ import { NODE_FILE_NAME, topicDir } from "../../storage/layout.ts";
 import { type Behind, TOPIC_IDS_MAX } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import { splitTag } from "../peers/protocol.ts";
+import { askStanding, REPLICA_PROTOCOL, type ReplicaHandlers } from "../peers/replica-calls.ts";
 import type { DamagedReplica, LocalReplica } from "../replicas/reconciler.ts";
 import { CatalogueCheck } from "./catalogue-check.ts";
 import { HistoryChecks } from "./history-checks.ts";
@@ -13,7 +14,6 @@ import { keyIndexHandlers } from "./key-indexer.ts";
 import { type LaggingReplica, missingBytesOf } from "./missing-bytes.ts";
 import type { OtherReplica } from "./open-cases.ts";
 import { OutcomeChecks } from "./outcome-checks.ts";
-import { askStanding, REPLICA_PROTOCOL, type ReplicaHandlers } from "./replica-calls.ts";
 import { Verdicts } from "./verdicts.ts";
 
 /** Topics that one look takes, in turn: each costs a system call. */
@@ -103,6 +103,7 @@ export class ReplicaHealth {
           const here = this.#node.replicas.get(partitionId);
           return here?.entry.replicaId === replicaId ? here.machine.history.nextOffset : undefined;
         }),
+      keyErasure: (id) => this.#node.replicas.get(id)?.machine.state.keyErasure.endOffset,
       ...keyIndexHandlers(this.#node),
     };
     return REPLICA_PROTOCOL.serve(splitTag(request), (kind, fields) => handlers[kind](fields));

@@ -36,11 +36,18 @@ export class ReplicaReports {
     const { conf, term } = raft;
     for (const replicaId of membersOf(conf)) {
       if (replicaId === checkpointer.replicaId) continue;
-      const { compacted } = await this.#reportOf(entry.id, replicaId);
-      if ((compacted.get(replicaId)?.[progress] ?? 0) < offset) return false;
+      if (((await this.compactedOf(entry.id, replicaId))?.[progress] ?? 0) < offset) return false;
     }
     // A replica that was added meanwhile has copied this one's files, unless there was another leader.
     return raft.term === term;
+  }
+
+  /** How far another replica has removed records; undefined if its server does not say. */
+  async compactedOf(
+    partitionId: number,
+    replicaId: number,
+  ): Promise<CompactedPartition | undefined> {
+    return (await this.#reportOf(partitionId, replicaId)).compacted.get(replicaId);
   }
 
   /**

@@ -11,6 +11,8 @@
  * | 6 | `storage/segment-rewrite.ts` | The records that remain are written to a new segment. |
  * | 7 | `../replicas/checkpointer.ts` | A checkpoint names the new files. Only then are the old files deleted. |
  *
+ * The erasure of deleted keys shares these rounds and workers: see `topics/erasure/point.ts`.
+ *
  * Compression needs no decision of the leader. `compressAll` takes the segments that `topics/compression.ts` selects
  * through steps 6 and 7.
  *
@@ -35,6 +37,7 @@ import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { propose } from "../transactions/propose.ts";
+import { KeyErasurePlanner } from "./key-erasure.ts";
 import { type MaintenanceStep, OverdueMaintenance } from "./overdue.ts";
 import { ReplicaReports } from "./replica-reports.ts";
 import { Trimmer } from "./trimmer.ts";
@@ -65,6 +68,7 @@ export class Retention {
   removedRecords = 0;
   freedBytes = 0;
   readonly overdue: OverdueMaintenance;
+  readonly keyErasure: KeyErasurePlanner;
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
   readonly #trimmer: Trimmer;
@@ -94,6 +98,7 @@ export class Retention {
     this.#node = node;
     this.#archiver = archiver;
     this.#trimmer = new Trimmer(node, archiver);
+    this.keyErasure = new KeyErasurePlanner(node, archiver.offsets);
     this.#stopping = stopping;
     // Records are removed in the round after their upload.
     const intervalsMs = 2 * (node.settings.retentionIntervalMs + (archiver.intervalMs ?? 0));
@@ -112,7 +117,7 @@ export class Retention {
 
   /** See `PositionOf`. */
   #positionOf(step: MaintenanceStep, { entry, machine, raft }: LocalReplica): number | undefined {
-    const { compactor, compressor, eraser, effectiveSettings, state } = machine;
+    const { compactor, compressor, effectiveSettings, state } = machine;
     if (state.isRestoring) return undefined;
     const dueIf = (isDue: boolean) => (isDue ? 0 : undefined);
     // A large topic may take hours, and others wait for its worker. A run that fails again and again is no progress.
@@ -124,10 +129,12 @@ export class Retention {
         return dueIf(raft.isLeaderReady);
       case "plan":
         return dueIf(raft.isLeaderReady && effectiveSettings.compaction !== 0);
+      case "erase":
+        return dueIf(raft.isLeaderReady && effectiveSettings.eraseDeletedKeys !== 0);
       case "delete":
         return machine.undeletedOffset;
       case "compact":
-        return dueIf(!isServed && (compactor.isDue || eraser.isDue));
+        return dueIf(!isServed && hasRecordsToRemove(machine));
       case "compress":
         return isServed || compactor.isDue ? undefined : compressor.nextFrom(0)?.base;
       case "forget": {
@@ -229,11 +236,19 @@ export class Retention {
         await this.#planErasure(replica, reports, rangesMax).catch((error) =>
           this.#report(replica, error),
         );
-      if (effectiveSettings.compaction === 0 || state.isRestoring) continue;
+      if (state.isRestoring) continue;
+      if (replica.raft.isLeaderReady)
+        await this.#planKeyErasure(replica, reports).catch((error) => this.#report(replica, error));
+      if (effectiveSettings.compaction === 0) continue;
       if (!this.#node.hasLevel(LEVELS.keys)) this.overdue.advanced("plan", replica.entry.id);
       else if (replica.raft.isLeaderReady)
         await this.#planTopic(replica, reports).catch((error) => this.#report(replica, error));
     }
+  }
+
+  async #planKeyErasure(replica: LocalReplica, reports: ReplicaReports): Promise<void> {
+    if (await this.keyErasure.plan(replica, reports))
+      this.overdue.advanced("erase", replica.entry.id);
   }
 
   async #planTopic(topic: LocalReplica, reports: ReplicaReports): Promise<void> {
@@ -317,10 +332,9 @@ export class Retention {
     for (const topic of this.#node.replicaIndex.using("compaction")) {
       const { entry, machine, checkpointer } = topic;
       if (this.#stopping.aborted) return;
-      const { compactor, eraser } = machine;
       if (checkpointer.isStopped || this.#compacting.has(entry.id)) continue;
       const isDue = () =>
-        (compactor.isDue || eraser.isDue) && machine.status.decodedBytes <= topicBytesMax;
+        hasRecordsToRemove(machine) && machine.status.decodedBytes <= topicBytesMax;
       if (!this.#node.errors.isolate(entry.id, isDue)) continue;
       this.#compacting.add(entry.id);
       await this.#compact(topic);
@@ -337,6 +351,8 @@ export class Retention {
     });
     try {
       await this.#refuseShortDisk(largestSegmentBytes(replica));
+      // Compaction may remove the tombstones by which this finds its records.
+      await this.#eraseKeys(replica);
       await compactor.run(this.#hostOf(replica));
       await eraser.run(this.#hostOf(replica));
       this.#failed.delete(replica.entry.id);
@@ -349,6 +365,19 @@ export class Retention {
     }
     this.removedRecords += removed().removedRecords;
     this.freedBytes += removed().freedBytes;
+  }
+
+  async #eraseKeys(replica: LocalReplica): Promise<void> {
+    const { entry, handle, machine, raft } = replica;
+    if (!machine.keyEraser.isDue) return;
+    // Without this, they would count as delayed until they are due, and be canceled then.
+    const cancel = async (offsets: readonly number[]) => {
+      if (raft.isLeaderReady)
+        await handle.delays.cancel(offsets).catch(this.#node.errors.tolerate(entry.id));
+    };
+    machine.indexes.followState();
+    await machine.keyEraser.run(this.#hostOf(replica), cancel);
+    machine.indexes.followState();
   }
 
   /**
@@ -495,6 +524,10 @@ export class Retention {
     this.#failed.add(entry.id);
     if (isNew) this.#node.logger.warn(message, { topic: entry.name }, error);
   }
+}
+
+function hasRecordsToRemove({ compactor, eraser, keyEraser }: LocalReplica["machine"]): boolean {
+  return compactor.isDue || eraser.isDue || keyEraser.isDue;
 }
 
 function largestSegmentBytes({ machine }: LocalReplica): number {

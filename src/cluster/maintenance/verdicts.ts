@@ -16,10 +16,10 @@ import { isMajority, membersOf } from "../../raft/core.ts";
 import { type Contradictor, LogContradictedError } from "../../raft/errors.ts";
 import type { Disagreement } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
+import { askStanding, type Standing } from "../peers/replica-calls.ts";
 import { readCopiedIndex } from "../replicas/copy-file.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { type DifferencePlace, type OpenCase, OpenCases, type OtherReplica } from "./open-cases.ts";
-import { askStanding, type Standing } from "./replica-calls.ts";
 
 /** An outvoted replica has this long to save its state and to transfer its leadership. */
 const HANDOVER_MS = 3_000;

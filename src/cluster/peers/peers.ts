@@ -127,7 +127,7 @@ export interface PeerHost extends RaftReceiver {
   callTransactions(request: Uint8Array): Promise<Uint8Array>;
   /** `cluster/cuts/messages.ts` has the bytes of both. @throws FIELD_INVALID */
   callCuts(request: Uint8Array): Promise<Uint8Array>;
-  /** `cluster/maintenance/replica-calls.ts` has the bytes of both. @throws FIELD_INVALID */
+  /** `replica-calls.ts` has the bytes of both. @throws FIELD_INVALID */
   callReplicas(request: Uint8Array): Promise<Uint8Array>;
   /** Uploads topics that this server leads. @returns the IDs of those that are completely in the archive */
   flushArchive(request: FlushRequest): Promise<readonly number[]>;

@@ -7,6 +7,7 @@ import type { LogQuarantine } from "../../storage/log-quarantine.ts";
 import { endOfFrames, expandBatches, expandRuns, hasRuns } from "../../storage/peer-frames.ts";
 import type { PartitionState } from "../../topics/partition-state.ts";
 import type { NodeContext } from "../context.ts";
+import { callReplicas } from "../peers/replica-calls.ts";
 
 export interface OffsetRange {
   readonly firstOffset: number;
@@ -109,6 +110,7 @@ export class RepairSources {
         const pieces = this.#read(source, range);
         for await (const piece of keepsRuns ? pieces : expandRuns(pieces)) {
           if (piece.firstOffset !== next) break;
+          await this.#catchUpWithErasure(source, piece);
           if (hasRuns(piece)) {
             yield piece;
             next = endOfFrames(piece);
@@ -179,6 +181,18 @@ export class RepairSources {
     const deadline = { timeoutMs: PEER_SILENCE_MS, late: () => notAvailable(offset) };
     const { raft } = this.#partitionOf();
     return withDeadline(this.#context.clock, deadline, (caller) => raft.readIndex(caller));
+  }
+
+  /** Deleted keys are erased within the conflict window too. A gap there may be due to a tombstone that is not applied here. */
+  async #catchUpWithErasure({ nodeId }: Source, piece: StoredFrames): Promise<void> {
+    const { machine, partitionId } = this.#partitionOf();
+    const { keyErasure, conflictWindowStart } = machine.state;
+    const end = Math.min(endOfFrames(piece), keyErasure.recordsEnd);
+    if (end <= conflictWindowStart || piece.frames.every(hasRecord)) return;
+    const peer = { nodeId, signal: this.#signal };
+    const theirs = await callReplicas(this.#context.peers, peer, "keyErasure", partitionId);
+    if (theirs === undefined || theirs > machine.state.nextOffset)
+      await this.#catchUp(piece.firstOffset);
   }
 
   #absenceInError({ replicaId }: Source, range: OffsetRange, error: unknown): Absence | undefined {

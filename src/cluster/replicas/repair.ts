@@ -210,6 +210,9 @@ export class ReplicaRepair implements RecordRepair {
       // A snapshot that is being sent may begin before a later trim.
       neededFrom: raft.sentSnapshots.isIdle ? machine.state.startOffset : 0,
       isRemoved: (at) => state.transactions.isErased(at),
+      get hasErasedKeys() {
+        return state.keyErasure.endOffset > 0;
+      },
       mayReplace: () => machine.mayReplaceFiles && isSameErasure(),
       copy: (firstOffset, endOffset) => this.#sources.copy({ firstOffset, endOffset }),
     });

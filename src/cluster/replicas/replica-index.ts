@@ -11,14 +11,16 @@ const USES = {
     name === TRANSACTIONS_TOPIC_NAME ||
     state.transactions.openCount > 0 ||
     !state.decisions.isUnused,
-  /** Compaction also erases aborted records and the copies of delayed ones. */
+  /** Compaction also erases deleted keys, aborted records and the copies of delayed ones. */
   compaction: ({ state, effectiveSettings }) =>
     effectiveSettings.compaction !== 0 ||
     state.compaction.endOffset > 0 ||
+    state.settings.eraseDeletedKeys === 1 ||
+    state.keyErasure.endOffset > 0 ||
     state.transactions.erasedEnd > 0 ||
     !state.transactions.isUnused ||
     state.erasure.id > 0,
-  keyIndex: ({ keys }) => keys.isWanted,
+  keyIndex: ({ indexes }) => indexes.isWanted,
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

@@ -189,12 +189,15 @@ export class Survey {
     return partitions
       .filter(
         ({ machine: { state } }) =>
-          state.compaction.endOffset > 0 || state.transactions.erasedEnd > 0,
+          state.compaction.endOffset > 0 ||
+          state.transactions.erasedEnd > 0 ||
+          state.keyErasure.endOffset > 0,
       )
       .map(({ replicaId, machine }) => ({
         replicaId,
         cleanOffset: machine.savedCleanOffset,
         erasedEnd: machine.eraser.savedEnd,
+        keysErasedOffset: machine.savedKeysErasedOffset,
       }));
   }
 

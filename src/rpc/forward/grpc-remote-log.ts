@@ -217,6 +217,7 @@ function toSelectionFields(selection: Selection) {
   return {
     ...toTopicFields(selection),
     key: selection.key,
+    keyIsPrefix: selection.isPrefix === true,
     start: toStartField(selection.start),
     consistency: toConsistencyField(selection),
     direction: selection.isNewestFirst ? ReadDirection.NEWEST_FIRST : ReadDirection.UNSPECIFIED,

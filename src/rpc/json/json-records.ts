@@ -9,6 +9,7 @@ import {
 import {
   ConsumeResponseSchema,
   ConsumeStreamResponseSchema,
+  ListKeysResponseSchema,
 } from "../../gen/proglog/v1/log_service_pb.ts";
 import { RecordSchema } from "../../gen/proglog/v1/record_pb.ts";
 
@@ -17,6 +18,7 @@ import { RecordSchema } from "../../gen/proglog/v1/record_pb.ts";
 const RESPONSES: ReadonlySet<string> = new Set([
   ConsumeResponseSchema.typeName,
   ConsumeStreamResponseSchema.typeName,
+  ListKeysResponseSchema.typeName,
 ]);
 
 /**

@@ -66,16 +66,16 @@ import type {
   UnaryMethod,
 } from "../method.ts";
 import { ONE, recordsAt } from "../record-count.ts";
+import { LIST_KEYS_METHOD } from "./list-keys.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
 import type { ResponseExtras } from "./responses.ts";
 import {
-  bufferBytesFor,
+  encodeConsumed,
   encodeConsumeResponse,
   encodeProduceResponse,
   encodeProduceStreamResponse,
   SharedResponses,
   sizesFor,
-  writeConsumed,
 } from "./responses.ts";
 
 /** `proglog.v1.LogService`, by the local names of its methods. */
@@ -96,6 +96,7 @@ export function logService(limits: RequestLimits, service: Pick<Service, "hasRec
     consume: CONSUME,
     consumeStream: consumeStream(),
     getLatest: GET_LATEST,
+    listKeys: LIST_KEYS_METHOD,
   } satisfies Record<string, Method>;
 }
 
@@ -210,6 +211,7 @@ function toSelection(
     start: toStart(message.start),
     consistency: toConsistency(message.consistency),
     key,
+    isPrefix: message.keyIsPrefix,
     isNewestFirst: direction === ReadDirection.NEWEST_FIRST,
     includesOpen: message.includeOpenTransactions,
     cleanOffset: toClampedInteger(message.cleanOffset),
@@ -227,8 +229,8 @@ const CONSUME: UnaryMethod<Filtered<ReadRequest>, ReadResult> = {
     const waitMs = wait === undefined ? 0 : toMilliseconds(wait, "wait");
     return Object.assign(toSelection(message, sizesFor(call)), { recordsMax, bytesMax, waitMs });
   },
-  encode: ({ slice, topicId, partition, cleanOffset }, { isFiltered }) =>
-    encodeConsumeResponse(slice, { topicId, partition, isFiltered, cleanOffset }),
+  encode: ({ slice, topicId, partition, cleanOffset }, { isFiltered, isPrefix }) =>
+    encodeConsumeResponse(slice, { topicId, partition, isFiltered, isPrefix, cleanOffset }),
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(CONSUME_RESPONSE_RECORDS_NUMBER),
 };
@@ -265,8 +267,11 @@ function consumeStream(): TailMethod {
     operation: TAIL,
     toRequest,
     decode: (body, call) => toRequest(readRequest(ConsumeStreamRequestSchema, body), call),
-    encode({ slices, topicId, partition, cleanOffset }, { heartbeatMs, isFiltered, sizes }) {
-      const first = { topicId, partition, heartbeatMs, isFiltered, cleanOffset };
+    encode(
+      { slices, topicId, partition, cleanOffset },
+      { heartbeatMs, isFiltered, isPrefix, sizes },
+    ) {
+      const first = { topicId, partition, heartbeatMs, isFiltered, isPrefix, cleanOffset };
       return new TailMessages(slices, sizes === sharedSizes ? shared : undefined, first);
     },
     countRelayed: recordsAt(CONSUME_STREAM_RESPONSE_RECORDS_NUMBER),
@@ -333,15 +338,15 @@ const GET_LATEST: UnaryMethod<LatestRequest, LatestResult> = {
   countRelayed: recordsAt(GET_LATEST_RESPONSE_RESULTS_NUMBER, LATEST_RECORD_RECORD_NUMBER),
 };
 
-/** Encodes one result. `LatestRecord.record` has the same tag as `ConsumeResponse.records`, which `writeConsumed` writes. */
+/** Encodes one result. `LatestRecord.record` has the same tag as `ConsumeResponse.records`, which `encodeConsumed` writes. */
 function encodeResult({ runs }: RecordSlice): Uint8Array {
   const [run] = runs;
   if (run === undefined) return Uint8Array.of(GET_LATEST_RESPONSE_RESULTS_TAG, 0);
-  const record = new Uint8Array(bufferBytesFor(run));
-  const size = writeConsumed(record, 0, run);
+  const record = encodeConsumed(run);
+  const size = record.length;
   const result = new Uint8Array(1 + varintSize(size) + size);
   result[0] = GET_LATEST_RESPONSE_RESULTS_TAG;
-  result.set(record.subarray(0, size), writeVarint(result, 1, size));
+  result.set(record, writeVarint(result, 1, size));
   return result;
 }
 

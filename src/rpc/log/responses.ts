@@ -2,6 +2,7 @@
 import { ByteWriter, readU32, varintSize, viewOf, writeVarint } from "../../base/bytes.ts";
 import {
   CONSUME_RESPONSE_CLEAN_OFFSET_TAG,
+  CONSUME_RESPONSE_FILTERED_BY_PREFIX_TAG,
   CONSUME_RESPONSE_FILTERED_TAG,
   CONSUME_RESPONSE_HIGH_WATERMARK_TAG,
   CONSUME_RESPONSE_PARTITION_TAG,
@@ -56,6 +57,7 @@ import { writeVarintField } from "../protobuf.ts";
  *     ConsumedRecord         [offset] [append_time_unix_us] record
  *     ConsumeResponse        a ConsumedRecord for each record, then
  *                            [resume_offset] [high_watermark] [topic_id] [filtered] [clean_offset] partition
+ *                            [filtered_by_prefix]
  *     ConsumeStreamResponse  the fields of ConsumeResponse, with the same tags, then [heartbeat_interval]
  */
 
@@ -133,8 +135,8 @@ function writePartition(target: Uint8Array, at: number, tag: number, partition?:
   return writeVarint(target, at + 1, partition);
 }
 
-/** The fields after the records are at most six numbers of 53 bits, the interval's tag and size, a flag and the partition. */
-const REST_BYTES_MAX = 6 * 9 + 2 + 2 + PARTITION_BYTES_MAX;
+/** The fields after the records are at most six numbers of 53 bits, the interval's tag and size, two flags and the partition. */
+const REST_BYTES_MAX = 6 * 9 + 2 + 2 * 2 + PARTITION_BYTES_MAX;
 
 /** Fields that only some responses have. */
 export interface ResponseExtras {
@@ -143,6 +145,8 @@ export interface ResponseExtras {
   readonly heartbeatMs?: number;
   /** Confirms that the selection of the request was applied. */
   readonly isFiltered?: boolean;
+  /** Confirms that its key was taken as a prefix. */
+  readonly isPrefix?: boolean | undefined;
   /** See `DeletionWatch`. */
   readonly cleanOffset?: number;
 }
@@ -245,7 +249,7 @@ function writeRest(
   target: Uint8Array,
   start: number,
   slice: RecordSlice,
-  { topicId = 0, heartbeatMs, isFiltered = false, cleanOffset = 0, partition }: ResponseExtras,
+  { topicId = 0, heartbeatMs, isFiltered, isPrefix, cleanOffset = 0, partition }: ResponseExtras,
 ): number {
   let at = writeVarintField(target, start, CONSUME_RESPONSE_RESUME_OFFSET_TAG, slice.resumeOffset);
   at = writeVarintField(target, at, CONSUME_RESPONSE_HIGH_WATERMARK_TAG, slice.highWatermark);
@@ -253,6 +257,7 @@ function writeRest(
   at = writeVarintField(target, at, CONSUME_RESPONSE_FILTERED_TAG, isFiltered ? 1 : 0);
   at = writeVarintField(target, at, CONSUME_RESPONSE_CLEAN_OFFSET_TAG, cleanOffset);
   at = writePartition(target, at, CONSUME_RESPONSE_PARTITION_TAG, partition);
+  at = writeVarintField(target, at, CONSUME_RESPONSE_FILTERED_BY_PREFIX_TAG, isPrefix ? 1 : 0);
   if (heartbeatMs === undefined) return at;
   const { seconds, nanos } = toDuration(heartbeatMs);
   const content = at + 2;
@@ -300,6 +305,12 @@ export function measureConsumed(
     byteLength = end;
   }
   return { count, byteLength, shiftMax };
+}
+
+/** The records of a run as items of `ConsumeResponse.records`, in new memory. */
+export function encodeConsumed(run: MeasuredRun): Uint8Array {
+  const bytes = new Uint8Array(bufferBytesFor(run));
+  return bytes.subarray(0, writeConsumed(bytes, 0, run));
 }
 
 /** Bytes of the buffer that {@link writeConsumed} needs: the length of the records in the response, or a bit more. */

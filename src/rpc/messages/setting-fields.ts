@@ -7,9 +7,10 @@ import {
   ScalarType,
 } from "@bufbuild/protobuf";
 import type { Duration, FieldMask } from "@bufbuild/protobuf/wkt";
-import { assert, hasReason, ProglogError } from "../../base/errors.ts";
+import { assert, hasReason, ProglogError, shortened } from "../../base/errors.ts";
 import type { HasLevel } from "../../base/features.ts";
 import {
+  codeOfCharacter,
   GROUP_SETTINGS,
   type SettingDefinition,
   type SettingDefinitions,
@@ -123,13 +124,22 @@ function fromField({ kind, field, fallback }: SettingDefinition, value: unknown)
   if (kind === "duration") return toSetting(toMilliseconds, value as Duration, path);
   // An optional enum can be set to UNSPECIFIED, which is 0.
   if (kind === "choice") return value === 0 ? fallback : Number(value) - 1;
+  if (kind === "character") return toSetting(toCharacterCode, String(value), path);
   return typeof value === "bigint" ? toSetting(toSafeInteger, value, path) : Number(value);
+}
+
+function toCharacterCode(text: string, path: string): number {
+  const code = codeOfCharacter(text);
+  if (code !== undefined) return code;
+  const shown = JSON.stringify(shortened(text, 20));
+  throw fieldError(path, `expected one printable ASCII character or none, got ${shown}`);
 }
 
 function toField({ definition: { kind }, field }: Setting<string>, value: number): unknown {
   if (kind === "duration") return toDuration(value);
   if (kind === "choice") return value + 1;
   if (kind === "switch") return value === 1;
+  if (kind === "character") return value === 0 ? "" : String.fromCharCode(value);
   return field.scalar === ScalarType.UINT64 ? BigInt(value) : value;
 }
 

@@ -576,11 +576,14 @@ export function fromServerReport(report: ServerReport) {
     })),
     ...(report.quarantined && { quarantined: fromTopicSet(report.quarantined) }),
     ...(load && { load: toLoadMessage(load) }),
-    compacted: (report.compacted ?? []).map(({ replicaId, cleanOffset, erasedEnd }) => ({
-      replicaId: BigInt(replicaId),
-      cleanOffset: BigInt(cleanOffset),
-      erasedEnd: BigInt(erasedEnd),
-    })),
+    compacted: (report.compacted ?? []).map(
+      ({ replicaId, cleanOffset, erasedEnd, keysErasedOffset }) => ({
+        replicaId: BigInt(replicaId),
+        cleanOffset: BigInt(cleanOffset),
+        erasedEnd: BigInt(erasedEnd),
+        keysErasedOffset: BigInt(keysErasedOffset),
+      }),
+    ),
     stoppedGroups: report.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
     failedGroups: [...(report.failedGroups ?? [])],
     archiveFailure: report.archiveFailure ?? "",
@@ -633,10 +636,11 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     }),
     ...(message.quarantined && { quarantined: toTopicSet(message.quarantined) }),
     load: fromLoadMessage(load),
-    compacted: message.compacted.map(({ replicaId, cleanOffset, erasedEnd }) => ({
+    compacted: message.compacted.map(({ replicaId, cleanOffset, erasedEnd, keysErasedOffset }) => ({
       replicaId: toSafe(replicaId),
       cleanOffset: toSafe(cleanOffset),
       erasedEnd: toSafe(erasedEnd),
+      keysErasedOffset: toSafe(keysErasedOffset),
     })),
     stoppedGroups: message.stoppedGroups.map(({ topic, group }) => ({ topic, group })),
     ...(message.failedGroups.length > 0 && {

@@ -1,7 +1,15 @@
 import type { HasLevel } from "../../base/features.ts";
-import type { ArchiveStatus, PartitionRoute } from "../../cluster/cluster-view.ts";
+import type {
+  ArchiveStatus,
+  KeyErasureStatus,
+  PartitionRoute,
+} from "../../cluster/cluster-view.ts";
 import type { TransactionSummary } from "../../cluster/transactions/messages.ts";
-import { Partitioning, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
+import {
+  KeyErasureWait,
+  Partitioning,
+  TopicService,
+} from "../../gen/proglog/v1/topic_service_pb.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import {
   ADD_PARTITIONS,
@@ -73,6 +81,7 @@ export function topicService(
           info,
           status,
           compaction,
+          keyErasure,
           deduplication,
           hasArchivedName,
           archive,
@@ -95,6 +104,7 @@ export function topicService(
               }),
               ...(leader !== undefined && { leader }),
               ...(deduplication && { deduplication: toDeduplicationMessage(deduplication) }),
+              ...(keyErasure && { keyErasure: toKeyErasureMessage(keyErasure) }),
               ...(compaction !== undefined && {
                 compaction: {
                   cleanOffset: BigInt(compaction.cleanOffset),
@@ -237,5 +247,24 @@ function toVerificationMessage(archive: ArchiveStatus | "unknown") {
     damagedRanges: parts.map(({ first, end }) => {
       return { firstOffset: BigInt(first), endOffset: BigInt(end) };
     }),
+  };
+}
+
+const ERASURE_WAITS = {
+  nothing: KeyErasureWait.NOTHING,
+  index: KeyErasureWait.INDEX,
+  "due-time": KeyErasureWait.DUE_TIME,
+  transaction: KeyErasureWait.TRANSACTION,
+  archive: KeyErasureWait.ARCHIVE,
+} as const satisfies Record<KeyErasureStatus["waitingFor"], KeyErasureWait>;
+
+function toKeyErasureMessage(status: KeyErasureStatus) {
+  const { dueTimeUs } = status;
+  return {
+    erasedOffset: BigInt(status.erasedOffset),
+    waitingTombstones: status.waitingCount,
+    waitingFor: ERASURE_WAITS[status.waitingFor],
+    dueTimeUnixUs: dueTimeUs === undefined ? undefined : BigInt(dueTimeUs),
+    rewritingServers: [...status.rewritingNodeIds],
   };
 }

@@ -46,6 +46,10 @@ interface Codec {
 const COUNT: Codec = { encode: toCount, decode: Number };
 const SIZE: Codec = { encode: toByteCount, decode: Number };
 const QUOTA: Codec = { encode: toCount, decode: (json) => Number(json) || undefined };
+const CHARACTER: Codec = {
+  encode: (value, name) => (value === "" ? value : toName(value, name)),
+  decode: (json) => json || undefined,
+};
 const FLAG: Codec = { encode: toFlag, decode: Boolean };
 const DURATION: Codec = { encode: encodeDuration, decode: decodeDuration };
 const ORDER: Codec = {
@@ -88,6 +92,8 @@ export const TOPIC_FIELDS: Fields<TopicSettings> = {
   compression: [FLAG],
   transactions: [FLAG],
   keyIndex: [KEY_INDEX],
+  prefixDelimiter: [CHARACTER],
+  eraseDeletedKeys: [FLAG],
   maxDelay: [DURATION],
   partitions: [COUNT],
   partitioning: [PARTITIONING],

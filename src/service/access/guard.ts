@@ -44,7 +44,7 @@ import {
   type TopicClaim,
   type TopicResource,
 } from "./rules.ts";
-import { refusalOfUse, type TopicUse, WHOLE_TOPIC } from "./topic-use.ts";
+import { grantedBytesOf, refusalOfUse, type TopicUse, WHOLE_TOPIC } from "./topic-use.ts";
 
 /** Why the wait for a starting server can end. These reasons say nothing about the caller's access. */
 const NO_REFUSALS: ReadonlySet<string> = new Set<Reason>([
@@ -181,7 +181,11 @@ export class AccessGuard implements Guard {
       if (refusal !== undefined) this.#refuse(context, refusal);
       if (use !== undefined) this.#needNarrowLevel();
       const producerOwner = narrow === "append" ? ownerFor(writerOf(caller)) : undefined;
-      context.access = { ...context.access, resource, narrowUse: use, producerOwner };
+      const grantedBytes =
+        use?.prefix === undefined
+          ? undefined
+          : grantedBytesOf(caller.grants.patternsOf("read", topic), use.prefix);
+      context.access = { ...context.access, resource, narrowUse: use, producerOwner, grantedBytes };
     }
     if (change === undefined || !isAudited(needs)) return;
     this.#audit.changes(context, change);
@@ -251,6 +255,7 @@ export class AccessGuard implements Guard {
       isAnonymous: !entrance.isPeer && origin.isForAnonymous,
       endUser: origin.isForEndUser ? origin.forwardedWriter : undefined,
       producerOwner: origin.isForOwner ? ownerFor(context.writer ?? "") : undefined,
+      grantedBytes: origin.forwardedGrantedBytes,
     };
     this.#ofPeers.add(context.origin.connection);
   }

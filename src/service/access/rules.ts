@@ -148,6 +148,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.LogService/Consume": READ,
   "proglog.v1.LogService/ConsumeStream": READ,
   "proglog.v1.LogService/GetLatest": READ,
+  "proglog.v1.LogService/ListKeys": READ,
 
   // Each subscription is checked as a ConsumeStream.
   "proglog.v1.FollowService/Follow": FOLLOW,

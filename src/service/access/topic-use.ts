@@ -11,6 +11,8 @@ import type { RecordOptions } from "../../topics/topics.ts";
 export interface TopicUse {
   /** The keys or consumer groups. The empty name stands for all of them, and for a record without a key. */
   readonly names: readonly string[];
+  /** The request reads every key that begins with this. */
+  readonly prefix?: string | undefined;
   /** The keys of a condition. The caller must be allowed to read or to append each of them. */
   readonly watched?: readonly string[] | undefined;
   /** Set if the request does something that no narrow action allows, such as `delete keys`. */
@@ -30,6 +32,16 @@ export function wideUse(wideDeed: string): TopicUse {
 
 export function useOfKeys(keys: readonly Uint8Array[]): TopicUse {
   return { names: keys.map(nameOfKey) };
+}
+
+export function useOfPrefix(prefix: Uint8Array): TopicUse {
+  return prefix.length === 0 ? WHOLE_TOPIC : { names: [], prefix: nameOfKey(prefix) };
+}
+
+/** The length of the shortest granted prefix that covers every key with `prefix`; undefined if there is none. */
+export function grantedBytesOf(patterns: readonly string[], prefix: string): number | undefined {
+  const covering = patterns.filter((pattern) => pattern.endsWith("*") && matches(pattern, prefix));
+  return covering.length === 0 ? undefined : Math.min(...covering.map(({ length }) => length - 1));
 }
 
 export function asksForDelay({ delayMs, notBeforeUs }: Omit<RecordOptions, "index">): boolean {
@@ -63,7 +75,7 @@ export function refusalOfUse(
   caller: Caller,
   action: NarrowAction,
   topic: string,
-  { names, watched = [], wideDeed, isDelayed }: TopicUse,
+  { names, prefix, watched = [], wideDeed, isDelayed }: TopicUse,
 ): ProglogError | undefined {
   const refuse = (deed: string, why: string, needed: string) =>
     refusal(caller, `${deed} in topic ${quoted(topic)}`, why, { action: needed, topic });
@@ -77,6 +89,10 @@ export function refusalOfUse(
     return refuse(ofAll, `has the "${action}" permission only on some ${parts}`, action);
   }
   if (foreign !== undefined) return refuse(`${ofOne} ${shown(foreign)}`, lacks(action), action);
+  if (prefix !== undefined && grantedBytesOf(patterns, prefix) === undefined) {
+    const why = `does not have the "${action}" permission on every key that begins with it`;
+    return refuse(`read prefix ${shown(prefix)}`, why, action);
+  }
   // A topic has limited room for waiting records, and one of them holds back the retention of all later records.
   const isTrusted = patterns.includes("*") && !caller.isEndUser && caller.kind !== "anonymous";
   if (isDelayed && !isTrusted) return refuse("delay records", lacks("produce"), "produce");

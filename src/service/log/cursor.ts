@@ -57,6 +57,8 @@ export class ReadCursor implements WaitingReader {
   /** Rings when the next slice is due, with or without records. */
   readonly #alarm: Alarm;
   #isGiven = false;
+  /** A slice has told the reader that it is at the end of the topic. */
+  #hasCaughtUp = false;
   /** Bytes of the records of the last slice. */
   #lastBytes = 0;
   /** Bytes of the last slice if it came from disk. */
@@ -153,7 +155,8 @@ export class ReadCursor implements WaitingReader {
       if (found !== undefined) return found;
       const { nextOffset } = this.#topic.status();
       this.#throwIfStarved();
-      if (this.#clock.monotonicMs() >= this.#alarm.dueMs) {
+      const isNews = this.#isGiven && !this.#hasCaughtUp && this.offset >= nextOffset;
+      if ((isNews && !this.#isAtEnd()) || this.#clock.monotonicMs() >= this.#alarm.dueMs) {
         return this.#give(emptySlice(this.offset, nextOffset));
       }
       if (this.#isAtEnd()) return undefined;
@@ -217,6 +220,7 @@ export class ReadCursor implements WaitingReader {
   #give(slice: RecordSlice): RecordSlice {
     this.#topic.usage.read(slice.recordCount, slice.byteLength);
     this.#isGiven = true;
+    this.#hasCaughtUp ||= slice.resumeOffset >= slice.highWatermark;
     this.#lastBytes = slice.byteLength;
     return slice;
   }

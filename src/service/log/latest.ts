@@ -76,16 +76,16 @@ export const READ_LATEST: Operation<LatestRequest, LatestResult> = {
 };
 
 /**
- * Call it when a key has no record before `readOffset`: compaction may have removed one because of a later record.
+ * Call it when a key has no record before `readOffset`: compaction or erasure may have removed one because of a later record.
  * @throws OFFSET_OUT_OF_RANGE
  */
 function checkNotRemoved(topic: Partition, readOffset: number): void {
-  const compactedTo = topic.compaction?.endOffset ?? 0;
+  const compactedTo = Math.max(topic.compaction?.endOffset ?? 0, topic.erasedKeysOffset);
   if (readOffset >= compactedTo) return;
   const { firstOffset, nextOffset } = topic.status();
   throw new ProglogError(
     "OFFSET_OUT_OF_RANGE",
-    `Cannot read keys of topic "${topic.info.name}" as of offset ${readOffset}: compaction has removed older records up to offset ${compactedTo}; read the keys again without read_offset`,
+    `Cannot read keys of topic "${topic.info.name}" as of offset ${readOffset}: ${topic.compaction ? "compaction" : "erasure"} has removed older records up to offset ${compactedTo}; read the keys again without read_offset`,
     { metadata: { offset: readOffset, firstOffset, nextOffset } },
   );
 }

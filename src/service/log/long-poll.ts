@@ -11,6 +11,8 @@ interface LongPollOptions extends Pick<CursorOptions, "limits" | "context" | "sh
   readonly waitMs: number;
   /** The topic is searched for a key, which may take several calls. */
   readonly isSearch: boolean;
+  /** The response is not filled by further reads, each of which could scan for a second. */
+  readonly readsOnce?: boolean;
 }
 
 /** Reads once. If there are no records yet, waits for the first ones. */
@@ -19,7 +21,7 @@ export async function longPoll(
   offset: number,
   options: LongPollOptions,
 ): Promise<RecordSlice> {
-  const { waitMs, isSearch, ...rest } = options;
+  const { waitMs, isSearch, readsOnce, ...rest } = options;
   const tail = new ReadCursor(topic, {
     ...rest,
     offset,
@@ -34,7 +36,7 @@ export async function longPoll(
       found = await tail.next();
     }
     if (found === undefined) return emptySlice(tail.offset, topic.status().nextOffset);
-    return await readMore(topic, found, tail.reservedLimits);
+    return readsOnce ? found : await readMore(topic, found, tail.reservedLimits);
   } catch (thrown) {
     if (!hasReason(thrown, "DRAINING")) throw thrown;
     // No records came before the server stopped: the response is empty.

@@ -16,7 +16,7 @@ import { DeletionWatch } from "./deletion-watch.ts";
 import { longPoll } from "./long-poll.ts";
 import { readNewestFirst } from "./newest-first.ts";
 import type { Selection } from "./selection.ts";
-import { BY_SELECTION, resolveStart, sourceOf } from "./selection.ts";
+import { BY_SELECTION, keyedRecordsOf, resolveStart, sourceOf } from "./selection.ts";
 import type { RecordSlice } from "./slices.ts";
 import { requireCommitted } from "./stable-offset.ts";
 
@@ -53,13 +53,14 @@ export const READ: Operation<ReadRequest, ReadResult> = {
       bytesMax: toCount(request.bytesMax, { fallback: max, max }),
       measure: request.sizes.measure,
     };
-    const source = sourceOf(topic, request);
+    const source = sourceOf(topic, request, context);
     const offset = await resolveStart(topic, request, context, need);
     const deletions = new DeletionWatch(topic, request, offset);
     let slice: RecordSlice;
     if (request.isNewestFirst) {
+      const records = keyedRecordsOf(topic, request, context);
       slice = await context.reserving(() =>
-        readNewestFirst(topic.ofKey(request.key), offset, { ...limits, waiter: context }),
+        readNewestFirst(records, offset, { ...limits, waiter: context }),
       );
     } else {
       const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
@@ -71,6 +72,7 @@ export const READ: Operation<ReadRequest, ReadResult> = {
         context,
         share: context.responseShare,
         isSearch,
+        readsOnce: isSearch && request.isPrefix === true,
         replica: acceptsStale ? undefined : topic,
       });
       deletions.check(offset);

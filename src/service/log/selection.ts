@@ -1,7 +1,14 @@
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type { Partition, RecordSource, StartPlace } from "../../topics/topics.ts";
-import { useOfKeys } from "../access/topic-use.ts";
+import type {
+  KeyedRecords,
+  KeySelector,
+  Partition,
+  RecordSource,
+  StartPlace,
+} from "../../topics/topics.ts";
+import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
 import type { ConsistentRead, Rule, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
@@ -28,6 +35,8 @@ export interface StartRequest extends TopicRequest {
 export interface Selection extends StartRequest, ConsistentRead {
   /** An empty key selects all records. */
   readonly key: Uint8Array;
+  /** Selects every key that begins with `key`. */
+  readonly isPrefix?: boolean | undefined;
   readonly isNewestFirst: boolean;
   /** A start at a time moves back to the stable offset of that time. */
   readonly includesOpen?: boolean;
@@ -38,8 +47,11 @@ export interface Selection extends StartRequest, ConsistentRead {
 
 /** Any replica can serve a read, unless it starts from the end of the topic, which only the leader knows. */
 export const BY_SELECTION: Rule<Selection> = {
-  ...withUse(FROM_REPLICA, ({ key }: Selection) => useOfKeys([key])),
-  partitionOf: ({ key }, topic) => partitionOfKeys([key], topic),
+  ...withUse(FROM_REPLICA, ({ key, isPrefix }: Selection) =>
+    isPrefix ? useOfPrefix(key) : useOfKeys([key]),
+  ),
+  levelOf: ({ isPrefix }) => (isPrefix ? [LEVELS.prefixes, "read by a key prefix"] : undefined),
+  partitionOf: ({ key, isPrefix }, topic) => (isPrefix ? undefined : partitionOfKeys([key], topic)),
   targetOf({ topic, start, isNewestFirst, consistency, key }) {
     const isFromEnd = start === undefined ? isNewestFirst : start.at === "last";
     const need = consistency ?? (isFromEnd ? "leader" : "replica");
@@ -47,8 +59,23 @@ export const BY_SELECTION: Rule<Selection> = {
   },
 };
 
-export function sourceOf(topic: Partition, { key }: Partial<Selection>): RecordSource {
-  return key === undefined || key.length === 0 ? topic : topic.ofKey(key);
+/** @throws as `Partition.select` */
+export function keyedRecordsOf(
+  topic: Partition,
+  { key, isPrefix }: KeySelector,
+  { access: { grantedBytes } }: RequestContext,
+): KeyedRecords {
+  return topic.select({ key, isPrefix, grantedBytes });
+}
+
+/** @throws as `Partition.select` */
+export function sourceOf(
+  topic: Partition,
+  { key, isPrefix }: Partial<Selection>,
+  context: RequestContext,
+): RecordSource {
+  if (key === undefined || key.length === 0) return topic;
+  return keyedRecordsOf(topic, { key, isPrefix }, context);
 }
 
 /**
@@ -63,11 +90,16 @@ export async function resolveStart(
   context: RequestContext,
   need: TopicNeed,
 ): Promise<number> {
-  const { consistency, endOffset, isNewestFirst = false, key, start } = request;
-  const source = sourceOf(topic, request);
-  const keys = key && [key];
+  const { consistency, endOffset, isNewestFirst = false, isPrefix, key, start } = request;
+  const source = sourceOf(topic, request, context);
+  const keys = isPrefix ? undefined : key && [key];
+  const isOfKey = keys !== undefined && key?.length !== 0;
+  // Such a read must begin with any tombstone that was acknowledged before. A follower can confirm that too.
+  const mustSeeTombstones =
+    isOfKey && consistency === undefined && topic.info.effectiveSettings.eraseDeletedKeys === 1;
+  if (need === "leader" || mustSeeTombstones) await topic.confirm({ caller: context });
+  if (mustSeeTombstones) await requireNative(topic, { keys }, context);
   if (need === "leader") {
-    await topic.confirm({ caller: context });
     const wanted = { keys, before: isNewestFirst ? undefined : endOffset };
     const hasOffset = start?.at === "offset";
     if (consistency === "leader" && !(isNewestFirst && hasOffset))

@@ -8,7 +8,7 @@ import { DeletionWatch } from "./deletion-watch.ts";
 import { EarlyHeartbeats } from "./early-heartbeats.ts";
 import { readNewestFirst } from "./newest-first.ts";
 import type { Selection } from "./selection.ts";
-import { BY_SELECTION, resolveStart, sourceOf } from "./selection.ts";
+import { BY_SELECTION, keyedRecordsOf, resolveStart, sourceOf } from "./selection.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
 
 export interface TailRequest extends Selection {
@@ -53,7 +53,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
   async serve(node, request, context, need) {
     const { endOffset, givesBack, heartbeatMs, sizes } = request;
     const topic = node.topicOf(request);
-    const source = sourceOf(topic, request);
+    const source = sourceOf(topic, request, context);
     const limits = {
       recordsMax: STREAM_RECORDS_MAX,
       bytesMax: STREAM_BYTES_MAX,
@@ -68,7 +68,8 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       cleanOffset: deletions.cleanOffset,
     };
     if (request.isNewestFirst) {
-      const slices = newestFirst(topic.ofKey(request.key), offset, limits, heartbeatMs, context);
+      const records = keyedRecordsOf(topic, request, context);
+      const slices = newestFirst(records, offset, limits, heartbeatMs, context);
       // A generator that is waiting is woken when the request ends.
       const close = () => void slices.return(undefined).catch(() => {});
       return { ...position, slices: { next: async () => (await slices.next()).value, close } };

@@ -8,6 +8,7 @@ import type { ProposedCommand } from "../commands.ts";
 import { placeOf, readRecord } from "../groups/received.ts";
 import type { JobEffects } from "../jobs/commands.ts";
 import type { RescheduleCall } from "../jobs/job.ts";
+import { findKey, type RecordKey } from "../key-hash.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
 import type { PartitionDelays, RecordRun, StoredRecord } from "../topics.ts";
@@ -242,7 +243,10 @@ export class Releaser implements PartitionDelays {
     if (delays.waiting.soonestMs > nowMs) this.#pause(PAUSE_MS);
   }
 
-  /** Builds the copies of the first of these records, by offset. `lost` has those that a repair has quarantined. */
+  /**
+   * Builds the copies of the first of these records, by offset, or their cancellations if their keys were deleted. `lost`
+   * has those that a repair has quarantined.
+   */
   async #read(due: readonly Waiting[]) {
     const copies = new Map<number, Uint8Array>();
     const lost: number[] = [];
@@ -257,16 +261,31 @@ export class Releaser implements PartitionDelays {
       if (run === undefined) continue;
       const place = placeOf(run, offset);
       if (place === run.count || run.offsets[place] !== offset) {
-        lost.push(offset);
+        const mayBeErased = offset < this.#replica.state.keyErasure.endOffset;
+        if (mayBeErased) copies.set(offset, cancellationOf(offset));
+        else lost.push(offset);
         continue;
       }
       const original = run.bytes.subarray(run.starts[place], run.ends[place]);
-      const copy = copyOf(original, offset, run.appendTimesUs[place]);
+      const erases = this.#replica.state.settings.eraseDeletedKeys === 1;
+      const copy =
+        erases && (await this.#isDeleted(original, offset))
+          ? cancellationOf(offset)
+          : copyOf(original, offset, run.appendTimesUs[place]);
       bytes += copy.length;
       if (bytes > RELEASE_BYTES_MAX && copies.size > 0) break;
       copies.set(offset, copy);
     }
     return { copies, lost };
+  }
+
+  /** Whether a tombstone of its key follows the original at `offset`. */
+  async #isDeleted(original: Uint8Array, offset: number): Promise<boolean> {
+    const { state, tombstones } = this.#replica;
+    const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+    if (!findKey(original, 0, original.length, key)) return false;
+    const range = { from: offset + 1, before: state.nextOffset };
+    return (await tombstones.lastOf(original.subarray(key.start, key.end), range)) !== undefined;
   }
 
   /** Returns undefined if the record at `offset` is corrupt or trimmed. */

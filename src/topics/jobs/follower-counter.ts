@@ -68,6 +68,7 @@ export class FollowerCounter {
   #lastPacked: PackedFollowers | undefined;
   #seekCount: number;
   #compactedEnd: number;
+  #erasedEnd: number;
   /** The end of the topic when the last step began. */
   #target = 0;
   #hasMore = false;
@@ -80,6 +81,7 @@ export class FollowerCounter {
     this.#isByLane = isByLane;
     this.#seekCount = state.seekCount;
     this.#compactedEnd = groups.replica.state.compaction.endOffset;
+    this.#erasedEnd = groups.replica.state.keyErasure.recordsEnd;
   }
 
   /** Resolves after one scan. A longer count continues in the background. */
@@ -129,13 +131,17 @@ export class FollowerCounter {
   /** Keeps the numbers that still hold, and begins the others. */
   #findBlockers(): void {
     const state = this.#state;
-    const { endOffset } = this.#groups.replica.state.compaction;
-    const isCompacted = endOffset !== this.#compactedEnd && endOffset > oldestOpenOf(state);
+    const { compaction, keyErasure } = this.#groups.replica.state;
+    const removes = (end: number, counted: number) => end !== counted && end > oldestOpenOf(state);
+    const isCompacted =
+      removes(compaction.endOffset, this.#compactedEnd) ||
+      removes(keyErasure.recordsEnd, this.#erasedEnd);
     if (isCompacted || state.seekCount !== this.#seekCount) {
       this.#unpacked.clear();
       this.#packed = undefined;
     }
-    [this.#seekCount, this.#compactedEnd] = [state.seekCount, endOffset];
+    [this.#seekCount, this.#compactedEnd] = [state.seekCount, compaction.endOffset];
+    this.#erasedEnd = keyErasure.recordsEnd;
     const blockers = [...blockersOf(state, this.#groups.nowMs)];
     this.#unpacked = new Map(blockers.map(({ lane }) => [lane.lane, this.#followersIn(lane)]));
     this.#packed = this.#packedFollowers();

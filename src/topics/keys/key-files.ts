@@ -3,13 +3,14 @@ import type { Logger } from "../../base/environment.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { MIB, toPosition } from "../../base/units.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
-import { joinPath, KEYS_SUFFIX, keyFileName, parseKeyFileName } from "../../storage/layout.ts";
+import { joinPath, keyFileName, parseKeyFileName } from "../../storage/layout.ts";
 import { bytesInMemory, KeyFile, type KeyQuery } from "./key-file.ts";
 import {
   DamagedKeyFileError,
   ForeignKeyFileError,
   NO_STAMP,
   STORED_BLOCK_BYTES,
+  stampIdOf,
 } from "./key-format.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
 import { mergeKeyFiles, UnsortedKeyFileError } from "./merge.ts";
@@ -42,6 +43,8 @@ export interface KeyFilesOptions {
   readonly fileRecords?: number | undefined;
   /** Disk space that key files leave free for appends. */
   readonly spareBytes?: number;
+  /** Distinguishes the files of another index from those of the key index, for which it is absent. */
+  readonly variant?: string;
 }
 
 /** A key file, which is opened when it is needed. */
@@ -142,6 +145,10 @@ export class StoredKeyFile implements Evictable {
   }
 }
 
+function withoutTemporarySuffix(name: string): string {
+  return name.endsWith(TEMPORARY_SUFFIX) ? name.slice(0, -TEMPORARY_SUFFIX.length) : name;
+}
+
 function isMergeable({ listedCount, isWhole, isOutdated }: StoredKeyFile): boolean {
   return listedCount !== undefined && isWhole && !isOutdated;
 }
@@ -184,8 +191,30 @@ export class KeyFiles {
     this.#fileRecords = options.fileRecords ?? FILE_RECORDS;
   }
 
-  get topicId(): number {
-    return this.#options.topic.id;
+  get variant(): string {
+    return this.#options.variant ?? "";
+  }
+
+  /** See `stampIdOf`. */
+  get stampId(): number {
+    return stampIdOf(this.#options.topic.id, this.variant);
+  }
+
+  /** The files of another index of the same topic. */
+  ofVariant(variant: string): KeyFiles {
+    return new KeyFiles({ ...this.#options, variant });
+  }
+
+  /** Deletes the files of the topic's indexes that are not used. */
+  async removeVariants(isUsed: (variant: string) => boolean): Promise<void> {
+    for (const name of await this.#options.fs.list(this.#options.dir)) {
+      const found = parseKeyFileName(withoutTemporarySuffix(name));
+      if (found !== undefined && !isUsed(found.variant)) await this.#remove(name);
+    }
+  }
+
+  #nameOf(first: number, level: number): string {
+    return keyFileName(first, level, this.variant);
   }
 
   /** How many records a file covers. */
@@ -229,12 +258,12 @@ export class KeyFiles {
   async #load(): Promise<void> {
     const { fs, dir } = this.#options;
     for (const name of await fs.list(dir)) {
-      if (name.endsWith(KEYS_SUFFIX + TEMPORARY_SUFFIX)) await this.#remove(name);
-      const found = parseKeyFileName(name);
-      if (found === undefined) continue;
+      const found = parseKeyFileName(withoutTemporarySuffix(name));
+      if (found?.variant !== this.variant) continue;
       const { first, level } = found;
       const isAligned = level < this.levelCount && first === this.firstOf(first, level);
-      if (isAligned) this.#filesOf(level).set(first, new StoredKeyFile(this, first, level));
+      if (isAligned && !name.endsWith(TEMPORARY_SUFFIX))
+        this.#filesOf(level).set(first, new StoredKeyFile(this, first, level));
       else await this.#remove(name);
     }
     // A crash may have left the parts of a merged file.
@@ -248,11 +277,11 @@ export class KeyFiles {
     const { fs, dir } = this.#options;
     if (this.#isClosed) throw new ProglogError("DRAINING", "Cannot read a key file: it was closed");
     if (!this.#has(file)) throw new DamagedKeyFileError("it was removed");
-    const path = joinPath(dir, keyFileName(first, level));
+    const path = joinPath(dir, this.#nameOf(first, level));
     try {
       const isSaved = unsaved === undefined;
       const bytes = isSaved ? await fs.open(path, { mode: "read" }) : bytesInMemory(unsaved);
-      const opened = await KeyFile.open(bytes, this.topicId, this.memory);
+      const opened = await KeyFile.open(bytes, this.stampId, this.memory);
       if (opened.footer.first === first && opened.footer.end === end) return opened;
       await opened.close();
       throw new DamagedKeyFileError("it indexes different records");
@@ -290,7 +319,7 @@ export class KeyFiles {
       const level = last.level + 1;
       if (level === this.levelCount || last.end !== this.firstOf(last.end, level)) continue;
       const first = this.firstOf(last.first, level);
-      const name = keyFileName(first, level);
+      const name = this.#nameOf(first, level);
       if (this.#merges.has(name) || !this.#partsOf(first, level, startOffset)) continue;
       const merging = this.memory
         .merge(level, () => this.#mergeTo(first, level, startOffset))
@@ -330,7 +359,7 @@ export class KeyFiles {
     level: number,
     startOffset: number,
   ): Promise<boolean> {
-    const { topicId } = this;
+    const { stampId } = this;
     const generation = this.#generation;
     const files: KeyFile[] = [];
     const release = async () => {
@@ -346,7 +375,7 @@ export class KeyFiles {
       const range = { first, end: merged.end, lastTimeUs: lastTimeUs ?? 0 };
       const blocks = files.reduce((sum, { footer }) => sum + footer.blocks, 0);
       const content = async function* () {
-        yield* mergeKeyFiles(files, topicId, range, startOffset);
+        yield* mergeKeyFiles(files, stampId, range, startOffset);
         // The result may take the name of its part.
         await release();
       };
@@ -419,7 +448,7 @@ export class KeyFiles {
     if (this.#has(file) && !(damage instanceof ForeignKeyFileError)) {
       const fields = {
         topic: topic.name,
-        file: joinPath(dir, keyFileName(file.first, file.level)),
+        file: joinPath(dir, this.#nameOf(file.first, file.level)),
       };
       logger.warn("Dropped an unusable key file; it will be rebuilt", fields, damage);
     }
@@ -431,7 +460,7 @@ export class KeyFiles {
     // Otherwise its name may belong to a newer file.
     const isListed = this.#has(file);
     this.forget(file);
-    const name = keyFileName(file.first, file.level);
+    const name = this.#nameOf(file.first, file.level);
     await Promise.all([file.close(), isListed && this.#remove(name)]);
   }
 
@@ -500,7 +529,7 @@ export class KeyFiles {
    * @returns false when that failed. The topic does not need the file, so the server continues
    */
   async #save(file: StoredKeyFile, sizeBytes: number, content: Content): Promise<boolean> {
-    const name = keyFileName(file.first, file.level);
+    const name = this.#nameOf(file.first, file.level);
     if (this.#isClosed || this.#writes.has(name)) return false;
     const generation = this.#generation;
     const save = async () => {
@@ -530,7 +559,7 @@ export class KeyFiles {
 
   async #write({ first, level }: StoredKeyFile, sizeBytes: number, content: Content) {
     const { fs, dir, spareBytes = 0 } = this.#options;
-    const name = keyFileName(first, level);
+    const name = this.#nameOf(first, level);
     // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
     const isSynced = level > 0;
     const generation = this.#generation;

@@ -23,7 +23,14 @@
  * A file may name records that are gone, and records of another key with the same hash. It never misses one.
  */
 
-import { readU64, readVarint, type Varint, viewOf, writeU64 } from "../../base/bytes.ts";
+import {
+  encodeText,
+  readU64,
+  readVarint,
+  type Varint,
+  viewOf,
+  writeU64,
+} from "../../base/bytes.ts";
 import { crc32, crc32OfU64 } from "../../platform/crc32.ts";
 import type { KeyHash } from "../key-hash.ts";
 import { FILTER_BYTES } from "./key-filter.ts";
@@ -74,6 +81,11 @@ export interface KeyFooter extends KeyRange {
   readonly blocks: number;
   readonly stamp: number;
   readonly directoryCrc: number;
+}
+
+/** What a stamp has as the topic's ID. It differs between the indexes of a topic, so that none accepts a file of another. */
+export function stampIdOf(topicId: number, variant: string): number {
+  return variant === "" ? topicId : crc32OfU64(topicId, crc32(encodeText(variant)));
 }
 
 /** It is never {@link NO_STAMP}. */

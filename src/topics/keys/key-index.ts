@@ -4,14 +4,12 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
-import { HASHED_RECORDS, KEYLESS, type KeyHash } from "../key-hash.ts";
+import { HASHED_RECORDS, type HashRecords, KEYLESS, type KeyHash } from "../key-hash.ts";
 import { KeyWaiters } from "../key-waiters.ts";
 import type { PartitionState } from "../partition-state.ts";
 import type { PartitionReader } from "../reader.ts";
 import { emptyRun } from "../runs.ts";
-import { KEY_INDEX_OFF } from "../settings.ts";
 import type { RecordRun } from "../topics.ts";
-import { hashIndexed } from "./indexed-hashes.ts";
 import { KeyEntries } from "./key-entries.ts";
 import type { KeyQuery } from "./key-file.ts";
 import type { KeyFiles, StoredKeyFile } from "./key-files.ts";
@@ -57,8 +55,14 @@ export interface KeyMatches {
   readonly indexing?: Promise<void> | undefined;
 }
 
-interface KeyIndexOptions extends Source {
+/** Whether the topic has every replica keep an index, leaves that to a replica's first search, or has turned the index off. */
+export type IndexUse = "kept" | "on-demand" | "off";
+
+export interface KeyIndexOptions extends Source {
   readonly files: KeyFiles;
+  /** See `indexed-hashes.ts`. */
+  readonly hash: HashRecords;
+  readonly use: () => IndexUse;
   /** Called at the first search. */
   readonly onFirstRead?: (() => void) | undefined;
 }
@@ -102,7 +106,7 @@ export class KeyIndex implements Evictable {
   appendedFrom = 0;
   /** Whether this replica has been searched since it was opened, or since the index was last off. */
   #wasRead = false;
-  /** The topic's setting and flag, as of the last {@link followState}. */
+  /** The topic's use of the index, as of the last {@link followState}. */
   #isOff = false;
   #isKept = false;
   #freeing: Promise<unknown> | undefined;
@@ -118,24 +122,33 @@ export class KeyIndex implements Evictable {
 
   /**
    * Deletes the index if the topic has turned it off, and the cache of its searches when that ends. It must be called after
-   * every change of the setting `keyIndex` or of the flag `isReadByKey`.
+   * every change of its use.
    * @returns whether the deletion has begun
    */
   followState(): boolean {
-    const { settings, isReadByKey } = this.#state;
-    const isOff = settings.keyIndex === KEY_INDEX_OFF;
+    const [isOff, { isKept }] = [this.#options.use() === "off", this];
     // A replica that gets a snapshot may have missed the whole time in which the index was off.
-    const mustFree = isOff !== this.#isOff || (this.#isKept && !isReadByKey);
-    [this.#isOff, this.#isKept] = [isOff, isReadByKey];
+    const mustFree = isOff !== this.#isOff || (this.#isKept && !isKept);
+    [this.#isOff, this.#isKept] = [isOff, isKept];
     if (!mustFree) return false;
     this.#wasRead = false;
     this.#freeing = Promise.all([this.#freeing, this.discard()]).then(() => undefined);
     return true;
   }
 
+  /** See `KeyFilesOptions.variant`. */
+  get variant(): string {
+    return this.#files.variant;
+  }
+
+  /** Whether every replica keeps the index. */
+  get isKept(): boolean {
+    return this.#options.use() === "kept";
+  }
+
   /** Whether the index is to be kept current. */
   get isWanted(): boolean {
-    return this.#wasRead || this.#state.isReadByKey;
+    return this.#wasRead || this.isKept;
   }
 
   /**
@@ -173,7 +186,7 @@ export class KeyIndex implements Evictable {
     this.appendedFrom = firstOffset;
     const recent = this.#recent;
     if (recent === undefined) {
-      if (!this.waiters.isEmpty) this.waiters.allAppended(records);
+      if (!this.waiters.isEmpty) this.waiters.allAppended(records, this.#options.hash);
       return;
     }
     recent.add(records, this.waiters.isEmpty ? undefined : this.waiters);
@@ -493,7 +506,7 @@ export class KeyIndex implements Evictable {
   /** Loads nothing if some of the records are trimmed or replaced meanwhile. */
   async #readRecent(pace: Pace | undefined): Promise<void> {
     const [files, state, generation] = [this.#files, this.#state, this.#generation];
-    const recent = new RecentKeys(files.firstOf(state.nextOffset), hashIndexed);
+    const recent = new RecentKeys(files.firstOf(state.nextOffset), this.#options.hash);
     recent.skipTo(state.startOffset);
     // With pauses, it might never catch up with appends.
     const pacedEnd = state.nextOffset;
@@ -552,7 +565,7 @@ export class KeyIndex implements Evictable {
     const isWhole =
       !this.#isOff && lastTimeUs !== undefined && !this.#unindexed.hasAnyBetween(first, end);
     const listedCount = entries.count;
-    const parts = entries.toFile(files.topicId, { first, end, lastTimeUs: lastTimeUs ?? 0 });
+    const parts = entries.toFile(files.stampId, { first, end, lastTimeUs: lastTimeUs ?? 0 });
     const isSaved = await files.add({ first, level, parts, listedCount, isWhole });
     if (isSaved) files.merge(state.startOffset);
     return isSaved;
@@ -574,7 +587,8 @@ export class KeyIndex implements Evictable {
         const run = await this.#read(next, end);
         next = run?.resumeOffset ?? Math.min(end, state.startOffset);
         recordCount += run?.count ?? 0;
-        if (run !== undefined && recordCount <= capacity) addKeys(entries, run, first);
+        if (run !== undefined && recordCount <= capacity)
+          addKeys(entries, run, first, this.#options.hash);
         run?.giveBack?.();
         if (recordCount > capacity) {
           entries.truncate(countBefore);
@@ -604,10 +618,10 @@ export class KeyIndex implements Evictable {
 }
 
 /** @param first the offset from which places are counted */
-function addKeys(entries: KeyEntries, run: RecordRun, first: number): void {
+function addKeys(entries: KeyEntries, run: RecordRun, first: number, hash: HashRecords): void {
   for (let from = 0; from < run.count; from += HASHED_RECORDS) {
     const to = Math.min(run.count, from + HASHED_RECORDS);
-    hashIndexed(run, from, to, hashes);
+    hash(run, from, to, hashes);
     for (let record = from, at = 0; record < to; record += 1, at += 2) {
       const high = hashes[at] ?? KEYLESS;
       if (high !== KEYLESS) entries.add(high, hashes[at + 1]!, run.offsets[record]! - first);

@@ -1,10 +1,10 @@
 /*
- * A read by key. The request is admitted and routed like any other read.
+ * A read by key or prefix. The request is admitted and routed like any other read.
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `service/log/selection.ts` | The service reads from `Topic.ofKey` instead of the whole topic. |
- * | 2 | this file | The reader asks the index for the offsets of records with the key's hash. |
+ * | 1 | `service/log/selection.ts` | The service reads from `Partition.select` instead of the whole topic. |
+ * | 2 | this file | The reader asks the index for the offsets of records with the hash of the key, or of the longest indexed prefix. Without one, it takes every offset. |
  * | 3 | `key-index.ts` | `find` searches recent offsets in memory (`recent-keys.ts`), and older ones in key files. |
  * | 4 | `key-index.ts` | If a range has no key file yet, `#make` reads its records and sorts their hashes. `cluster/maintenance/key-indexer.ts` normally does that earlier. |
  * | 5 | `key-files.ts` | The new key file is written, and merged with its neighbours (`merge.ts`). |
@@ -17,10 +17,13 @@ import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
-import { hashOfKey, type KeyHash } from "../key-hash.ts";
+import { prefixNotIndexed } from "../errors.ts";
+import type { PartitionState } from "../partition-state.ts";
 import type { PartitionReader } from "../reader.ts";
+import { emptyRun } from "../runs.ts";
 import type {
   KeyedRecords,
+  KeySelector,
   PartitionStatus,
   ReadLimits,
   RecordRun,
@@ -31,11 +34,13 @@ import type {
 } from "../topics.ts";
 import type { PartitionUsage } from "../usage.ts";
 import type { KeyQuery } from "./key-file.ts";
-import type { KeyIndex, KeyMatches } from "./key-index.ts";
+import type { KeyMatches } from "./key-index.ts";
 import { KeyedRun } from "./keyed-run.ts";
+import type { Listing, PartitionIndexes } from "./partition-indexes.ts";
+import { type Tombstones, UNKNOWN } from "./tombstones.ts";
 
 /** How long one read may search records whose keys are not known yet. */
-const SEARCH_MS_MAX = 1_000;
+export const SEARCH_MS_MAX = 1_000;
 
 /** Records of one read. */
 const RECORDS_MAX = 1_000;
@@ -56,32 +61,56 @@ const GAP_MAX = 16;
 const READS_MAX = 16;
 const READ_BYTES = MIB;
 
+/** The parts of a replica that a read by key uses. */
+export interface SearchedPartition {
+  readonly name: string;
+  readonly reader: PartitionReader;
+  readonly indexes: PartitionIndexes;
+  readonly clock: Clock;
+  /** If it is set, the records of a key begin with its last tombstone while the topic erases deleted keys. */
+  readonly history?: { readonly state: PartitionState; readonly tombstones: Tombstones };
+}
+
 /** See {@link KeyedRecords}. The index only says where to look: keys are always compared in the records. */
 export class PartitionKeyedRecords implements KeyedRecords {
   readonly #topic: RecordSource;
   readonly #reader: PartitionReader;
-  readonly #index: KeyIndex;
+  readonly #partition: SearchedPartition;
   readonly #clock: Clock;
-  /** Empty: all records. */
-  readonly #key: Uint8Array;
-  readonly #hash: KeyHash;
+  readonly #selector: KeySelector;
+  #known: Listing | undefined;
+  /** The `prefixVersion` of the indexes for which {@link #known} was found. */
+  #indexVersion: number;
   /** The reader has waited from one of these offsets to the other: no record between them has the key. */
   #waited = { from: 0, to: 0 };
 
-  /** @param topic all records */
-  constructor(
-    topic: RecordSource,
-    reader: PartitionReader,
-    index: KeyIndex,
-    clock: Clock,
-    key: Uint8Array,
-  ) {
+  /** @param topic all records @throws PREFIX_NOT_INDEXED, as the reads do if the settings change */
+  constructor(topic: RecordSource, partition: SearchedPartition, selector: KeySelector) {
     this.#topic = topic;
-    this.#reader = reader;
-    this.#index = index;
-    this.#clock = clock;
-    this.#key = key;
-    this.#hash = hashOfKey(key);
+    this.#partition = partition;
+    this.#reader = partition.reader;
+    this.#clock = partition.clock;
+    this.#selector = selector;
+    this.#known = partition.indexes.listingOf(selector);
+    this.#indexVersion = partition.indexes.prefixVersion;
+    this.#checkGranted();
+  }
+
+  /** Undefined if all records are read. */
+  get #listing(): Listing | undefined {
+    const { indexes } = this.#partition;
+    if (this.#indexVersion !== indexes.prefixVersion) {
+      this.#known = indexes.listingOf(this.#selector);
+      this.#indexVersion = indexes.prefixVersion;
+    }
+    return this.#known;
+  }
+
+  #checkGranted(): void {
+    const { grantedBytes = 0, isPrefix } = this.#selector;
+    const listing = this.#listing;
+    if (!isPrefix || listing?.isDeepest || (listing?.keyBytes ?? 0) >= grantedBytes) return;
+    throw prefixNotIndexed(this.#partition.name, this.#partition.indexes.delimiter);
   }
 
   get usage(): PartitionUsage {
@@ -98,7 +127,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
 
   /** For `last` only records with the key count. */
   async resolve(start: StartPlace, { caller }: Waiting = {}): Promise<number> {
-    if (start.at !== "last" || this.#key.length === 0) return await this.#topic.resolve(start);
+    if (start.at !== "last" || this.#selector.key.length === 0)
+      return await this.#topic.resolve(start);
     let offset = this.status().nextOffset;
     let before = offset;
     for (let left = start.count; left > 0 && before > 0; ) {
@@ -123,32 +153,53 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const from = offset < waited.from ? offset : Math.max(offset, Math.min(waited.to, nextOffset));
     await this.#topic.resolve({ at: "offset", offset: from }); // throws when it is out of range
     const before = Math.min(limits.endOffset ?? nextOffset, nextOffset);
-    return await this.#read({ from, before, newestFirst: false }, limits);
+    const first = this.#hidesDeleted ? await this.#historyStart(from, limits) : from;
+    if (first === UNKNOWN) return emptyRun(from);
+    const range = { from: Math.max(from, Math.min(first, before)), before, newestFirst: false };
+    return await this.#read(range, limits);
   }
 
   async readBack(before: number, limits: ReadLimits): Promise<RecordRun> {
     const { firstOffset, nextOffset } = this.status();
-    const from = Math.max(firstOffset, limits.endOffset ?? 0);
+    const oldest = Math.max(firstOffset, limits.endOffset ?? 0);
+    const from = this.#hidesDeleted ? await this.#historyStart(oldest, limits) : oldest;
+    if (from === UNKNOWN) return emptyRun(before);
     const range = { from, before: Math.min(before, nextOffset), newestFirst: true };
     const run = await this.#read(range, limits);
     return run.resumeOffset <= from ? { ...run, resumeOffset: 0 } : run;
   }
 
+  get #hidesDeleted(): boolean {
+    return this.#partition.history?.state.settings.eraseDeletedKeys === 1;
+  }
+
+  /** The offset of the key's last tombstone from `from` on, or else `from`. Earlier erasures have left nothing to skip. */
+  async #historyStart(from: number, { waiter, dueMs }: ReadLimits) {
+    const { history } = this.#partition;
+    if (history === undefined) return from;
+    const { keyErasure, nextOffset } = history.state;
+    const range = { from: Math.max(from, keyErasure.endOffset), before: nextOffset };
+    const untilMs = dueMs ?? this.#clock.monotonicMs() + SEARCH_MS_MAX;
+    const wait = (indexing: Promise<void>) => this.#waitForIndex(indexing, waiter, untilMs);
+    return (await history.tombstones.lastOf(this.#selector.key, range, wait)) ?? from;
+  }
+
   mayHaveFrom(offset: number): boolean {
     if (!this.#topic.mayHaveFrom(offset)) return false;
-    return this.#key.length === 0 || this.#index.mayHaveFrom(this.#hash, offset);
+    const listing = this.#listing;
+    return listing === undefined || listing.index.mayHaveFrom(listing.hash, offset);
   }
 
   whenAppended(offset: number, reader: WaitingReader, endOffset?: number): () => void {
     // Records of other keys can bring the topic to the end, too.
-    const needsAll = this.#key.length === 0 || endOffset !== undefined;
-    const index = this.#index;
+    const listing = endOffset === undefined ? this.#listing : undefined;
     // The index wakes its waiters at the append. If that record is not readable yet, they wait for the stable offset here.
-    if (needsAll || index.mayHaveFrom(this.#hash, offset))
+    if (listing === undefined || listing.index.mayHaveFrom(listing.hash, offset))
       return this.#topic.whenAppended(offset, reader);
+    const { index, hash } = listing;
     const waited = { from: offset, to: Number.POSITIVE_INFINITY };
     this.#waited = waited;
-    const stop = index.waiters.wait(this.#hash, {
+    const stop = index.waiters.wait(hash, {
       wake() {
         waited.to = index.appendedFrom;
         reader.wake();
@@ -165,8 +216,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const { from, before, newestFirst } = range;
     const { firstOffset, logEndOffset, decodedBytes } = this.status();
     const averageBytes = decodedBytes / Math.max(1, logEndOffset - firstOffset);
-    const result = new KeyedRun(this.#key, limits, newestFirst, averageBytes);
-    const dueMs = this.#clock.monotonicMs() + SEARCH_MS_MAX;
+    const result = new KeyedRun(this.#selector, limits, newestFirst, averageBytes);
+    const { dueMs = this.#clock.monotonicMs() + SEARCH_MS_MAX } = limits;
     const max = Math.min(limits.recordsMax, RECORDS_MAX);
     let at = newestFirst ? before : from;
     // A read that stopped at a record of another key with the same hash would reveal that record's offset.
@@ -187,6 +238,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
         const wanted = Math.min(max + missedCount, RECORDS_MAX) - count;
         // Records that have been read would be in no budget during a wait.
         const waiter = count > 0 ? "none" : limits.waiter;
+        const listing = this.#listing;
         const matches = await this.#search({ ...rest, newestFirst, max: wanted }, waiter, dueMs);
         if (matches === undefined) break;
         const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
@@ -195,9 +247,18 @@ export class PartitionKeyedRecords implements KeyedRecords {
         const isShort = result.count - count < matches.offsets.length && result.count < max;
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
+        if ((listing?.keyBytes ?? 0) < this.#selector.key.length) {
+          // Most of these records may have other prefixes, and those in memory need no I/O.
+          missedCount += offsets.length - (result.count - count);
+          if (offsets.length >= TURN_RECORDS) await pause(this.#clock, 0);
+          if (this.#clock.monotonicMs() >= dueMs) break;
+          const isGap = !newestFirst && offsets.length > 0 && result.count === 0 && at < before;
+          if (isGap) at = Math.min(before, await this.#reader.firstKeptFrom(at));
+          continue;
+        }
         // Key files still list what compaction has removed, which may be millions of records in a row.
         if (matches.offsets.length === 0 || result.count > 0) continue;
-        if (offsets.length >= REMOVED_RECORDS_MIN) this.#index.noteRemoved(offsets);
+        if (offsets.length >= REMOVED_RECORDS_MIN) listing?.index.noteRemoved(offsets);
         if (newestFirst) missedCount += offsets.length;
         else if (at < before) at = Math.min(before, await this.#reader.firstKeptFrom(at));
       }
@@ -226,13 +287,19 @@ export class PartitionKeyedRecords implements KeyedRecords {
       offsets.push(...matches.offsets);
       resumeOffset = matches.resumeOffset;
       if (matches.indexing === undefined) return { offsets, resumeOffset };
-      if (waiter === "none" || resumeOffset === waitedAt) break;
-      const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
-      const isIndexed = matches.indexing.then(() => true);
-      const wait = waitFor(this.#clock, leftMs, isIndexed);
-      if (!(await (waiter?.unreserved(wait) ?? wait))) break;
+      if (resumeOffset === waitedAt) break;
+      if (!(await this.#waitForIndex(matches.indexing, waiter, dueMs))) break;
     }
     return resumeOffset === start ? undefined : { offsets, resumeOffset };
+  }
+
+  /** @returns whether `indexing` has ended by `dueMs` */
+  async #waitForIndex(indexing: Promise<void>, waiter: ReadLimits["waiter"], dueMs: number) {
+    if (waiter === "none") return false;
+    const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
+    const isIndexed = indexing.then(() => true);
+    const wait = waitFor(this.#clock, leftMs, isIndexed);
+    return (await (waiter?.unreserved(wait) ?? wait)) === true;
   }
 
   /** @returns undefined when it takes too long: it continues, and the next call gets what it has found */
@@ -241,9 +308,11 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const query = newestFirst
       ? { ...range, before: Math.max(from, this.#reader.visibleEnd(before)) }
       : { ...range, from: Math.min(before, this.#reader.skipAborted(from)) };
-    if (this.#key.length === 0) return everyOffset(query);
+    this.#checkGranted();
+    const listing = this.#listing;
+    if (listing === undefined) return everyOffset(query);
     const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
-    return await waitFor(this.#clock, leftMs, this.#index.find(this.#hash, query));
+    return await waitFor(this.#clock, leftMs, listing.index.find(listing.hash, query));
   }
 
   /**
@@ -300,7 +369,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
   }
 }
 
-/** For all records: there is nothing to search. */
+/** For all records, and for a scan: there is no index to search. */
 function everyOffset({ from, before, max, newestFirst }: KeyQuery): KeyMatches {
   const length = Math.min(max, before - from);
   const offsets = Array.from({ length }, (_, at) => (newestFirst ? before - 1 - at : from + at));

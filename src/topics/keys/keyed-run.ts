@@ -2,14 +2,15 @@
 
 import { isCopy } from "../delays/copies.ts";
 import { findKey, type RecordKey } from "../key-hash.ts";
-import type { ReadLimits, RecordRun } from "../topics.ts";
+import type { KeySelector, ReadLimits, RecordRun } from "../topics.ts";
 
 /** Shared by all calls, which are synchronous. */
 const found: RecordKey = { start: 0, end: 0, isDeletion: false };
 
-/** Gathers the records with one key out of runs that have others, too. */
+/** Gathers the records with one key or prefix out of runs that have others, too. */
 export class KeyedRun {
   readonly #key: Uint8Array;
+  readonly #isPrefix: boolean;
   readonly #limits: ReadLimits;
   readonly #newestFirst: boolean;
   readonly #bodies: Uint8Array[] = [];
@@ -22,13 +23,16 @@ export class KeyedRun {
   /** True when no more records fit, or a damaged one follows. */
   isFull = false;
 
-  /**
-   * @param key empty: all records are wanted
-   * @param averageBytes of a record in the topic
-   */
-  constructor(key: Uint8Array, limits: ReadLimits, newestFirst: boolean, averageBytes: number) {
+  /** @param averageBytes of a record in the topic */
+  constructor(
+    { key, isPrefix = false }: KeySelector,
+    limits: ReadLimits,
+    newestFirst: boolean,
+    averageBytes: number,
+  ) {
     this.#seenBytes = averageBytes;
     this.#key = key;
+    this.#isPrefix = isPrefix;
     this.#limits = limits;
     this.#newestFirst = newestFirst;
   }
@@ -57,7 +61,9 @@ export class KeyedRun {
         return;
       }
       this.#bytes += end - start;
-      this.#bodies.push(bytes.subarray(start, end));
+      // A scan may find one record in each large run, which must not stay in memory for that.
+      const body = bytes.subarray(start, end);
+      this.#bodies.push(this.#isPrefix && count > 1 ? new Uint8Array(body) : body);
       this.#offsets.push(offsets[at]!);
       this.#timesUs.push(appendTimesUs[at]!);
       if (this.count === this.#limits.recordsMax) this.isFull = true;
@@ -102,7 +108,8 @@ export class KeyedRun {
     const key = this.#key;
     if (key.length === 0) return !isCopy(bytes, start, end);
     if (!findKey(bytes, start, end, found)) return false;
-    if (found.end - found.start !== key.length) return false;
+    const length = found.end - found.start;
+    if (this.#isPrefix ? length < key.length : length !== key.length) return false;
     for (let at = 0; at < key.length; at += 1) {
       if (bytes[found.start + at] !== key[at]) return false;
     }

@@ -56,7 +56,7 @@ async function lookUp(cluster: Several, name: string, key: number): Promise<numb
 }
 
 async function assertNoScan(t: TestContext, cluster: Several, name: string): Promise<void> {
-  const { mock } = t.mock.method(machineOn(cluster, name).uncommitted, "readKept");
+  const { mock } = t.mock.method(machineOn(cluster, name).unfiltered, "readKept");
   assert.equal(await lookUp(cluster, name, 3), 3);
   assert.equal(mock.callCount(), 0, `${name} has read its log`);
   mock.restore();

@@ -77,7 +77,7 @@ test("key files are made for readers, merged, and removed with their records", a
 
 /** Counts the reads of the log's records from now on. */
 function countLogReads(t: TestContext, topic: KeyedTopic): () => number {
-  const { mock } = t.mock.method(topic.replica.uncommitted, "readKept");
+  const { mock } = t.mock.method(topic.replica.unfiltered, "readKept");
   return () => mock.calls.filter(({ arguments: [, limits] }) => limits.recordsMax > 1).length;
 }
 

@@ -166,8 +166,9 @@ export class KeyedTopic implements RecordSource {
   }
 
   ofKey(key: string): PartitionKeyedRecords {
-    const { reader, keys } = this.replica;
-    return new PartitionKeyedRecords(this, reader, keys, this.#clock, Buffer.from(key));
+    const { reader, indexes } = this.replica;
+    const partition = { name: "t", reader, indexes, clock: this.#clock };
+    return new PartitionKeyedRecords(this, partition, { key: Buffer.from(key) });
   }
 
   status(): PartitionStatus {

@@ -29,7 +29,7 @@ test("a key index that misses a record does not overrule the refusal of a narrow
 test("a narrow append stays refused if the conflicting record cannot be compared", async (t) => {
   const { append, machine, topic } = await start(t);
   await assert.rejects(append(), { reason: "KEY_CHANGED" });
-  t.mock.method(machine.uncommitted, "readKept", async () => emptyRun(2));
+  t.mock.method(machine.unfiltered, "readKept", async () => emptyRun(2));
   await assert.rejects(append(), { reason: "CONDITION_EXPIRED" });
   assert.equal(topic.status().nextOffset, 2);
 });

@@ -674,6 +674,7 @@ type ConsumeRequest struct {
 	Direction               ReadDirection          `protobuf:"varint,12,opt,name=direction,proto3,enum=proglog_go.ReadDirection" json:"direction,omitempty"`
 	CleanOffset             uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	IncludeOpenTransactions bool                   `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
+	KeyIsPrefix             bool                   `protobuf:"varint,15,opt,name=key_is_prefix,json=keyIsPrefix,proto3" json:"key_is_prefix,omitempty"`
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -812,6 +813,13 @@ func (x *ConsumeRequest) GetIncludeOpenTransactions() bool {
 	return false
 }
 
+func (x *ConsumeRequest) GetKeyIsPrefix() bool {
+	if x != nil {
+		return x.KeyIsPrefix
+	}
+	return false
+}
+
 type isConsumeRequest_Start interface {
 	isConsumeRequest_Start()
 }
@@ -835,16 +843,17 @@ func (*ConsumeRequest_LastRecords) isConsumeRequest_Start() {}
 func (*ConsumeRequest_AppendTimeUnixUs) isConsumeRequest_Start() {}
 
 type ConsumeResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Records       []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	ResumeOffset  uint64                 `protobuf:"varint,2,opt,name=resume_offset,json=resumeOffset,proto3" json:"resume_offset,omitempty"`
-	HighWatermark uint64                 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
-	TopicId       uint64                 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
-	Filtered      bool                   `protobuf:"varint,7,opt,name=filtered,proto3" json:"filtered,omitempty"`
-	CleanOffset   uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
-	Partition     *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Records          []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	ResumeOffset     uint64                 `protobuf:"varint,2,opt,name=resume_offset,json=resumeOffset,proto3" json:"resume_offset,omitempty"`
+	HighWatermark    uint64                 `protobuf:"varint,3,opt,name=high_watermark,json=highWatermark,proto3" json:"high_watermark,omitempty"`
+	TopicId          uint64                 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	Filtered         bool                   `protobuf:"varint,7,opt,name=filtered,proto3" json:"filtered,omitempty"`
+	CleanOffset      uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
+	Partition        *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	FilteredByPrefix *bool                  `protobuf:"varint,15,opt,name=filtered_by_prefix,json=filteredByPrefix,proto3,oneof" json:"filtered_by_prefix,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ConsumeResponse) Reset() {
@@ -926,6 +935,13 @@ func (x *ConsumeResponse) GetPartition() uint32 {
 	return 0
 }
 
+func (x *ConsumeResponse) GetFilteredByPrefix() bool {
+	if x != nil && x.FilteredByPrefix != nil {
+		return *x.FilteredByPrefix
+	}
+	return false
+}
+
 type ConsumeStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -943,6 +959,7 @@ type ConsumeStreamRequest struct {
 	Direction               ReadDirection                `protobuf:"varint,12,opt,name=direction,proto3,enum=proglog_go.ReadDirection" json:"direction,omitempty"`
 	CleanOffset             uint64                       `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	IncludeOpenTransactions bool                         `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
+	KeyIsPrefix             bool                         `protobuf:"varint,15,opt,name=key_is_prefix,json=keyIsPrefix,proto3" json:"key_is_prefix,omitempty"`
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -1074,6 +1091,13 @@ func (x *ConsumeStreamRequest) GetIncludeOpenTransactions() bool {
 	return false
 }
 
+func (x *ConsumeStreamRequest) GetKeyIsPrefix() bool {
+	if x != nil {
+		return x.KeyIsPrefix
+	}
+	return false
+}
+
 type isConsumeStreamRequest_Start interface {
 	isConsumeStreamRequest_Start()
 }
@@ -1106,6 +1130,7 @@ type ConsumeStreamResponse struct {
 	Filtered          bool                   `protobuf:"varint,7,opt,name=filtered,proto3" json:"filtered,omitempty"`
 	CleanOffset       uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	Partition         *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	FilteredByPrefix  *bool                  `protobuf:"varint,15,opt,name=filtered_by_prefix,json=filteredByPrefix,proto3,oneof" json:"filtered_by_prefix,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1194,6 +1219,13 @@ func (x *ConsumeStreamResponse) GetPartition() uint32 {
 		return *x.Partition
 	}
 	return 0
+}
+
+func (x *ConsumeStreamResponse) GetFilteredByPrefix() bool {
+	if x != nil && x.FilteredByPrefix != nil {
+		return *x.FilteredByPrefix
+	}
+	return false
 }
 
 type GetLatestRequest struct {
@@ -1392,6 +1424,174 @@ func (x *LatestRecord) GetRecord() *ConsumedRecord {
 	return nil
 }
 
+type ListKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	KeyPrefix     []byte                 `protobuf:"bytes,2,opt,name=key_prefix,json=keyPrefix,proto3" json:"key_prefix,omitempty"`
+	PageSize      int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	Consistency   ReadConsistency        `protobuf:"varint,5,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	OmitValues    bool                   `protobuf:"varint,7,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeysRequest) Reset() {
+	*x = ListKeysRequest{}
+	mi := &file_proglog_go_log_service_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeysRequest) ProtoMessage() {}
+
+func (x *ListKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_log_service_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeysRequest.ProtoReflect.Descriptor instead.
+func (*ListKeysRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ListKeysRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListKeysRequest) GetKeyPrefix() []byte {
+	if x != nil {
+		return x.KeyPrefix
+	}
+	return nil
+}
+
+func (x *ListKeysRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListKeysRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListKeysRequest) GetConsistency() ReadConsistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return ReadConsistency_READ_CONSISTENCY_UNSPECIFIED
+}
+
+func (x *ListKeysRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ListKeysRequest) GetOmitValues() bool {
+	if x != nil {
+		return x.OmitValues
+	}
+	return false
+}
+
+type ListKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	ReadOffset    uint64                 `protobuf:"varint,2,opt,name=read_offset,json=readOffset,proto3" json:"read_offset,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,5,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	Partition     *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeysResponse) Reset() {
+	*x = ListKeysResponse{}
+	mi := &file_proglog_go_log_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeysResponse) ProtoMessage() {}
+
+func (x *ListKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_log_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeysResponse.ProtoReflect.Descriptor instead.
+func (*ListKeysResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_log_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ListKeysResponse) GetRecords() []*ConsumedRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ListKeysResponse) GetReadOffset() uint64 {
+	if x != nil {
+		return x.ReadOffset
+	}
+	return 0
+}
+
+func (x *ListKeysResponse) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *ListKeysResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+func (x *ListKeysResponse) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
 var File_proglog_go_log_service_proto protoreflect.FileDescriptor
 
 const file_proglog_go_log_service_proto_rawDesc = "" +
@@ -1455,7 +1655,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\"\n" +
 	"\rmax_in_flight\x18\x02 \x01(\rR\vmaxInFlight\x12\x1f\n" +
 	"\vproducer_id\x18\x03 \x01(\tR\n" +
-	"producerId\"\x90\x04\n" +
+	"producerId\"\xb4\x04\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1470,8 +1670,9 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x03key\x18\v \x01(\fR\x03key\x127\n" +
 	"\tdirection\x18\f \x01(\x0e2\x19.proglog_go.ReadDirectionR\tdirection\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
-	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactionsB\a\n" +
-	"\x05start\"\x9e\x02\n" +
+	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactions\x12\"\n" +
+	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefixB\a\n" +
+	"\x05start\"\xe8\x02\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
 	"\rresume_offset\x18\x02 \x01(\x04R\fresumeOffset\x12%\n" +
@@ -1479,9 +1680,11 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12\x1a\n" +
 	"\bfiltered\x18\a \x01(\bR\bfiltered\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
-	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01\x121\n" +
+	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\xa6\x04\n" +
+	"_partitionB\x15\n" +
+	"\x13_filtered_by_prefix\"\xca\x04\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1495,9 +1698,10 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x03key\x18\v \x01(\fR\x03key\x127\n" +
 	"\tdirection\x18\f \x01(\x0e2\x19.proglog_go.ReadDirectionR\tdirection\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
-	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactionsB\a\n" +
+	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactions\x12\"\n" +
+	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefixB\a\n" +
 	"\x05startB\r\n" +
-	"\v_end_offset\"\xee\x02\n" +
+	"\v_end_offset\"\xb8\x03\n" +
 	"\x15ConsumeStreamResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
 	"\rresume_offset\x18\x02 \x01(\x04R\fresumeOffset\x12%\n" +
@@ -1506,9 +1710,11 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x12heartbeat_interval\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x11heartbeatInterval\x12\x1a\n" +
 	"\bfiltered\x18\a \x01(\bR\bfiltered\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
-	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01\x121\n" +
+	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01B\f\n" +
 	"\n" +
-	"_partition\"\xe9\x01\n" +
+	"_partitionB\x15\n" +
+	"\x13_filtered_by_prefix\"\xe9\x01\n" +
 	"\x10GetLatestRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12$\n" +
@@ -1527,7 +1733,27 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\n" +
 	"_partition\"B\n" +
 	"\fLatestRecord\x122\n" +
-	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record2\xf2\x03\n" +
+	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xfd\x01\n" +
+	"\x0fListKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
+	"\n" +
+	"key_prefix\x18\x02 \x01(\fR\tkeyPrefix\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12=\n" +
+	"\vconsistency\x18\x05 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistency\x12\x19\n" +
+	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1f\n" +
+	"\vomit_values\x18\a \x01(\bR\n" +
+	"omitValues\"\xdd\x01\n" +
+	"\x10ListKeysResponse\x124\n" +
+	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12\x1f\n" +
+	"\vread_offset\x18\x02 \x01(\x04R\n" +
+	"readOffset\x12\x19\n" +
+	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12&\n" +
+	"\x0fnext_page_token\x18\x05 \x01(\tR\rnextPageToken\x12!\n" +
+	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\n" +
+	"_partition2\xbe\x04\n" +
 	"\n" +
 	"LogService\x12B\n" +
 	"\aProduce\x12\x1a.proglog_go.ProduceRequest\x1a\x1b.proglog_go.ProduceResponse\x12X\n" +
@@ -1535,7 +1761,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\fOpenProducer\x12\x1f.proglog_go.OpenProducerRequest\x1a .proglog_go.OpenProducerResponse\x12G\n" +
 	"\aConsume\x12\x1a.proglog_go.ConsumeRequest\x1a\x1b.proglog_go.ConsumeResponse\"\x03\x90\x02\x01\x12[\n" +
 	"\rConsumeStream\x12 .proglog_go.ConsumeStreamRequest\x1a!.proglog_go.ConsumeStreamResponse\"\x03\x90\x02\x010\x01\x12M\n" +
-	"\tGetLatest\x12\x1c.proglog_go.GetLatestRequest\x1a\x1d.proglog_go.GetLatestResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
+	"\tGetLatest\x12\x1c.proglog_go.GetLatestRequest\x1a\x1d.proglog_go.GetLatestResponse\"\x03\x90\x02\x01\x12J\n" +
+	"\bListKeys\x12\x1b.proglog_go.ListKeysRequest\x1a\x1c.proglog_go.ListKeysResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
 var (
 	file_proglog_go_log_service_proto_rawDescOnce sync.Once
@@ -1549,7 +1776,7 @@ func file_proglog_go_log_service_proto_rawDescGZIP() []byte {
 	return file_proglog_go_log_service_proto_rawDescData
 }
 
-var file_proglog_go_log_service_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_proglog_go_log_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_proglog_go_log_service_proto_goTypes = []any{
 	(*ProduceRequest)(nil),        // 0: proglog_go.ProduceRequest
 	(*RecordOptions)(nil),         // 1: proglog_go.RecordOptions
@@ -1567,53 +1794,59 @@ var file_proglog_go_log_service_proto_goTypes = []any{
 	(*GetLatestRequest)(nil),      // 13: proglog_go.GetLatestRequest
 	(*GetLatestResponse)(nil),     // 14: proglog_go.GetLatestResponse
 	(*LatestRecord)(nil),          // 15: proglog_go.LatestRecord
-	(*Record)(nil),                // 16: proglog_go.Record
-	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
-	(Durability)(0),               // 18: proglog_go.Durability
-	(*LeaderHint)(nil),            // 19: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 20: proglog_go.ReadConsistency
-	(ReadDirection)(0),            // 21: proglog_go.ReadDirection
-	(*ConsumedRecord)(nil),        // 22: proglog_go.ConsumedRecord
+	(*ListKeysRequest)(nil),       // 16: proglog_go.ListKeysRequest
+	(*ListKeysResponse)(nil),      // 17: proglog_go.ListKeysResponse
+	(*Record)(nil),                // 18: proglog_go.Record
+	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
+	(Durability)(0),               // 20: proglog_go.Durability
+	(*LeaderHint)(nil),            // 21: proglog_go.LeaderHint
+	(ReadConsistency)(0),          // 22: proglog_go.ReadConsistency
+	(ReadDirection)(0),            // 23: proglog_go.ReadDirection
+	(*ConsumedRecord)(nil),        // 24: proglog_go.ConsumedRecord
 }
 var file_proglog_go_log_service_proto_depIdxs = []int32{
-	16, // 0: proglog_go.ProduceRequest.records:type_name -> proglog_go.Record
+	18, // 0: proglog_go.ProduceRequest.records:type_name -> proglog_go.Record
 	2,  // 1: proglog_go.ProduceRequest.producer:type_name -> proglog_go.Producer
 	1,  // 2: proglog_go.ProduceRequest.record_options:type_name -> proglog_go.RecordOptions
-	17, // 3: proglog_go.RecordOptions.delay:type_name -> google.protobuf.Duration
-	18, // 4: proglog_go.ProduceResponse.durability:type_name -> proglog_go.Durability
-	19, // 5: proglog_go.ProduceResponse.leader_hint:type_name -> proglog_go.LeaderHint
+	19, // 3: proglog_go.RecordOptions.delay:type_name -> google.protobuf.Duration
+	20, // 4: proglog_go.ProduceResponse.durability:type_name -> proglog_go.Durability
+	21, // 5: proglog_go.ProduceResponse.leader_hint:type_name -> proglog_go.LeaderHint
 	4,  // 6: proglog_go.ProduceResponse.duplicate_records:type_name -> proglog_go.DuplicateRecord
 	0,  // 7: proglog_go.ProduceStreamRequest.batches:type_name -> proglog_go.ProduceRequest
 	3,  // 8: proglog_go.ProduceStreamResponse.acknowledgements:type_name -> proglog_go.ProduceResponse
-	20, // 9: proglog_go.ConsumeRequest.consistency:type_name -> proglog_go.ReadConsistency
-	17, // 10: proglog_go.ConsumeRequest.wait:type_name -> google.protobuf.Duration
-	21, // 11: proglog_go.ConsumeRequest.direction:type_name -> proglog_go.ReadDirection
-	22, // 12: proglog_go.ConsumeResponse.records:type_name -> proglog_go.ConsumedRecord
-	20, // 13: proglog_go.ConsumeStreamRequest.consistency:type_name -> proglog_go.ReadConsistency
-	17, // 14: proglog_go.ConsumeStreamRequest.heartbeat_interval:type_name -> google.protobuf.Duration
-	21, // 15: proglog_go.ConsumeStreamRequest.direction:type_name -> proglog_go.ReadDirection
-	22, // 16: proglog_go.ConsumeStreamResponse.records:type_name -> proglog_go.ConsumedRecord
-	17, // 17: proglog_go.ConsumeStreamResponse.heartbeat_interval:type_name -> google.protobuf.Duration
-	20, // 18: proglog_go.GetLatestRequest.consistency:type_name -> proglog_go.ReadConsistency
+	22, // 9: proglog_go.ConsumeRequest.consistency:type_name -> proglog_go.ReadConsistency
+	19, // 10: proglog_go.ConsumeRequest.wait:type_name -> google.protobuf.Duration
+	23, // 11: proglog_go.ConsumeRequest.direction:type_name -> proglog_go.ReadDirection
+	24, // 12: proglog_go.ConsumeResponse.records:type_name -> proglog_go.ConsumedRecord
+	22, // 13: proglog_go.ConsumeStreamRequest.consistency:type_name -> proglog_go.ReadConsistency
+	19, // 14: proglog_go.ConsumeStreamRequest.heartbeat_interval:type_name -> google.protobuf.Duration
+	23, // 15: proglog_go.ConsumeStreamRequest.direction:type_name -> proglog_go.ReadDirection
+	24, // 16: proglog_go.ConsumeStreamResponse.records:type_name -> proglog_go.ConsumedRecord
+	19, // 17: proglog_go.ConsumeStreamResponse.heartbeat_interval:type_name -> google.protobuf.Duration
+	22, // 18: proglog_go.GetLatestRequest.consistency:type_name -> proglog_go.ReadConsistency
 	15, // 19: proglog_go.GetLatestResponse.results:type_name -> proglog_go.LatestRecord
-	22, // 20: proglog_go.LatestRecord.record:type_name -> proglog_go.ConsumedRecord
-	0,  // 21: proglog_go.LogService.Produce:input_type -> proglog_go.ProduceRequest
-	5,  // 22: proglog_go.LogService.ProduceStream:input_type -> proglog_go.ProduceStreamRequest
-	7,  // 23: proglog_go.LogService.OpenProducer:input_type -> proglog_go.OpenProducerRequest
-	9,  // 24: proglog_go.LogService.Consume:input_type -> proglog_go.ConsumeRequest
-	11, // 25: proglog_go.LogService.ConsumeStream:input_type -> proglog_go.ConsumeStreamRequest
-	13, // 26: proglog_go.LogService.GetLatest:input_type -> proglog_go.GetLatestRequest
-	3,  // 27: proglog_go.LogService.Produce:output_type -> proglog_go.ProduceResponse
-	6,  // 28: proglog_go.LogService.ProduceStream:output_type -> proglog_go.ProduceStreamResponse
-	8,  // 29: proglog_go.LogService.OpenProducer:output_type -> proglog_go.OpenProducerResponse
-	10, // 30: proglog_go.LogService.Consume:output_type -> proglog_go.ConsumeResponse
-	12, // 31: proglog_go.LogService.ConsumeStream:output_type -> proglog_go.ConsumeStreamResponse
-	14, // 32: proglog_go.LogService.GetLatest:output_type -> proglog_go.GetLatestResponse
-	27, // [27:33] is the sub-list for method output_type
-	21, // [21:27] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	24, // 20: proglog_go.LatestRecord.record:type_name -> proglog_go.ConsumedRecord
+	22, // 21: proglog_go.ListKeysRequest.consistency:type_name -> proglog_go.ReadConsistency
+	24, // 22: proglog_go.ListKeysResponse.records:type_name -> proglog_go.ConsumedRecord
+	0,  // 23: proglog_go.LogService.Produce:input_type -> proglog_go.ProduceRequest
+	5,  // 24: proglog_go.LogService.ProduceStream:input_type -> proglog_go.ProduceStreamRequest
+	7,  // 25: proglog_go.LogService.OpenProducer:input_type -> proglog_go.OpenProducerRequest
+	9,  // 26: proglog_go.LogService.Consume:input_type -> proglog_go.ConsumeRequest
+	11, // 27: proglog_go.LogService.ConsumeStream:input_type -> proglog_go.ConsumeStreamRequest
+	13, // 28: proglog_go.LogService.GetLatest:input_type -> proglog_go.GetLatestRequest
+	16, // 29: proglog_go.LogService.ListKeys:input_type -> proglog_go.ListKeysRequest
+	3,  // 30: proglog_go.LogService.Produce:output_type -> proglog_go.ProduceResponse
+	6,  // 31: proglog_go.LogService.ProduceStream:output_type -> proglog_go.ProduceStreamResponse
+	8,  // 32: proglog_go.LogService.OpenProducer:output_type -> proglog_go.OpenProducerResponse
+	10, // 33: proglog_go.LogService.Consume:output_type -> proglog_go.ConsumeResponse
+	12, // 34: proglog_go.LogService.ConsumeStream:output_type -> proglog_go.ConsumeStreamResponse
+	14, // 35: proglog_go.LogService.GetLatest:output_type -> proglog_go.GetLatestResponse
+	17, // 36: proglog_go.LogService.ListKeys:output_type -> proglog_go.ListKeysResponse
+	30, // [30:37] is the sub-list for method output_type
+	23, // [23:30] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_log_service_proto_init() }
@@ -1642,13 +1875,14 @@ func file_proglog_go_log_service_proto_init() {
 	file_proglog_go_log_service_proto_msgTypes[12].OneofWrappers = []any{}
 	file_proglog_go_log_service_proto_msgTypes[13].OneofWrappers = []any{}
 	file_proglog_go_log_service_proto_msgTypes[14].OneofWrappers = []any{}
+	file_proglog_go_log_service_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_log_service_proto_rawDesc), len(file_proglog_go_log_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -125,6 +125,64 @@ func (Partitioning) EnumDescriptor() ([]byte, []int) {
 	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{1}
 }
 
+type KeyErasureWait int32
+
+const (
+	KeyErasureWait_KEY_ERASURE_WAIT_UNSPECIFIED KeyErasureWait = 0
+	KeyErasureWait_KEY_ERASURE_WAIT_NOTHING     KeyErasureWait = 1
+	KeyErasureWait_KEY_ERASURE_WAIT_INDEX       KeyErasureWait = 2
+	KeyErasureWait_KEY_ERASURE_WAIT_DUE_TIME    KeyErasureWait = 3
+	KeyErasureWait_KEY_ERASURE_WAIT_TRANSACTION KeyErasureWait = 4
+	KeyErasureWait_KEY_ERASURE_WAIT_ARCHIVE     KeyErasureWait = 5
+)
+
+// Enum value maps for KeyErasureWait.
+var (
+	KeyErasureWait_name = map[int32]string{
+		0: "KEY_ERASURE_WAIT_UNSPECIFIED",
+		1: "KEY_ERASURE_WAIT_NOTHING",
+		2: "KEY_ERASURE_WAIT_INDEX",
+		3: "KEY_ERASURE_WAIT_DUE_TIME",
+		4: "KEY_ERASURE_WAIT_TRANSACTION",
+		5: "KEY_ERASURE_WAIT_ARCHIVE",
+	}
+	KeyErasureWait_value = map[string]int32{
+		"KEY_ERASURE_WAIT_UNSPECIFIED": 0,
+		"KEY_ERASURE_WAIT_NOTHING":     1,
+		"KEY_ERASURE_WAIT_INDEX":       2,
+		"KEY_ERASURE_WAIT_DUE_TIME":    3,
+		"KEY_ERASURE_WAIT_TRANSACTION": 4,
+		"KEY_ERASURE_WAIT_ARCHIVE":     5,
+	}
+)
+
+func (x KeyErasureWait) Enum() *KeyErasureWait {
+	p := new(KeyErasureWait)
+	*p = x
+	return p
+}
+
+func (x KeyErasureWait) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeyErasureWait) Descriptor() protoreflect.EnumDescriptor {
+	return file_proglog_go_topic_service_proto_enumTypes[2].Descriptor()
+}
+
+func (KeyErasureWait) Type() protoreflect.EnumType {
+	return &file_proglog_go_topic_service_proto_enumTypes[2]
+}
+
+func (x KeyErasureWait) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeyErasureWait.Descriptor instead.
+func (KeyErasureWait) EnumDescriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{2}
+}
+
 type Topic struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -230,6 +288,8 @@ type TopicSettings struct {
 	Compression           *bool                  `protobuf:"varint,22,opt,name=compression,proto3,oneof" json:"compression,omitempty"`
 	Transactions          *bool                  `protobuf:"varint,23,opt,name=transactions,proto3,oneof" json:"transactions,omitempty"`
 	KeyIndex              *KeyIndexMode          `protobuf:"varint,24,opt,name=key_index,json=keyIndex,proto3,enum=proglog_go.KeyIndexMode,oneof" json:"key_index,omitempty"`
+	PrefixDelimiter       *string                `protobuf:"bytes,25,opt,name=prefix_delimiter,json=prefixDelimiter,proto3,oneof" json:"prefix_delimiter,omitempty"`
+	EraseDeletedKeys      *bool                  `protobuf:"varint,26,opt,name=erase_deleted_keys,json=eraseDeletedKeys,proto3,oneof" json:"erase_deleted_keys,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -397,6 +457,20 @@ func (x *TopicSettings) GetKeyIndex() KeyIndexMode {
 	return KeyIndexMode_KEY_INDEX_MODE_UNSPECIFIED
 }
 
+func (x *TopicSettings) GetPrefixDelimiter() string {
+	if x != nil && x.PrefixDelimiter != nil {
+		return *x.PrefixDelimiter
+	}
+	return ""
+}
+
+func (x *TopicSettings) GetEraseDeletedKeys() bool {
+	if x != nil && x.EraseDeletedKeys != nil {
+		return *x.EraseDeletedKeys
+	}
+	return false
+}
+
 type PartitionStatus struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -477,6 +551,7 @@ type TopicStatus struct {
 	HasArchivedName      bool                   `protobuf:"varint,8,opt,name=has_archived_name,json=hasArchivedName,proto3" json:"has_archived_name,omitempty"`
 	ArchiveVerification  *ArchiveVerification   `protobuf:"bytes,9,opt,name=archive_verification,json=archiveVerification,proto3" json:"archive_verification,omitempty"`
 	OpenTransactions     *TransactionSummary    `protobuf:"bytes,11,opt,name=open_transactions,json=openTransactions,proto3" json:"open_transactions,omitempty"`
+	KeyErasure           *KeyErasureStatus      `protobuf:"bytes,12,opt,name=key_erasure,json=keyErasure,proto3" json:"key_erasure,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -581,6 +656,89 @@ func (x *TopicStatus) GetOpenTransactions() *TransactionSummary {
 	return nil
 }
 
+func (x *TopicStatus) GetKeyErasure() *KeyErasureStatus {
+	if x != nil {
+		return x.KeyErasure
+	}
+	return nil
+}
+
+type KeyErasureStatus struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	ErasedOffset      uint64                 `protobuf:"varint,1,opt,name=erased_offset,json=erasedOffset,proto3" json:"erased_offset,omitempty"`
+	WaitingTombstones *uint32                `protobuf:"varint,2,opt,name=waiting_tombstones,json=waitingTombstones,proto3,oneof" json:"waiting_tombstones,omitempty"`
+	WaitingFor        KeyErasureWait         `protobuf:"varint,3,opt,name=waiting_for,json=waitingFor,proto3,enum=proglog_go.KeyErasureWait" json:"waiting_for,omitempty"`
+	DueTimeUnixUs     *int64                 `protobuf:"varint,4,opt,name=due_time_unix_us,json=dueTimeUnixUs,proto3,oneof" json:"due_time_unix_us,omitempty"`
+	RewritingServers  []string               `protobuf:"bytes,5,rep,name=rewriting_servers,json=rewritingServers,proto3" json:"rewriting_servers,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *KeyErasureStatus) Reset() {
+	*x = KeyErasureStatus{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyErasureStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyErasureStatus) ProtoMessage() {}
+
+func (x *KeyErasureStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyErasureStatus.ProtoReflect.Descriptor instead.
+func (*KeyErasureStatus) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *KeyErasureStatus) GetErasedOffset() uint64 {
+	if x != nil {
+		return x.ErasedOffset
+	}
+	return 0
+}
+
+func (x *KeyErasureStatus) GetWaitingTombstones() uint32 {
+	if x != nil && x.WaitingTombstones != nil {
+		return *x.WaitingTombstones
+	}
+	return 0
+}
+
+func (x *KeyErasureStatus) GetWaitingFor() KeyErasureWait {
+	if x != nil {
+		return x.WaitingFor
+	}
+	return KeyErasureWait_KEY_ERASURE_WAIT_UNSPECIFIED
+}
+
+func (x *KeyErasureStatus) GetDueTimeUnixUs() int64 {
+	if x != nil && x.DueTimeUnixUs != nil {
+		return *x.DueTimeUnixUs
+	}
+	return 0
+}
+
+func (x *KeyErasureStatus) GetRewritingServers() []string {
+	if x != nil {
+		return x.RewritingServers
+	}
+	return nil
+}
+
 type TransactionSummary struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Count           uint32                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -592,7 +750,7 @@ type TransactionSummary struct {
 
 func (x *TransactionSummary) Reset() {
 	*x = TransactionSummary{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +762,7 @@ func (x *TransactionSummary) String() string {
 func (*TransactionSummary) ProtoMessage() {}
 
 func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[4]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +775,7 @@ func (x *TransactionSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionSummary.ProtoReflect.Descriptor instead.
 func (*TransactionSummary) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{4}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TransactionSummary) GetCount() uint32 {
@@ -654,7 +812,7 @@ type ArchiveVerification struct {
 
 func (x *ArchiveVerification) Reset() {
 	*x = ArchiveVerification{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +824,7 @@ func (x *ArchiveVerification) String() string {
 func (*ArchiveVerification) ProtoMessage() {}
 
 func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[5]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +837,7 @@ func (x *ArchiveVerification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveVerification.ProtoReflect.Descriptor instead.
 func (*ArchiveVerification) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{5}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ArchiveVerification) GetKnown() bool {
@@ -727,7 +885,7 @@ type DamagedRange struct {
 
 func (x *DamagedRange) Reset() {
 	*x = DamagedRange{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +897,7 @@ func (x *DamagedRange) String() string {
 func (*DamagedRange) ProtoMessage() {}
 
 func (x *DamagedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[6]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +910,7 @@ func (x *DamagedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedRange.ProtoReflect.Descriptor instead.
 func (*DamagedRange) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DamagedRange) GetFirstOffset() uint64 {
@@ -781,7 +939,7 @@ type DeduplicationStatus struct {
 
 func (x *DeduplicationStatus) Reset() {
 	*x = DeduplicationStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +951,7 @@ func (x *DeduplicationStatus) String() string {
 func (*DeduplicationStatus) ProtoMessage() {}
 
 func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[7]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +964,7 @@ func (x *DeduplicationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeduplicationStatus.ProtoReflect.Descriptor instead.
 func (*DeduplicationStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeduplicationStatus) GetIds() uint64 {
@@ -850,7 +1008,7 @@ type CompactionStatus struct {
 
 func (x *CompactionStatus) Reset() {
 	*x = CompactionStatus{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +1020,7 @@ func (x *CompactionStatus) String() string {
 func (*CompactionStatus) ProtoMessage() {}
 
 func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[8]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +1033,7 @@ func (x *CompactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionStatus.ProtoReflect.Descriptor instead.
 func (*CompactionStatus) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CompactionStatus) GetCleanOffset() uint64 {
@@ -924,7 +1082,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1094,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[9]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1107,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateTopicRequest) GetTopic() string {
@@ -982,7 +1140,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1152,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[10]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1165,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -1028,7 +1186,7 @@ type GetTopicRequest struct {
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1040,7 +1198,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[11]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1053,7 +1211,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetTopicRequest) GetTopic() string {
@@ -1088,7 +1246,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1258,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[12]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1271,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -1148,7 +1306,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1318,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[13]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1331,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTopicsRequest) GetPageSize() int32 {
@@ -1207,7 +1365,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1377,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[14]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1390,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -1261,7 +1419,7 @@ type UpdateTopicRequest struct {
 
 func (x *UpdateTopicRequest) Reset() {
 	*x = UpdateTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1431,7 @@ func (x *UpdateTopicRequest) String() string {
 func (*UpdateTopicRequest) ProtoMessage() {}
 
 func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[15]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1444,7 @@ func (x *UpdateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicRequest.ProtoReflect.Descriptor instead.
 func (*UpdateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UpdateTopicRequest) GetTopic() string {
@@ -1326,7 +1484,7 @@ type UpdateTopicResponse struct {
 
 func (x *UpdateTopicResponse) Reset() {
 	*x = UpdateTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1496,7 @@ func (x *UpdateTopicResponse) String() string {
 func (*UpdateTopicResponse) ProtoMessage() {}
 
 func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[16]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1509,7 @@ func (x *UpdateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateTopicResponse.ProtoReflect.Descriptor instead.
 func (*UpdateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *UpdateTopicResponse) GetTopic() *Topic {
@@ -1373,7 +1531,7 @@ type AddPartitionsRequest struct {
 
 func (x *AddPartitionsRequest) Reset() {
 	*x = AddPartitionsRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1385,7 +1543,7 @@ func (x *AddPartitionsRequest) String() string {
 func (*AddPartitionsRequest) ProtoMessage() {}
 
 func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[17]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1398,7 +1556,7 @@ func (x *AddPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*AddPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddPartitionsRequest) GetTopic() string {
@@ -1438,7 +1596,7 @@ type AddPartitionsResponse struct {
 
 func (x *AddPartitionsResponse) Reset() {
 	*x = AddPartitionsResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1608,7 @@ func (x *AddPartitionsResponse) String() string {
 func (*AddPartitionsResponse) ProtoMessage() {}
 
 func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[18]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1621,7 @@ func (x *AddPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*AddPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddPartitionsResponse) GetPreviousPartitions() uint32 {
@@ -1483,7 +1641,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1653,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[19]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1666,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{19}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeleteTopicRequest) GetTopic() string {
@@ -1534,7 +1692,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1704,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[20]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1717,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{20}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteTopicResponse) GetUnarchivedPartitions() []string {
@@ -1580,7 +1738,7 @@ type TrimTopicRequest struct {
 
 func (x *TrimTopicRequest) Reset() {
 	*x = TrimTopicRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1750,7 @@ func (x *TrimTopicRequest) String() string {
 func (*TrimTopicRequest) ProtoMessage() {}
 
 func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[21]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1763,7 @@ func (x *TrimTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicRequest.ProtoReflect.Descriptor instead.
 func (*TrimTopicRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{21}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TrimTopicRequest) GetTopic() string {
@@ -1638,7 +1796,7 @@ type TrimTopicResponse struct {
 
 func (x *TrimTopicResponse) Reset() {
 	*x = TrimTopicResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1650,7 +1808,7 @@ func (x *TrimTopicResponse) String() string {
 func (*TrimTopicResponse) ProtoMessage() {}
 
 func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[22]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1663,7 +1821,7 @@ func (x *TrimTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimTopicResponse.ProtoReflect.Descriptor instead.
 func (*TrimTopicResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{22}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TrimTopicResponse) GetFirstOffset() uint64 {
@@ -1688,7 +1846,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1858,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[23]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1871,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{23}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -1785,7 +1943,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1955,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1968,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -1865,7 +2023,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +2035,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2048,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -1916,7 +2074,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2086,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2099,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
@@ -1962,7 +2120,7 @@ type RegistryEntry struct {
 
 func (x *RegistryEntry) Reset() {
 	*x = RegistryEntry{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1974,7 +2132,7 @@ func (x *RegistryEntry) String() string {
 func (*RegistryEntry) ProtoMessage() {}
 
 func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1987,7 +2145,7 @@ func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
 func (*RegistryEntry) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RegistryEntry) GetType() string {
@@ -2024,8 +2182,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"createTime\x125\n" +
 	"\bsettings\x18\x04 \x01(\v2\x19.proglog_go.TopicSettingsR\bsettings\x12H\n" +
 	"\x12effective_settings\x18\x05 \x01(\v2\x19.proglog_go.TopicSettingsR\x11effectiveSettings\x12#\n" +
-	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\x9f\n" +
-	"\n" +
+	"\rkafka_configs\x18\x06 \x03(\tR\fkafkaConfigs\"\xae\v\n" +
 	"\rTopicSettings\x12-\n" +
 	"\x10max_record_bytes\x18\x01 \x01(\rH\x00R\x0emaxRecordBytes\x88\x01\x01\x12/\n" +
 	"\x11max_segment_bytes\x18\x02 \x01(\rH\x01R\x0fmaxSegmentBytes\x88\x01\x01\x123\n" +
@@ -2050,7 +2207,9 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\vcompression\x18\x16 \x01(\bH\n" +
 	"R\vcompression\x88\x01\x01\x12'\n" +
 	"\ftransactions\x18\x17 \x01(\bH\vR\ftransactions\x88\x01\x01\x12:\n" +
-	"\tkey_index\x18\x18 \x01(\x0e2\x18.proglog_go.KeyIndexModeH\fR\bkeyIndex\x88\x01\x01B\x13\n" +
+	"\tkey_index\x18\x18 \x01(\x0e2\x18.proglog_go.KeyIndexModeH\fR\bkeyIndex\x88\x01\x01\x12.\n" +
+	"\x10prefix_delimiter\x18\x19 \x01(\tH\rR\x0fprefixDelimiter\x88\x01\x01\x121\n" +
+	"\x12erase_deleted_keys\x18\x1a \x01(\bH\x0eR\x10eraseDeletedKeys\x88\x01\x01B\x13\n" +
 	"\x11_max_record_bytesB\x14\n" +
 	"\x12_max_segment_bytesB\x16\n" +
 	"\x14_max_segment_recordsB\x12\n" +
@@ -2064,12 +2223,14 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\f_compressionB\x0f\n" +
 	"\r_transactionsB\f\n" +
 	"\n" +
-	"_key_index\"\x9f\x01\n" +
+	"_key_indexB\x13\n" +
+	"\x11_prefix_delimiterB\x15\n" +
+	"\x13_erase_deleted_keys\"\x9f\x01\n" +
 	"\x0fPartitionStatus\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12/\n" +
 	"\x06status\x18\x02 \x01(\v2\x17.proglog_go.TopicStatusR\x06status\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12'\n" +
-	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\xcc\x04\n" +
+	"\x0fsettings_differ\x18\x04 \x01(\bR\x0esettingsDiffer\"\x8b\x05\n" +
 	"\vTopicStatus\x12!\n" +
 	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x02 \x01(\x04R\n" +
@@ -2084,8 +2245,19 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\rdeduplication\x18\a \x01(\v2\x1f.proglog_go.DeduplicationStatusR\rdeduplication\x12*\n" +
 	"\x11has_archived_name\x18\b \x01(\bR\x0fhasArchivedName\x12R\n" +
 	"\x14archive_verification\x18\t \x01(\v2\x1f.proglog_go.ArchiveVerificationR\x13archiveVerification\x12K\n" +
-	"\x11open_transactions\x18\v \x01(\v2\x1e.proglog_go.TransactionSummaryR\x10openTransactionsB\x1b\n" +
-	"\x19_last_append_time_unix_us\"\x90\x01\n" +
+	"\x11open_transactions\x18\v \x01(\v2\x1e.proglog_go.TransactionSummaryR\x10openTransactions\x12=\n" +
+	"\vkey_erasure\x18\f \x01(\v2\x1c.proglog_go.KeyErasureStatusR\n" +
+	"keyErasureB\x1b\n" +
+	"\x19_last_append_time_unix_us\"\xaf\x02\n" +
+	"\x10KeyErasureStatus\x12#\n" +
+	"\rerased_offset\x18\x01 \x01(\x04R\ferasedOffset\x122\n" +
+	"\x12waiting_tombstones\x18\x02 \x01(\rH\x00R\x11waitingTombstones\x88\x01\x01\x12;\n" +
+	"\vwaiting_for\x18\x03 \x01(\x0e2\x1a.proglog_go.KeyErasureWaitR\n" +
+	"waitingFor\x12,\n" +
+	"\x10due_time_unix_us\x18\x04 \x01(\x03H\x01R\rdueTimeUnixUs\x88\x01\x01\x12+\n" +
+	"\x11rewriting_servers\x18\x05 \x03(\tR\x10rewritingServersB\x15\n" +
+	"\x13_waiting_tombstonesB\x13\n" +
+	"\x11_due_time_unix_us\"\x90\x01\n" +
 	"\x12TransactionSummary\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\x128\n" +
 	"\n" +
@@ -2201,7 +2373,14 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\fPartitioning\x12\x1c\n" +
 	"\x18PARTITIONING_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10PARTITIONING_KEY\x10\x01\x12\x17\n" +
-	"\x13PARTITIONING_CLIENT\x10\x022\xe7\x05\n" +
+	"\x13PARTITIONING_CLIENT\x10\x02*\xcb\x01\n" +
+	"\x0eKeyErasureWait\x12 \n" +
+	"\x1cKEY_ERASURE_WAIT_UNSPECIFIED\x10\x00\x12\x1c\n" +
+	"\x18KEY_ERASURE_WAIT_NOTHING\x10\x01\x12\x1a\n" +
+	"\x16KEY_ERASURE_WAIT_INDEX\x10\x02\x12\x1d\n" +
+	"\x19KEY_ERASURE_WAIT_DUE_TIME\x10\x03\x12 \n" +
+	"\x1cKEY_ERASURE_WAIT_TRANSACTION\x10\x04\x12\x1c\n" +
+	"\x18KEY_ERASURE_WAIT_ARCHIVE\x10\x052\xe7\x05\n" +
 	"\fTopicService\x12N\n" +
 	"\vCreateTopic\x12\x1e.proglog_go.CreateTopicRequest\x1a\x1f.proglog_go.CreateTopicResponse\x12J\n" +
 	"\bGetTopic\x12\x1b.proglog_go.GetTopicRequest\x1a\x1c.proglog_go.GetTopicResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -2227,102 +2406,106 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 	return file_proglog_go_topic_service_proto_rawDescData
 }
 
-var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_proglog_go_topic_service_proto_goTypes = []any{
 	(KeyIndexMode)(0),             // 0: proglog_go.KeyIndexMode
 	(Partitioning)(0),             // 1: proglog_go.Partitioning
-	(*Topic)(nil),                 // 2: proglog_go.Topic
-	(*TopicSettings)(nil),         // 3: proglog_go.TopicSettings
-	(*PartitionStatus)(nil),       // 4: proglog_go.PartitionStatus
-	(*TopicStatus)(nil),           // 5: proglog_go.TopicStatus
-	(*TransactionSummary)(nil),    // 6: proglog_go.TransactionSummary
-	(*ArchiveVerification)(nil),   // 7: proglog_go.ArchiveVerification
-	(*DamagedRange)(nil),          // 8: proglog_go.DamagedRange
-	(*DeduplicationStatus)(nil),   // 9: proglog_go.DeduplicationStatus
-	(*CompactionStatus)(nil),      // 10: proglog_go.CompactionStatus
-	(*CreateTopicRequest)(nil),    // 11: proglog_go.CreateTopicRequest
-	(*CreateTopicResponse)(nil),   // 12: proglog_go.CreateTopicResponse
-	(*GetTopicRequest)(nil),       // 13: proglog_go.GetTopicRequest
-	(*GetTopicResponse)(nil),      // 14: proglog_go.GetTopicResponse
-	(*ListTopicsRequest)(nil),     // 15: proglog_go.ListTopicsRequest
-	(*ListTopicsResponse)(nil),    // 16: proglog_go.ListTopicsResponse
-	(*UpdateTopicRequest)(nil),    // 17: proglog_go.UpdateTopicRequest
-	(*UpdateTopicResponse)(nil),   // 18: proglog_go.UpdateTopicResponse
-	(*AddPartitionsRequest)(nil),  // 19: proglog_go.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil), // 20: proglog_go.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),    // 21: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),   // 22: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),      // 23: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),     // 24: proglog_go.TrimTopicResponse
-	(*FindOffsetRequest)(nil),     // 25: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),    // 26: proglog_go.FindOffsetResponse
-	(*GetSchemaRequest)(nil),      // 27: proglog_go.GetSchemaRequest
-	(*GetSchemaResponse)(nil),     // 28: proglog_go.GetSchemaResponse
-	(*RegistryEntry)(nil),         // 29: proglog_go.RegistryEntry
-	(*timestamppb.Timestamp)(nil), // 30: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 31: google.protobuf.Duration
-	(*LeaderHint)(nil),            // 32: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 33: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil), // 34: google.protobuf.FieldMask
+	(KeyErasureWait)(0),           // 2: proglog_go.KeyErasureWait
+	(*Topic)(nil),                 // 3: proglog_go.Topic
+	(*TopicSettings)(nil),         // 4: proglog_go.TopicSettings
+	(*PartitionStatus)(nil),       // 5: proglog_go.PartitionStatus
+	(*TopicStatus)(nil),           // 6: proglog_go.TopicStatus
+	(*KeyErasureStatus)(nil),      // 7: proglog_go.KeyErasureStatus
+	(*TransactionSummary)(nil),    // 8: proglog_go.TransactionSummary
+	(*ArchiveVerification)(nil),   // 9: proglog_go.ArchiveVerification
+	(*DamagedRange)(nil),          // 10: proglog_go.DamagedRange
+	(*DeduplicationStatus)(nil),   // 11: proglog_go.DeduplicationStatus
+	(*CompactionStatus)(nil),      // 12: proglog_go.CompactionStatus
+	(*CreateTopicRequest)(nil),    // 13: proglog_go.CreateTopicRequest
+	(*CreateTopicResponse)(nil),   // 14: proglog_go.CreateTopicResponse
+	(*GetTopicRequest)(nil),       // 15: proglog_go.GetTopicRequest
+	(*GetTopicResponse)(nil),      // 16: proglog_go.GetTopicResponse
+	(*ListTopicsRequest)(nil),     // 17: proglog_go.ListTopicsRequest
+	(*ListTopicsResponse)(nil),    // 18: proglog_go.ListTopicsResponse
+	(*UpdateTopicRequest)(nil),    // 19: proglog_go.UpdateTopicRequest
+	(*UpdateTopicResponse)(nil),   // 20: proglog_go.UpdateTopicResponse
+	(*AddPartitionsRequest)(nil),  // 21: proglog_go.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil), // 22: proglog_go.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),    // 23: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),   // 24: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),      // 25: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),     // 26: proglog_go.TrimTopicResponse
+	(*FindOffsetRequest)(nil),     // 27: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),    // 28: proglog_go.FindOffsetResponse
+	(*GetSchemaRequest)(nil),      // 29: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),     // 30: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),         // 31: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
+	(*LeaderHint)(nil),            // 34: proglog_go.LeaderHint
+	(ReadConsistency)(0),          // 35: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil), // 36: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	30, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
-	3,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
-	3,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	31, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	31, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	31, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	31, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	31, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	31, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	32, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	4,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
+	4,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
+	33, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	33, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	33, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	33, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	33, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	33, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	1,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	0,  // 10: proglog_go.TopicSettings.key_index:type_name -> proglog_go.KeyIndexMode
-	5,  // 11: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	32, // 12: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
-	10, // 13: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
-	9,  // 14: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
-	7,  // 15: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
-	6,  // 16: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
-	31, // 17: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
-	8,  // 18: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	31, // 19: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
-	3,  // 20: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	2,  // 21: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	33, // 22: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
-	2,  // 23: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
-	5,  // 24: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
-	4,  // 25: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
-	2,  // 26: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
-	3,  // 27: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	34, // 28: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
-	2,  // 29: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
-	1,  // 30: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
-	33, // 31: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	29, // 32: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
-	11, // 33: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
-	13, // 34: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
-	15, // 35: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
-	17, // 36: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
-	19, // 37: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
-	21, // 38: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
-	23, // 39: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	25, // 40: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	27, // 41: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	12, // 42: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	14, // 43: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	16, // 44: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	18, // 45: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	20, // 46: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
-	22, // 47: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	24, // 48: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	26, // 49: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	28, // 50: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	42, // [42:51] is the sub-list for method output_type
-	33, // [33:42] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	6,  // 11: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
+	34, // 12: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	12, // 13: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
+	11, // 14: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
+	9,  // 15: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
+	8,  // 16: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
+	7,  // 17: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
+	2,  // 18: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
+	33, // 19: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
+	10, // 20: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
+	33, // 21: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	4,  // 22: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	3,  // 23: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
+	35, // 24: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	3,  // 25: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
+	6,  // 26: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
+	5,  // 27: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
+	3,  // 28: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
+	4,  // 29: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
+	36, // 30: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	3,  // 31: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
+	1,  // 32: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
+	35, // 33: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	31, // 34: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	13, // 35: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
+	15, // 36: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
+	17, // 37: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
+	19, // 38: proglog_go.TopicService.UpdateTopic:input_type -> proglog_go.UpdateTopicRequest
+	21, // 39: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
+	23, // 40: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
+	25, // 41: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
+	27, // 42: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	29, // 43: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	14, // 44: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	16, // 45: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	18, // 46: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	20, // 47: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	22, // 48: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	24, // 49: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	26, // 50: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	28, // 51: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	30, // 52: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	44, // [44:53] is the sub-list for method output_type
+	35, // [35:44] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_topic_service_proto_init() }
@@ -2333,8 +2516,9 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_record_proto_init()
 	file_proglog_go_topic_service_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[5].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[23].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[6].OneofWrappers = []any{}
+	file_proglog_go_topic_service_proto_msgTypes[24].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -2343,8 +2527,8 @@ func file_proglog_go_topic_service_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   28,
+			NumEnums:      3,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -9,6 +9,10 @@ const UNSPECIFIED = "unspecified";
 const COUNT = { encode: toCount, decode: Number };
 const SIZE = { encode: toByteCount, decode: Number };
 const QUOTA = { encode: toCount, decode: (json) => Number(json) || undefined };
+const CHARACTER = {
+    encode: (value, name) => (value === "" ? value : toName(value, name)),
+    decode: (json) => json || undefined,
+};
 const FLAG = { encode: toFlag, decode: Boolean };
 const DURATION = { encode: encodeDuration, decode: decodeDuration };
 const ORDER = {
@@ -43,6 +47,8 @@ export const TOPIC_FIELDS = {
     compression: [FLAG],
     transactions: [FLAG],
     keyIndex: [KEY_INDEX],
+    prefixDelimiter: [CHARACTER],
+    eraseDeletedKeys: [FLAG],
     maxDelay: [DURATION],
     partitions: [COUNT],
     partitioning: [PARTITIONING],

@@ -14,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/log_service.proto.
  */
 export const file_proglog_v1_log_service: GenFile = /*@__PURE__*/
-  fileDesc("Chxwcm9nbG9nL3YxL2xvZ19zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIvwCCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIjCgdyZWNvcmRzGAIgAygLMhIucHJvZ2xvZy52MS5SZWNvcmQSIQoUZXhwZWN0ZWRfbmV4dF9vZmZzZXQYAyABKARIAIgBARImCghwcm9kdWNlchgEIAEoCzIULnByb2dsb2cudjEuUHJvZHVjZXISGgoNZmVuY2luZ190b2tlbhgFIAEoBEgBiAEBEhAKCHRvcGljX2lkGAYgASgEEhYKDnVuY2hhbmdlZF9rZXlzGAogAygMEhwKD3VuY2hhbmdlZF9zaW5jZRgLIAEoBEgCiAEBEhUKDWZlbmNpbmdfc2NvcGUYDCABKAkSMQoOcmVjb3JkX29wdGlvbnMYDSADKAsyGS5wcm9nbG9nLnYxLlJlY29yZE9wdGlvbnNCFwoVX2V4cGVjdGVkX25leHRfb2Zmc2V0QhAKDl9mZW5jaW5nX3Rva2VuQhIKEF91bmNoYW5nZWRfc2luY2UiewoNUmVjb3JkT3B0aW9ucxINCgVpbmRleBgBIAEoDRIKCgJpZBgCIAEoCRIqCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAEhwKEm5vdF9iZWZvcmVfdW5peF91cxgEIAEoA0gAQgUKA2R1ZSI3CghQcm9kdWNlchIKCgJpZBgBIAEoCRINCgVlcG9jaBgCIAEoBBIQCghzZXF1ZW5jZRgDIAEoBCLZAgoPUHJvZHVjZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBITCgtsYXN0X29mZnNldBgCIAEoBBIbChNhcHBlbmRfdGltZV91bml4X3VzGAMgASgDEioKCmR1cmFiaWxpdHkYBCABKA4yFi5wcm9nbG9nLnYxLkR1cmFiaWxpdHkSEQoJZHVwbGljYXRlGAUgASgIEisKC2xlYWRlcl9oaW50GAYgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjYKEWR1cGxpY2F0ZV9yZWNvcmRzGAcgAygLMhsucHJvZ2xvZy52MS5EdXBsaWNhdGVSZWNvcmQSFgoJcGFydGl0aW9uGAggASgNSACIAQESHgoRaGFzX2xpbWl0ZWRfZ3JvdXAYCSABKAhIAYgBAUIMCgpfcGFydGl0aW9uQhQKEl9oYXNfbGltaXRlZF9ncm91cCIwCg9EdXBsaWNhdGVSZWNvcmQSDQoFaW5kZXgYASABKA0SDgoGb2Zmc2V0GAIgASgEIkMKFFByb2R1Y2VTdHJlYW1SZXF1ZXN0EisKB2JhdGNoZXMYASADKAsyGi5wcm9nbG9nLnYxLlByb2R1Y2VSZXF1ZXN0Ik4KFVByb2R1Y2VTdHJlYW1SZXNwb25zZRI1ChBhY2tub3dsZWRnZW1lbnRzGAEgAygLMhsucHJvZ2xvZy52MS5Qcm9kdWNlUmVzcG9uc2UiOQoTT3BlblByb2R1Y2VyUmVxdWVzdBINCgV0b3BpYxgBIAEoCRITCgtwcm9kdWNlcl9pZBgCIAEoCSJRChRPcGVuUHJvZHVjZXJSZXNwb25zZRINCgVlcG9jaBgBIAEoBBIVCg1tYXhfaW5fZmxpZ2h0GAIgASgNEhMKC3Byb2R1Y2VyX2lkGAMgASgJIvoCCg5Db25zdW1lUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgZvZmZzZXQYAiABKARIABIWCgxsYXN0X3JlY29yZHMYAyABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAQgASgDSAASMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIQCgh0b3BpY19pZBgGIAEoBBITCgttYXhfcmVjb3JkcxgHIAEoBRIRCgltYXhfYnl0ZXMYCCABKAUSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhILCgNrZXkYCyABKAwSLAoJZGlyZWN0aW9uGAwgASgOMhkucHJvZ2xvZy52MS5SZWFkRGlyZWN0aW9uEhQKDGNsZWFuX29mZnNldBgNIAEoBBIhChlpbmNsdWRlX29wZW5fdHJhbnNhY3Rpb25zGA4gASgIQgcKBXN0YXJ0Is0BCg9Db25zdW1lUmVzcG9uc2USKwoHcmVjb3JkcxgBIAMoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSFQoNcmVzdW1lX29mZnNldBgCIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIQCghmaWx0ZXJlZBgHIAEoCBIUCgxjbGVhbl9vZmZzZXQYDSABKAQSFgoJcGFydGl0aW9uGA4gASgNSACIAQFCDAoKX3BhcnRpdGlvbiKOAwoUQ29uc3VtZVN0cmVhbVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoGb2Zmc2V0GAIgASgESAASFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSFwoKZW5kX29mZnNldBgHIAEoBEgBiAEBEjUKEmhlYXJ0YmVhdF9pbnRlcnZhbBgIIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhILCgNrZXkYCyABKAwSLAoJZGlyZWN0aW9uGAwgASgOMhkucHJvZ2xvZy52MS5SZWFkRGlyZWN0aW9uEhQKDGNsZWFuX29mZnNldBgNIAEoBBIhChlpbmNsdWRlX29wZW5fdHJhbnNhY3Rpb25zGA4gASgIQgcKBXN0YXJ0Qg0KC19lbmRfb2Zmc2V0IooCChVDb25zdW1lU3RyZWFtUmVzcG9uc2USKwoHcmVjb3JkcxgBIAMoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSFQoNcmVzdW1lX29mZnNldBgCIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBI1ChJoZWFydGJlYXRfaW50ZXJ2YWwYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIZmlsdGVyZWQYByABKAgSFAoMY2xlYW5fb2Zmc2V0GA0gASgEEhYKCXBhcnRpdGlvbhgOIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24isAEKEEdldExhdGVzdFJlcXVlc3QSDQoFdG9waWMYASABKAkSDAoEa2V5cxgCIAMoDBIYCgtyZWFkX29mZnNldBgDIAEoBEgAiAEBEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3kSEAoIdG9waWNfaWQYBiABKAQSEQoJbWF4X2J5dGVzGAggASgFQg4KDF9yZWFkX29mZnNldCKLAQoRR2V0TGF0ZXN0UmVzcG9uc2USKQoHcmVzdWx0cxgBIAMoCzIYLnByb2dsb2cudjEuTGF0ZXN0UmVjb3JkEhMKC3JlYWRfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAQgASgEEhYKCXBhcnRpdGlvbhgOIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24iOgoMTGF0ZXN0UmVjb3JkEioKBnJlY29yZBgBIAEoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQy8gMKCkxvZ1NlcnZpY2USQgoHUHJvZHVjZRIaLnByb2dsb2cudjEuUHJvZHVjZVJlcXVlc3QaGy5wcm9nbG9nLnYxLlByb2R1Y2VSZXNwb25zZRJYCg1Qcm9kdWNlU3RyZWFtEiAucHJvZ2xvZy52MS5Qcm9kdWNlU3RyZWFtUmVxdWVzdBohLnByb2dsb2cudjEuUHJvZHVjZVN0cmVhbVJlc3BvbnNlKAEwARJRCgxPcGVuUHJvZHVjZXISHy5wcm9nbG9nLnYxLk9wZW5Qcm9kdWNlclJlcXVlc3QaIC5wcm9nbG9nLnYxLk9wZW5Qcm9kdWNlclJlc3BvbnNlEkcKB0NvbnN1bWUSGi5wcm9nbG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhsucHJvZ2xvZy52MS5Db25zdW1lUmVzcG9uc2UiA5ACARJbCg1Db25zdW1lU3RyZWFtEiAucHJvZ2xvZy52MS5Db25zdW1lU3RyZWFtUmVxdWVzdBohLnByb2dsb2cudjEuQ29uc3VtZVN0cmVhbVJlc3BvbnNlIgOQAgEwARJNCglHZXRMYXRlc3QSHC5wcm9nbG9nLnYxLkdldExhdGVzdFJlcXVlc3QaHS5wcm9nbG9nLnYxLkdldExhdGVzdFJlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_proglog_v1_record]);
+  fileDesc("Chxwcm9nbG9nL3YxL2xvZ19zZXJ2aWNlLnByb3RvEgpwcm9nbG9nLnYxIvwCCg5Qcm9kdWNlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIjCgdyZWNvcmRzGAIgAygLMhIucHJvZ2xvZy52MS5SZWNvcmQSIQoUZXhwZWN0ZWRfbmV4dF9vZmZzZXQYAyABKARIAIgBARImCghwcm9kdWNlchgEIAEoCzIULnByb2dsb2cudjEuUHJvZHVjZXISGgoNZmVuY2luZ190b2tlbhgFIAEoBEgBiAEBEhAKCHRvcGljX2lkGAYgASgEEhYKDnVuY2hhbmdlZF9rZXlzGAogAygMEhwKD3VuY2hhbmdlZF9zaW5jZRgLIAEoBEgCiAEBEhUKDWZlbmNpbmdfc2NvcGUYDCABKAkSMQoOcmVjb3JkX29wdGlvbnMYDSADKAsyGS5wcm9nbG9nLnYxLlJlY29yZE9wdGlvbnNCFwoVX2V4cGVjdGVkX25leHRfb2Zmc2V0QhAKDl9mZW5jaW5nX3Rva2VuQhIKEF91bmNoYW5nZWRfc2luY2UiewoNUmVjb3JkT3B0aW9ucxINCgVpbmRleBgBIAEoDRIKCgJpZBgCIAEoCRIqCgVkZWxheRgDIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbkgAEhwKEm5vdF9iZWZvcmVfdW5peF91cxgEIAEoA0gAQgUKA2R1ZSI3CghQcm9kdWNlchIKCgJpZBgBIAEoCRINCgVlcG9jaBgCIAEoBBIQCghzZXF1ZW5jZRgDIAEoBCLZAgoPUHJvZHVjZVJlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBBITCgtsYXN0X29mZnNldBgCIAEoBBIbChNhcHBlbmRfdGltZV91bml4X3VzGAMgASgDEioKCmR1cmFiaWxpdHkYBCABKA4yFi5wcm9nbG9nLnYxLkR1cmFiaWxpdHkSEQoJZHVwbGljYXRlGAUgASgIEisKC2xlYWRlcl9oaW50GAYgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjYKEWR1cGxpY2F0ZV9yZWNvcmRzGAcgAygLMhsucHJvZ2xvZy52MS5EdXBsaWNhdGVSZWNvcmQSFgoJcGFydGl0aW9uGAggASgNSACIAQESHgoRaGFzX2xpbWl0ZWRfZ3JvdXAYCSABKAhIAYgBAUIMCgpfcGFydGl0aW9uQhQKEl9oYXNfbGltaXRlZF9ncm91cCIwCg9EdXBsaWNhdGVSZWNvcmQSDQoFaW5kZXgYASABKA0SDgoGb2Zmc2V0GAIgASgEIkMKFFByb2R1Y2VTdHJlYW1SZXF1ZXN0EisKB2JhdGNoZXMYASADKAsyGi5wcm9nbG9nLnYxLlByb2R1Y2VSZXF1ZXN0Ik4KFVByb2R1Y2VTdHJlYW1SZXNwb25zZRI1ChBhY2tub3dsZWRnZW1lbnRzGAEgAygLMhsucHJvZ2xvZy52MS5Qcm9kdWNlUmVzcG9uc2UiOQoTT3BlblByb2R1Y2VyUmVxdWVzdBINCgV0b3BpYxgBIAEoCRITCgtwcm9kdWNlcl9pZBgCIAEoCSJRChRPcGVuUHJvZHVjZXJSZXNwb25zZRINCgVlcG9jaBgBIAEoBBIVCg1tYXhfaW5fZmxpZ2h0GAIgASgNEhMKC3Byb2R1Y2VyX2lkGAMgASgJIpEDCg5Db25zdW1lUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgZvZmZzZXQYAiABKARIABIWCgxsYXN0X3JlY29yZHMYAyABKARIABIdChNhcHBlbmRfdGltZV91bml4X3VzGAQgASgDSAASMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIQCgh0b3BpY19pZBgGIAEoBBITCgttYXhfcmVjb3JkcxgHIAEoBRIRCgltYXhfYnl0ZXMYCCABKAUSJwoEd2FpdBgJIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhILCgNrZXkYCyABKAwSLAoJZGlyZWN0aW9uGAwgASgOMhkucHJvZ2xvZy52MS5SZWFkRGlyZWN0aW9uEhQKDGNsZWFuX29mZnNldBgNIAEoBBIhChlpbmNsdWRlX29wZW5fdHJhbnNhY3Rpb25zGA4gASgIEhUKDWtleV9pc19wcmVmaXgYDyABKAhCBwoFc3RhcnQihQIKD0NvbnN1bWVSZXNwb25zZRIrCgdyZWNvcmRzGAEgAygLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBIVCg1yZXN1bWVfb2Zmc2V0GAIgASgEEhYKDmhpZ2hfd2F0ZXJtYXJrGAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhAKCGZpbHRlcmVkGAcgASgIEhQKDGNsZWFuX29mZnNldBgNIAEoBBIWCglwYXJ0aXRpb24YDiABKA1IAIgBARIfChJmaWx0ZXJlZF9ieV9wcmVmaXgYDyABKAhIAYgBAUIMCgpfcGFydGl0aW9uQhUKE19maWx0ZXJlZF9ieV9wcmVmaXgipQMKFENvbnN1bWVTdHJlYW1SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKBm9mZnNldBgCIAEoBEgAEhYKDGxhc3RfcmVjb3JkcxgDIAEoBEgAEh0KE2FwcGVuZF90aW1lX3VuaXhfdXMYBCABKANIABIwCgtjb25zaXN0ZW5jeRgFIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5EhAKCHRvcGljX2lkGAYgASgEEhcKCmVuZF9vZmZzZXQYByABKARIAYgBARI1ChJoZWFydGJlYXRfaW50ZXJ2YWwYCCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SCwoDa2V5GAsgASgMEiwKCWRpcmVjdGlvbhgMIAEoDjIZLnByb2dsb2cudjEuUmVhZERpcmVjdGlvbhIUCgxjbGVhbl9vZmZzZXQYDSABKAQSIQoZaW5jbHVkZV9vcGVuX3RyYW5zYWN0aW9ucxgOIAEoCBIVCg1rZXlfaXNfcHJlZml4GA8gASgIQgcKBXN0YXJ0Qg0KC19lbmRfb2Zmc2V0IsICChVDb25zdW1lU3RyZWFtUmVzcG9uc2USKwoHcmVjb3JkcxgBIAMoCzIaLnByb2dsb2cudjEuQ29uc3VtZWRSZWNvcmQSFQoNcmVzdW1lX29mZnNldBgCIAEoBBIWCg5oaWdoX3dhdGVybWFyaxgDIAEoBBIQCgh0b3BpY19pZBgEIAEoBBI1ChJoZWFydGJlYXRfaW50ZXJ2YWwYBSABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SEAoIZmlsdGVyZWQYByABKAgSFAoMY2xlYW5fb2Zmc2V0GA0gASgEEhYKCXBhcnRpdGlvbhgOIAEoDUgAiAEBEh8KEmZpbHRlcmVkX2J5X3ByZWZpeBgPIAEoCEgBiAEBQgwKCl9wYXJ0aXRpb25CFQoTX2ZpbHRlcmVkX2J5X3ByZWZpeCKwAQoQR2V0TGF0ZXN0UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIMCgRrZXlzGAIgAygMEhgKC3JlYWRfb2Zmc2V0GAMgASgESACIAQESMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIQCgh0b3BpY19pZBgGIAEoBBIRCgltYXhfYnl0ZXMYCCABKAVCDgoMX3JlYWRfb2Zmc2V0IosBChFHZXRMYXRlc3RSZXNwb25zZRIpCgdyZXN1bHRzGAEgAygLMhgucHJvZ2xvZy52MS5MYXRlc3RSZWNvcmQSEwoLcmVhZF9vZmZzZXQYAiABKAQSEAoIdG9waWNfaWQYBCABKAQSFgoJcGFydGl0aW9uGA4gASgNSACIAQFCDAoKX3BhcnRpdGlvbiI6CgxMYXRlc3RSZWNvcmQSKgoGcmVjb3JkGAEgASgLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZCK0AQoPTGlzdEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCmtleV9wcmVmaXgYAiABKAwSEQoJcGFnZV9zaXplGAMgASgFEhIKCnBhZ2VfdG9rZW4YBCABKAkSMAoLY29uc2lzdGVuY3kYBSABKA4yGy5wcm9nbG9nLnYxLlJlYWRDb25zaXN0ZW5jeRIQCgh0b3BpY19pZBgGIAEoBBITCgtvbWl0X3ZhbHVlcxgHIAEoCCKlAQoQTGlzdEtleXNSZXNwb25zZRIrCgdyZWNvcmRzGAEgAygLMhoucHJvZ2xvZy52MS5Db25zdW1lZFJlY29yZBITCgtyZWFkX29mZnNldBgCIAEoBBIQCgh0b3BpY19pZBgEIAEoBBIXCg9uZXh0X3BhZ2VfdG9rZW4YBSABKAkSFgoJcGFydGl0aW9uGA4gASgNSACIAQFCDAoKX3BhcnRpdGlvbjK+BAoKTG9nU2VydmljZRJCCgdQcm9kdWNlEhoucHJvZ2xvZy52MS5Qcm9kdWNlUmVxdWVzdBobLnByb2dsb2cudjEuUHJvZHVjZVJlc3BvbnNlElgKDVByb2R1Y2VTdHJlYW0SIC5wcm9nbG9nLnYxLlByb2R1Y2VTdHJlYW1SZXF1ZXN0GiEucHJvZ2xvZy52MS5Qcm9kdWNlU3RyZWFtUmVzcG9uc2UoATABElEKDE9wZW5Qcm9kdWNlchIfLnByb2dsb2cudjEuT3BlblByb2R1Y2VyUmVxdWVzdBogLnByb2dsb2cudjEuT3BlblByb2R1Y2VyUmVzcG9uc2USRwoHQ29uc3VtZRIaLnByb2dsb2cudjEuQ29uc3VtZVJlcXVlc3QaGy5wcm9nbG9nLnYxLkNvbnN1bWVSZXNwb25zZSIDkAIBElsKDUNvbnN1bWVTdHJlYW0SIC5wcm9nbG9nLnYxLkNvbnN1bWVTdHJlYW1SZXF1ZXN0GiEucHJvZ2xvZy52MS5Db25zdW1lU3RyZWFtUmVzcG9uc2UiA5ACATABEk0KCUdldExhdGVzdBIcLnByb2dsb2cudjEuR2V0TGF0ZXN0UmVxdWVzdBodLnByb2dsb2cudjEuR2V0TGF0ZXN0UmVzcG9uc2UiA5ACARJKCghMaXN0S2V5cxIbLnByb2dsb2cudjEuTGlzdEtleXNSZXF1ZXN0GhwucHJvZ2xvZy52MS5MaXN0S2V5c1Jlc3BvbnNlIgOQAgFCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_proglog_v1_record]);
 
 /**
  * Request message for LogService.Produce.
@@ -537,7 +537,8 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * If not empty, only records with this key are returned. Up to 1,024 bytes. Check
-   * `filtered` in the response.
+   * `filtered` in the response. If the topic has `erase_deleted_keys`, the records of a key
+   * begin with its last tombstone, and the default consistency is LINEARIZABLE.
    *
    * @generated from field: bytes key = 11;
    */
@@ -567,6 +568,15 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
    * @generated from field: bool include_open_transactions = 14;
    */
   includeOpenTransactions: boolean;
+
+  /**
+   * Selects the records whose key begins with `key`. The request must then name a partition
+   * if the topic has several. The topic setting `prefix_delimiter` makes this fast. Check
+   * `filtered_by_prefix` in the response.
+   *
+   * @generated from field: bool key_is_prefix = 15;
+   */
+  keyIsPrefix: boolean;
 };
 
 /**
@@ -642,6 +652,14 @@ export type ConsumeResponse = Message<"proglog.v1.ConsumeResponse"> & {
    * @generated from field: optional uint32 partition = 14;
    */
   partition?: number | undefined;
+
+  /**
+   * True if the server applied `key_is_prefix`, and otherwise absent. A server that does not
+   * support it returns only the records whose key equals `key`.
+   *
+   * @generated from field: optional bool filtered_by_prefix = 15;
+   */
+  filteredByPrefix?: boolean | undefined;
 };
 
 /**
@@ -654,7 +672,7 @@ export const ConsumeResponseSchema: GenMessage<ConsumeResponse> = /*@__PURE__*/
 /**
  * Request message for LogService.ConsumeStream.
  *
- * Fields 1 to 6, 11 and 12 match those of ConsumeRequest.
+ * Fields 1 to 6 and 11 to 15 match those of ConsumeRequest.
  * Planned fields: 9 and 10 (limits per message).
  *
  * @generated from message proglog.v1.ConsumeStreamRequest
@@ -758,6 +776,13 @@ export type ConsumeStreamRequest = Message<"proglog.v1.ConsumeStreamRequest"> & 
    * @generated from field: bool include_open_transactions = 14;
    */
   includeOpenTransactions: boolean;
+
+  /**
+   * As in ConsumeRequest. Check `filtered_by_prefix` in the first message.
+   *
+   * @generated from field: bool key_is_prefix = 15;
+   */
+  keyIsPrefix: boolean;
 };
 
 /**
@@ -791,7 +816,8 @@ export type ConsumeStreamResponse = Message<"proglog.v1.ConsumeStreamResponse"> 
   resumeOffset: bigint;
 
   /**
-   * As in ConsumeResponse. Set in every message.
+   * As in ConsumeResponse. Set in every message. A stream that has reached it for the first
+   * time says so at once, with an empty message if necessary.
    *
    * @generated from field: uint64 high_watermark = 3;
    */
@@ -832,6 +858,13 @@ export type ConsumeStreamResponse = Message<"proglog.v1.ConsumeStreamResponse"> 
    * @generated from field: optional uint32 partition = 14;
    */
   partition?: number | undefined;
+
+  /**
+   * As in ConsumeResponse. Set in the first message.
+   *
+   * @generated from field: optional bool filtered_by_prefix = 15;
+   */
+  filteredByPrefix?: boolean | undefined;
 };
 
 /**
@@ -965,6 +998,120 @@ export const LatestRecordSchema: GenMessage<LatestRecord> = /*@__PURE__*/
   messageDesc(file_proglog_v1_log_service, 15);
 
 /**
+ * Request message for LogService.ListKeys.
+ *
+ * @generated from message proglog.v1.ListKeysRequest
+ */
+export type ListKeysRequest = Message<"proglog.v1.ListKeysRequest"> & {
+  /**
+   * Name of the topic.
+   *
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * Only keys that begin with these bytes are listed. Up to 1,024 bytes. Empty lists all keys.
+   *
+   * @generated from field: bytes key_prefix = 2;
+   */
+  keyPrefix: Uint8Array;
+
+  /**
+   * Maximum number of keys to return. 0 selects the default of 100, and values above 1,000
+   * are treated as 1,000.
+   *
+   * @generated from field: int32 page_size = 3;
+   */
+  pageSize: number;
+
+  /**
+   * The `next_page_token` of the previous response, or empty for the first page.
+   *
+   * @generated from field: string page_token = 4;
+   */
+  pageToken: string;
+
+  /**
+   * How up to date the first page must be. The default is LINEARIZABLE.
+   *
+   * @generated from field: proglog.v1.ReadConsistency consistency = 5;
+   */
+  consistency: ReadConsistency;
+
+  /**
+   * If nonzero, the request fails unless the topic has this ID.
+   *
+   * @generated from field: uint64 topic_id = 6;
+   */
+  topicId: bigint;
+
+  /**
+   * Returns the records without their values.
+   *
+   * @generated from field: bool omit_values = 7;
+   */
+  omitValues: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.ListKeysRequest.
+ * Use `create(ListKeysRequestSchema)` to create a new message.
+ */
+export const ListKeysRequestSchema: GenMessage<ListKeysRequest> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_log_service, 16);
+
+/**
+ * Response message for LogService.ListKeys.
+ *
+ * @generated from message proglog.v1.ListKeysResponse
+ */
+export type ListKeysResponse = Message<"proglog.v1.ListKeysResponse"> & {
+  /**
+   * The latest record of each key, in descending offset order.
+   *
+   * @generated from field: repeated proglog.v1.ConsumedRecord records = 1;
+   */
+  records: ConsumedRecord[];
+
+  /**
+   * The snapshot that is listed: each record is the latest one of its key before this offset.
+   * It is the same in all pages.
+   *
+   * @generated from field: uint64 read_offset = 2;
+   */
+  readOffset: bigint;
+
+  /**
+   * ID of the topic.
+   *
+   * @generated from field: uint64 topic_id = 4;
+   */
+  topicId: bigint;
+
+  /**
+   * Pass it as `page_token` to get the next page. It is empty only on the last page.
+   *
+   * @generated from field: string next_page_token = 5;
+   */
+  nextPageToken: string;
+
+  /**
+   * As in ConsumeResponse.
+   *
+   * @generated from field: optional uint32 partition = 14;
+   */
+  partition?: number | undefined;
+};
+
+/**
+ * Describes the message proglog.v1.ListKeysResponse.
+ * Use `create(ListKeysResponseSchema)` to create a new message.
+ */
+export const ListKeysResponseSchema: GenMessage<ListKeysResponse> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_log_service, 17);
+
+/**
  * LogService appends records to topics and reads them back in order.
  *
  * Browsers can use Produce, Consume and ConsumeStream. ProduceStream requires a client that
@@ -1069,6 +1216,7 @@ export const LogService: GenService<{
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
    *   returns this error, so a failover never causes it.
    * - OUT_OF_RANGE (DELETIONS_MISSED)
+   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW): only with `key_is_prefix`.
    *
    * @generated from rpc proglog.v1.LogService.Consume
    */
@@ -1106,8 +1254,8 @@ export const LogService: GenService<{
    *
    * Errors:
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `read_offset` is below the earliest retained
-   *   offset or above the next offset. Also returned if compaction has passed `read_offset`
-   *   and may have removed the record of a key for which none was found.
+   *   offset or above the next offset. Also returned if compaction or erasure has passed
+   *   `read_offset` and may have removed the record of a key for which none was found.
    *
    * @generated from rpc proglog.v1.LogService.GetLatest
    */
@@ -1115,6 +1263,27 @@ export const LogService: GenService<{
     methodKind: "unary";
     input: typeof GetLatestRequestSchema;
     output: typeof GetLatestResponseSchema;
+  },
+  /**
+   * ListKeys returns the latest record of each key that begins with a prefix, most recent
+   * first. Keys whose latest record is a tombstone are omitted. It lists one partition, so
+   * the request must name one if the topic has several.
+   *
+   * All pages are read as of `read_offset`. A read of the same prefix from that offset
+   * returns exactly the later changes. A page ends after about a second, and may then be
+   * short or empty: continue until `next_page_token` is empty.
+   *
+   * Errors:
+   * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): compaction has passed `read_offset`. Start again
+   *   with the first page.
+   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW)
+   *
+   * @generated from rpc proglog.v1.LogService.ListKeys
+   */
+  listKeys: {
+    methodKind: "unary";
+    input: typeof ListKeysRequestSchema;
+    output: typeof ListKeysResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_proglog_v1_log_service, 0);

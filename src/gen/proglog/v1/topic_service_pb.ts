@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/topic_service.proto.
  */
 export const file_proglog_v1_topic_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIvUHCg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQFCEwoRX21heF9yZWNvcmRfYnl0ZXNCFAoSX21heF9zZWdtZW50X2J5dGVzQhYKFF9tYXhfc2VnbWVudF9yZWNvcmRzQhIKEF9yZXRlbnRpb25fYnl0ZXNCFQoTX3JlcGxpY2F0aW9uX2ZhY3RvckIaChhfY29uZmxpY3Rfd2luZG93X3JlY29yZHNCDQoLX2NvbXBhY3Rpb25CDwoNX3N0YW1wX3dyaXRlckINCgtfcGFydGl0aW9uc0IPCg1fcGFydGl0aW9uaW5nQg4KDF9jb21wcmVzc2lvbkIPCg1fdHJhbnNhY3Rpb25zQgwKCl9rZXlfaW5kZXgidQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCK3AwoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbhI5ChFvcGVuX3RyYW5zYWN0aW9ucxgLIAEoCzIeLnByb2dsb2cudjEuVHJhbnNhY3Rpb25TdW1tYXJ5QhsKGV9sYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMibQoSVHJhbnNhY3Rpb25TdW1tYXJ5Eg0KBWNvdW50GAEgASgNEi0KCm9sZGVzdF9hZ2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoRaGVsZF9iYWNrX3JlY29yZHMYAyABKAQiwQEKE0FyY2hpdmVWZXJpZmljYXRpb24SDQoFa25vd24YASABKAgSIAoTdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhcKD2RhbWFnZWRfb2JqZWN0cxgDIAEoDRIWCg5hZmZlY3RzX2xhdGVzdBgEIAEoCBIwCg5kYW1hZ2VkX3JhbmdlcxgFIAMoCzIYLnByb2dsb2cudjEuRGFtYWdlZFJhbmdlQhYKFF92ZXJpZnlfdGltZV91bml4X3VzIjgKDERhbWFnZWRSYW5nZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBCJ9ChNEZWR1cGxpY2F0aW9uU3RhdHVzEgsKA2lkcxgBIAEoBBIPCgdtYXhfaWRzGAIgASgEEhMKC2V2aWN0ZWRfaWRzGAMgASgEEjMKEHNob3J0ZW5lZF93aW5kb3cYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKEENvbXBhY3Rpb25TdGF0dXMSFAoMY2xlYW5fb2Zmc2V0GAEgASgEEhUKDXBlbmRpbmdfYnl0ZXMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhMKC2ZyZWVkX2J5dGVzGAQgASgEEhYKDmRlbGV0aW9uX21hcmtzGAUgASgEImcKEkNyZWF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAMgAygJIjcKE0NyZWF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIm4KD0dldFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIwCgtjb25zaXN0ZW5jeRgCIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5EhoKEmluY2x1ZGVfcGFydGl0aW9ucxgDIAEoCCKOAQoQR2V0VG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMSJwoGc3RhdHVzGAIgASgLMhcucHJvZ2xvZy52MS5Ub3BpY1N0YXR1cxIvCgpwYXJ0aXRpb25zGAMgAygLMhsucHJvZ2xvZy52MS5QYXJ0aXRpb25TdGF0dXMiTwoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSEwoLbmFtZV9wcmVmaXgYAyABKAkiUAoSTGlzdFRvcGljc1Jlc3BvbnNlEiEKBnRvcGljcxgBIAMoCzIRLnByb2dsb2cudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIpgBChJVcGRhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSLwoLdXBkYXRlX21hc2sYAyABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDWthZmthX2NvbmZpZ3MYBCADKAkiNwoTVXBkYXRlVG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMigAEKFEFkZFBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SLgoMcGFydGl0aW9uaW5nGAMgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmcSFQoNdmFsaWRhdGVfb25seRgEIAEoCCI0ChVBZGRQYXJ0aXRpb25zUmVzcG9uc2USGwoTcHJldmlvdXNfcGFydGl0aW9ucxgBIAEoDSI1ChJEZWxldGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQiNAoTRGVsZXRlVG9waWNSZXNwb25zZRIdChV1bmFyY2hpdmVkX3BhcnRpdGlvbnMYASADKAkiSgoQVHJpbVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCg1iZWZvcmVfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAMgASgEIikKEVRyaW1Ub3BpY1Jlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBCKUAQoRRmluZE9mZnNldFJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3lCBwoFc3RhcnQiigEKEkZpbmRPZmZzZXRSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSFAoMZmlyc3Rfb2Zmc2V0GAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhQKDGNsZWFuX29mZnNldBgFIAEoBBIRCgloZWxkX2JhY2sYBiABKAgiNAoQR2V0U2NoZW1hUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzY2hlbWFfaWQYAiABKAUiPgoRR2V0U2NoZW1hUmVzcG9uc2USKQoGc2NoZW1hGAEgASgLMhkucHJvZ2xvZy52MS5SZWdpc3RyeUVudHJ5Ij8KDVJlZ2lzdHJ5RW50cnkSDAoEdHlwZRgBIAEoCRIMCgR0ZXh0GAIgASgJEhIKCnJlZmVyZW5jZXMYAyADKAkqdgoMS2V5SW5kZXhNb2RlEh4KGktFWV9JTkRFWF9NT0RFX1VOU1BFQ0lGSUVEEAASFwoTS0VZX0lOREVYX01PREVfQVVUTxABEhUKEUtFWV9JTkRFWF9NT0RFX09OEAISFgoSS0VZX0lOREVYX01PREVfT0ZGEAMqWwoMUGFydGl0aW9uaW5nEhwKGFBBUlRJVElPTklOR19VTlNQRUNJRklFRBAAEhQKEFBBUlRJVElPTklOR19LRVkQARIXChNQQVJUSVRJT05JTkdfQ0xJRU5UEAIy5wUKDFRvcGljU2VydmljZRJOCgtDcmVhdGVUb3BpYxIeLnByb2dsb2cudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlEkoKCEdldFRvcGljEhsucHJvZ2xvZy52MS5HZXRUb3BpY1JlcXVlc3QaHC5wcm9nbG9nLnYxLkdldFRvcGljUmVzcG9uc2UiA5ACARJQCgpMaXN0VG9waWNzEh0ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoeLnByb2dsb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgOQAgESTgoLVXBkYXRlVG9waWMSHi5wcm9nbG9nLnYxLlVwZGF0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXNwb25zZRJZCg1BZGRQYXJ0aXRpb25zEiAucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVxdWVzdBohLnByb2dsb2cudjEuQWRkUGFydGl0aW9uc1Jlc3BvbnNlIgOQAgISTgoLRGVsZXRlVG9waWMSHi5wcm9nbG9nLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBofLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXNwb25zZRJNCglUcmltVG9waWMSHC5wcm9nbG9nLnYxLlRyaW1Ub3BpY1JlcXVlc3QaHS5wcm9nbG9nLnYxLlRyaW1Ub3BpY1Jlc3BvbnNlIgOQAgISUAoKRmluZE9mZnNldBIdLnByb2dsb2cudjEuRmluZE9mZnNldFJlcXVlc3QaHi5wcm9nbG9nLnYxLkZpbmRPZmZzZXRSZXNwb25zZSIDkAIBEk0KCUdldFNjaGVtYRIcLnByb2dsb2cudjEuR2V0U2NoZW1hUmVxdWVzdBodLnByb2dsb2cudjEuR2V0U2NoZW1hUmVzcG9uc2UiA5ACAUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
+  fileDesc("Ch5wcm9nbG9nL3YxL3RvcGljX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEizQEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAQSLwoLY3JlYXRlX3RpbWUYAyABKAsyGi5nb29nbGUucHJvdG9idWYuVGltZXN0YW1wEisKCHNldHRpbmdzGAQgASgLMhkucHJvZ2xvZy52MS5Ub3BpY1NldHRpbmdzEjUKEmVmZmVjdGl2ZV9zZXR0aW5ncxgFIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAYgAygJIuEICg1Ub3BpY1NldHRpbmdzEh0KEG1heF9yZWNvcmRfYnl0ZXMYASABKA1IAIgBARIeChFtYXhfc2VnbWVudF9ieXRlcxgCIAEoDUgBiAEBEiAKE21heF9zZWdtZW50X3JlY29yZHMYAyABKA1IAogBARIwCg1yZXRlbnRpb25fYWdlGAQgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhwKD3JldGVudGlvbl9ieXRlcxgFIAEoBEgDiAEBEh8KEnJlcGxpY2F0aW9uX2ZhY3RvchgGIAEoDUgEiAEBEiQKF2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzGA0gASgNSAWIAQESFwoKY29tcGFjdGlvbhgIIAEoCEgGiAEBEjUKEmNvbXBhY3Rpb25fbWluX2xhZxgOIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhI1ChJjb21wYWN0aW9uX21heF9sYWcYDyABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SNQoSZGVsZXRpb25fcmV0ZW50aW9uGBAgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEjcKFGRlZHVwbGljYXRpb25fd2luZG93GBEgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEhkKDHN0YW1wX3dyaXRlchgSIAEoCEgHiAEBEiwKCW1heF9kZWxheRgTIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIXCgpwYXJ0aXRpb25zGBQgASgNSAiIAQESMwoMcGFydGl0aW9uaW5nGBUgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmdICYgBARIYCgtjb21wcmVzc2lvbhgWIAEoCEgKiAEBEhkKDHRyYW5zYWN0aW9ucxgXIAEoCEgLiAEBEjAKCWtleV9pbmRleBgYIAEoDjIYLnByb2dsb2cudjEuS2V5SW5kZXhNb2RlSAyIAQESHQoQcHJlZml4X2RlbGltaXRlchgZIAEoCUgNiAEBEh8KEmVyYXNlX2RlbGV0ZWRfa2V5cxgaIAEoCEgOiAEBQhMKEV9tYXhfcmVjb3JkX2J5dGVzQhQKEl9tYXhfc2VnbWVudF9ieXRlc0IWChRfbWF4X3NlZ21lbnRfcmVjb3Jkc0ISChBfcmV0ZW50aW9uX2J5dGVzQhUKE19yZXBsaWNhdGlvbl9mYWN0b3JCGgoYX2NvbmZsaWN0X3dpbmRvd19yZWNvcmRzQg0KC19jb21wYWN0aW9uQg8KDV9zdGFtcF93cml0ZXJCDQoLX3BhcnRpdGlvbnNCDwoNX3BhcnRpdGlvbmluZ0IOCgxfY29tcHJlc3Npb25CDwoNX3RyYW5zYWN0aW9uc0IMCgpfa2V5X2luZGV4QhMKEV9wcmVmaXhfZGVsaW1pdGVyQhUKE19lcmFzZV9kZWxldGVkX2tleXMidQoPUGFydGl0aW9uU3RhdHVzEhEKCXBhcnRpdGlvbhgBIAEoDRInCgZzdGF0dXMYAiABKAsyFy5wcm9nbG9nLnYxLlRvcGljU3RhdHVzEg0KBWVycm9yGAMgASgJEhcKD3NldHRpbmdzX2RpZmZlchgEIAEoCCLqAwoLVG9waWNTdGF0dXMSFAoMZmlyc3Rfb2Zmc2V0GAEgASgEEhMKC25leHRfb2Zmc2V0GAIgASgEEhIKCmRpc2tfYnl0ZXMYAyABKAQSJQoYbGFzdF9hcHBlbmRfdGltZV91bml4X3VzGAQgASgDSACIAQESJgoGbGVhZGVyGAUgASgLMhYucHJvZ2xvZy52MS5MZWFkZXJIaW50EjAKCmNvbXBhY3Rpb24YBiABKAsyHC5wcm9nbG9nLnYxLkNvbXBhY3Rpb25TdGF0dXMSNgoNZGVkdXBsaWNhdGlvbhgHIAEoCzIfLnByb2dsb2cudjEuRGVkdXBsaWNhdGlvblN0YXR1cxIZChFoYXNfYXJjaGl2ZWRfbmFtZRgIIAEoCBI9ChRhcmNoaXZlX3ZlcmlmaWNhdGlvbhgJIAEoCzIfLnByb2dsb2cudjEuQXJjaGl2ZVZlcmlmaWNhdGlvbhI5ChFvcGVuX3RyYW5zYWN0aW9ucxgLIAEoCzIeLnByb2dsb2cudjEuVHJhbnNhY3Rpb25TdW1tYXJ5EjEKC2tleV9lcmFzdXJlGAwgASgLMhwucHJvZ2xvZy52MS5LZXlFcmFzdXJlU3RhdHVzQhsKGV9sYXN0X2FwcGVuZF90aW1lX3VuaXhfdXMi4QEKEEtleUVyYXN1cmVTdGF0dXMSFQoNZXJhc2VkX29mZnNldBgBIAEoBBIfChJ3YWl0aW5nX3RvbWJzdG9uZXMYAiABKA1IAIgBARIvCgt3YWl0aW5nX2ZvchgDIAEoDjIaLnByb2dsb2cudjEuS2V5RXJhc3VyZVdhaXQSHQoQZHVlX3RpbWVfdW5peF91cxgEIAEoA0gBiAEBEhkKEXJld3JpdGluZ19zZXJ2ZXJzGAUgAygJQhUKE193YWl0aW5nX3RvbWJzdG9uZXNCEwoRX2R1ZV90aW1lX3VuaXhfdXMibQoSVHJhbnNhY3Rpb25TdW1tYXJ5Eg0KBWNvdW50GAEgASgNEi0KCm9sZGVzdF9hZ2UYAiABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoRaGVsZF9iYWNrX3JlY29yZHMYAyABKAQiwQEKE0FyY2hpdmVWZXJpZmljYXRpb24SDQoFa25vd24YASABKAgSIAoTdmVyaWZ5X3RpbWVfdW5peF91cxgCIAEoA0gAiAEBEhcKD2RhbWFnZWRfb2JqZWN0cxgDIAEoDRIWCg5hZmZlY3RzX2xhdGVzdBgEIAEoCBIwCg5kYW1hZ2VkX3JhbmdlcxgFIAMoCzIYLnByb2dsb2cudjEuRGFtYWdlZFJhbmdlQhYKFF92ZXJpZnlfdGltZV91bml4X3VzIjgKDERhbWFnZWRSYW5nZRIUCgxmaXJzdF9vZmZzZXQYASABKAQSEgoKZW5kX29mZnNldBgCIAEoBCJ9ChNEZWR1cGxpY2F0aW9uU3RhdHVzEgsKA2lkcxgBIAEoBBIPCgdtYXhfaWRzGAIgASgEEhMKC2V2aWN0ZWRfaWRzGAMgASgEEjMKEHNob3J0ZW5lZF93aW5kb3cYBCABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24ihQEKEENvbXBhY3Rpb25TdGF0dXMSFAoMY2xlYW5fb2Zmc2V0GAEgASgEEhUKDXBlbmRpbmdfYnl0ZXMYAiABKAQSFwoPcmVtb3ZlZF9yZWNvcmRzGAMgASgEEhMKC2ZyZWVkX2J5dGVzGAQgASgEEhYKDmRlbGV0aW9uX21hcmtzGAUgASgEImcKEkNyZWF0ZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIrCghzZXR0aW5ncxgCIAEoCzIZLnByb2dsb2cudjEuVG9waWNTZXR0aW5ncxIVCg1rYWZrYV9jb25maWdzGAMgAygJIjcKE0NyZWF0ZVRvcGljUmVzcG9uc2USIAoFdG9waWMYASABKAsyES5wcm9nbG9nLnYxLlRvcGljIm4KD0dldFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIwCgtjb25zaXN0ZW5jeRgCIAEoDjIbLnByb2dsb2cudjEuUmVhZENvbnNpc3RlbmN5EhoKEmluY2x1ZGVfcGFydGl0aW9ucxgDIAEoCCKOAQoQR2V0VG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMSJwoGc3RhdHVzGAIgASgLMhcucHJvZ2xvZy52MS5Ub3BpY1N0YXR1cxIvCgpwYXJ0aXRpb25zGAMgAygLMhsucHJvZ2xvZy52MS5QYXJ0aXRpb25TdGF0dXMiTwoRTGlzdFRvcGljc1JlcXVlc3QSEQoJcGFnZV9zaXplGAEgASgFEhIKCnBhZ2VfdG9rZW4YAiABKAkSEwoLbmFtZV9wcmVmaXgYAyABKAkiUAoSTGlzdFRvcGljc1Jlc3BvbnNlEiEKBnRvcGljcxgBIAMoCzIRLnByb2dsb2cudjEuVG9waWMSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJIpgBChJVcGRhdGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSKwoIc2V0dGluZ3MYAiABKAsyGS5wcm9nbG9nLnYxLlRvcGljU2V0dGluZ3MSLwoLdXBkYXRlX21hc2sYAyABKAsyGi5nb29nbGUucHJvdG9idWYuRmllbGRNYXNrEhUKDWthZmthX2NvbmZpZ3MYBCADKAkiNwoTVXBkYXRlVG9waWNSZXNwb25zZRIgCgV0b3BpYxgBIAEoCzIRLnByb2dsb2cudjEuVG9waWMigAEKFEFkZFBhcnRpdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SLgoMcGFydGl0aW9uaW5nGAMgASgOMhgucHJvZ2xvZy52MS5QYXJ0aXRpb25pbmcSFQoNdmFsaWRhdGVfb25seRgEIAEoCCI0ChVBZGRQYXJ0aXRpb25zUmVzcG9uc2USGwoTcHJldmlvdXNfcGFydGl0aW9ucxgBIAEoDSI1ChJEZWxldGVUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQiNAoTRGVsZXRlVG9waWNSZXNwb25zZRIdChV1bmFyY2hpdmVkX3BhcnRpdGlvbnMYASADKAkiSgoQVHJpbVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCg1iZWZvcmVfb2Zmc2V0GAIgASgEEhAKCHRvcGljX2lkGAMgASgEIikKEVRyaW1Ub3BpY1Jlc3BvbnNlEhQKDGZpcnN0X29mZnNldBgBIAEoBCKUAQoRRmluZE9mZnNldFJlcXVlc3QSDQoFdG9waWMYASABKAkSFgoMbGFzdF9yZWNvcmRzGAMgASgESAASHQoTYXBwZW5kX3RpbWVfdW5peF91cxgEIAEoA0gAEjAKC2NvbnNpc3RlbmN5GAUgASgOMhsucHJvZ2xvZy52MS5SZWFkQ29uc2lzdGVuY3lCBwoFc3RhcnQiigEKEkZpbmRPZmZzZXRSZXNwb25zZRIOCgZvZmZzZXQYASABKAQSFAoMZmlyc3Rfb2Zmc2V0GAIgASgEEhMKC25leHRfb2Zmc2V0GAMgASgEEhAKCHRvcGljX2lkGAQgASgEEhQKDGNsZWFuX29mZnNldBgFIAEoBBIRCgloZWxkX2JhY2sYBiABKAgiNAoQR2V0U2NoZW1hUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIRCglzY2hlbWFfaWQYAiABKAUiPgoRR2V0U2NoZW1hUmVzcG9uc2USKQoGc2NoZW1hGAEgASgLMhkucHJvZ2xvZy52MS5SZWdpc3RyeUVudHJ5Ij8KDVJlZ2lzdHJ5RW50cnkSDAoEdHlwZRgBIAEoCRIMCgR0ZXh0GAIgASgJEhIKCnJlZmVyZW5jZXMYAyADKAkqdgoMS2V5SW5kZXhNb2RlEh4KGktFWV9JTkRFWF9NT0RFX1VOU1BFQ0lGSUVEEAASFwoTS0VZX0lOREVYX01PREVfQVVUTxABEhUKEUtFWV9JTkRFWF9NT0RFX09OEAISFgoSS0VZX0lOREVYX01PREVfT0ZGEAMqWwoMUGFydGl0aW9uaW5nEhwKGFBBUlRJVElPTklOR19VTlNQRUNJRklFRBAAEhQKEFBBUlRJVElPTklOR19LRVkQARIXChNQQVJUSVRJT05JTkdfQ0xJRU5UEAIqywEKDktleUVyYXN1cmVXYWl0EiAKHEtFWV9FUkFTVVJFX1dBSVRfVU5TUEVDSUZJRUQQABIcChhLRVlfRVJBU1VSRV9XQUlUX05PVEhJTkcQARIaChZLRVlfRVJBU1VSRV9XQUlUX0lOREVYEAISHQoZS0VZX0VSQVNVUkVfV0FJVF9EVUVfVElNRRADEiAKHEtFWV9FUkFTVVJFX1dBSVRfVFJBTlNBQ1RJT04QBBIcChhLRVlfRVJBU1VSRV9XQUlUX0FSQ0hJVkUQBTLnBQoMVG9waWNTZXJ2aWNlEk4KC0NyZWF0ZVRvcGljEh4ucHJvZ2xvZy52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5wcm9nbG9nLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2USSgoIR2V0VG9waWMSGy5wcm9nbG9nLnYxLkdldFRvcGljUmVxdWVzdBocLnByb2dsb2cudjEuR2V0VG9waWNSZXNwb25zZSIDkAIBElAKCkxpc3RUb3BpY3MSHS5wcm9nbG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0Gh4ucHJvZ2xvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiA5ACARJOCgtVcGRhdGVUb3BpYxIeLnByb2dsb2cudjEuVXBkYXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5VcGRhdGVUb3BpY1Jlc3BvbnNlElkKDUFkZFBhcnRpdGlvbnMSIC5wcm9nbG9nLnYxLkFkZFBhcnRpdGlvbnNSZXF1ZXN0GiEucHJvZ2xvZy52MS5BZGRQYXJ0aXRpb25zUmVzcG9uc2UiA5ACAhJOCgtEZWxldGVUb3BpYxIeLnByb2dsb2cudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8ucHJvZ2xvZy52MS5EZWxldGVUb3BpY1Jlc3BvbnNlEk0KCVRyaW1Ub3BpYxIcLnByb2dsb2cudjEuVHJpbVRvcGljUmVxdWVzdBodLnByb2dsb2cudjEuVHJpbVRvcGljUmVzcG9uc2UiA5ACAhJQCgpGaW5kT2Zmc2V0Eh0ucHJvZ2xvZy52MS5GaW5kT2Zmc2V0UmVxdWVzdBoeLnByb2dsb2cudjEuRmluZE9mZnNldFJlc3BvbnNlIgOQAgESTQoJR2V0U2NoZW1hEhwucHJvZ2xvZy52MS5HZXRTY2hlbWFSZXF1ZXN0Gh0ucHJvZ2xvZy52MS5HZXRTY2hlbWFSZXNwb25zZSIDkAIBQgJQAWIGcHJvdG8z", [file_google_protobuf_duration, file_google_protobuf_field_mask, file_google_protobuf_timestamp, file_proglog_v1_record]);
 
 /**
  * Topic describes a topic as recorded in the cluster metadata.
@@ -54,7 +54,8 @@ export type Topic = Message<"proglog.v1.Topic"> & {
   settings?: TopicSettings | undefined;
 
   /**
-   * Settings in effect, including defaults. Every field is set.
+   * Settings in effect, including defaults. Every field is set, except for those that need
+   * a higher feature level than the cluster has.
    *
    * @generated from field: proglog.v1.TopicSettings effective_settings = 5;
    */
@@ -169,7 +170,8 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   /**
    * Maximum time that a record waits for compaction: 1 s to 100,000 days, or 0 for no
    * limit. The default is 7 days. Compaction also starts when about half of the topic is
-   * uncompacted.
+   * uncompacted. The erasure of a deleted key starts after half of this time, or of the
+   * default if it is 0.
    *
    * @generated from field: google.protobuf.Duration compaction_max_lag = 15;
    */
@@ -251,6 +253,24 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
    * @generated from field: optional proglog.v1.KeyIndexMode key_index = 24;
    */
   keyIndex?: KeyIndexMode | undefined;
+
+  /**
+   * One printable ASCII character, such as `/`. Key prefixes that end with its first, second
+   * or third occurrence are indexed, unless `key_index` is OFF. It can be changed at any time.
+   * The default is empty, with which a read by prefix scans the partition.
+   *
+   * @generated from field: optional string prefix_delimiter = 25;
+   */
+  prefixDelimiter?: string | undefined;
+
+  /**
+   * Makes a tombstone remove the earlier records of its key within `compaction_max_lag`. Other
+   * keys keep their history. It also applies to the tombstones that the topic already has. The
+   * default is false.
+   *
+   * @generated from field: optional bool erase_deleted_keys = 26;
+   */
+  eraseDeletedKeys?: boolean | undefined;
 };
 
 /**
@@ -380,6 +400,14 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
    * @generated from field: proglog.v1.TransactionSummary open_transactions = 11;
    */
   openTransactions?: TransactionSummary | undefined;
+
+  /**
+   * Progress of `erase_deleted_keys`. Only the leader sets it, and only if the setting is on
+   * or an erasure is unfinished.
+   *
+   * @generated from field: proglog.v1.KeyErasureStatus key_erasure = 12;
+   */
+  keyErasure?: KeyErasureStatus | undefined;
 };
 
 /**
@@ -388,6 +416,57 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
  */
 export const TopicStatusSchema: GenMessage<TopicStatus> = /*@__PURE__*/
   messageDesc(file_proglog_v1_topic_service, 3);
+
+/**
+ * KeyErasureStatus describes what remains of the deleted keys of a partition. Nothing remains
+ * in its files if `waiting_for` is NOTHING and `rewriting_servers` is empty.
+ *
+ * @generated from message proglog.v1.KeyErasureStatus
+ */
+export type KeyErasureStatus = Message<"proglog.v1.KeyErasureStatus"> & {
+  /**
+   * Tombstones below this offset have taken effect: no reader gets the records that they erase.
+   *
+   * @generated from field: uint64 erased_offset = 1;
+   */
+  erasedOffset: bigint;
+
+  /**
+   * Number of later tombstones, of which at most 10,000 are counted. Not set while they are
+   * being indexed.
+   *
+   * @generated from field: optional uint32 waiting_tombstones = 2;
+   */
+  waitingTombstones?: number | undefined;
+
+  /**
+   * Why they have not taken effect.
+   *
+   * @generated from field: proglog.v1.KeyErasureWait waiting_for = 3;
+   */
+  waitingFor: KeyErasureWait;
+
+  /**
+   * When their erasure is due. Not set if no tombstone is known to wait.
+   *
+   * @generated from field: optional int64 due_time_unix_us = 4;
+   */
+  dueTimeUnixUs?: bigint | undefined;
+
+  /**
+   * IDs of the servers that have not reported yet that their files lack the erased records.
+   *
+   * @generated from field: repeated string rewriting_servers = 5;
+   */
+  rewritingServers: string[];
+};
+
+/**
+ * Describes the message proglog.v1.KeyErasureStatus.
+ * Use `create(KeyErasureStatusSchema)` to create a new message.
+ */
+export const KeyErasureStatusSchema: GenMessage<KeyErasureStatus> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_topic_service, 4);
 
 /**
  * TransactionSummary describes the open transactions of a partition.
@@ -422,7 +501,7 @@ export type TransactionSummary = Message<"proglog.v1.TransactionSummary"> & {
  * Use `create(TransactionSummarySchema)` to create a new message.
  */
 export const TransactionSummarySchema: GenMessage<TransactionSummary> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 4);
+  messageDesc(file_proglog_v1_topic_service, 5);
 
 /**
  * ArchiveVerification describes what the servers have found by reading a topic's archive back.
@@ -473,7 +552,7 @@ export type ArchiveVerification = Message<"proglog.v1.ArchiveVerification"> & {
  * Use `create(ArchiveVerificationSchema)` to create a new message.
  */
 export const ArchiveVerificationSchema: GenMessage<ArchiveVerification> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 5);
+  messageDesc(file_proglog_v1_topic_service, 6);
 
 /**
  * DamagedRange is the range of offsets of a damaged object in the archive.
@@ -501,7 +580,7 @@ export type DamagedRange = Message<"proglog.v1.DamagedRange"> & {
  * Use `create(DamagedRangeSchema)` to create a new message.
  */
 export const DamagedRangeSchema: GenMessage<DamagedRange> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 6);
+  messageDesc(file_proglog_v1_topic_service, 7);
 
 /**
  * DeduplicationStatus describes the record IDs that a topic remembers.
@@ -545,7 +624,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
  * Use `create(DeduplicationStatusSchema)` to create a new message.
  */
 export const DeduplicationStatusSchema: GenMessage<DeduplicationStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 7);
+  messageDesc(file_proglog_v1_topic_service, 8);
 
 /**
  * CompactionStatus describes the progress of compaction on the responding replica.
@@ -595,7 +674,7 @@ export type CompactionStatus = Message<"proglog.v1.CompactionStatus"> & {
  * Use `create(CompactionStatusSchema)` to create a new message.
  */
 export const CompactionStatusSchema: GenMessage<CompactionStatus> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 8);
+  messageDesc(file_proglog_v1_topic_service, 9);
 
 /**
  * Request message for TopicService.CreateTopic.
@@ -631,7 +710,7 @@ export type CreateTopicRequest = Message<"proglog.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 9);
+  messageDesc(file_proglog_v1_topic_service, 10);
 
 /**
  * Response message for TopicService.CreateTopic.
@@ -652,7 +731,7 @@ export type CreateTopicResponse = Message<"proglog.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 10);
+  messageDesc(file_proglog_v1_topic_service, 11);
 
 /**
  * Request message for TopicService.GetTopic.
@@ -687,7 +766,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
  * Use `create(GetTopicRequestSchema)` to create a new message.
  */
 export const GetTopicRequestSchema: GenMessage<GetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 11);
+  messageDesc(file_proglog_v1_topic_service, 12);
 
 /**
  * Response message for TopicService.GetTopic.
@@ -722,7 +801,7 @@ export type GetTopicResponse = Message<"proglog.v1.GetTopicResponse"> & {
  * Use `create(GetTopicResponseSchema)` to create a new message.
  */
 export const GetTopicResponseSchema: GenMessage<GetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 12);
+  messageDesc(file_proglog_v1_topic_service, 13);
 
 /**
  * Request message for TopicService.ListTopics.
@@ -760,7 +839,7 @@ export type ListTopicsRequest = Message<"proglog.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 13);
+  messageDesc(file_proglog_v1_topic_service, 14);
 
 /**
  * Response message for TopicService.ListTopics.
@@ -788,7 +867,7 @@ export type ListTopicsResponse = Message<"proglog.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 14);
+  messageDesc(file_proglog_v1_topic_service, 15);
 
 /**
  * Request message for TopicService.UpdateTopic.
@@ -833,7 +912,7 @@ export type UpdateTopicRequest = Message<"proglog.v1.UpdateTopicRequest"> & {
  * Use `create(UpdateTopicRequestSchema)` to create a new message.
  */
 export const UpdateTopicRequestSchema: GenMessage<UpdateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 15);
+  messageDesc(file_proglog_v1_topic_service, 16);
 
 /**
  * Response message for TopicService.UpdateTopic.
@@ -854,7 +933,7 @@ export type UpdateTopicResponse = Message<"proglog.v1.UpdateTopicResponse"> & {
  * Use `create(UpdateTopicResponseSchema)` to create a new message.
  */
 export const UpdateTopicResponseSchema: GenMessage<UpdateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 16);
+  messageDesc(file_proglog_v1_topic_service, 17);
 
 /**
  * Request message for TopicService.AddPartitions.
@@ -898,7 +977,7 @@ export type AddPartitionsRequest = Message<"proglog.v1.AddPartitionsRequest"> & 
  * Use `create(AddPartitionsRequestSchema)` to create a new message.
  */
 export const AddPartitionsRequestSchema: GenMessage<AddPartitionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 17);
+  messageDesc(file_proglog_v1_topic_service, 18);
 
 /**
  * Response message for TopicService.AddPartitions.
@@ -919,7 +998,7 @@ export type AddPartitionsResponse = Message<"proglog.v1.AddPartitionsResponse"> 
  * Use `create(AddPartitionsResponseSchema)` to create a new message.
  */
 export const AddPartitionsResponseSchema: GenMessage<AddPartitionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 18);
+  messageDesc(file_proglog_v1_topic_service, 19);
 
 /**
  * Request message for TopicService.DeleteTopic.
@@ -948,7 +1027,7 @@ export type DeleteTopicRequest = Message<"proglog.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 19);
+  messageDesc(file_proglog_v1_topic_service, 20);
 
 /**
  * Response message for TopicService.DeleteTopic.
@@ -970,7 +1049,7 @@ export type DeleteTopicResponse = Message<"proglog.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 20);
+  messageDesc(file_proglog_v1_topic_service, 21);
 
 /**
  * Request message for TopicService.TrimTopic.
@@ -1006,7 +1085,7 @@ export type TrimTopicRequest = Message<"proglog.v1.TrimTopicRequest"> & {
  * Use `create(TrimTopicRequestSchema)` to create a new message.
  */
 export const TrimTopicRequestSchema: GenMessage<TrimTopicRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 21);
+  messageDesc(file_proglog_v1_topic_service, 22);
 
 /**
  * Response message for TopicService.TrimTopic.
@@ -1027,7 +1106,7 @@ export type TrimTopicResponse = Message<"proglog.v1.TrimTopicResponse"> & {
  * Use `create(TrimTopicResponseSchema)` to create a new message.
  */
 export const TrimTopicResponseSchema: GenMessage<TrimTopicResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 22);
+  messageDesc(file_proglog_v1_topic_service, 23);
 
 /**
  * Request message for TopicService.FindOffset.
@@ -1082,7 +1161,7 @@ export type FindOffsetRequest = Message<"proglog.v1.FindOffsetRequest"> & {
  * Use `create(FindOffsetRequestSchema)` to create a new message.
  */
 export const FindOffsetRequestSchema: GenMessage<FindOffsetRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 23);
+  messageDesc(file_proglog_v1_topic_service, 24);
 
 /**
  * Response message for TopicService.FindOffset.
@@ -1141,7 +1220,7 @@ export type FindOffsetResponse = Message<"proglog.v1.FindOffsetResponse"> & {
  * Use `create(FindOffsetResponseSchema)` to create a new message.
  */
 export const FindOffsetResponseSchema: GenMessage<FindOffsetResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 24);
+  messageDesc(file_proglog_v1_topic_service, 25);
 
 /**
  * Request message for TopicService.GetSchema.
@@ -1169,7 +1248,7 @@ export type GetSchemaRequest = Message<"proglog.v1.GetSchemaRequest"> & {
  * Use `create(GetSchemaRequestSchema)` to create a new message.
  */
 export const GetSchemaRequestSchema: GenMessage<GetSchemaRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 25);
+  messageDesc(file_proglog_v1_topic_service, 26);
 
 /**
  * Response message for TopicService.GetSchema.
@@ -1190,7 +1269,7 @@ export type GetSchemaResponse = Message<"proglog.v1.GetSchemaResponse"> & {
  * Use `create(GetSchemaResponseSchema)` to create a new message.
  */
 export const GetSchemaResponseSchema: GenMessage<GetSchemaResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 26);
+  messageDesc(file_proglog_v1_topic_service, 27);
 
 /**
  * RegistryEntry is a schema with everything that is needed to decode its data.
@@ -1226,7 +1305,7 @@ export type RegistryEntry = Message<"proglog.v1.RegistryEntry"> & {
  * Use `create(RegistryEntrySchema)` to create a new message.
  */
 export const RegistryEntrySchema: GenMessage<RegistryEntry> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_topic_service, 27);
+  messageDesc(file_proglog_v1_topic_service, 28);
 
 /**
  * KeyIndexMode determines which partitions of a topic have a key index.
@@ -1318,6 +1397,68 @@ export type Partitioning = (typeof Partitioning)[keyof typeof Partitioning] | Un
  */
 export const PartitioningSchema: GenEnum<Partitioning> = /*@__PURE__*/
   enumDesc(file_proglog_v1_topic_service, 1);
+
+/**
+ * KeyErasureWait is the reason why tombstones have not erased their keys yet.
+ *
+ * @generated from enum proglog.v1.KeyErasureWait
+ */
+export const KeyErasureWait = {
+  /**
+   * Not used.
+   *
+   * @generated from enum value: KEY_ERASURE_WAIT_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * No tombstone is waiting.
+   *
+   * @generated from enum value: KEY_ERASURE_WAIT_NOTHING = 1;
+   */
+  NOTHING: 1,
+
+  /**
+   * The partition is being searched for tombstones.
+   *
+   * @generated from enum value: KEY_ERASURE_WAIT_INDEX = 2;
+   */
+  INDEX: 2,
+
+  /**
+   * They are erased together at the first retention check after the due time.
+   *
+   * @generated from enum value: KEY_ERASURE_WAIT_DUE_TIME = 3;
+   */
+  DUE_TIME: 3,
+
+  /**
+   * The first of them belongs to an open transaction, or follows one.
+   *
+   * @generated from enum value: KEY_ERASURE_WAIT_TRANSACTION = 4;
+   */
+  TRANSACTION: 4,
+
+  /**
+   * The continuous archive does not have the first of them yet.
+   *
+   * @generated from enum value: KEY_ERASURE_WAIT_ARCHIVE = 5;
+   */
+  ARCHIVE: 5,
+} as const;
+
+/**
+ * KeyErasureWait is the reason why tombstones have not erased their keys yet.
+ *
+ * @generated from enum proglog.v1.KeyErasureWait
+ */
+export type KeyErasureWait = (typeof KeyErasureWait)[keyof typeof KeyErasureWait] | UnknownEnum;
+
+/**
+ * Describes the enum proglog.v1.KeyErasureWait.
+ */
+export const KeyErasureWaitSchema: GenEnum<KeyErasureWait> = /*@__PURE__*/
+  enumDesc(file_proglog_v1_topic_service, 2);
 
 /**
  * TopicService manages topics. A topic consists of one or more partitions, each of which is

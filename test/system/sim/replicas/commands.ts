@@ -55,6 +55,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   compact: [8, compact],
   sizes: [1, async ({ leader }) => leader.handle.recordSizes(await leader.machine.sizes.measure())],
   "index-keys": [0.3, ({ leader }) => leader.handle.indexKeys()],
+  "erase-keys": [2, (turn) => turn.leader.handle.eraseKeys(turn.offset())],
   archived: [
     1,
     (turn) => turn.propose({ kind: "archived", generation: 1, endOffset: turn.offset() }),

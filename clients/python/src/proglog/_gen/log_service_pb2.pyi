@@ -114,7 +114,7 @@ class OpenProducerResponse(_message.Message):
     def __init__(self, epoch: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., producer_id: _Optional[str] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -128,6 +128,7 @@ class ConsumeRequest(_message.Message):
     DIRECTION_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    KEY_IS_PREFIX_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -141,10 +142,11 @@ class ConsumeRequest(_message.Message):
     direction: _record_pb2.ReadDirection
     clean_offset: int
     include_open_transactions: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ...) -> None: ...
+    key_is_prefix: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ..., key_is_prefix: bool = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
-    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition")
+    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition", "filtered_by_prefix")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     RESUME_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
@@ -152,6 +154,7 @@ class ConsumeResponse(_message.Message):
     FILTERED_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_BY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
     resume_offset: int
     high_watermark: int
@@ -159,10 +162,11 @@ class ConsumeResponse(_message.Message):
     filtered: bool
     clean_offset: int
     partition: int
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
+    filtered_by_prefix: bool
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: bool = ...) -> None: ...
 
 class ConsumeStreamRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -175,6 +179,7 @@ class ConsumeStreamRequest(_message.Message):
     DIRECTION_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    KEY_IS_PREFIX_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -187,10 +192,11 @@ class ConsumeStreamRequest(_message.Message):
     direction: _record_pb2.ReadDirection
     clean_offset: int
     include_open_transactions: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ...) -> None: ...
+    key_is_prefix: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ..., key_is_prefix: bool = ...) -> None: ...
 
 class ConsumeStreamResponse(_message.Message):
-    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition")
+    __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition", "filtered_by_prefix")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     RESUME_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
@@ -199,6 +205,7 @@ class ConsumeStreamResponse(_message.Message):
     FILTERED_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_BY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
     resume_offset: int
     high_watermark: int
@@ -207,7 +214,8 @@ class ConsumeStreamResponse(_message.Message):
     filtered: bool
     clean_offset: int
     partition: int
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
+    filtered_by_prefix: bool
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: bool = ...) -> None: ...
 
 class GetLatestRequest(_message.Message):
     __slots__ = ("topic", "keys", "read_offset", "consistency", "topic_id", "max_bytes")
@@ -242,3 +250,35 @@ class LatestRecord(_message.Message):
     RECORD_FIELD_NUMBER: _ClassVar[int]
     record: _record_pb2.ConsumedRecord
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ...) -> None: ...
+
+class ListKeysRequest(_message.Message):
+    __slots__ = ("topic", "key_prefix", "page_size", "page_token", "consistency", "topic_id", "omit_values")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    KEY_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    CONSISTENCY_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    OMIT_VALUES_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    key_prefix: bytes
+    page_size: int
+    page_token: str
+    consistency: _record_pb2.ReadConsistency
+    topic_id: int
+    omit_values: bool
+    def __init__(self, topic: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., omit_values: bool = ...) -> None: ...
+
+class ListKeysResponse(_message.Message):
+    __slots__ = ("records", "read_offset", "topic_id", "next_page_token", "partition")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    READ_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
+    read_offset: int
+    topic_id: int
+    next_page_token: str
+    partition: int
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., read_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., next_page_token: _Optional[str] = ..., partition: _Optional[int] = ...) -> None: ...

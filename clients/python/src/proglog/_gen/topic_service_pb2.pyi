@@ -22,6 +22,15 @@ class Partitioning(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     PARTITIONING_UNSPECIFIED: _ClassVar[Partitioning]
     PARTITIONING_KEY: _ClassVar[Partitioning]
     PARTITIONING_CLIENT: _ClassVar[Partitioning]
+
+class KeyErasureWait(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    KEY_ERASURE_WAIT_UNSPECIFIED: _ClassVar[KeyErasureWait]
+    KEY_ERASURE_WAIT_NOTHING: _ClassVar[KeyErasureWait]
+    KEY_ERASURE_WAIT_INDEX: _ClassVar[KeyErasureWait]
+    KEY_ERASURE_WAIT_DUE_TIME: _ClassVar[KeyErasureWait]
+    KEY_ERASURE_WAIT_TRANSACTION: _ClassVar[KeyErasureWait]
+    KEY_ERASURE_WAIT_ARCHIVE: _ClassVar[KeyErasureWait]
 KEY_INDEX_MODE_UNSPECIFIED: KeyIndexMode
 KEY_INDEX_MODE_AUTO: KeyIndexMode
 KEY_INDEX_MODE_ON: KeyIndexMode
@@ -29,6 +38,12 @@ KEY_INDEX_MODE_OFF: KeyIndexMode
 PARTITIONING_UNSPECIFIED: Partitioning
 PARTITIONING_KEY: Partitioning
 PARTITIONING_CLIENT: Partitioning
+KEY_ERASURE_WAIT_UNSPECIFIED: KeyErasureWait
+KEY_ERASURE_WAIT_NOTHING: KeyErasureWait
+KEY_ERASURE_WAIT_INDEX: KeyErasureWait
+KEY_ERASURE_WAIT_DUE_TIME: KeyErasureWait
+KEY_ERASURE_WAIT_TRANSACTION: KeyErasureWait
+KEY_ERASURE_WAIT_ARCHIVE: KeyErasureWait
 
 class Topic(_message.Message):
     __slots__ = ("name", "id", "create_time", "settings", "effective_settings", "kafka_configs")
@@ -47,7 +62,7 @@ class Topic(_message.Message):
     def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
-    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression", "transactions", "key_index")
+    __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression", "transactions", "key_index", "prefix_delimiter", "erase_deleted_keys")
     MAX_RECORD_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_BYTES_FIELD_NUMBER: _ClassVar[int]
     MAX_SEGMENT_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -67,6 +82,8 @@ class TopicSettings(_message.Message):
     COMPRESSION_FIELD_NUMBER: _ClassVar[int]
     TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     KEY_INDEX_FIELD_NUMBER: _ClassVar[int]
+    PREFIX_DELIMITER_FIELD_NUMBER: _ClassVar[int]
+    ERASE_DELETED_KEYS_FIELD_NUMBER: _ClassVar[int]
     max_record_bytes: int
     max_segment_bytes: int
     max_segment_records: int
@@ -86,7 +103,9 @@ class TopicSettings(_message.Message):
     compression: bool
     transactions: bool
     key_index: KeyIndexMode
-    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: bool = ..., transactions: bool = ..., key_index: _Optional[_Union[KeyIndexMode, str]] = ...) -> None: ...
+    prefix_delimiter: str
+    erase_deleted_keys: bool
+    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: bool = ..., transactions: bool = ..., key_index: _Optional[_Union[KeyIndexMode, str]] = ..., prefix_delimiter: _Optional[str] = ..., erase_deleted_keys: bool = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("partition", "status", "error", "settings_differ")
@@ -101,7 +120,7 @@ class PartitionStatus(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: bool = ...) -> None: ...
 
 class TopicStatus(_message.Message):
-    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions")
+    __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions", "key_erasure")
     FIRST_OFFSET_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -112,6 +131,7 @@ class TopicStatus(_message.Message):
     HAS_ARCHIVED_NAME_FIELD_NUMBER: _ClassVar[int]
     ARCHIVE_VERIFICATION_FIELD_NUMBER: _ClassVar[int]
     OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
+    KEY_ERASURE_FIELD_NUMBER: _ClassVar[int]
     first_offset: int
     next_offset: int
     disk_bytes: int
@@ -122,7 +142,22 @@ class TopicStatus(_message.Message):
     has_archived_name: bool
     archive_verification: ArchiveVerification
     open_transactions: TransactionSummary
-    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ...) -> None: ...
+    key_erasure: KeyErasureStatus
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ...) -> None: ...
+
+class KeyErasureStatus(_message.Message):
+    __slots__ = ("erased_offset", "waiting_tombstones", "waiting_for", "due_time_unix_us", "rewriting_servers")
+    ERASED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    WAITING_TOMBSTONES_FIELD_NUMBER: _ClassVar[int]
+    WAITING_FOR_FIELD_NUMBER: _ClassVar[int]
+    DUE_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
+    REWRITING_SERVERS_FIELD_NUMBER: _ClassVar[int]
+    erased_offset: int
+    waiting_tombstones: int
+    waiting_for: KeyErasureWait
+    due_time_unix_us: int
+    rewriting_servers: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, erased_offset: _Optional[int] = ..., waiting_tombstones: _Optional[int] = ..., waiting_for: _Optional[_Union[KeyErasureWait, str]] = ..., due_time_unix_us: _Optional[int] = ..., rewriting_servers: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TransactionSummary(_message.Message):
     __slots__ = ("count", "oldest_age", "held_back_records")

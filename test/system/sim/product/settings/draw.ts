@@ -45,6 +45,8 @@ export const TOPIC_CHOICES: TopicChoices = {
   compression: [0, 1],
   transactions: [0, 1],
   keyIndex: [0, 1, 2],
+  prefixDelimiter: [0, 0],
+  eraseDeletedKeys: [0, 0],
 };
 
 /** Half of the runs draw from these, because compaction and a size limit seldom both take effect otherwise. */

@@ -3,8 +3,8 @@
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
 import { hasReason } from "../../base/errors.ts";
 import { FINGERPRINT } from "../../topics/fingerprints.ts";
-import type { PeerCalls } from "../peers/peers.ts";
-import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "../peers/protocol.ts";
+import type { PeerCalls } from "./peers.ts";
+import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "./protocol.ts";
 
 const ANSWER_MS = 2_000;
 
@@ -38,6 +38,8 @@ const REPLICA_CALLS = {
   readByKey: { tag: 8, request: INTEGER, response: struct({}) },
   /** Whether the replica of that partition can be read by key without a scan. Since feature level 22. */
   hasKeyIndex: { tag: 9, request: INTEGER, response: FLAG },
+  /** The `KeyErasure.endOffset` of the replica of that partition; nothing if it is not in service. Since feature level 24. */
+  keyErasure: { tag: 10, request: INTEGER, response: optional(INTEGER) },
 };
 
 type ReplicaCalls = typeof REPLICA_CALLS;

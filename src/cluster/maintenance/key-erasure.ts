@@ -1,0 +1,167 @@
+import { LEVELS } from "../../base/features.ts";
+import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
+import { toOffset } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
+import { membersOf } from "../../raft/core.ts";
+import { ifSound } from "../../storage/errors.ts";
+import { NEVER_WAIT, UNKNOWN, type WaitForIndex } from "../../topics/keys/tombstones.ts";
+import type { PartitionMachine } from "../../topics/partition-machine.ts";
+import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
+import type { KeyErasureStatus } from "../cluster-view.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
+import type { ReplicaReports } from "./replica-reports.ts";
+
+/** The status of a topic counts no more tombstones than this. */
+export const COUNTED_TOMBSTONES_MAX = 10_000;
+
+/** How long a search waits for the newest records to be indexed. The other topics of a round wait meanwhile. */
+const INDEX_WAIT_MS = 200;
+
+/** What the leader of a topic has found out in its term. */
+interface Known {
+  readonly term: number;
+  /** No tombstone that waits is older. A topic is therefore searched only when one could be due. */
+  oldestUs: number | undefined;
+  /** The replicas that have rewritten their files for the erasure up to `endOffset`. */
+  finished: { readonly endOffset: number; readonly replicaIds: Set<number> };
+}
+
+/** The leader's part in the erasure of deleted keys: see `topics/erasure/point.ts`. */
+export class KeyErasurePlanner {
+  readonly #node: LocalNode;
+  readonly #archived: ArchivedOffsets;
+  readonly #known = new WeakMap<LocalReplica, Known>();
+
+  constructor(node: LocalNode, archived: ArchivedOffsets) {
+    this.#node = node;
+    this.#archived = archived;
+  }
+
+  /**
+   * Proposes an erasure if one is due, and asks the other replicas about the last one.
+   * @returns false if something keeps a due erasure waiting
+   */
+  async plan(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
+    const { settings } = replica.machine.state;
+    const isOn = settings.eraseDeletedKeys === 1 && this.#node.hasLevel(LEVELS.keyErasure);
+    const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
+    const { endOffset, replicaIds } = this.#knownOf(replica).finished;
+    for (const replicaId of this.#unfinishedOthers(replica)) {
+      const report = await reports.compactedOf(replica.entry.id, replicaId);
+      if ((report?.keysErasedOffset ?? 0) >= endOffset) replicaIds.add(replicaId);
+    }
+    return isOnTime;
+  }
+
+  async #proposeIfDue(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
+    const { machine, handle } = replica;
+    const { state } = machine;
+    const known = this.#knownOf(replica);
+    const nowUs = this.#node.clock.wallUs();
+    // Erasing early does no harm, so a time that a wrong clock has put into the future counts as well.
+    const isDue = (timeUs: number) => Math.abs(nowUs - timeUs) >= waitUsOf(machine);
+    if (known.oldestUs !== undefined && !isDue(known.oldestUs)) return true;
+    const found = await this.#findWaiting(machine, 1);
+    if (found === UNKNOWN) return false;
+    const [first] = found;
+    known.oldestUs = first === undefined ? nowUs : await appendTimeOf(machine, first);
+    if (first === undefined || !isDue(known.oldestUs)) return true;
+    // If a record is erased before it is archived, the times at which it existed cannot be restored.
+    const isOutOfSpace = await reports.isOutOfSpace(replica);
+    const endOffset = Math.min(
+      state.stableOffset,
+      isOutOfSpace ? Infinity : this.#archived.of(replica),
+    );
+    if (endOffset <= first) return false;
+    if (!isOutOfSpace && !(await this.#archived.confirm(replica, state.startOffset, endOffset)))
+      return false;
+    if (machine.copies.holdsPlans) return false;
+    await handle.eraseKeys(endOffset);
+    return true;
+  }
+
+  /** @returns undefined unless this server leads the topic, and that erases keys or has not finished doing so */
+  async statusOf(partitionId: number): Promise<KeyErasureStatus | undefined> {
+    const replica = this.#node.replicas.get(partitionId);
+    if (replica?.raft.isLeaderReady !== true) return undefined;
+    const { machine } = replica;
+    const { state } = machine;
+    if (state.settings.eraseDeletedKeys !== 1 && state.keyErasure.endOffset === 0) return undefined;
+    const isOn = state.settings.eraseDeletedKeys === 1;
+    const found = isOn ? await this.#findWaiting(machine, COUNTED_TOMBSTONES_MAX) : [];
+    const first = found === UNKNOWN ? undefined : found[0];
+    const timeUs = first === undefined ? undefined : await appendTimeOf(machine, first);
+    const rewritingNodeIds = this.#rewritingNodeIds(replica);
+    if (!isOn && rewritingNodeIds.length === 0) return undefined;
+    const dueTimeUs = timeUs === undefined ? undefined : timeUs + waitUsOf(machine);
+    return {
+      erasedOffset: state.keyErasure.endOffset,
+      waitingCount: found === UNKNOWN ? undefined : found.length,
+      waitingFor: found === UNKNOWN ? "index" : this.#causeOf(replica, first, dueTimeUs),
+      dueTimeUs,
+      rewritingNodeIds,
+    };
+  }
+
+  #causeOf(replica: LocalReplica, first: number | undefined, dueTimeUs = 0) {
+    if (first === undefined) return "nothing";
+    if (this.#node.clock.wallUs() < dueTimeUs) return "due-time";
+    if (first >= replica.machine.state.stableOffset) return "transaction";
+    return first >= this.#archived.of(replica) ? "archive" : "due-time";
+  }
+
+  #findWaiting({ state, tombstones }: PartitionMachine, max: number) {
+    const { clock } = this.#node;
+    const dueMs = clock.monotonicMs() + INDEX_WAIT_MS;
+    const wait: WaitForIndex = async (indexing) => {
+      const leftMs = dueMs - clock.monotonicMs();
+      if (leftMs <= 0) return await NEVER_WAIT(indexing);
+      return (
+        (await waitFor(
+          clock,
+          leftMs,
+          indexing.then(() => true),
+        )) === true
+      );
+    };
+    const range = { from: state.keyErasure.endOffset, before: state.nextOffset };
+    return tombstones.list(range, max, wait);
+  }
+
+  #rewritingNodeIds(replica: LocalReplica): string[] {
+    const { raft, server } = this.#node;
+    const { entry, machine } = replica;
+    const isOwnLeft = machine.savedKeysErasedOffset < machine.state.keyErasure.endOffset;
+    const others = this.#unfinishedOthers(replica).map((id) => raft.nodeOf(entry.id, id) ?? "");
+    return [...(isOwnLeft ? [server.nodeId] : []), ...others].sort();
+  }
+
+  #unfinishedOthers(replica: LocalReplica): number[] {
+    const { endOffset, replicaIds } = this.#knownOf(replica).finished;
+    const isLeft = (id: number) => id !== replica.checkpointer.replicaId && !replicaIds.has(id);
+    return endOffset === 0 ? [] : [...membersOf(replica.raft.conf)].filter(isLeft);
+  }
+
+  #knownOf(replica: LocalReplica): Known {
+    const { term } = replica.raft;
+    const { endOffset } = replica.machine.state.keyErasure;
+    const finished = { endOffset, replicaIds: new Set<number>() };
+    let known = this.#known.get(replica);
+    if (known?.term !== term || known.finished.endOffset !== endOffset) {
+      known = { term, oldestUs: undefined, finished };
+      this.#known.set(replica, known);
+    }
+    return known;
+  }
+}
+
+/** Tombstones wait for half of the permitted time, so that they share an erasure. The other half is for rewriting the files. */
+function waitUsOf({ effectiveSettings: { compactionMaxLagMs } }: PartitionMachine): number {
+  return ((compactionMaxLagMs || TOPIC_SETTINGS.compactionMaxLagMs.fallback) * 1_000) / 2;
+}
+
+/** A corrupt record may be a tombstone of any age. */
+async function appendTimeOf({ reader }: PartitionMachine, offset: number): Promise<number> {
+  return (await ifSound(reader.appendTimeAt(toOffset(offset)))) ?? 0;
+}

@@ -1,0 +1,90 @@
+import { ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
+import type { Partition } from "../../topics/topics.ts";
+import { useOfPrefix } from "../access/topic-use.ts";
+import { PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, toCount } from "../limits.ts";
+import type { ConsistentRead, Operation } from "../operation.ts";
+import { FROM_REPLICA, withUse } from "../operation.ts";
+import { traceDelivery } from "../tracing.ts";
+import { KeyPage, type PageOptions } from "./key-page.ts";
+import { keyedRecordsOf, resolveStart } from "./selection.ts";
+import type { RecordSlice, ResponseSizes } from "./slices.ts";
+
+/** Where a list continues. */
+export interface ListPosition {
+  /** The offset as of which the keys are listed. */
+  readonly readOffset: number;
+  /** The earlier pages have covered the records from this offset on. It is 0 after the last page. */
+  readonly before: number;
+}
+
+export interface ListKeysRequest extends ConsistentRead, Pick<PageOptions, "omitsValues"> {
+  /** An empty prefix selects all keys. */
+  readonly prefix: Uint8Array;
+  /** 0 selects the default. */
+  readonly pageSize: number;
+  /** Undefined for the first page. */
+  readonly position: ListPosition | undefined;
+  readonly sizes: ResponseSizes;
+}
+
+export interface ListKeysResult extends ListPosition {
+  readonly slice: RecordSlice;
+  readonly topicId: number;
+  /** Absent unless the topic is partitioned. */
+  readonly partition?: number | undefined;
+}
+
+/** Lists the latest record of each key under a prefix, newest first and without deleted keys (ADR 105). */
+export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
+  ...withUse(FROM_REPLICA, ({ prefix }: ListKeysRequest) => useOfPrefix(prefix)),
+  levelOf: () => [LEVELS.prefixes, "list keys"],
+  targetOf({ topic, position, consistency }) {
+    const need = position === undefined ? (consistency ?? "leader") : "replica";
+    return { topic, need, isByKey: true };
+  },
+
+  async serve(node, request, context, need) {
+    const topic = node.topicOf(request);
+    const partition = topic.partition?.index;
+    const { prefix, position, omitsValues } = request;
+    const records = keyedRecordsOf(topic, { key: prefix, isPrefix: true }, context);
+    const start = position && ({ at: "offset", offset: position.readOffset } as const);
+    const end = await resolveStart(
+      topic,
+      { ...request, start, isNewestFirst: true },
+      context,
+      need,
+    );
+    const { readOffset = end, before = end } = position ?? {};
+    const page = new KeyPage(topic, records, context, {
+      readOffset,
+      before,
+      omitsValues,
+      keysMax: toCount(request.pageSize, { fallback: PAGE_SIZE_DEFAULT, max: PAGE_SIZE_MAX }),
+      measure: request.sizes.measure,
+    });
+    const slice = await context.reserving(() => page.read());
+    checkNotCompacted(topic, readOffset);
+    topic.usage.read(slice.recordCount, slice.byteLength);
+    traceDelivery(context, slice);
+    return { slice, readOffset, before: slice.resumeOffset, topicId: topic.info.id, partition };
+  },
+
+  meterResult(result, meter) {
+    meter.use("records", result.slice.recordCount);
+    return result;
+  },
+};
+
+/** Compaction may have removed the record of a key because of one after `readOffset`. @throws OFFSET_OUT_OF_RANGE */
+function checkNotCompacted(topic: Partition, readOffset: number): void {
+  const compactedTo = topic.compaction?.endOffset ?? 0;
+  const { firstOffset, nextOffset } = topic.status();
+  if (Math.min(compactedTo, nextOffset) <= readOffset) return;
+  throw new ProglogError(
+    "OFFSET_OUT_OF_RANGE",
+    `Cannot list the keys of topic "${topic.info.name}" as of offset ${readOffset}: compaction has removed older records up to offset ${compactedTo}; start again with the first page`,
+    { metadata: { offset: readOffset, firstOffset, nextOffset } },
+  );
+}

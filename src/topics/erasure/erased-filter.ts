@@ -1,0 +1,87 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import type { Log } from "../../storage/log.ts";
+import type { RecordKey } from "../key-hash.ts";
+import { ALWAYS_WAIT, NEVER_WAIT, type Tombstones, type WaitForIndex } from "../keys/tombstones.ts";
+import type { PartitionState } from "../partition-state.ts";
+import type { ErasedRecords } from "../reader.ts";
+import { emptyRun, HIDDEN, packed, select } from "../runs.ts";
+import type { ReadLimits, RecordRun } from "../topics.ts";
+import { findErasable, NOT_ERASABLE } from "./point.ts";
+
+/** A filtered read has at most so many records, because each costs a search that may need no I/O. */
+const RECORDS_MAX = 1_000;
+
+/** Finds the erased records among those that were read, by a search for a tombstone of each key. */
+export class ErasedFilter implements ErasedRecords {
+  readonly #log: Pick<Log, "compacted">;
+  readonly #state: PartitionState;
+  readonly #tombstones: () => Tombstones;
+
+  constructor(log: Pick<Log, "compacted">, state: PartitionState, tombstones: () => Tombstones) {
+    this.#log = log;
+    this.#state = state;
+    this.#tombstones = tombstones;
+  }
+
+  /** The files lack what the tombstones below this offset erase. It falls when a repair copies records from a peer. */
+  get #doneOffset(): number {
+    return this.#log.compacted?.keysErasedOffset ?? 0;
+  }
+
+  /** Whether the files may have erased records. */
+  get isActive(): boolean {
+    return this.#doneOffset < this.#state.keyErasure.endOffset;
+  }
+
+  covers(offset: number): boolean {
+    return offset < this.#state.keyErasure.recordsEnd && this.isActive;
+  }
+
+  async read(
+    offset: number,
+    limits: ReadLimits,
+    read: (limits: ReadLimits) => Promise<RecordRun>,
+  ): Promise<RecordRun> {
+    // The read may still get the old files if they are replaced meanwhile.
+    const doneOffset = this.#doneOffset;
+    const isCovered = this.covers(offset);
+    if (isCovered && !(await this.#prepare(doneOffset, limits.waiter))) return emptyRun(offset);
+    const recordsMax = Math.min(limits.recordsMax, RECORDS_MAX);
+    const run = await read(isCovered ? { ...limits, recordsMax } : limits);
+    const from = Math.min(doneOffset, this.#doneOffset);
+    return from < this.#state.keyErasure.endOffset ? await this.#apply(run, from) : run;
+  }
+
+  /** Indexes the tombstones first, because a read must hold no records while it waits for that. */
+  #prepare(from: number, waiter: ReadLimits["waiter"]): Promise<boolean> {
+    const wait: WaitForIndex =
+      waiter === "none"
+        ? NEVER_WAIT
+        : (indexing) => ALWAYS_WAIT(waiter?.unreserved(indexing) ?? indexing);
+    return this.#tombstones().prepare({ from, before: this.#state.keyErasure.endOffset }, wait);
+  }
+
+  async #apply(run: RecordRun, from: number): Promise<RecordRun> {
+    const { bytes, starts, ends, offsets, count } = run;
+    const { endOffset: before, recordsEnd } = this.#state.keyErasure;
+    const tombstones = this.#tombstones();
+    const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+    const erased = new Set<number>();
+    for (let at = 0; at < count && offsets[at]! < recordsEnd; at += 1) {
+      const after = findErasable(bytes, starts[at]!, ends[at]!, offsets[at]!, key);
+      if (after === NOT_ERASABLE) continue;
+      const range = { from: Math.max(from, after + 1), before };
+      const found = await tombstones.lastOf(bytes.subarray(key.start, key.end), range);
+      if (found !== undefined) erased.add(offsets[at]!);
+    }
+    if (erased.size === 0) return run;
+    const view = select(run, (_bytes, start, _end, offset) =>
+      erased.has(offset) ? HIDDEN : start,
+    );
+    // Budgets count only the visible records, so the run must hold no others.
+    const copy = { ...packed(view), isOwn: false, giveBack: undefined };
+    run.giveBack?.();
+    return copy;
+  }
+}

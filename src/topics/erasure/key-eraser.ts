@@ -1,0 +1,230 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import { hasReason } from "../../base/errors.ts";
+import { firstNotBefore } from "../../base/search.ts";
+import { KIB, MIB } from "../../base/units.ts";
+import { NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
+import { LatestOffsets } from "../compaction/latest-offsets.ts";
+import { type CompactionHost, hasGap, readPiece, repairing } from "../compactor.ts";
+import { hashOfKey, type KeyHash, type RecordKey } from "../key-hash.ts";
+import { hashOfOriginal } from "../keys/indexed-hashes.ts";
+import type { KeyIndex } from "../keys/key-index.ts";
+import { ALWAYS_WAIT, type Tombstones, UNKNOWN } from "../keys/tombstones.ts";
+import type { StoredPartition } from "../reader.ts";
+import { ExactRanges } from "../transactions/ranges.ts";
+import { findErasable } from "./point.ts";
+
+/** Tombstones that are listed at once. */
+const LISTED_MAX = 1_000;
+
+/** A search of the key index, or a read of a single record, costs about as much as a scan of so many bytes. */
+const SEARCH_BYTES = 16 * KIB;
+
+/** If the key index lists more records than this for the deleted keys, the topic is scanned. */
+const CANDIDATES_MAX = 65_536;
+
+/** An erasure closes the open segment if that has erased records. It joins it to its predecessor up to this size. */
+const JOINED_BYTES_MAX = MIB;
+
+/** The deleted keys of one pass over the files. */
+interface Pass {
+  /** The offset of the last tombstone of each key. */
+  readonly deleted: LatestOffsets;
+  /** The pass covers the tombstones below this offset. */
+  readonly endOffset: number;
+  /** The offsets that may have records of these keys, ascending. Undefined means all. */
+  readonly candidates: Float64Array | undefined;
+}
+
+/** Gets the offsets of erased records that are delayed and not due yet. */
+type OnWaiting = (offsets: readonly number[]) => Promise<void>;
+
+interface EraserOptions {
+  readonly keys: KeyIndex;
+  readonly tombstones: Tombstones;
+  /** False while the files may not change, since they are ahead of the state. */
+  readonly mayReplace: () => boolean;
+}
+
+/** Removes the records that the topic has erased from the files of one replica. See `point.ts`. */
+export class KeyEraser {
+  readonly #topic: StoredPartition;
+  readonly #options: EraserOptions;
+
+  constructor(topic: StoredPartition, options: EraserOptions) {
+    this.#topic = topic;
+    this.#options = options;
+  }
+
+  get #doneOffset(): number {
+    return this.#topic.log.compacted?.keysErasedOffset ?? 0;
+  }
+
+  get isDue(): boolean {
+    return this.#doneOffset < this.#topic.state.keyErasure.endOffset && this.#options.mayReplace();
+  }
+
+  /**
+   * Does all that is due.
+   * @throws as `Compactor.run`
+   */
+  async run(host: CompactionHost, onWaiting: OnWaiting): Promise<void> {
+    const { log, state } = this.#topic;
+    if (this.isDue && hasGap(log.segments())) await host.save();
+    // The key index may lack the records that a repair has brought back.
+    let mayUseIndex = log.compacted?.keysErasedOffset !== 0;
+    while (this.isDue) {
+      const { endOffset, recordsEnd } = state.keyErasure;
+      log.repairedFrom = Number.POSITIVE_INFINITY;
+      const pass = await this.#collect(endOffset, mayUseIndex, host);
+      for (let next: number = log.firstOffset; next < recordsEnd; ) {
+        const segment = log.segments().find(({ nextOffset }) => nextOffset > next);
+        if (segment === undefined) break;
+        await this.#erase(segment, Math.min(segment.nextOffset, recordsEnd), pass, host, onWaiting);
+        next = segment.nextOffset;
+      }
+      const isRepaired = log.repairedFrom !== Number.POSITIVE_INFINITY;
+      const keysErasedOffset = isRepaired ? 0 : pass.endOffset;
+      log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
+      await host.save();
+      mayUseIndex &&= !isRepaired && pass.endOffset === endOffset;
+    }
+  }
+
+  /** Reads as many of the next tombstones as fit into memory. */
+  async #collect(end: number, mayUseIndex: boolean, host: CompactionHost): Promise<Pass> {
+    const { tombstones } = this.#options;
+    const deleted = new LatestOffsets(host.keyBytesMax, host.seed);
+    let [from, count] = [this.#doneOffset, 0];
+    while (from < end && !deleted.isFull) {
+      const offsets = await tombstones.list({ from, before: end }, LISTED_MAX, ALWAYS_WAIT);
+      if (offsets === UNKNOWN || offsets.length === 0) from = end;
+      else
+        for (const offset of offsets) {
+          if (deleted.isFull) break;
+          const key = await tombstones.keyAt(offset);
+          if (key) deleted.set(key, { start: 0, end: key.length, isDeletion: true }, offset);
+          await host.pace(key?.length ?? 0);
+          [from, count] = [offset + 1, count + 1];
+        }
+    }
+    const isFew = count <= LISTED_MAX && count * SEARCH_BYTES < this.#topic.log.diskBytes;
+    const candidates = mayUseIndex && isFew ? await this.#findCandidates(deleted) : undefined;
+    return { deleted, endOffset: from, candidates: count === 0 ? new Float64Array(0) : candidates };
+  }
+
+  /** @returns undefined if a scan costs less, or the key index is incomplete */
+  async #findCandidates(deleted: LatestOffsets): Promise<Float64Array | undefined> {
+    const { log, state } = this.#topic;
+    const { keys } = this.#options;
+    // The index cannot lead to the copy of a delayed record whose original was trimmed.
+    const mayMissCopies = state.startOffset > 0 && state.delays.copies.end > state.startOffset;
+    if (!keys.isKept || keys.isBehind || mayMissCopies) return undefined;
+    const searches: { hash: KeyHash; from: number; before: number; isOfKey: boolean }[] = [];
+    deleted.forEach((bytes, { start, end }, before) => {
+      searches.push({
+        hash: hashOfKey(bytes.subarray(start, end)),
+        from: 0,
+        before,
+        isOfKey: true,
+      });
+    });
+    const countMax = Math.min(CANDIDATES_MAX, log.diskBytes / SEARCH_BYTES);
+    const found: number[] = [];
+    for (const { hash, from, before, isOfKey } of searches) {
+      for (let at = Math.max(from, state.startOffset); at < before; ) {
+        const query = { from: at, before, newestFirst: false, max: LISTED_MAX };
+        const { offsets, resumeOffset, indexing } = await keys.find(hash, query);
+        if (found.push(...offsets) > countMax) return undefined;
+        // The index lists the copy of a delayed record under the offset of its original.
+        const { end } = state.delays.copies;
+        for (const offset of isOfKey ? offsets : [])
+          if (offset < end)
+            searches.push({
+              hash: hashOfOriginal(offset),
+              from: offset,
+              before: end,
+              isOfKey: false,
+            });
+        await indexing;
+        at = Math.max(resumeOffset, state.startOffset);
+      }
+    }
+    return Float64Array.from(found).sort();
+  }
+
+  async #erase(
+    segment: SegmentInfo,
+    end: number,
+    pass: Pass,
+    host: CompactionHost,
+    onWaiting: OnWaiting,
+  ): Promise<void> {
+    const { log, state } = this.#topic;
+    try {
+      const erased = await this.#findErased(segment.base, end, pass, host);
+      if (erased.rangeCount === 0) return;
+      await host.withRoom(() => this.#rewrite(segment.base, erased, host));
+      for (let next = erased.nextFrom(state.delays.waiting.oldestOffset); next < end; ) {
+        const waiting: number[] = [];
+        for (; next < end && waiting.length < LISTED_MAX; next = erased.nextFrom(next + 1))
+          if (state.delays.waiting.has(next)) waiting.push(next);
+        if (waiting.length > 0) await onWaiting(waiting);
+      }
+    } catch (error) {
+      // Retention has deleted the segment.
+      const isGone = hasReason(error, "DRAINING") || hasReason(error, "OFFSET_OUT_OF_RANGE");
+      if (!isGone || segment.base >= log.firstOffset) throw error;
+    }
+  }
+
+  async #findErased(first: number, end: number, pass: Pass, host: CompactionHost) {
+    const { candidates, deleted } = pass;
+    const erased = new ExactRanges();
+    const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+    for (let next = first; next < end; ) {
+      let readEnd = end;
+      // The index does not list the trimmed records that a file still has.
+      if (candidates !== undefined && next >= this.#topic.state.startOffset) {
+        next =
+          candidates[firstNotBefore(0, candidates.length, (at) => candidates[at]! < next)] ?? end;
+        if (next >= end) break;
+        readEnd = next + 1;
+      }
+      const run = await readPiece(this.#topic, next, readEnd);
+      const { bytes, starts, ends, offsets } = run;
+      for (let at = 0; at < run.count && offsets[at]! < readEnd; at += 1) {
+        const after = findErasable(bytes, starts[at]!, ends[at]!, offsets[at]!, key);
+        if (after < pass.endOffset && deleted.get(bytes, key) > after)
+          erased.push(offsets[at]!, offsets[at]! + 1);
+      }
+      await host.pace(run.endAt);
+      next = Math.min(run.resumeOffset, readEnd);
+    }
+    return erased;
+  }
+
+  async #rewrite(base: number, erased: ExactRanges, host: CompactionHost): Promise<void> {
+    const { log, state } = this.#topic;
+    const wasOpen = log.segments().at(-1)?.base === base;
+    if (wasOpen) log.roll();
+    const segments = log.segments();
+    const at = segments.findIndex((one) => one.base === base);
+    const [previous, segment] = [segments[at - 1], segments[at]];
+    if (segment === undefined) return;
+    // Otherwise frequent erasures would leave ever more small segments.
+    const joins =
+      wasOpen &&
+      previous?.generation !== undefined &&
+      previous.storeBytes + segment.storeBytes <= Math.min(JOINED_BYTES_MAX, host.segmentBytesMax);
+    const rewriting = {
+      isRemoved: (offset: number) => erased.has(offset),
+      compresses: state.settings.compression === 1,
+      pace: (bytes: number) => host.pace(bytes),
+      mayReplace: this.#options.mayReplace,
+    };
+    const first = joins ? previous.base : segment.base;
+    await repairing(this.#topic, () => log.rewrite(first, segment.nextOffset, rewriting));
+    await host.save();
+  }
+}

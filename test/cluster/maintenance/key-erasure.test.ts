@@ -1,0 +1,183 @@
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { backUpTopic } from "../../../src/archive/upload.ts";
+import type { Node } from "../../../src/cluster/node.ts";
+import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
+import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/settings.ts";
+import type { ProduceBatch, RecordSource } from "../../../src/topics/topics.ts";
+import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
+import { MemoryStore } from "../../archive/memory-store.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { startNode } from "../../support/simulated/node.ts";
+import { readToEnd } from "../../support/topic-reads.ts";
+import { toBody, toText } from "../../topics/compaction/mirror.ts";
+
+// Goal: a tombstone removes the earlier records of its key from every replica, and nothing else.
+
+const NAMES = ["a", "b", "c"];
+const LAG_MS = 8_000;
+const OPTIONS = { settings: { retentionIntervalMs: 1_000, keyFileRecords: 8 } };
+const ERASING: TopicSettings = { eraseDeletedKeys: 1, compactionMaxLagMs: LAG_MS };
+const LIMITS = { recordsMax: 3, bytesMax: 600 };
+
+async function start(t: TestContext, settings: TopicSettings = ERASING): Promise<Several> {
+  const cluster = await Several.three(1, OPTIONS);
+  t.after(() => cluster.closeAll());
+  await cluster.create("t", settings);
+  await cluster.until(() => cluster.isReplicated("t"));
+  return cluster;
+}
+
+const leaderOf = async (cluster: Several) => (await cluster.leads("t")).node.topics.topic("t");
+
+/** @param records `key=value`, or a key alone for a tombstone */
+async function append(cluster: Several, records: string[], rest: Partial<ProduceBatch> = {}) {
+  const bodies = records.map((one) =>
+    toBody({ key: one.split("=")[0] ?? "", value: one.split("=")[1] }),
+  );
+  return await cluster.run((await leaderOf(cluster)).produce({ ...rest, records: bodies }));
+}
+
+async function textsOf(source: RecordSource): Promise<string[]> {
+  const records = await readToEnd(source, source.status().firstOffset, LIMITS);
+  return records.map(({ body }) => toText(body));
+}
+
+const read = (cluster: Several, name: string) =>
+  cluster.run(textsOf(cluster.node(name).topics.topic("t")));
+
+/** Whether any file of the topic has this text. */
+function isStored(cluster: Several, name: string, text: string): boolean {
+  const files = cluster.server(name).fs.dump();
+  return cluster.files(name, "t").some((path) => Buffer.from(files.get(path) ?? []).includes(text));
+}
+
+async function statusOf(cluster: Several) {
+  const { node } = await cluster.leads("t");
+  return await cluster.run(node.cluster.keyErasureOf(cluster.topicId("t")));
+}
+
+const stores = (cluster: Several) =>
+  cluster.files("a", "t").filter((path) => path.endsWith(".log"));
+
+test("a quiet topic erases the history of a deleted key on all replicas, and keeps the others", async (t) => {
+  const cluster = await start(t);
+  await append(cluster, ["ann=secret", "bob=1", "ann=secret", "bob=2", "ann", "ann=new"]);
+  const ann = (await leaderOf(cluster)).select({ key: Buffer.from("ann") });
+  assert.deepEqual(await cluster.run(textsOf(ann)), ["ann=deleted", "ann=new"]);
+  const { offsets, resumeOffset } = await cluster.run(ann.readBack(6, LIMITS));
+  assert.deepEqual([[...offsets], resumeOffset], [[5, 4], 0]);
+  assert.equal((await cluster.run(ann.readBack(4, LIMITS))).count, 0);
+  const waiting = await statusOf(cluster);
+  assert.deepEqual([waiting?.waitingFor, waiting?.waitingCount], ["due-time", 1]);
+
+  await cluster.clock.advance(LAG_MS);
+  for (const name of NAMES) {
+    assert.deepEqual(await read(cluster, name), ["bob=1", "bob=2", "ann=deleted", "ann=new"]);
+    assert.deepEqual(
+      [isStored(cluster, name, "secret"), isStored(cluster, name, "new")],
+      [false, true],
+    );
+  }
+  const done = await statusOf(cluster);
+  assert.deepEqual([done?.waitingFor, done?.rewritingNodeIds], ["nothing", []]);
+
+  // The conflict window is as wide as before.
+  const since = (key: string) => ({ unchanged: { since: 0, keys: [Buffer.from(key)] } });
+  await append(cluster, ["cy=1"], since("cy"));
+  await assert.rejects(append(cluster, ["cy=2"], since("ann")), { reason: "KEY_CHANGED" });
+});
+
+for (const [name, settings] of [
+  ["a scan", {}],
+  ["the key index", { keyIndex: KEY_INDEX_ON }],
+] as const) {
+  test(`the setting covers earlier tombstones, and only their segments are rewritten (${name})`, async (t) => {
+    const cluster = await start(t, {
+      ...settings,
+      maxSegmentRecords: 2,
+      compactionMaxLagMs: LAG_MS,
+    });
+    const large = `bob=${"x".repeat(20_000)}`;
+    for (const first of [large, "ann=secret", large, "ann"]) await append(cluster, [first, large]);
+    await cluster.clock.advance(LAG_MS);
+    const before = stores(cluster);
+    assert.ok(isStored(cluster, "a", "secret"));
+    const { node } = await cluster.leads("t");
+    await cluster.run(node.topics.update("t", { eraseDeletedKeys: 1 }, []));
+    await cluster.clock.advance(LAG_MS);
+    assert.equal(isStored(cluster, "a", "secret"), false);
+    assert.deepEqual(
+      before.filter((path) => !stores(cluster).includes(path)),
+      [before[1]],
+    );
+    assert.equal((await read(cluster, "a")).length, 7);
+  });
+}
+
+test("a topic without tombstones gets no erasure and no new segment", async (t) => {
+  const cluster = await start(t);
+  await append(cluster, ["ann=1", "ann=2"]);
+  await cluster.clock.advance(1_000);
+  const before = stores(cluster);
+  await cluster.clock.advance(3 * LAG_MS);
+  assert.deepEqual([stores(cluster), (await leaderOf(cluster)).erasedKeysOffset], [before, 0]);
+});
+
+test("a replica that has not rewritten its files hides the records, and is reported", async (t) => {
+  const cluster = await start(t);
+  const stalled = t.mock.method(KeyEraser.prototype, "run", async () => {});
+  await append(cluster, ["ann=secret", "bob=1", "ann"]);
+  await cluster.clock.advance(LAG_MS);
+  cluster.kill("b");
+  await cluster.start("b", OPTIONS);
+  await cluster.until(() => cluster.serves("b", "t"));
+  await cluster.clock.advance(3_000);
+  for (const name of NAMES) {
+    assert.deepEqual(await read(cluster, name), ["bob=1", "ann=deleted"]);
+    assert.ok(isStored(cluster, name, "secret"));
+  }
+  assert.equal((await statusOf(cluster))?.rewritingNodeIds.length, 3);
+  stalled.mock.restore();
+  await cluster.clock.advance(3_000);
+  assert.deepEqual((await statusOf(cluster))?.rewritingNodeIds, []);
+  assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
+});
+
+test("delayed records of a deleted key are canceled, and the copies of released ones are erased", async (t) => {
+  const cluster = await start(t);
+  const after = (delayMs: number) => ({ options: [{ index: 0, delayMs }] });
+  await append(cluster, ["ann=secret"], after(1));
+  await cluster.clock.advance(1_000);
+  await append(cluster, ["ann=secret"], after(1_000));
+  await append(cluster, ["ann=secret"], after(1_000_000));
+  await append(cluster, ["bob=kept"], after(1_000_000));
+  await append(cluster, ["ann"]);
+  await cluster.clock.advance(LAG_MS);
+  assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
+  const waiting = (await leaderOf(cluster)).delays.list(0, 10);
+  assert.deepEqual(
+    waiting.map(({ offset }) => offset),
+    [4],
+  );
+});
+
+test("the restore of a later incremental backup does not bring the records back", async (t) => {
+  const cluster = await start(t);
+  const store = new MemoryStore();
+  const backUp = async () =>
+    cluster.run(backUpTopic(store, sourceOf((await cluster.leads("t")).node, "t"), 0));
+  await append(cluster, ["ann=secret", "bob=1"]);
+  await backUp();
+  await append(cluster, ["ann"]);
+  await cluster.clock.advance(LAG_MS);
+  await backUp();
+  const { node, fs, clock } = await startNode(OPTIONS);
+  t.after(() => node.close());
+  await restoreAll(store, node);
+  const restored = (one: Node) => textsOf(one.topics.topic("t"));
+  assert.deepEqual(await restored(node), ["bob=1", "ann=deleted"]);
+  await clock.advance(3_000);
+  const files = [...fs.dump()].filter(([path]) => path.startsWith("topics/"));
+  assert.ok(files.every(([, bytes]) => !Buffer.from(bytes).includes("secret")));
+});
