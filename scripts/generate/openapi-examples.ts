@@ -34,6 +34,7 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
 
   "LogService/Consume": { any: { topic, key, offset: "0", wait: "3s" } },
   "LogService/GetLatest": { any: { topic, keys: [key] } },
+  "LogService/ListKeys": inOnePartition({ topic, keyPrefix: key }),
   "LogService/OpenProducer": inOnePartition({ topic, producerId: "billing-1" }),
   "TransactionService/Commit": { any: { id: "transfer-1", appends: [{ topic, records }] } },
   "TransactionService/ListTransactions": { any: { topic } },

@@ -41,6 +41,7 @@ const LEADER_METHODS: ReadonlySet<string> = new Set([
   "LogService/Produce",
   "LogService/ProduceStream",
   "LogService/GetLatest",
+  "LogService/ListKeys",
   "GroupService/Receive",
   "GroupService/Settle",
   "TransactionService/Commit",

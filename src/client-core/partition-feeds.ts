@@ -23,6 +23,8 @@ import { ConsumedRecord } from "./consumed-record.ts";
 import type { Cursor, CursorTracker } from "./cursor.ts";
 import { nextWindow, PAGE_BYTES_MIN } from "./link-window.ts";
 import {
+  checkSelection,
+  EVERYTHING,
   encodeRequest,
   type Position,
   type ReadCalls,
@@ -266,8 +268,11 @@ export class PartitionFeeds {
   async #probe(feed: Feed): Promise<void> {
     const { position } = feed;
     const { offset, lastRecords } = position.start;
-    const { key = new Uint8Array() } = this.#options.selection ?? {};
-    const options = { ...this.#readOptions(feed), selection: { key, isNewestFirst: false } };
+    const { selection = EVERYTHING } = this.#options;
+    const options = {
+      ...this.#readOptions(feed),
+      selection: { ...selection, isNewestFirst: false },
+    };
     feed.isBehind = true;
     try {
       for await (const end of readOnce(options, {
@@ -308,7 +313,9 @@ export class PartitionFeeds {
       const bytes = fields.reduce((sum, { data }) => sum + data.length, 0);
       const elapsedMs = clock.monotonicMs() - startMs;
       feed.windowBytes = nextWindow(feed.windowBytes, bytes, elapsedMs, PAGE_BYTES_MIN);
-      return new ReadMessage(fields);
+      const message = new ReadMessage(fields);
+      checkSelection(this.#options, message);
+      return message;
     } catch (thrown) {
       feed.windowBytes = PAGE_BYTES_MIN;
       if (isUnavailable(calls.failureOf(thrown))) this.#failureCount += 1;

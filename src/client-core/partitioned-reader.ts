@@ -15,7 +15,7 @@ import {
   TopicGrown,
 } from "./partition-feeds.ts";
 import type { PartitionLayout } from "./partition-layout.ts";
-import type { ReadStart } from "./reader.ts";
+import { EVERYTHING, type ReadStart } from "./reader.ts";
 
 export type { PartitionCalls } from "./partition-feeds.ts";
 export { layoutOf, type PartitionLayout } from "./partition-layout.ts";
@@ -102,9 +102,8 @@ export class PartitionedReader {
 
   /** Reads newest first to find where the last `count` records begin in each partition. */
   async #findLast(count: number): Promise<FeedStart[]> {
-    const { selection, follows } = this.#options;
-    const { key = new Uint8Array() } = selection ?? {};
-    const options = { ...this.#options, selection: { key, isNewestFirst: true } };
+    const { selection = EVERYTHING, follows } = this.#options;
+    const options = { ...this.#options, selection: { ...selection, isNewestFirst: true } };
     const backwards = this.#starts({});
     const tracker = new CursorTracker(this.#unread());
     let [left, timeUs] = [count, 0];

@@ -11,12 +11,14 @@ import {
   CONSUME_STREAM_REQUEST_END_OFFSET_TAG,
   CONSUME_STREAM_REQUEST_HEARTBEAT_INTERVAL_TAG,
   CONSUME_STREAM_REQUEST_INCLUDE_OPEN_TRANSACTIONS_TAG,
+  CONSUME_STREAM_REQUEST_KEY_IS_PREFIX_TAG,
   CONSUME_STREAM_REQUEST_KEY_TAG,
   CONSUME_STREAM_REQUEST_LAST_RECORDS_TAG,
   CONSUME_STREAM_REQUEST_OFFSET_TAG,
   CONSUME_STREAM_REQUEST_TOPIC_ID_TAG,
   CONSUME_STREAM_REQUEST_TOPIC_TAG,
   CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER,
+  CONSUME_STREAM_RESPONSE_FILTERED_BY_PREFIX_NUMBER,
   CONSUME_STREAM_RESPONSE_FILTERED_NUMBER,
   CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER,
   CONSUME_STREAM_RESPONSE_PARTITION_NUMBER,
@@ -56,13 +58,16 @@ const SILENCE_MS_MAX = 10_000;
 export interface Selection {
   /** Only records with this key; empty: all. */
   readonly key: Uint8Array;
+  /** If true, `key` selects all keys that begin with it. */
+  readonly isPrefix?: boolean | undefined;
   readonly isNewestFirst: boolean;
 }
 
-const EVERYTHING: Selection = { key: new Uint8Array(0), isNewestFirst: false };
+export const EVERYTHING: Selection = { key: new Uint8Array(0), isNewestFirst: false };
 
 /** What a server that is older than a selection is to be told of: it returns other records than were asked for. */
 export const SELECTION_IGNORED = "the server is too old to read by key or newest first; upgrade it";
+export const PREFIX_IGNORED = "the server is too old to read by key prefix; upgrade it";
 
 /** Where reading begins. Without any of them, at the first record that is kept. */
 export interface ReadStart {
@@ -118,6 +123,7 @@ export class ReadMessage {
   declare readonly highWatermark: number;
   /** The server has applied the selection. Only in the first message of a stream. */
   declare readonly isFiltered: boolean;
+  declare readonly isFilteredByPrefix: boolean;
   /** To be passed on when the stream is begun again. Only in the first message of a stream, and in all of {@link read}. */
   declare cleanOffset: number;
   /** Where `cleanOffset` is. */
@@ -137,6 +143,7 @@ export class ReadMessage {
     this.resumeOffset = numbers[CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER] ?? 0;
     this.highWatermark = numbers[CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER] ?? 0;
     this.isFiltered = numbers[CONSUME_STREAM_RESPONSE_FILTERED_NUMBER] === 1;
+    this.isFilteredByPrefix = numbers[CONSUME_STREAM_RESPONSE_FILTERED_BY_PREFIX_NUMBER] === 1;
     this.cleanOffset = numbers[CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER] ?? 0;
     this.topicId = numbers[CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER] ?? 0;
     this.partition = numbers[CONSUME_STREAM_RESPONSE_PARTITION_NUMBER];
@@ -230,18 +237,15 @@ export async function* readOnce(
   const stop = () => silence.abort(calls.error("deadline_exceeded", why));
   let cancel = options.clock.schedule(silenceMs, stop);
   try {
-    const { key, isNewestFirst } = options.selection ?? EVERYTHING;
-    let isConfirmed = key.length === 0 && !isNewestFirst;
     let offset: number | undefined;
     for await (const fields of calls.consumeStream(encodeRequest(options, position), signal)) {
       const message = new ReadMessage(fields);
       // The records before the end exist, so heartbeats do not extend the wait for them.
       if (position.end && offset === message.resumeOffset) continue;
+      if (offset === undefined) checkSelection(options, message);
       offset = message.resumeOffset;
       cancel();
       why = "the server stopped responding";
-      isConfirmed ||= message.isFiltered;
-      if (!isConfirmed) throw calls.error("unimplemented", SELECTION_IGNORED);
       yield message;
       cancel = options.clock.schedule(silenceMs, stop);
     }
@@ -253,6 +257,18 @@ export async function* readOnce(
   }
 }
 
+/** @param message a page, or the first message of a stream @throws if the server has ignored a part of the selection */
+export function checkSelection(
+  { calls, selection = EVERYTHING }: Pick<ReadOptions, "calls" | "selection">,
+  message: ReadMessage,
+): void {
+  const { key, isPrefix, isNewestFirst } = selection;
+  if (isPrefix && key.length > 0 && !message.isFilteredByPrefix)
+    throw calls.error("unimplemented", PREFIX_IGNORED);
+  if ((key.length > 0 || isNewestFirst) && !message.isFiltered)
+    throw calls.error("unimplemented", SELECTION_IGNORED);
+}
+
 function silenceMsOf({ answerMs = 0 }: Pick<ReadOptions, "answerMs">): number {
   return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);
 }
@@ -262,7 +278,7 @@ export function encodeRequest(
   options: Omit<StreamOptions, "calls"> & { readonly calls: Pick<ReadCalls, "watchesSilence"> },
   { start, end, topicId, cleanOffset }: Position,
 ): Uint8Array {
-  const { key, isNewestFirst } = options.selection ?? EVERYTHING;
+  const { key, isPrefix, isNewestFirst } = options.selection ?? EVERYTHING;
   const writer = new ByteWriter().u8(CONSUME_STREAM_REQUEST_TOPIC_TAG).text(options.topic);
   if (start.offset !== undefined) writer.u8(CONSUME_STREAM_REQUEST_OFFSET_TAG).varint(start.offset);
   else if (start.lastRecords !== undefined)
@@ -279,6 +295,7 @@ export function encodeRequest(
       .sized(encodeDuration(silenceMsOf(options) / 2));
   }
   if (key.length > 0) writer.u8(CONSUME_STREAM_REQUEST_KEY_TAG).sized(key);
+  if (isPrefix) writer.u8(CONSUME_STREAM_REQUEST_KEY_IS_PREFIX_TAG).u8(1);
   if (isNewestFirst) writer.u8(CONSUME_STREAM_REQUEST_DIRECTION_TAG).u8(NEWEST_FIRST);
   if (cleanOffset !== 0) writer.u8(CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG).varint(cleanOffset);
   return writer.finish();

@@ -36,6 +36,7 @@ const LEADER_METHODS = new Set([
     "LogService/Produce",
     "LogService/ProduceStream",
     "LogService/GetLatest",
+    "LogService/ListKeys",
     "GroupService/Receive",
     "GroupService/Settle",
     "TransactionService/Commit",

@@ -17,7 +17,7 @@ import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
 import { ConsumedRecord } from "./consumed-record.js";
 import { nextWindow, PAGE_BYTES_MIN } from "./link-window.js";
-import { encodeRequest, ReadMessage, readOnce, } from "./reader.js";
+import { checkSelection, EVERYTHING, encodeRequest, ReadMessage, readOnce, } from "./reader.js";
 import { isUnavailable } from "./servers.js";
 /** Browsers have six connections to a server, and 1,024 partitions need two of them for their streams. */
 const CALLS_MAX = 3;
@@ -203,8 +203,11 @@ export class PartitionFeeds {
     async #probe(feed) {
         const { position } = feed;
         const { offset, lastRecords } = position.start;
-        const { key = new Uint8Array() } = this.#options.selection ?? {};
-        const options = { ...this.#readOptions(feed), selection: { key, isNewestFirst: false } };
+        const { selection = EVERYTHING } = this.#options;
+        const options = {
+            ...this.#readOptions(feed),
+            selection: { ...selection, isNewestFirst: false },
+        };
         feed.isBehind = true;
         try {
             for await (const end of readOnce(options, {
@@ -247,7 +250,9 @@ export class PartitionFeeds {
             const bytes = fields.reduce((sum, { data }) => sum + data.length, 0);
             const elapsedMs = clock.monotonicMs() - startMs;
             feed.windowBytes = nextWindow(feed.windowBytes, bytes, elapsedMs, PAGE_BYTES_MIN);
-            return new ReadMessage(fields);
+            const message = new ReadMessage(fields);
+            checkSelection(this.#options, message);
+            return message;
         }
         catch (thrown) {
             feed.windowBytes = PAGE_BYTES_MIN;

@@ -7,6 +7,7 @@ import { onAbort } from "../base/abortable.js";
 import { deferred } from "../base/deferred.js";
 import { afterGrowth, CursorTracker } from "./cursor.js";
 import { PartitionFeeds, startAt, TopicGrown, } from "./partition-feeds.js";
+import { EVERYTHING } from "./reader.js";
 export { layoutOf } from "./partition-layout.js";
 /** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
 const PATIENCE_MS = 1_000;
@@ -68,9 +69,8 @@ export class PartitionedReader {
     }
     /** Reads newest first to find where the last `count` records begin in each partition. */
     async #findLast(count) {
-        const { selection, follows } = this.#options;
-        const { key = new Uint8Array() } = selection ?? {};
-        const options = { ...this.#options, selection: { key, isNewestFirst: true } };
+        const { selection = EVERYTHING, follows } = this.#options;
+        const options = { ...this.#options, selection: { ...selection, isNewestFirst: true } };
         const backwards = this.#starts({});
         const tracker = new CursorTracker(this.#unread());
         let [left, timeUs] = [count, 0];

@@ -10,9 +10,10 @@ const NEWEST_FIRST = 2;
 /** How long a server may be silent before its connection counts as dead. It is asked for a sign in half the time. */
 const SILENCE_MS_MIN = 2_000;
 const SILENCE_MS_MAX = 10_000;
-const EVERYTHING = { key: new Uint8Array(0), isNewestFirst: false };
+export const EVERYTHING = { key: new Uint8Array(0), isNewestFirst: false };
 /** What a server that is older than a selection is to be told of: it returns other records than were asked for. */
 export const SELECTION_IGNORED = "the server is too old to read by key or newest first; upgrade it";
+export const PREFIX_IGNORED = "the server is too old to read by key prefix; upgrade it";
 export class ReadMessage {
     constructor(fields) {
         const numbers = [];
@@ -27,6 +28,7 @@ export class ReadMessage {
         this.resumeOffset = numbers[/* CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER */ 2] ?? 0;
         this.highWatermark = numbers[/* CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER */ 3] ?? 0;
         this.isFiltered = numbers[/* CONSUME_STREAM_RESPONSE_FILTERED_NUMBER */ 7] === 1;
+        this.isFilteredByPrefix = numbers[/* CONSUME_STREAM_RESPONSE_FILTERED_BY_PREFIX_NUMBER */ 15] === 1;
         this.cleanOffset = numbers[/* CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER */ 13] ?? 0;
         this.topicId = numbers[/* CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER */ 4] ?? 0;
         this.partition = numbers[/* CONSUME_STREAM_RESPONSE_PARTITION_NUMBER */ 14];
@@ -115,20 +117,17 @@ export async function* readOnce(options, position) {
     const stop = () => silence.abort(calls.error("deadline_exceeded", why));
     let cancel = options.clock.schedule(silenceMs, stop);
     try {
-        const { key, isNewestFirst } = options.selection ?? EVERYTHING;
-        let isConfirmed = key.length === 0 && !isNewestFirst;
         let offset;
         for await (const fields of calls.consumeStream(encodeRequest(options, position), signal)) {
             const message = new ReadMessage(fields);
             // The records before the end exist, so heartbeats do not extend the wait for them.
             if (position.end && offset === message.resumeOffset)
                 continue;
+            if (offset === undefined)
+                checkSelection(options, message);
             offset = message.resumeOffset;
             cancel();
             why = "the server stopped responding";
-            isConfirmed ||= message.isFiltered;
-            if (!isConfirmed)
-                throw calls.error("unimplemented", SELECTION_IGNORED);
             yield message;
             cancel = options.clock.schedule(silenceMs, stop);
         }
@@ -141,12 +140,20 @@ export async function* readOnce(options, position) {
         silence.abort();
     }
 }
+/** @param message a page, or the first message of a stream @throws if the server has ignored a part of the selection */
+export function checkSelection({ calls, selection = EVERYTHING }, message) {
+    const { key, isPrefix, isNewestFirst } = selection;
+    if (isPrefix && key.length > 0 && !message.isFilteredByPrefix)
+        throw calls.error("unimplemented", PREFIX_IGNORED);
+    if ((key.length > 0 || isNewestFirst) && !message.isFiltered)
+        throw calls.error("unimplemented", SELECTION_IGNORED);
+}
 function silenceMsOf({ answerMs = 0 }) {
     return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);
 }
 /** Encodes a ConsumeStreamRequest. */
 export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
-    const { key, isNewestFirst } = options.selection ?? EVERYTHING;
+    const { key, isPrefix, isNewestFirst } = options.selection ?? EVERYTHING;
     const writer = new ByteWriter().u8(/* CONSUME_STREAM_REQUEST_TOPIC_TAG */ 0x0a).text(options.topic);
     if (start.offset !== undefined)
         writer.u8(/* CONSUME_STREAM_REQUEST_OFFSET_TAG */ 0x10).varint(start.offset);
@@ -169,6 +176,8 @@ export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
     }
     if (key.length > 0)
         writer.u8(/* CONSUME_STREAM_REQUEST_KEY_TAG */ 0x5a).sized(key);
+    if (isPrefix)
+        writer.u8(/* CONSUME_STREAM_REQUEST_KEY_IS_PREFIX_TAG */ 0x78).u8(1);
     if (isNewestFirst)
         writer.u8(/* CONSUME_STREAM_REQUEST_DIRECTION_TAG */ 0x60).u8(NEWEST_FIRST);
     if (cleanOffset !== 0)

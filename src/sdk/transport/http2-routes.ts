@@ -14,7 +14,7 @@ import { SMALL_BODY_BYTES_MAX, systemFetch } from "./node-network.ts";
 
 /** Reads, tails and health checks keep their own connections, so that they and these calls cannot delay each other. */
 const METHODS =
-  /\/proglog\.v1\.\w+\/(?:Produce|GetLatest|Receive|FindReadyPartitions|Settle|Commit)$/;
+  /\/proglog\.v1\.\w+\/(?:Produce|GetLatest|ListKeys|Receive|FindReadyPartitions|Settle|Commit)$/;
 
 /** A connection is opened after this many successful calls without a pause. */
 export const CALLS_MIN = 16;

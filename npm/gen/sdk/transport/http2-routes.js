@@ -10,7 +10,7 @@ import { globalFetch } from "./fetch-calls.js";
 import { isFetchDefault } from "./node-fetch.js";
 import { SMALL_BODY_BYTES_MAX, systemFetch } from "./node-network.js";
 /** Reads, tails and health checks keep their own connections, so that they and these calls cannot delay each other. */
-const METHODS = /\/proglog\.v1\.\w+\/(?:Produce|GetLatest|Receive|FindReadyPartitions|Settle|Commit)$/;
+const METHODS = /\/proglog\.v1\.\w+\/(?:Produce|GetLatest|ListKeys|Receive|FindReadyPartitions|Settle|Commit)$/;
 /** A connection is opened after this many successful calls without a pause. */
 export const CALLS_MIN = 16;
 /** Each failed attempt multiplies that number, so that an HTTP/1.1 gateway sees few of them. */
