@@ -1,6 +1,7 @@
 import type { Abortable } from "../base/abortable.ts";
 import type { Span } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
+import type { ErasedOffsets } from "../storage/erased-file.ts";
 import type { StoredFrames } from "../storage/frame-run.ts";
 import type { LogExtent } from "../storage/log-types.ts";
 import type { ConfState, CoreMessage } from "./core.ts";
@@ -191,6 +192,8 @@ export interface Captured {
   readonly isPart?: boolean;
   /** True if the state has, or has had, outcomes of transactions. The files do not show those. */
   readonly usesTransactions?: boolean;
+  /** Set if the state has erased deleted keys. The files do not tell those gaps from the ones of compaction. */
+  readonly erased?: ErasedOffsets;
 }
 
 /** An earlier capture that includes later trims. */

@@ -19,6 +19,7 @@ import type { Offset } from "../base/units.ts";
  *       checkpoint.pending         the same for a copy that is not yet adopted
  *       copied.json                the index of the last snapshot that was installed
  *       differences.json           the replicas from which this one is known to differ
+ *       erased.json                how far deleted keys are erased, in case the checkpoint is lost
  *       compaction.tmp             keys that compaction spills; unlinked as soon as it is open
  *       restoring                  a second copy of the checkpoint while the topic is restored from an archive
  *       transactions               empty; the records must not be used without the checkpoint, which has their outcomes
@@ -42,6 +43,7 @@ export const TRANSACTIONS_NAME = "transactions";
 export const DIVERGED_NAME = "diverged.json";
 export const DIFFERENCES_NAME = "differences.json";
 export const COPIED_NAME = "copied.json";
+export const ERASED_NAME = "erased.json";
 export const SPILL_NAME = "compaction.tmp";
 
 const KEYS_SUFFIX = ".keys";

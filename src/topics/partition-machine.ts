@@ -512,7 +512,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (startOffset === nextOffset) this.#log.roll();
     const extent = extentFrom(this.#log.extent(), toOffset(startOffset));
     this.#captured = { replaced: this.#log.replaced, compacted: this.#log.compacted };
-    const { isRestoring: isPart, usesTransactions } = this.state;
+    const { isRestoring: isPart, usesTransactions, keyErasure, compaction } = this.state;
     return {
       startOffset,
       nextOffset,
@@ -520,6 +520,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       state: this.state.encode(),
       isPart,
       usesTransactions,
+      ...(keyErasure.endOffset > 0 && {
+        erased: { ...keyErasure, compactedTo: compaction.endOffset },
+      }),
     };
   }
 

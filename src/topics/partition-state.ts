@@ -102,6 +102,7 @@ interface KnownExtent extends PartitionExtent {
   readonly conflictFloor?: number;
   /** Compaction was there, and may have removed tombstones below this offset. */
   readonly compactedTo?: number;
+  readonly keyErasure?: KeyErasure;
   readonly delays?: DelayTable;
 }
 
@@ -136,6 +137,7 @@ export class PartitionState {
     data.timeResets = known.timeResets ?? [];
     data.conflictFloor = known.conflictFloor ?? 0;
     data.delays = known.delays ?? data.delays;
+    data.keyErasure = known.keyErasure ?? data.keyErasure;
     // A compacted segment may extend beyond the point, which never passes a waiting record.
     const end = Math.min(known.compactedTo ?? 0, data.delays.waiting.oldestOffset);
     if (end === 0) return;

@@ -25,6 +25,7 @@ import {
   writeCheckpoint,
   writeCopiedExtent,
 } from "../../storage/checkpoint.ts";
+import { saveErased } from "../../storage/erased-file.ts";
 import { diskFull, isUnreadable } from "../../storage/errors.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import {
@@ -269,6 +270,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     await this.#syncJournal(appliedIndex);
     const checkpoint = this.#checkpointOf(captured, appliedIndex, appliedTerm, conf);
     if (captured.usesTransactions) await markTransactions(fs, this.#dir);
+    if (captured.erased !== undefined) await saveErased(fs, this.#dir, captured.erased);
     const isPart = captured.isPart === true;
     this.#hasSecond ||= isPart;
     // The journal has the entries after either, until its mark.

@@ -18,10 +18,12 @@ import {
   readCheckpoint,
   withCopy,
 } from "../../storage/checkpoint.ts";
+import { readErased } from "../../storage/erased-file.ts";
 import { namingPlatformErrors } from "../../storage/errors.ts";
 import { checkFrame } from "../../storage/frame.ts";
 import {
   CHECKPOINT_NAME,
+  ERASED_NAME,
   joinPath,
   keptTopicDir,
   RESTORING_NAME,
@@ -33,6 +35,7 @@ import { Log } from "../../storage/log.ts";
 import { emptyExtent, type LogExtent, type LogOptions } from "../../storage/log-types.ts";
 import { lastRecordBehind } from "../../storage/recovery.ts";
 import { decodeEntry, type PartitionCommand, type ProposedCommand } from "../../topics/commands.ts";
+import { restoredKeyErasure } from "../../topics/erasure/point.ts";
 import { ForgottenState } from "../../topics/forgotten.ts";
 import { NO_CLOCK } from "../../topics/groups/table.ts";
 import { idBaseOf } from "../../topics/id-base.ts";
@@ -484,6 +487,11 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
   }
   if (isServerTopic(entry.name) || (await fs.exists(joinPath(dir, TRANSACTIONS_NAME))))
     throw transactionsLost(entry);
+  const erased = await readErased(fs, dir);
+  if (erased === "invalid") {
+    const what = `"${joinPath(dir, ERASED_NAME)}", which says how far deleted keys are erased`;
+    throw damaged(entry, `"${file}" is lost, and ${what}, is corrupt. ${REMEDY}`);
+  }
   const rebuilt = await rebuildExtent(fs, dir, savedIndex);
   const { extent, startOffset, nextOffset, lastAppendTimeUs, timeResets, damage } = rebuilt;
   const appliedIndex = rebuilt.appliedIndex ?? 0;
@@ -512,7 +520,14 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
     timeResets,
     // Settings are forgotten: compaction may have removed records that the window seems to have.
     conflictFloor: context.hasLevel(LEVELS.keys) ? nextOffset : 0,
-    compactedTo: rebuilt.compactedEnd,
+    compactedTo: Math.min(rebuilt.compactedEnd, erased?.compactedTo ?? nextOffset),
+    ...(erased && {
+      // No other part of the state accounts for the gaps that compaction has not left.
+      keyErasure: restoredKeyErasure(
+        { ...erased, recordsEnd: Math.max(erased.recordsEnd, rebuilt.compactedEnd) },
+        nextOffset,
+      ),
+    }),
     delays: rebuilt.delays,
   });
   const appliedTerm = journal.termAt(replicaId, appliedIndex) ?? FIRST_TERM;

@@ -8,6 +8,7 @@ import { checkFrame, encodeRemoved } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
 import type { ProduceBatch } from "../../../src/topics/topics.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
@@ -18,7 +19,8 @@ import {
   startOn,
   stoppedNode,
 } from "../../support/simulated/stopped-node.ts";
-import { toBody } from "../../topics/compaction/mirror.ts";
+import { readToEnd } from "../../support/topic-reads.ts";
+import { toBody, toText } from "../../topics/compaction/mirror.ts";
 
 const CHECKPOINT = "topics/1/checkpoint";
 
@@ -338,3 +340,45 @@ test("with a lost checkpoint no reader misses a deletion whose mark is gone", as
   assert.ok(node.topics.topic("t").marks.marksBefore >= marksBefore);
   await node.close();
 });
+
+for (const isRewritten of [true, false]) {
+  test(`with a lost checkpoint an erased key stays erased, and the others keep their histories (${isRewritten ? "after" : "before"} the rewrite)`, async (t) => {
+    const eraser = t.mock.method(KeyEraser.prototype, "run");
+    if (!isRewritten) eraser.mock.mockImplementation(async () => {});
+    const first = await startNode({ settings: { retentionIntervalMs: 1_000 } });
+    await first.node.topics.create("t", { compactionMaxLagMs: 2_000 });
+    await first.node.topics.update("t", { eraseDeletedKeys: 1 }, []);
+    const topic = first.node.topics.topic("t");
+    const write = (key: string, value?: string) =>
+      topic.produce({ records: [toBody({ key, value })] });
+    for (const value of ["1", "2"])
+      await Promise.all([write("ann", "secret"), write("bob", value)]);
+    await write("ann");
+    await first.clock.advance(4_000);
+    await write("bob", "3");
+    await first.node.close();
+    eraser.mock.restore();
+    const files = first.fs.dump();
+    const dir = `topics/${topic.info.id}`;
+    assert.ok(files.delete(`${dir}/checkpoint`));
+
+    const { node, clock, disk, messages } = await startOn(files);
+    assert.match(messages.join(), /checkpoint is lost/);
+    for (const waitMs of [0, 120_000]) {
+      await clock.advance(waitMs);
+      const records = await readToEnd(node.topics.topic("t"), 0, { recordsMax: 9, bytesMax: 999 });
+      assert.deepEqual(
+        records.map(({ body }) => toText(body)),
+        ["bob=1", "bob=2", "ann=deleted", "bob=3"],
+      );
+    }
+    const stored = [...disk.dump()].filter(([path]) => path.startsWith(dir));
+    assert.ok(stored.every(([, bytes]) => !Buffer.from(bytes).includes("secret")));
+    await node.close();
+
+    flip(files, `${dir}/erased.json`, 0);
+    const refusing = await startOn(files);
+    assert.throws(() => refusing.node.topics.topic("t"), /erased\.json.*is corrupt/);
+    await refusing.node.close();
+  });
+}

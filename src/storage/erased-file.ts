@@ -1,0 +1,45 @@
+/*
+ * `erased.json` repeats how far a topic has erased deleted keys, for the case that its checkpoint is lost. The segments do not
+ * show whether an erasure or compaction has left a gap, and to compact them again would remove the histories of all keys.
+ */
+
+import type { FileSystem } from "../platform/file-system.ts";
+import { readJson, writeJson } from "./atomic-file.ts";
+import { ERASED_NAME, joinPath } from "./layout.ts";
+
+export type ErasedOffsets = {
+  /** See `KeyErasure`. */
+  readonly endOffset: number;
+  readonly recordsEnd: number;
+  /** The end of the topic's compaction; 0 if it was never compacted. */
+  readonly compactedTo: number;
+};
+
+const FIELDS = ["endOffset", "recordsEnd", "compactedTo"] as const;
+
+/** Call it before the checkpoint with these offsets is written. @throws DISK_FULL, DISK_FAILED */
+export async function saveErased(
+  fs: FileSystem,
+  dir: string,
+  offsets: ErasedOffsets,
+): Promise<void> {
+  const saved = await readErased(fs, dir);
+  if (typeof saved === "object" && FIELDS.every((name) => saved[name] === offsets[name])) return;
+  await writeJson(fs, ERASED_NAME, offsets, 2, dir);
+}
+
+/** @returns undefined if the topic has erased no key @throws DISK_FAILED */
+export async function readErased(
+  fs: FileSystem,
+  dir: string,
+): Promise<ErasedOffsets | undefined | "invalid"> {
+  const file = await readJson(fs, joinPath(dir, ERASED_NAME));
+  if (typeof file !== "object") return file;
+  const { endOffset, recordsEnd, compactedTo } = file;
+  const isValid = isOffset(endOffset) && isOffset(recordsEnd) && isOffset(compactedTo);
+  return isValid ? { endOffset, recordsEnd, compactedTo } : "invalid";
+}
+
+function isOffset(value: unknown): value is number {
+  return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
+}
