@@ -6,6 +6,7 @@ import { toOffset } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
+import { readErased } from "../../storage/erased-file.ts";
 import type { FolderLock } from "../../storage/folder-lock.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
 import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
@@ -18,6 +19,7 @@ import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
+import { ErasedKeys } from "../import/erased-keys.ts";
 import { decidedEndByJournal, decidedEndOf, describeUndecided } from "../import/outcomes.ts";
 import type { ImportedRecord } from "../import/target.ts";
 import { ImportTopic } from "../import/topic.ts";
@@ -66,7 +68,7 @@ export const logImportCommand: Command = {
     flag("--offset N", "Import only the records from this offset of the log onward."),
     flag(
       "--raw",
-      "Import each frame as a raw value, even if proglog wrote it. This includes aborted records.",
+      "Import each frame as a raw value, even if proglog wrote it. This includes aborted records, and erased ones that the files still have.",
     ),
     flag(
       "--skip-damaged",
@@ -79,7 +81,7 @@ export const logImportCommand: Command = {
     ...SERVER_FLAGS,
   ],
   details: [
-    "From a proglog topic directory, each record is imported with its key, value, headers and client time. Records that were removed, trimmed or aborted are not imported. To find out which directory belongs to which topic, run `proglog log inspect DATA-DIR`; it shows topic names if the cluster metadata is intact.",
+    "From a proglog topic directory, each record is imported with its key, value, headers and client time. Records that were removed, erased, trimmed or aborted are not imported. To find out which directory belongs to which topic, run `proglog log inspect DATA-DIR`; it shows topic names if the cluster metadata is intact.",
     "From a log in the proglog-rs format, each record becomes the value of a new record. Trailing empty records that are not in the index are ignored, because proglog-rs pads its files with zeros, which look like empty records.",
     "In a topic that is partitioned by key, each record goes to the partition of its key, and records without a key are spread over all partitions. If the topic is partitioned by client, name a partition. Each partition of a source topic has its own directory, so import them one after another.",
     "Unless you set --skip-damaged, the import stops at the first corrupt record, after appending the records before it.",
@@ -222,7 +224,7 @@ interface ImportSource {
   /** The offsets of the delayed records whose cancellations {@link decode} has skipped. */
   readonly canceled: number[];
   /**
-   * @returns undefined for a record that was removed or aborted
+   * @returns undefined for a record that was removed, erased or aborted
    * @throws STORE_CORRUPT
    */
   decode(record: LogRecord): ImportedRecord | undefined;
@@ -268,10 +270,18 @@ async function openTopicLog(
   const decidedEnd = await decidedEndOf(fs, state);
   const log = await openPastDamage(fs, known?.nextOffset ?? 0);
   const found: FoundCopy = { originalOffset: 0, start: 0 };
+  const start = Math.max(log.firstOffset, known?.startOffset ?? 0);
+  const point = state?.keyErasure ?? (await readErased(fs, ""));
+  const erased = await ErasedKeys.read(log, {
+    from: Math.max(start, known?.extent.compacted?.keysErasedOffset ?? 0),
+    before: Math.min(typeof point === "object" ? point.endOffset : 0, log.nextOffset),
+    isAborted: (offset) => state?.transactions.aborted.has(offset) === true,
+    nextReadable: (from, end) => nextReadable(log, from, end),
+  });
   return {
     log,
     kind: "records",
-    start: Math.max(log.firstOffset, known?.startOffset ?? 0),
+    start,
     end: log.nextOffset,
     syncedStart: known?.startOffset ?? log.firstOffset,
     syncedEnd: known?.nextOffset ?? 0,
@@ -282,7 +292,7 @@ async function openTopicLog(
     decode(this: ImportSource, { offset, data }) {
       if (state?.transactions.aborted.has(offset)) return undefined;
       const record = decodeRecord(data, offset);
-      if (record.kind === "removed") return undefined;
+      if (record.kind === "removed" || erased.erases(record.body, offset)) return undefined;
       if (!findCopy(record.body, 0, record.body.length, found)) return record;
       // The target makes its own copies of delayed records.
       if (found.start === record.body.length) this.canceled.push(found.originalOffset);
@@ -469,6 +479,11 @@ function warningsOf(
   } else if (isCompacted && !wasCompacted) {
     warnings.push(
       `${topic} is compacted, so only the latest record of each key or stream will be kept`,
+    );
+  }
+  if (state?.settings.eraseDeletedKeys === 1 && targets.some((target) => !target.erasesKeys)) {
+    warnings.push(
+      `the source topic erased deleted keys but ${topic} does not, so records whose erasure was still waiting will stay there`,
     );
   }
   if (replacedStreams.length > 0) {

@@ -40,6 +40,7 @@ const NO_KEY = encodeFrame({ key: EMPTY_BYTES, headers: [] });
 interface FoundTarget {
   readonly topicId: bigint;
   readonly isCompacted: boolean;
+  readonly erasesKeys: boolean;
   readonly nextOffset: number;
   /** Of its topic. */
   readonly partitionCount: number;
@@ -49,6 +50,7 @@ interface FoundTarget {
 export class ImportTarget {
   readonly topic: string;
   readonly isCompacted: boolean;
+  readonly erasesKeys: boolean;
   readonly positions = new ImportPositions();
   readonly streams: ImportedStreams;
   readonly writer: PipelinedWriter;
@@ -76,6 +78,7 @@ export class ImportTarget {
     this.topic = topic;
     this.#topicId = found.topicId;
     this.isCompacted = found.isCompacted;
+    this.erasesKeys = found.erasesKeys;
     this.#firstOffset = found.nextOffset;
     this.#headers = headers;
     const share = Math.floor(BATCHES_BYTES_MAX / found.partitionCount);

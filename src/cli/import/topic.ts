@@ -43,7 +43,13 @@ export class ImportTopic {
     const headers = new CopiedHeaders();
     const targetOf = (target: string, nextOffset = 0n) => {
       const isCompacted = topic?.effectiveSettings?.compaction === true;
-      const found = { topicId: topic?.id ?? 0n, isCompacted, nextOffset: Number(nextOffset) };
+      const erasesKeys = topic?.effectiveSettings?.eraseDeletedKeys === true;
+      const found = {
+        topicId: topic?.id ?? 0n,
+        isCompacted,
+        erasesKeys,
+        nextOffset: Number(nextOffset),
+      };
       return new ImportTarget(
         server,
         target,
