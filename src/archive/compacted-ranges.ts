@@ -1,10 +1,11 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import type { RecordBlock } from "../storage/record-block.ts";
+import { type KeyErasure, NO_KEY_ERASURE } from "../topics/erasure/point.ts";
 import { PartitionState } from "../topics/partition-state.ts";
 
 /**
- * Compaction had removed records from `first` on before the archive read them. The records that superseded them are
- * below `end`. So the archived records below an offset between the two may lack the latest record of a key.
+ * Compaction, or the erasure of deleted keys, had removed records from `first` on before the archive read them. The records
+ * that superseded them are below `end`. So the archived records below an offset between the two may lack the latest record of a key.
  */
 export type CompactedRange = readonly [first: number, end: number];
 
@@ -52,6 +53,10 @@ interface RecordOrder {
   readonly marksBefore: number | undefined;
   /** Identifies the last erasure of copies of delayed records. Absent if there was none. */
   readonly erasureId?: number;
+  /** Unlike compaction, it leaves the other keys their histories, and it removes no tombstone that is the last of its key. */
+  readonly keyErasure: KeyErasure;
+  /** Its settings turn the erasure of deleted keys on. */
+  readonly isErasingKeys: boolean;
   /** Offsets at which append times were set back. Between them they never fall. */
   readonly timeResets: readonly number[];
   /** The topic was restored: its records may be older than the topic itself. */
@@ -63,9 +68,10 @@ interface RecordOrder {
 }
 
 /** Only records below the returned offset have superseded those that are missing from `removed` on. */
-export function supersededTo({ compactedTo, inherited }: RecordOrder, removed: number): number {
+export function supersededTo(order: RecordOrder, removed: number): number {
+  const { compactedTo, keyErasure, inherited } = order;
   const isInherited = inherited !== undefined && removed < inherited.gapEnd;
-  return isInherited ? Math.max(compactedTo, inherited.end) : compactedTo;
+  return Math.max(compactedTo, keyErasure.endOffset, isInherited ? inherited.end : 0);
 }
 
 /** Assumes the worst for a state that only a newer version can read, so that its topic can still be backed up. */
@@ -77,6 +83,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       restore,
       settings,
       erasure,
+      keyErasure,
       restoredEndMax,
       lastAppendTimeUs = 0,
     } = PartitionState.decode(state);
@@ -88,6 +95,8 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       ...(restore && { inherited: { gapEnd: restore.gapEnd, end: restoredEndMax } }),
       compactedTo,
       marksBefore,
+      keyErasure,
+      isErasingKeys: settings.eraseDeletedKeys === 1,
       timeResets,
       isRestored,
       isCompacting,
@@ -98,6 +107,8 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
     const unknown = { marksBefore: undefined, lastAppendTimeUs: undefined };
     return {
       compactedTo: nextOffset,
+      keyErasure: NO_KEY_ERASURE,
+      isErasingKeys: false,
       timeResets: [],
       isRestored: true,
       isCompacting: true,

@@ -80,31 +80,34 @@ async function partsFrom(
   return kept.with(0, await archive.putPart(blocks, { first: offset, end: part.end }));
 }
 
-/** True when the listed parts of a compacted topic may have records that it no longer has. */
-function hasCompactedRecords({ state, parts, marksBefore, read }: ArchiveHead): boolean {
+/** True when the listed parts of a topic that is compacted, or erases keys, may have records that it no longer has. */
+function needsRereading({ state, parts, marksBefore, read }: ArchiveHead): boolean {
   const [first] = parts;
   if (state === undefined || first === undefined) return false;
   const order = orderOf(state.bytes, state.nextOffset);
+  // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
+  const isTrimmed = first.first < state.startOffset;
+  const { endOffset: erasedOffset } = order.keyErasure;
+  if (erasedOffset > (read?.keysErasedOffset ?? 0)) return true;
+  if (erasedOffset > 0 && order.isErasingKeys && isTrimmed) return true;
   // A state of a newer release does not show whether the topic is compacted at all.
   if (order.compactedTo === 0 || order.marksBefore === undefined) return false;
   if (order.erasureId !== read?.erasureId) return true;
-  // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
-  const isTrimmed = first.first < state.startOffset;
   return (
     isTrimmed || order.compactedTo > (read?.cleanOffset ?? 0) || order.marksBefore > marksBefore
   );
 }
 
-/** True when all records should be read again, so that those which compaction has removed can expire. */
+/** True when all records should be read again, so that those which were compacted or erased can expire. */
 export function needsRenewal({ head, heads }: PartitionArchive, retentionMs: number): boolean {
   if (head?.state === undefined || head.renewal !== undefined) return false;
   const readUs = Math.min(head.read?.timeUs ?? 0, heads.storeMs * 1_000);
-  return head.state.timeUs - readUs > stepUs(retentionMs) && hasCompactedRecords(head);
+  return head.state.timeUs - readUs > stepUs(retentionMs) && needsRereading(head);
 }
 
 /** True when the head lists records that its topic has removed: only later uploads expire them. */
 export function awaitsExpiry(head: ArchiveHead): boolean {
   const { parts, state, earlier, orphans } = head;
   const isTrimmed = parts.some(({ first }) => first < (state?.startOffset ?? 0));
-  return isTrimmed || earlier.length > 0 || orphans !== undefined || hasCompactedRecords(head);
+  return isTrimmed || earlier.length > 0 || orphans !== undefined || needsRereading(head);
 }

@@ -100,7 +100,7 @@ export interface ArchivedRecords {
   readonly read?: RecordsRead | undefined;
 }
 
-/** Decides when records are read again, so that those which compaction has removed since can expire. */
+/** Decides when records are read again, so that those which the topic has compacted or erased since can expire. */
 interface RecordsRead {
   /** When the upload of the first part was captured. */
   readonly timeUs: number;
@@ -108,6 +108,8 @@ interface RecordsRead {
   readonly cleanOffset: number;
   /** The last erasure of copies of delayed records before that capture; absent if there was none. */
   readonly erasureId?: number | undefined;
+  /** No part has a record that a tombstone below this offset erases. Absent if the topic had erased no key. */
+  readonly keysErasedOffset?: number;
 }
 
 /** The complete description of a topic's archive. */

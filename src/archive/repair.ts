@@ -5,7 +5,7 @@
  * | --- | --- |
  * | has all damaged records | The new part replaces the damaged one everywhere. If it has the same bytes, it is stored as a copy, and no head changes. |
  * | has trimmed some of them | The present records get a gap there, which no exact restore crosses. |
- * | has compacted some of them | The present records get what is left, and a compacted range that says so. |
+ * | has compacted or erased some of them | The present records get what is left, and a compacted range that says so. |
  * | may have removed a tombstone among them | An older part could revive its key, so the present records get a gap, and a renewal begins. |
  *
  * In the last three cases, the records as they were before the repair stay listed as an earlier generation. So the damage
@@ -150,10 +150,13 @@ class Rebuilding {
     if (this.#firstRemoved === undefined) return patch;
     // After the blocks were read: compaction may have advanced meanwhile.
     const { state, nextOffset } = await this.#source.capture();
-    const { compactedTo } = orderOf(state, nextOffset);
-    const isCompacted = this.#firstRemoved < compactedTo;
-    patch.compacted = [this.#firstRemoved, isCompacted ? compactedTo : this.#firstRemoved];
-    patch.isLossy ||= !isCompacted || compactedTo > (this.#archive.head?.read?.cleanOffset ?? 0);
+    const { compactedTo, keyErasure } = orderOf(state, nextOffset);
+    const { cleanOffset = 0, keysErasedOffset = 0 } = this.#archive.head?.read ?? {};
+    const rangeEnd = Math.max(compactedTo, keyErasure.endOffset);
+    const isSuperseded = this.#firstRemoved < rangeEnd;
+    patch.compacted = [this.#firstRemoved, isSuperseded ? rangeEnd : this.#firstRemoved];
+    patch.isLossy ||=
+      !isSuperseded || compactedTo > cleanOffset || keyErasure.endOffset > keysErasedOffset;
     return patch;
   }
 

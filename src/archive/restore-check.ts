@@ -31,7 +31,7 @@ export interface RecordCheck {
   readonly count: number;
   /** See `RecordSum`. */
   readonly checksum: number;
-  /** The archived records that a trim, retention or compaction has removed from the topic since it became available. */
+  /** The archived records that a trim, retention, compaction or an erasure has removed from the topic since it became available. */
   readonly removedCount: number;
 }
 
@@ -136,7 +136,7 @@ export function rangeMismatch(
 }
 
 /**
- * Compares a topic that is available. It may lack a record only where it has been trimmed or compacted.
+ * Compares a topic that is available. It may lack a record only where it has been trimmed or compacted, or has erased keys.
  * @param archived the blocks that were restored, up to `endOffset`
  * @param onProgress gets the offset up to which the topic has been compared, and the count of its records below it
  * @throws RESTORE_MISMATCH; what the source and the archive throw
@@ -174,7 +174,8 @@ export async function compareAvailable(
 
 async function removableEndOf(stored: PartitionSource): Promise<number> {
   const { startOffset, nextOffset, state } = await stored.capture();
-  return Math.max(startOffset, orderOf(state, nextOffset).compactedTo);
+  const { compactedTo, keyErasure } = orderOf(state, nextOffset);
+  return Math.max(startOffset, compactedTo, keyErasure.recordsEnd);
 }
 
 /** Finds the records of a topic by rising offsets. */

@@ -9,6 +9,7 @@ import {
   type StoredHead,
   stateOf,
 } from "./heads.ts";
+import { withLaterErasure } from "./later-erasure.ts";
 import type { PartitionArchive } from "./partition-archive.ts";
 import { RecordTimes } from "./record-times.ts";
 import { sourceOf } from "./restore-source.ts";
@@ -105,7 +106,7 @@ interface Neighbours {
  *
  * A topic is restored exactly when the result has every record from the topic's first offset at the last backup by then
  * to the last one that was appended by then, except for records that other restored ones supersede. That is impossible
- * when retention, a trim or compaction removed such records before a backup read them, or when they have expired in the
+ * when retention, a trim, compaction or an erasure removed such records before a backup read them, or when they have expired in the
  * archive.
  *
  * The end is found by the append times of the records alone. The time of a head only selects the state: a record that is
@@ -157,7 +158,7 @@ export class RestorePlanner {
    * @throws ARCHIVE_DAMAGED, and what the store throws, as all methods
    */
   async plan(untilUs: number | undefined, passesDamage = false): Promise<RestorePlan> {
-    return await this.#withWholeState(await this.#planRecords(untilUs, passesDamage, false));
+    return await this.#withState(await this.#planRecords(untilUs, passesDamage, false), untilUs);
   }
 
   /** As {@link plan}, for an end that a consistent cut has chosen. `untilUs` only names the plan. */
@@ -197,9 +198,8 @@ export class RestorePlanner {
         newerOffsets: newer.first < newer.end ? newer : undefined,
       };
     };
-    return await this.#withWholeState(
-      await this.#bestPlan(neighbours, planWith, untilUs, passesDamage),
-    );
+    const plan = await this.#bestPlan(neighbours, planWith, untilUs, passesDamage);
+    return await this.#withState(plan, untilUs);
   }
 
   /** The lowest offset at which the topic may have begun, at a time before all of its remaining backups. */
@@ -229,6 +229,18 @@ export class RestorePlanner {
     return timeUs > lastAppendTimeUs
       ? "the topic lost its newest records before they were archived"
       : undefined;
+  }
+
+  /** Completes the state of a plan, and adds the erasures that may have happened by that time. */
+  async #withState(records: RestorePlan, untilUs = Number.POSITIVE_INFINITY): Promise<RestorePlan> {
+    const plan = await this.#withWholeState(records);
+    const { bytes, nextOffset } = this.#newest.state;
+    if (orderOf(bytes, nextOffset).keyErasure.endOffset === 0) return plan;
+    const { life, before, after } = await this.#neighbours(untilUs);
+    const own = before?.life === life ? before : undefined;
+    const later = own?.timeUs === untilUs ? own : (after ?? own);
+    if (later === undefined) return plan;
+    return { ...plan, state: withLaterErasure(plan.state, later.state, plan.endOffset) };
   }
 
   /** If the objects of a large state are damaged, the records can still be restored with its outline. */
@@ -719,7 +731,9 @@ export class RestorePlanner {
       for await (const { block, first, end } of blocks) {
         const offset = firstRemoved(block, first);
         if (offset >= end) continue;
-        return `the archive lacks records that compaction removed and that the topic may still have had at that time, such as the one at offset ${offset}`;
+        const { bytes, nextOffset } = this.#newest.state;
+        const hasErased = orderOf(bytes, nextOffset).keyErasure.endOffset > 0;
+        return `the archive lacks records that ${hasErased ? "were erased or compacted" : "compaction removed"} and that the topic may still have had at that time, such as the one at offset ${offset}`;
       }
     }
     return undefined;

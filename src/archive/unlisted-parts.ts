@@ -31,7 +31,7 @@ export async function findUnlisted(
   missing: readonly ArchivedPart[],
   { beforePart }: RepairLimits,
 ): Promise<UnlistedParts> {
-  const { compactedTo } = orderOf(state, nextOffset);
+  const { compactedTo, keyErasure } = orderOf(state, nextOffset);
   const removedTo = Math.max(startOffset, compactedTo);
   const from = Math.max(endOf(head) ?? 0, head.state?.nextOffset ?? 0);
   // Otherwise an unlisted part may come from an upload that was interrupted, or is still running.
@@ -51,7 +51,8 @@ export async function findUnlisted(
   const candidates = objects.filter(({ first }) => mayRelist && first >= from && first < removedTo);
   const relisted: ArchivedPart[] = [];
   let next = from;
-  const abortedFrom = transactions === undefined ? Number.POSITIVE_INFINITY : compactedTo;
+  const gapEnd = Math.max(compactedTo, keyErasure.recordsEnd);
+  const abortedFrom = transactions === undefined ? Number.POSITIVE_INFINITY : gapEnd;
   const { proven, unreadable } = await provenParts(archive, candidates, abortedFrom, beforePart);
   for (const part of proven) {
     // A gap is allowed only where the topic has no records to fill it.

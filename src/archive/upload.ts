@@ -346,8 +346,13 @@ export class Upload {
     const isFirst = records.parts.length === 0;
     let { read } = records;
     if (isFirst) {
-      const { compactedTo, erasureId } = orderOf(state, nextOffset);
-      read = { timeUs, cleanOffset: compactedTo, ...(erasureId !== undefined && { erasureId }) };
+      const { compactedTo, erasureId, keyErasure } = orderOf(state, nextOffset);
+      read = {
+        timeUs,
+        cleanOffset: compactedTo,
+        ...(erasureId !== undefined && { erasureId }),
+        ...(keyErasure.endOffset > 0 && { keysErasedOffset: keyErasure.endOffset }),
+      };
     }
     let end = first;
     let sparse: Uint8Array | undefined;
@@ -571,7 +576,7 @@ async function findLostEnd(
     const { block, abortedCount } = await source.read(at, at + 1);
     if (abortedCount === 1) return at === offset;
     const present = decodeBlock(block);
-    // Compaction may have removed it.
+    // Compaction or an erasure may have removed it.
     return present.count > 0 && !fits(present);
   };
   let isCompared = false;

@@ -311,3 +311,25 @@ test("hashing a part yields to other work after each half MiB", async () => {
   });
   assert.deepEqual([hash, bytesMax], [hashOf(pieces), MIB / 2]);
 });
+
+test("a quiet topic's erased records leave a continuous archive, and so do trimmed ones before a later erasure", async () => {
+  const { node, store, rounds, pass } = await startArchived();
+  await node.topics.create("t", { eraseDeletedKeys: 1, compactionMaxLagMs: 2_000 });
+  const topic = node.topics.topic("t");
+  const write = (key: string, value?: string) =>
+    topic.produce({ records: [toBody({ key, value })] });
+  for (const key of ["trimmed", "erased", "kept", "later"]) await write(key, `SECRET-${key}!`);
+  await rounds();
+  await write("erased");
+  await pass(2);
+  await topic.trim(1);
+  await pass(40);
+  assert.equal(secretsIn(store).length, 4);
+  await write("later");
+  await pass(48);
+  assert.deepEqual(secretsIn(store), ["SECRET-kept!", "SECRET-later!"]);
+  await pass(42);
+  assert.deepEqual(secretsIn(store), ["SECRET-kept!"]);
+  assert.deepEqual(await restored(store, "t"), await contentOf(node, "t"));
+  await node.close();
+});

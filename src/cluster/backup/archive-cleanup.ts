@@ -81,7 +81,7 @@ export class ArchiveCleanup {
     });
   }
 
-  /** Reads all records of a compacted topic again, so that those which it has removed can expire. */
+  /** Reads all records of a topic again, so that those which it has compacted or erased can expire. */
   async #renew(led: LedArchive): Promise<void> {
     let records: Renewal | undefined;
     try {
