@@ -74,6 +74,7 @@ const VERSION_ERASED = 3;
 const VERSION_BATCHES = 4;
 /** Checkpoints with the progress of the erasure of deleted keys, which exist since feature level 24. */
 const VERSION_KEYS_ERASED = 5;
+const VERSION_LATEST = VERSION_KEYS_ERASED;
 const CRC_BYTES = 4;
 const NO_ERASURE = 0;
 
@@ -212,7 +213,7 @@ function headOf(bytes: Uint8Array): Decoded<typeof HEAD> | undefined {
   try {
     const reader = new ByteReader(bytes.subarray(MAGIC.length));
     const version = reader.u32();
-    return version >= VERSION && version <= VERSION_BATCHES ? HEAD.read(reader) : undefined;
+    return version >= VERSION && version <= VERSION_LATEST ? HEAD.read(reader) : undefined;
   } catch (error) {
     if (error instanceof MalformedBytesError) return undefined;
     throw error;
@@ -335,7 +336,7 @@ export function decodeCheckpoint(bytes: Uint8Array, path: string): Checkpoint | 
   try {
     const reader = new ByteReader(body.subarray(MAGIC.length));
     const version = reader.u32();
-    if (version > VERSION_KEYS_ERASED) {
+    if (version > VERSION_LATEST) {
       throw madeByNewer(`"${path}"`, { metadata: { file: path, version } });
     }
     if (version < VERSION) return "damaged";

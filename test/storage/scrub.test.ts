@@ -7,6 +7,7 @@ import { GIB, KIB, MIB, toOffset } from "../../src/base/units.ts";
 import { verifyCheckpoint, writeCheckpoint } from "../../src/storage/checkpoint.ts";
 import { encodeBatch } from "../../src/storage/frame.ts";
 import { Log } from "../../src/storage/log.ts";
+import { type LogExtent, NOT_COMPACTED } from "../../src/storage/log-types.ts";
 import { Segment } from "../../src/storage/segment.ts";
 import { ENTRY_BYTES } from "../../src/storage/segment-index.ts";
 import { eachFrame, splitFrames } from "../../src/storage/stored-runs.ts";
@@ -109,10 +110,14 @@ for (const [size, count] of [
   });
 }
 
-async function withCheckpoint(fs: SimFileSystem, appliedIndex: number): Promise<SimFileSystem> {
+async function withCheckpoint(
+  fs: SimFileSystem,
+  appliedIndex: number,
+  extent: LogExtent = { segments: [] },
+): Promise<SimFileSystem> {
   await fs.makeDir(DIR);
   const head = { partitionId: 1, replicaId: 2, appliedIndex, appliedTerm: 1 };
-  const log = { startOffset: 0, nextOffset: 0, extent: { segments: [] } };
+  const log = { startOffset: 0, nextOffset: 0, extent };
   const state = new Uint8Array(3 * MIB);
   await writeCheckpoint(fs, DIR, { ...head, ...log, confState: EMPTY_BYTES, state });
   return fs;
@@ -129,6 +134,12 @@ async function verified(fs: SimFileSystem, betweenSteps?: () => Promise<unknown>
   }
   return assert.fail("There was no result");
 }
+
+test("a checkpoint with the progress of an erasure of keys is sound", async () => {
+  const compacted = { ...NOT_COMPACTED, keysErasedOffset: 1 };
+  const fs = await withCheckpoint(new SimFileSystem(makeRandom(1)), 7, { segments: [], compacted });
+  assert.equal(await verified(fs), 7);
+});
 
 test("a large checkpoint is verified in windows", async () => {
   const fs = await withCheckpoint(new SimFileSystem(makeRandom(1)), 7);
