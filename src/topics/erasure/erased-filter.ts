@@ -50,7 +50,12 @@ export class ErasedFilter implements ErasedRecords {
     const recordsMax = Math.min(limits.recordsMax, RECORDS_MAX);
     const run = await read(isCovered ? { ...limits, recordsMax } : limits);
     const from = Math.min(doneOffset, this.#doneOffset);
-    return from < this.#state.keyErasure.endOffset ? await this.#apply(run, from) : run;
+    if (from >= this.#state.keyErasure.endOffset) return run;
+    const filtered = await this.#apply(run, from);
+    if (offset >= this.#state.startOffset) return filtered;
+    // A trim has passed the read, and may have removed tombstones before they were found. Reading again reports the trim.
+    filtered.giveBack?.();
+    return await read(limits);
   }
 
   /** Indexes the tombstones first, because a read must hold no records while it waits for that. */

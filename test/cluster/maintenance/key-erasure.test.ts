@@ -3,6 +3,7 @@ import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
+import { Tombstones } from "../../../src/topics/keys/tombstones.ts";
 import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/settings.ts";
 import type { ProduceBatch, RecordSource } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
@@ -142,6 +143,21 @@ test("a replica that has not rewritten its files hides the records, and is repor
   await cluster.clock.advance(3_000);
   assert.deepEqual((await statusOf(cluster))?.rewritingNodeIds, []);
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
+});
+
+test("a read does not return erased records if a trim removes their tombstone meanwhile", async (t) => {
+  const cluster = await start(t);
+  t.mock.method(KeyEraser.prototype, "run", async () => {});
+  await append(cluster, ["ann=secret", "ann", "bob=1"]);
+  await cluster.clock.advance(LAG_MS);
+  const topic = await leaderOf(cluster);
+  const { lastOf } = Tombstones.prototype;
+  const afterTrim: typeof lastOf = async function (this: Tombstones, ...given) {
+    await topic.trim(2);
+    return await lastOf.apply(this, given);
+  };
+  t.mock.method(Tombstones.prototype, "lastOf", afterTrim);
+  await assert.rejects(cluster.run(topic.readRun(0, LIMITS)), { reason: "OFFSET_OUT_OF_RANGE" });
 });
 
 test("delayed records of a deleted key are canceled, and the copies of released ones are erased", async (t) => {
