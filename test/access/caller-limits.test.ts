@@ -72,9 +72,9 @@ test("anonymous readers that exhaust their limit do not make health checks fail"
   await untilLimited(async () => (await call("grpc.health.v1.Health/Check", {}, {})).outcome, 20);
 });
 
-test("the limit on records counts for blocks of backups and for the API of proglog-rs", async (t) => {
+test("the limit on records counts for blocks of backups, lists of keys and the API of proglog-rs", async (t) => {
   const { call, token } = await startServer(t);
-  const records = Array.from({ length: 100 }, () => ({ value: "eA==" }));
+  const records = Array.from({ length: 100 }, (_, at) => ({ key: btoa(`k${at}`), value: "eA==" }));
   await call("LogService/Produce", { topic: "default", records });
   const range = { topic: "default", endOffset: 100 };
   const { body: read } = await call("BackupService/ReadBlock", range);
@@ -83,6 +83,8 @@ test("the limit on records counts for blocks of backups and for the API of progl
   const cases = [
     ["BackupService/ReadBlock", range, 2],
     ["BackupService/RestoreBlock", { topic: "copy", source: "s", block: read["block"] }, 2],
+    ["LogService/ListKeys", { topic: "default", omitValues: true }, 2],
+    ["LogService/Consume", { topic: "default", key: btoa("k"), keyIsPrefix: true }, 2],
     ["log.v1.Log/Produce", { record: "eA==" }, 20],
     ["log.v1.Log/Consume", {}, 20],
   ] as const;

@@ -303,7 +303,7 @@ test("Kafka's topic settings", async (t) => {
   await t.test("AlterConfigs resets only the settings that Kafka has names for", async () => {
     const kept = {
       ...{ replicationFactor: 2, stampWriter: true, maxSegmentRecords: 9, maxDelay: "5s" },
-      keyIndex: "KEY_INDEX_MODE_ON",
+      ...{ keyIndex: "KEY_INDEX_MODE_ON", prefixDelimiter: "/", eraseDeletedKeys: true },
     };
     const settings = { ...kept, retentionAge: "9s", compaction: true };
     await call("TopicService/CreateTopic", { topic: "native", settings });

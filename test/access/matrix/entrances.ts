@@ -125,6 +125,26 @@ function ofKeyedRead(method: DescMethod): Entrance {
   return { ...entrance, name, narrow: ["read", "own"], partitioned: {} };
 }
 
+/** The fields that select a prefix in each of {@link PREFIX_METHODS}. */
+export function fieldsOfPrefix(topic: string, prefix: string): Fields {
+  const read = { topic, key: encodeText(prefix), keyIsPrefix: true };
+  return { ...read, keyPrefix: read.key, subscriptions: [{ id: 1n, read }] };
+}
+
+/** A read of the keys that begin with {@link NAME_PREFIX}, which is indexed. */
+function ofPrefixRead(method: DescMethod): Entrance {
+  const entrance = ofMethod(method, ({ topic }) => fieldsOfPrefix(topic, NAME_PREFIX));
+  return {
+    ...entrance,
+    name: `${entrance.name} with a prefix`,
+    narrow: ["read", "own"],
+    async prepare(scene) {
+      await scene.ensurePrefix();
+      return await entrance.prepare(scene);
+    },
+  };
+}
+
 function overBothVersions(request: Omit<HttpRequest, "isHttp1">): readonly Encoded[] {
   return [
     ["HTTP/1.1", { ...request, isHttp1: true }],
@@ -167,6 +187,14 @@ function ofPage(path: string): Entrance {
   };
 }
 
+const KEY_METHODS = [
+  LogService.method.consume,
+  LogService.method.consumeStream,
+  FollowService.method.follow,
+];
+
+export const PREFIX_METHODS = [...KEY_METHODS, LogService.method.listKeys];
+
 /** Every method of every generated service, every verb of `/streams`, and every page that the server can serve. */
 export const ENTRANCES: readonly Entrance[] = [
   ...SERVICES.flatMap(({ methods }) => methods.map((method) => ofMethod(method))),
@@ -175,9 +203,8 @@ export const ENTRANCES: readonly Entrance[] = [
     name: "proglog.v1.GroupService/CreateGroup with holds_retention",
     rule: "manage",
   },
-  ...[LogService.method.consume, LogService.method.consumeStream, FollowService.method.follow].map(
-    ofKeyedRead,
-  ),
+  ...KEY_METHODS.map(ofKeyedRead),
+  ...PREFIX_METHODS.map(ofPrefixRead),
   ...STREAM_VERBS.map((verb) => ofStream(verb, /PUT|DELETE/.test(verb) ? "/NEW" : `/${KEY}`)),
   ofStream("POST", ""),
   ofStream("GET", `/${KEY}?offset=-1&live=long-poll`),

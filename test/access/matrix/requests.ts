@@ -54,6 +54,7 @@ export class Scene {
   /** The partition that requests name. Undefined: they name the topic. */
   partition: number | undefined;
   #hasTransaction = false;
+  #hasPrefix = false;
 
   private constructor(cluster: GuardedCluster, isPartitioned: boolean) {
     this.cluster = cluster;
@@ -113,6 +114,15 @@ export class Scene {
   async append(key: string): Promise<void> {
     const records = [{ key: encodeText(key), value: encodeText(SECRET) }];
     await this.cluster.admin(LogService).produce({ topic: this.name, records });
+  }
+
+  /** Indexes {@link NAME_PREFIX} and appends a record under it, unless it has done so. */
+  async ensurePrefix(): Promise<void> {
+    if (this.#hasPrefix) return;
+    this.#hasPrefix = true;
+    const settings = { prefixDelimiter: NAME_PREFIX.slice(-1) };
+    await this.cluster.admin(TopicService).updateTopic({ topic: this.name, settings });
+    await this.append(this.newKey());
   }
 
   /** Commits one transaction in the scene's topic and a new one, unless it has done so. */

@@ -57,7 +57,7 @@ const NARROW_RULES: readonly (readonly [RegExp, NarrowRule])[] = [
   [/\/(?:Produce|ProduceStream)$/, ["append", "own"]],
   [/\/RegisterSchedule$/, ["append", "whole", "unless end user"]],
   [/\/OpenProducer$/, ["append", "any"]],
-  [/\/(?:Consume|ConsumeStream|Follow)$/, ["read", "whole"]],
+  [/\/(?:Consume|ConsumeStream|Follow|ListKeys)$/, ["read", "whole"]],
   [/\/(?:GetLatest|CreateTicket)$/, ["read", "own"]],
   [/\/FindOffset$/, ["read", "any"]],
   [/\/(?:Receive|Settle|FindReadyPartitions|GetGroup|GetJob)$/, ["work", "own"]],

@@ -1,0 +1,229 @@
+// @tiers ci
+// @runtimes bun
+
+// Goal: a grant on keys allows exactly the prefixes that it covers, and no search among the records of others. Method: every
+// method that takes a prefix is sent in every encoding, to the server that has the topic and to the one that forwards.
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
+import { encodeText } from "../../src/base/bytes.ts";
+import { FORWARDED_HEADER, GRANTED_BYTES_HEADER } from "../../src/frontend/http-origin.ts";
+import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
+import { FollowService } from "../../src/gen/proglog/v1/follow_service_pb.ts";
+import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import {
+  GetTopicResponseSchema,
+  KeyIndexMode,
+  TopicService,
+  type TopicSettingsSchema,
+} from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { crc32 } from "../../src/platform/crc32.ts";
+import { readPageToken, writePageToken } from "../../src/rpc/fields.ts";
+import { eventually } from "../support/eventually.ts";
+import { failsWith } from "../support/in-process/api.ts";
+import { bearer, type Grant } from "./matrix/callers.ts";
+import { GuardedCluster } from "./matrix/cluster.ts";
+import { ENCODINGS } from "./matrix/encodings.ts";
+import { fieldsOfPrefix, hasSecret, PREFIX_METHODS } from "./matrix/entrances.ts";
+import { newName, SECRET } from "./matrix/requests.ts";
+import { Sender } from "./matrix/sender.ts";
+
+let cluster: GuardedCluster;
+let sender: Sender;
+before(async () => {
+  cluster = await GuardedCluster.start(false);
+  sender = new Sender(cluster.issuer.authority.cert);
+});
+after(async () => {
+  sender.close();
+  await cluster.stop();
+});
+
+type Settings = MessageInitShape<typeof TopicSettingsSchema>;
+
+const INDEXED = { prefixDelimiter: "/" };
+const SERVERS = [0, 1];
+
+/** Every prefix that a test may read covers this key. */
+const OWN_KEY = "ann/a/b/cd/1";
+
+const reading = (...keys: string[]): Grant[] =>
+  keys.map((key) => ({ may: ["read"], topic: "*", key }));
+
+async function append(topic: string, ...keys: string[]): Promise<void> {
+  const records = keys.map((key) => ({ key: encodeText(key), value: encodeText(SECRET) }));
+  await cluster.admin(LogService).produce({ topic, records });
+}
+
+async function newTopic(settings: Settings, keys = [OWN_KEY]): Promise<string> {
+  const topic = newName();
+  await cluster.admin(TopicService).createTopic({ topic, settings });
+  await cluster.settle();
+  await append(topic, ...keys);
+  return topic;
+}
+
+const keysOf = (records: readonly { record?: { key: Uint8Array } | undefined }[]) =>
+  records.map(({ record }) => Buffer.from(record?.key ?? []).toString());
+
+/** A subscription is refused within a stream that continues. */
+const refusalIn = (body: Buffer) =>
+  /ACCESS_DENIED|PREFIX_NOT_INDEXED|NOT_LEADER/.exec(body.toString("latin1"))?.[0];
+
+/** Reads a prefix in all ways. @returns the distinct outcomes, of which "ok" means that a record was returned */
+async function outcomesOf(grants: Grant[], topic: string, prefix: string, headers = {}) {
+  const own = bearer("ann", await cluster.issuer.jwt("ann", grants));
+  const credential = { ...own, headers: { ...own.headers, ...headers } };
+  const outcomes = new Set<string>();
+  for (const method of PREFIX_METHODS) {
+    const message = create(method.input, fieldsOfPrefix(topic, prefix));
+    const isFollow = method === FollowService.method.follow;
+    const isEnough = (body: Buffer) =>
+      hasSecret(body) || (isFollow && refusalIn(body) !== undefined);
+    for (const request of ENCODINGS.flatMap((one) => one.encode(method, message) ?? [])) {
+      for (const { address } of cluster.servers) {
+        const { body, outcome, text } = await sender.send(address, credential, request, isEnough);
+        const refusal = outcome === "ok" ? refusalIn(body) : outcome;
+        outcomes.add(hasSecret(body) ? "ok" : (refusal ?? "no record"));
+        if (refusal === "PREFIX_NOT_INDEXED") assert.match(text, /prefix[-_]delimiter/);
+      }
+    }
+  }
+  return [...outcomes].sort();
+}
+
+const CASES: readonly (readonly [Settings, grants: Grant[], prefix: string, outcome: string])[] = [
+  [INDEXED, reading("ann/*"), "ann/", "ok"],
+  [INDEXED, reading("ann/*"), "ann/a/b/c", "ok"],
+  [INDEXED, reading("ann/*"), "ann", "ACCESS_DENIED"],
+  [INDEXED, reading("ann/a/*"), "ann/", "ACCESS_DENIED"],
+  [INDEXED, reading(OWN_KEY), OWN_KEY, "ACCESS_DENIED"],
+  [INDEXED, reading("ann/"), "ann/", "ACCESS_DENIED"],
+  [INDEXED, reading("ann/*"), "", "ACCESS_DENIED"],
+  [INDEXED, [{ may: ["append"], topic: "*", key: "ann/*" }], "ann/", "ACCESS_DENIED"],
+  // The index of `ann/` also lists keys that the grant does not cover.
+  [INDEXED, reading("ann/a*"), "ann/a", "PREFIX_NOT_INDEXED"],
+  [INDEXED, reading("ann/a*"), "ann/a/", "ok"],
+  [INDEXED, reading("ann/a*", "ann/*"), "ann/a", "ok"],
+  [INDEXED, reading("an*"), "ann", "PREFIX_NOT_INDEXED"],
+  // No deeper prefix is indexed.
+  [INDEXED, reading("ann/a/b/cd/*"), "ann/a/b/cd/", "ok"],
+  [{}, reading("ann/*"), "ann/", "PREFIX_NOT_INDEXED"],
+  [{ prefixDelimiter: ":" }, reading("ann/*"), "ann/", "PREFIX_NOT_INDEXED"],
+  [{ ...INDEXED, keyIndex: KeyIndexMode.OFF }, reading("ann/*"), "ann/", "PREFIX_NOT_INDEXED"],
+  [{}, [{ may: ["read"], topic: "*" }], "ann/", "ok"],
+  [{}, [{ may: ["read"], topic: "*" }], "", "ok"],
+  [{}, [{ may: ["consume"], topic: "*" }, ...reading("ann/*")], "ann/", "ok"],
+];
+
+for (const [settings, grants, prefix, outcome] of CASES) {
+  const held = grants.map(({ may, key = "all keys" }) => `${may} on ${key}`).join(" and ");
+  test(`prefix "${prefix}" with ${held} and ${JSON.stringify(settings)}: ${outcome}`, async () => {
+    assert.deepEqual(await outcomesOf(grants, await newTopic(settings), prefix), [outcome]);
+  });
+}
+
+test("a caller cannot state the length of its own grant", async () => {
+  const [topic, grants] = [await newTopic({}), reading("ann/*")];
+  const forged = { [GRANTED_BYTES_HEADER]: "0" };
+  assert.deepEqual(await outcomesOf(grants, topic, "ann/", forged), ["PREFIX_NOT_INDEXED"]);
+  // A call that claims to be forwarded is not forwarded again.
+  const asServer = await outcomesOf(grants, topic, "ann/", { ...forged, [FORWARDED_HEADER]: "x" });
+  assert.deepEqual(asServer, ["NOT_LEADER", "PREFIX_NOT_INDEXED"]);
+});
+
+for (const server of SERVERS) {
+  const at = `(server ${server + 1})`;
+  const clientOf = async (grants: Grant[]) =>
+    cluster.client(LogService, await cluster.issuer.jwt("user", grants), server);
+
+  test(`a page token has no key, and gives no access ${at}`, async () => {
+    const topic = await newTopic(INDEXED, ["ann/1", "bob/1", "ann/2", "bob/2", "bob/3"]);
+    const [ann, bob] = [await clientOf(reading("ann/*")), await clientOf(reading("bob/*"))];
+    const [ofAnn, ofBob] = [encodeText("ann/"), encodeText("bob/")];
+    const first = await ann.listKeys({ topic, keyPrefix: ofAnn, pageSize: 1 });
+    const { nextPageToken: pageToken, readOffset, topicId } = first;
+    // It has only numbers that the pages show too. The last one follows the offset of the next key.
+    assert.equal(readPageToken(pageToken, `keys ${crc32(ofAnn)}`), `${topicId},${readOffset},1`);
+    await failsWith(bob.listKeys({ topic, keyPrefix: ofAnn, pageToken }), "ACCESS_DENIED");
+    await failsWith(bob.listKeys({ topic, keyPrefix: ofBob, pageToken }), "FIELD_INVALID");
+
+    const listWith = (after: string) => {
+      const forged = writePageToken({ list: `keys ${crc32(ofAnn)}`, after });
+      return ann.listKeys({ topic, keyPrefix: ofAnn, pageToken: forged });
+    };
+    assert.deepEqual(keysOf((await listWith(`${topicId},4,4`)).records), ["ann/2", "ann/1"]);
+    await failsWith(listWith(`${topicId},6,6`), "OFFSET_OUT_OF_RANGE");
+    await failsWith(listWith(`${topicId + 1n},4,4`), "TOPIC_REPLACED");
+    for (const place of ["4,5", "4,0", "4,-1", "4,1.5", "4", "x,x", "1e30,1"])
+      await failsWith(listWith(`${topicId},${place}`), "FIELD_INVALID");
+  });
+
+  test(`a search of the deepest index returns only the caller's keys ${at}`, async () => {
+    const topic = await newTopic(INDEXED, ["a/b/c/bob/1", "a/b/c/ann/1", "a/b/c/anna/1"]);
+    const ann = await clientOf(reading("a/b/c/ann/*"));
+    const key = encodeText("a/b/c/ann/");
+    const read = await ann.consume({ topic, key, keyIsPrefix: true });
+    const listed = await ann.listKeys({ topic, keyPrefix: key });
+    assert.deepEqual(keysOf([...read.records, ...listed.records]), ["a/b/c/ann/1", "a/b/c/ann/1"]);
+    assert.equal(read.resumeOffset, read.highWatermark);
+  });
+
+  /** Opens a tail of `ann/` for a caller with stored grants, and reads its first record. */
+  const openTail = async (topic: string, grants: Grant[]) => {
+    const name = newName();
+    await cluster.grant(name, grants);
+    const log = cluster.client(LogService, await cluster.issuer.jwt(name, []), server);
+    const messages = log.consumeStream({ topic, key: encodeText("ann/"), keyIsPrefix: true });
+    const tail = messages[Symbol.asyncIterator]();
+    const nextKeys = async (): Promise<string[]> => {
+      const { done, value } = await tail.next();
+      assert.ok(!done);
+      return value.records.length > 0 ? keysOf(value.records) : await nextKeys();
+    };
+    assert.deepEqual(await nextKeys(), [OWN_KEY]);
+    return { name, nextKeys };
+  };
+
+  test(`a tail ends with the grant that covers its prefix ${at}`, async () => {
+    const topic = await newTopic(INDEXED);
+    const { name, nextKeys } = await openTail(topic, reading("ann/*", "ann/", "ann/a/*"));
+    const grants = [{ actions: [Action.READ], topic: "*", key: "ann/*" }];
+    const ending = failsWith(nextKeys(), "ACCESS_DENIED");
+    await cluster.admin(AccessService).revokeAccess({ name, grants });
+    await ending;
+  });
+
+  test(`a tail ends when its prefix is no longer indexed ${at}`, async () => {
+    const topic = await newTopic(INDEXED);
+    const { nextKeys } = await openTail(topic, reading("ann/*"));
+    const ending = failsWith(nextKeys(), "PREFIX_NOT_INDEXED");
+    await cluster.admin(TopicService).updateTopic({ topic, settings: { prefixDelimiter: ":" } });
+    await append(topic, "ann/2");
+    assert.equal((await ending)["setting"], "prefix_delimiter");
+  });
+
+  test(`a list and a read by prefix show a record as a read by key does ${at}`, async () => {
+    const topic = await newTopic({ ...INDEXED, stampWriter: true });
+    const [ann, key] = [await clientOf(reading("ann/*")), encodeText("ann/")];
+    const { records } = await ann.consume({ topic, key: encodeText(OWN_KEY) });
+    assert.deepEqual((await ann.consume({ topic, key, keyIsPrefix: true })).records, records);
+    assert.deepEqual((await ann.listKeys({ topic, keyPrefix: key })).records, records);
+  });
+
+  test(`the status of an erasure names no key, and needs a grant on the topic ${at}`, async () => {
+    const topic = await newTopic({ eraseDeletedKeys: true }, ["bob/1"]);
+    const records = [{ key: encodeText("bob/1"), deletion: true }];
+    await cluster.admin(LogService).produce({ topic, records });
+    const statusFor = async (grants: Grant[]) =>
+      cluster
+        .client(TopicService, await cluster.issuer.jwt("user", grants), server)
+        .getTopic({ topic });
+    await eventually("the tombstone to be counted", async () => {
+      const response = await statusFor(reading("ann/*"));
+      assert.ok(!Buffer.from(toBinary(GetTopicResponseSchema, response)).includes("bob"));
+      return response.status?.keyErasure?.waitingTombstones === 1;
+    });
+    await failsWith(statusFor([{ may: ["read"], topic: "other" }]), "ACCESS_DENIED");
+  });
+}
