@@ -2,12 +2,14 @@ import { BACKLOG_ROWS } from "./backlog-rows.ts";
 import { KAFKA_ROWS } from "./kafka-rows.ts";
 import { KAFKA_TRANSACTION_ROWS } from "./kafka-transaction-rows.ts";
 import { PAGE_ROWS } from "./page-rows.ts";
+import { PREFIX_ROWS } from "./prefix-rows.ts";
 import type { Row } from "./row.ts";
 import { RPC_ROWS } from "./rpc-rows.ts";
 import { STREAM_ROWS } from "./stream-rows.ts";
 
 export const ROWS: readonly Row[] = [
   ...RPC_ROWS,
+  ...PREFIX_ROWS,
   ...STREAM_ROWS,
   ...PAGE_ROWS,
   ...KAFKA_ROWS,
