@@ -32,7 +32,7 @@ for (const seed of seedsFromEnv(SEED_COUNT)) {
   });
 }
 
-for (const name of Object.keys(REPLICA_MUTANTS)) {
+for (const [name, { violation }] of Object.entries(REPLICA_MUTANTS)) {
   test(`the first seeds find a replica that ${name}`, () => {
     // A mutant edits modules as they are loaded, so it needs a new process.
     const flags = [
@@ -46,7 +46,7 @@ for (const name of Object.keys(REPLICA_MUTANTS)) {
     ];
     const command = ["scripts/suites/sim.ts", ...flags];
     const { stdout, stderr } = spawnSync(process.execPath, command, { encoding: "utf8" });
-    assert.match(stdout, /lacks (offset )?\d+|differ in the outcomes/, `${stderr}${stdout}`);
+    assert.match(stdout, violation, `${stderr}${stdout}`);
   });
 }
 
@@ -56,6 +56,8 @@ test("the seeds apply every kind of command, and interrupt all work", fromTier("
     ...ACTIVITIES.map((activity) => `interrupted: ${activity}`),
     "comparison with an old server",
     "repeated snapshot",
+    "erased record in the conflict window",
+    "filtered read",
     "offline quarantine",
     "power cut before an adoption",
     "wrong outcome: reported",

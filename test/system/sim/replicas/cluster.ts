@@ -239,6 +239,7 @@ function describe({ server, node, entry, raft, machine, checkpointer }: PlacedRe
     checkpointer.isInstalling && "copying",
     machine.compactor.isDue && "compacting",
     machine.eraser.isDue && "erasing",
+    machine.keyEraser.isDue && "erasing keys",
   ];
   return `${server.name} (${replicaId}): ${facts.filter((fact) => fact !== false).join(", ")}`;
 }

@@ -21,13 +21,13 @@ export async function simulateReplicas(options: Options): Promise<number> {
   const { first, count, endMs, log, mutant } = options;
   const print = (line: string) => process.stdout.write(`${line}\n`);
   if (mutant !== undefined) {
-    const [, edits] = Object.entries(MUTANTS).find(([name]) => name.includes(mutant)) ?? [];
-    if (edits === undefined) {
+    const [, found] = Object.entries(MUTANTS).find(([name]) => name.includes(mutant)) ?? [];
+    if (found === undefined) {
       const names = Object.keys(MUTANTS).join("\n  ");
       process.stderr.write(`No such mutant: there are\n  ${names}\n`);
       return 2;
     }
-    editSources(edits);
+    editSources(found.edits);
   }
   const { runReplicas } = await import("./run.ts");
   const { loadRelease } = await import("./released-replica.ts");

@@ -55,7 +55,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   compact: [8, compact],
   sizes: [1, async ({ leader }) => leader.handle.recordSizes(await leader.machine.sizes.measure())],
   "index-keys": [0.3, ({ leader }) => leader.handle.indexKeys()],
-  "erase-keys": [2, (turn) => turn.leader.handle.eraseKeys(turn.offset())],
+  "erase-keys": [4, eraseKeys],
   archived: [
     1,
     (turn) => turn.propose({ kind: "archived", generation: 1, endOffset: turn.offset() }),
@@ -268,6 +268,15 @@ export async function compact({ leader: { machine, handle }, state }: Turn): Pro
   const endOffset = Math.min(dueOffset, state.delays.waiting.oldestOffset);
   if (endOffset > state.compaction.endOffset)
     await handle.compact({ ...state.compaction, endOffset });
+}
+
+/** As the leader plans it, but without waiting for a tombstone to age. An archive that lags may hold it at any offset. */
+export function eraseKeys(turn: Turn): Promise<void> | undefined {
+  const { draw, leader, state } = turn;
+  // The setting exists only at the feature level of the command.
+  if (state.settings.eraseDeletedKeys !== 1) return undefined;
+  if (leader.machine.copies.holdsPlans || state.isRestoring) return undefined;
+  return leader.handle.eraseKeys(draw.chance(0.7) ? state.stableOffset : turn.offset());
 }
 
 /** As the leader plans it, but without waiting for thousands of aborted ranges. */

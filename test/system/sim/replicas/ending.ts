@@ -38,8 +38,9 @@ export class Ending {
       const { appliedIndex } = leader.raft;
       const isQuiet = () =>
         replicas.every(
-          ({ raft, machine: { compactor, eraser } }) =>
-            raft.appliedIndex === appliedIndex && !compactor.isDue && !eraser.isDue,
+          ({ raft, machine: { compactor, eraser, keyEraser } }) =>
+            raft.appliedIndex === appliedIndex &&
+            ![compactor, eraser, keyEraser].some(({ isDue }) => isDue),
         );
       if (!isQuiet()) return false;
       const repairCount = () => replicas.reduce((sum, { node }) => sum + node.work.damage.found, 0);
@@ -96,7 +97,7 @@ export class Ending {
     const kept = own.offsets.filter((offset) => {
       const record = history.at(offset);
       if (record === undefined || !history.isRemoved(record)) return false;
-      return isCompacted || record.fate === "aborted";
+      return isCompacted || record.fate === "aborted" || history.isErased(record);
     });
     violations.expect(kept.length === 0, () => `${name} has not removed the offsets ${kept}`);
   }

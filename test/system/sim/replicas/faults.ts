@@ -8,7 +8,7 @@ import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
 import type { PartitionMachine } from "../../../../src/topics/partition-machine.ts";
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";
-import { compact, trim } from "./commands.ts";
+import { compact, eraseKeys, trim } from "./commands.ts";
 import { LateSnapshots } from "./late-snapshots.ts";
 import type { Workload } from "./workload.ts";
 
@@ -261,10 +261,11 @@ export class Faults {
     });
   }
 
-  /** Plans a compaction, and has the replicas carry it out and write checkpoints without waiting for their next round. */
+  /** Plans a compaction and an erasure, and has the replicas carry them out and write checkpoints without waiting for their next round. */
   async #compact(late?: Machine): Promise<void> {
     const cluster = this.#cluster;
-    await Promise.race([this.#workload.generate(compact), cluster.wait(STEP_MS_MAX)]);
+    const plans = [compact, eraseKeys].map((plan) => this.#workload.generate(plan));
+    await Promise.race([Promise.all(plans), cluster.wait(STEP_MS_MAX)]);
     await this.#awaitEntries(1);
     const runs = cluster
       .replicas()

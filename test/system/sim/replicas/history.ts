@@ -24,6 +24,7 @@ const UTF8 = new TextDecoder();
 export class History {
   #compaction = NOT_COMPACTED;
   #erasedEnd = 0;
+  #keysErasedEnd = 0;
   /** The last erasure of copies, and the compaction that had been decided before it. */
   #erasure = { id: 0, compaction: NOT_COMPACTED };
   readonly #records = new Map<number, KnownRecord>();
@@ -61,9 +62,25 @@ export class History {
     this.#follow(state);
   }
 
+  /** Whether a committed tombstone of the record's key lies between the record and `before`. */
+  isDeleted({ offset, key }: Pick<KnownRecord, "offset" | "key">, before: number): boolean {
+    const deletes = (later: KnownRecord) =>
+      later.isTombstone &&
+      later.fate === "committed" &&
+      later.offset > offset &&
+      later.offset < before;
+    return key !== undefined && (this.#byKey.get(key) ?? []).some(deletes);
+  }
+
+  /** Whether an erasure of deleted keys up to `endOffset` removes the record, or the delayed record whose copy it is. */
+  isErased(record: KnownRecord, endOffset = this.#keysErasedEnd): boolean {
+    return this.isDeleted(originalOf(record), endOffset);
+  }
+
   /** Whether a compaction or an erasure that has been decided removes the record. */
   isRemoved(record: KnownRecord, { endOffset, marksBefore } = this.#compaction): boolean {
     const { offset, key, isTombstone, fate } = record;
+    if (this.isErased(record)) return true;
     if (fate === "aborted") return offset < Math.max(endOffset, this.#erasedEnd);
     if (key === undefined) return false;
     const supersedes = (later: KnownRecord) =>
@@ -97,6 +114,14 @@ export class History {
     return this.isRemoved(original) && !this.isRemoved(original, this.#erasure.compaction);
   }
 
+  /** The offsets of the tombstones that follow the record or its original, for a report. */
+  describeDeletion(record: KnownRecord): string {
+    const { offset, key = "" } = originalOf(record);
+    const later = this.#byKey.get(key)?.filter((one) => one.isTombstone && one.offset > offset);
+    const copy = offset === record.offset ? "" : `a copy of ${offset}, `;
+    return `${copy}${record.fate}, tombstones: ${later?.map((one) => one.offset).join() || "none"}`;
+  }
+
   has(offset: number, timeUs: number, body: Uint8Array): boolean {
     const known = this.at(offset);
     return known?.timeUs === timeUs && bytesEqual(known.body, body);
@@ -120,10 +145,11 @@ export class History {
     if (transaction) this.#open.push({ record, key: transaction });
   }
 
-  #follow({ compaction, erasure: { id }, transactions }: PartitionState): void {
+  #follow({ compaction, erasure: { id }, keyErasure, transactions }: PartitionState): void {
     this.#compaction = compaction;
     if (id !== this.#erasure.id) this.#erasure = { id, compaction };
     this.#erasedEnd = transactions.erasedEnd;
+    this.#keysErasedEnd = keyErasure.endOffset;
     for (const { record, key } of this.#open) {
       if (transactions.aborted.has(record.offset)) record.fate = "aborted";
       else if (!transactions.isOpen(key)) record.fate = "committed";
@@ -136,4 +162,14 @@ function bodiesOf({ bytes, starts, ends }: RecordSpans, first: number, count: nu
   return Array.from({ length: count }, (_, at) =>
     Uint8Array.from(bytes.subarray(starts[first + at], ends[first + at])),
   );
+}
+
+/** The offset and the key of a record, or of the delayed record whose copy it is. */
+function originalOf({ body, key, offset }: KnownRecord): Pick<KnownRecord, "offset" | "key"> {
+  const copy = { originalOffset: 0, start: 0 };
+  if (!findCopy(body, 0, body.length, copy)) return { offset, key };
+  const found = { start: 0, end: 0, isDeletion: false };
+  const hasKey = findKey(body, copy.start, body.length, found);
+  const ownKey = hasKey ? UTF8.decode(body.subarray(found.start, found.end)) : undefined;
+  return { offset: copy.originalOffset, key: ownKey };
 }

@@ -3,7 +3,7 @@ import type { LocalReplica } from "../../../../src/cluster/replicas/reconciler.t
 import { decodeBatchFrame } from "../../../../src/storage/batches/batch-frame.ts";
 import { hasBatch, hasRecord } from "../../../../src/storage/frame.ts";
 import { expandRuns } from "../../../../src/storage/peer-frames.ts";
-import type { RecordRun } from "../../../../src/topics/topics.ts";
+import type { KeyedRecords, RecordRun } from "../../../../src/topics/topics.ts";
 import { recordsOf } from "../../../support/topic-reads.ts";
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";
@@ -16,6 +16,14 @@ type Shows = (record: KnownRecord) => boolean;
 
 const isCommitted: Shows = ({ fate }) => fate === "committed";
 const isVisible: Shows = (record) => isCommitted(record) && !record.isCopy;
+
+/** What a read must return. It may also return the records that it `allows`. */
+interface Expectation {
+  readonly shows: Shows;
+  readonly allows?: Shows;
+  /** The replica had applied the erasure of deleted keys up to this offset before the read. */
+  readonly erasedEnd: number;
+}
 
 /** Reads from replicas in all ways, and compares what they serve with the history. */
 export class Reads {
@@ -34,19 +42,47 @@ export class Reads {
     if (this.#cluster.wrong.isSuspect(replica)) return;
     const draw = this.#draw;
     const { handle, machine } = replica;
-    const { startOffset, stableOffset, nextOffset } = machine.state;
+    const { startOffset, stableOffset, nextOffset, keyErasure, settings } = machine.state;
+    const erasedEnd = keyErasure.endOffset;
     const from = draw.chance(0.5)
       ? draw.integer(startOffset, nextOffset)
       : Math.max(startOffset, nextOffset - draw.scaled(1, 30));
     const limits = { recordsMax: draw.scaled(1, 100), bytesMax: draw.scaled(1, 100_000) };
     const history = this.#witness.historyOf(replica);
     const key = history.at(draw.integer(startOffset, nextOffset))?.key ?? "none";
-    const ofKey = () => handle.ofKey(Buffer.from(key));
+    const prefix = key.slice(0, draw.integer(1, Math.min(key.length, 14)));
     const hasKey: Shows = (record) => record.key === key && isVisible(record);
-    const check = (what: string, run: RecordRun | undefined, shows: Shows) => {
-      if (run) this.#check(replica, what, run, [from, run.resumeOffset], shows);
+    const hasPrefix: Shows = (record) =>
+      record.key?.startsWith(prefix) === true && isVisible(record);
+    const check = (what: string, run: RecordRun | undefined, shows: Shows, allows = shows) => {
+      if (run)
+        this.#check(replica, what, run, [from, run.resumeOffset], { shows, allows, erasedEnd });
       run?.giveBack?.();
     };
+    const readBothWays = (
+      what: string,
+      select: () => KeyedRecords,
+      shows: Shows,
+      allows = shows,
+    ) => [
+      async () => check(`A read ${what}`, await select().readRun(from, limits), shows, allows),
+      async () => {
+        const before = Math.min(from, stableOffset);
+        const run = await select().readBack(before, limits);
+        const expected = { shows, allows, erasedEnd };
+        this.#check(replica, `A backward read ${what}`, run, [run.resumeOffset, before], expected);
+      },
+    ];
+    // The history of a key begins with its last tombstone. The replica may apply another one, or other settings, meanwhile.
+    const hidesDeleted = settings.eraseDeletedKeys === 1;
+    const isSettled = () => machine.state.settings === settings;
+    const isInHistory: Shows = (record) =>
+      hasKey(record) &&
+      ((!hidesDeleted && isSettled()) || !history.isDeleted(record, machine.state.nextOffset));
+    const mayBeInHistory: Shows = (record) =>
+      hasKey(record) && !(hidesDeleted && isSettled() && history.isDeleted(record, stableOffset));
+    const ofHistory = () => handle.select({ key: Buffer.from(key) });
+    const ofPrefix = () => handle.select({ key: Buffer.from(prefix), isPrefix: true });
     const reads = [
       async () => check("A read", await handle.readRun(from, limits), isVisible),
       async () => check("A tail", handle.readTail(from, limits), isVisible),
@@ -58,17 +94,17 @@ export class Reads {
         const run = await handle.uncommitted.readRun(from, limits);
         check("An uncommitted read", run, (record) => !record.isCopy);
       },
-      async () => check("A read by key", await ofKey().readRun(from, limits), hasKey),
-      async () => {
-        const before = Math.min(from, stableOffset);
-        const run = await ofKey().readBack(before, limits);
-        this.#check(replica, "A backward read by key", run, [run.resumeOffset, before], hasKey);
-      },
+      ...readBothWays("by key", () => handle.ofKey(Buffer.from(key)), hasKey),
+      ...readBothWays("of a key's history", ofHistory, isInHistory, mayBeInHistory),
+      ...readBothWays("by prefix", ofPrefix, hasPrefix),
       async () => {
         const read = await handle.readBatches(from, { ...limits, decompresses: true });
         for (const batch of read.frames.map((frame) => decodeBatchFrame(frame))) {
           const run = { ...batch, resumeOffset: batch.endOffset };
-          this.#check(replica, "A batch", run, [batch.firstOffset, batch.endOffset], isVisible);
+          this.#check(replica, "A batch", run, [batch.firstOffset, batch.endOffset], {
+            shows: isVisible,
+            erasedEnd,
+          });
         }
       },
       () => this.#checkTime(replica, history, from),
@@ -97,6 +133,11 @@ export class Reads {
           // Only a wrong leader plans a compaction of the window, which ADR 66 names as a limit.
           if (this.#cluster.wrong.hasHappened && known.offset < machine.state.compaction.endOffset)
             continue;
+          // A condition depends only on the latest record of a key.
+          if (history.isErased(known) && history.isDeleted(known, machine.state.nextOffset)) {
+            this.#cluster.count("erased record in the conflict window");
+            continue;
+          }
           this.#cluster.violations.report(
             `Replica ${entry.replicaId} of ${entry.name} lacks offset ${known.offset}, although its ` +
               `conditions look back to ${conflictWindowStart} and its gaps end at ${gapEnd}`,
@@ -113,8 +154,9 @@ export class Reads {
     const { state, uncommitted } = replica.machine;
     const offsets: number[] = [];
     for (let from = state.startOffset; from < state.nextOffset; ) {
+      const expected = { shows: () => true, erasedEnd: state.keyErasure.endOffset };
       const run = await uncommitted.readRun(toOffset(from), { recordsMax: 500, bytesMax: 2 ** 20 });
-      this.#check(replica, "The last read", run, [from, run.resumeOffset], () => true);
+      this.#check(replica, "The last read", run, [from, run.resumeOffset], expected);
       offsets.push(...run.offsets.subarray(0, run.count));
       from = run.resumeOffset;
     }
@@ -160,7 +202,7 @@ export class Reads {
     what: string,
     run: RecordRun,
     [first, end]: readonly [number, number],
-    shows: Shows,
+    { shows, allows = shows, erasedEnd }: Expectation,
   ): void {
     if (this.#cluster.wrong.isSuspect(replica)) return;
     const history = this.#witness.historyOf(replica);
@@ -173,7 +215,10 @@ export class Reads {
       const known = history.at(offset);
       served.add(offset);
       if (!known || !history.has(offset, appendTimeUs, body)) report(`has a wrong ${offset}`);
-      else if (!shows(known)) report(`has ${offset}, which is hidden (${known.fate})`);
+      else if (!allows(known))
+        report(`has ${offset}, which is hidden (${history.describeDeletion(known)})`);
+      else if (history.isErased(known, erasedEnd))
+        report(`has ${offset}, which is erased (${history.describeDeletion(known)})`);
     }
     for (let offset = first; offset < end; offset += 1) {
       const known = history.at(offset);
@@ -186,5 +231,6 @@ export class Reads {
         report(`lacks ${offset}`);
     }
     if (run.count > 0) this.#cluster.count(`read: ${what}`);
+    if (run.count > 0 && replica.machine.erased.covers(first)) this.#cluster.count("filtered read");
   }
 }

@@ -1,3 +1,4 @@
+import { LEVELS } from "../../../../src/base/features.ts";
 import { KIB } from "../../../../src/base/units.ts";
 import {
   type GroupSettings,
@@ -9,10 +10,12 @@ import type { Draw } from "../draw.ts";
 
 /** Segments are tiny, so that a copy or a compaction has many steps, and times are short, so that maintenance has work. */
 export function drawTopicSettings(draw: Draw, level: number): TopicSettings {
+  const erasesKeys = draw.chance(0.4) && level >= LEVELS.keyErasure;
   const settings: TopicSettings = {
     maxSegmentBytes: draw.scaled(KIB, 32 * KIB),
     maxSegmentRecords: draw.scaled(6, 100),
-    compaction: Number(draw.chance(0.85)),
+    // Compaction removes most of the records that an erasure would.
+    compaction: Number(draw.chance(erasesKeys ? 0.4 : 0.85)),
     compactionMinLagMs: draw.chance(0.1) ? 1_000 : 0,
     compactionMaxLagMs: 1_000,
     // With one of Kafka's settings, a compaction reaches into the window of conditions.
@@ -25,6 +28,8 @@ export function drawTopicSettings(draw: Draw, level: number): TopicSettings {
     retentionBytes: draw.chance(0.1) ? draw.scaled(4 * KIB, 64 * KIB) : 0,
     stampWriter: Number(draw.chance(0.1)),
     keyIndex: draw.one([0, 0, 0, 1, 2]),
+    prefixDelimiter: draw.one(["\0", "\0", "/", "/", ":"]).charCodeAt(0),
+    eraseDeletedKeys: Number(erasesKeys),
   };
   return upToLevel(settings, level, levelOfSettings);
 }

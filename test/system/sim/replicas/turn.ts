@@ -65,8 +65,10 @@ export class Turn {
 
   key(): Buffer {
     const number = this.draw.scaled(1, this.clients.keyCount);
+    // Keys have from none to four slashes, so some are deeper than the indexed prefixes.
+    const path = [`u${number % 2}/`, `c${number % 3}:/`, "d/", "e:/"].slice(0, number % 5).join("");
     // Long keys fill the memory of a compaction, which then spills them.
-    return Buffer.from(`k${number}`.padEnd(number % 3 === 0 ? 100 : 0, "."));
+    return Buffer.from(`${path}k${number}`.padEnd(number % 3 === 0 ? 100 : 0, "."));
   }
 
   /** A consumer group, which exists if there is any. */
