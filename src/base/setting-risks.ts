@@ -22,6 +22,7 @@ type Topic = Configured<{
   readonly retentionAge?: Duration | undefined;
   readonly retentionBytes?: bigint | undefined;
   readonly compaction?: boolean | undefined;
+  readonly eraseDeletedKeys?: boolean | undefined;
   readonly compactionMaxLag?: Duration | undefined;
   readonly conflictWindowRecords?: number | undefined;
 }> & { readonly kafkaConfigs: readonly string[] };
@@ -64,9 +65,22 @@ export function briefRetriesOf({ settings, effectiveSettings }: Group): string |
   return lastMs === 0 ? "0s" : printDuration(lastMs);
 }
 
+/** What turning these settings on does to the records that a topic already has, as clauses. */
+export const HISTORY_LOSSES = {
+  compaction: "with compaction, every key loses its history and keeps only its latest record",
+  "erase-deleted-keys":
+    "erase-deleted-keys also covers earlier tombstones, so the keys that were deleted before lose their history too",
+} as const;
+
 /** Says, as a clause, that the conflict window defeats the topic's own `compaction-max-lag`. Undefined if it does not. */
 export function describeMissedDeadline(topic: Topic): string | undefined {
-  const { compaction, conflictWindowRecords: count = 1 } = topic.effectiveSettings ?? {};
+  const {
+    compaction,
+    eraseDeletedKeys,
+    conflictWindowRecords: count = 1,
+  } = topic.effectiveSettings ?? {};
+  // Erasure also reaches into the conflict window.
+  if (eraseDeletedKeys) return undefined;
   const lagMs = msOf(topic.settings?.compactionMaxLag);
   const configs = Object.fromEntries(topic.kafkaConfigs.map((entry) => entry.split("=", 2)));
   if (!compaction || lagMs === 0 || count <= 1 || hasKafkaSchedule(configs)) return undefined;

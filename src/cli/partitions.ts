@@ -23,7 +23,7 @@ const PARTITION = integer({ min: 0, max: PARTITION_COUNT_MAX - 1 });
 const PARTITIONS_MS = 5_000;
 
 /** Partitions that are asked at the same time. */
-const CALLS_AT_ONCE = 32;
+export const CALLS_AT_ONCE = 32;
 
 /** A topic with several partitions. */
 export interface Layout extends PartitionLayout {

@@ -83,6 +83,12 @@ export function parseFormat(format: string, topic: string, hasCursors = false): 
   return parsePattern(format, topic);
 }
 
+/** Whether a format that {@link parseFormat} accepts prints values or their lengths. */
+export function usesValues(format: string): boolean {
+  // Only patterns have placeholders or escapes.
+  return format.match(/[%\\][\s\S]/g)?.some((part) => part === "%v" || part === "%V") ?? true;
+}
+
 /** The value and a line feed. Values that contain line feeds cannot be told apart. */
 function writeText(
   record: ConsumedRecord,

@@ -9,11 +9,16 @@ import { DECODING_FLAGS, DECODING_HELP, type Decoding, readDecoding } from "../c
 import { KILL_MS, VARIABLE_KEY_BYTES_MAX } from "../consume/exec.ts";
 import { consumeGroup } from "../consume/group-worker.ts";
 import { HANDLER_FLAGS, readHandling } from "../consume/handler-flags.ts";
+import { printKeyList } from "../consume/key-list.ts";
 import {
+  BINARY_PREFIX_FLAG,
   ignoredSelection,
+  KEY_FLAG_NAMES,
+  namingOldServer,
   parseStartPlace,
   printKey,
   readKeys,
+  readPrefix,
   readSelection,
   SELECTION_FLAGS,
   START_PLACES,
@@ -30,9 +35,11 @@ import {
   type RecordFormat,
   type RecordPlace,
   showMessage,
+  usesValues,
 } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
-import { serverCommand } from "../server-connection.ts";
+import { serverCommand, serverFlagsOf } from "../server-connection.ts";
+import { printCommand } from "../shell-command.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
@@ -52,6 +59,8 @@ export const consumeCommand = serverCommand({
       "Print the offset, key and value of each record since that time.",
     "proglog consume orders --key order-17 --follow":
       "Print the records of one key, then wait for new ones.",
+    "proglog consume chat --key-prefix ann/ --newest-first -n 20":
+      "Print the last twenty records of the keys that begin with ann/.",
     "proglog consume events --cursor-file events.cursor --format '%p %o %v\\n'":
       "Print the records of all partitions that have arrived since the last run.",
     "proglog consume orders --group billing --follow --exec './bill'":
@@ -101,6 +110,7 @@ export const consumeCommand = serverCommand({
     "The partitions of a partitioned topic are merged by append time, but a partition that takes more than a second to respond does not hold back the others. The records of each key always stay in order. -N and @TIME apply to the whole topic. An offset belongs to one partition, so --offset N needs --partition or --key. If a partition cannot be read, the command fails and names it; with --follow, it reports the partition and keeps retrying while it reads the others.",
     "A cursor is a position in all partitions that are read. --cursor-file saves it at the end and about once a second, and only after the records before it have been written to standard output. If the command is killed, the next run repeats the records since then.",
     "With --key, -N and --count count only the records that have the key. The key can be at most 1,024 bytes. The first reads by key in a large topic are slower, because the server has to scan the topic once. In a topic that is partitioned by client, all partitions are searched.",
+    "--key-prefix works in the same way, but searches all partitions, and an empty prefix selects every record. A prefix that ends with the topic's prefix-delimiter is indexed. Others are slower, because the server searches the records of a shorter prefix, or the whole topic.",
     "--offset N assumes that you are resuming an earlier read. In a compacted topic, the command fails with exit code 3 if tombstones at or after N may have been removed, because you would miss those deletions. Add --anew to read from there anyway. Compaction leaves gaps in the offsets, so the first record printed may come after N.",
     "A consumer group keeps its own position, which `proglog queue create` sets to the oldest record, and `proglog group move` changes. A record is acknowledged once it has been written to standard output, once the --exec command exits with code 0, or once the --post request gets a status from 200 to 299. Otherwise it is delivered again, to this member or another one. Without --follow, the command exits as soon as no record is ready for delivery.",
     "When a record has failed as many times as the group's `--max-attempts`, it is dead-lettered, and its key is blocked until you run `job retry` or `job cancel`. `proglog queue get` shows how long that takes.",
@@ -148,16 +158,20 @@ export const consumeCommand = serverCommand({
       start: cursor ?? place,
       isAnew: input.has("anew") && cursor === undefined,
       signal: AbortSignal.any([context.interrupted, closed.signal]),
+    }).catch((thrown: unknown) => {
+      throw namingOldServer(thrown, selection);
     });
     if (countMax === 0) return;
     const unwatch = context.stdout.watch(() => closed.abort(new OutputClosedError()));
-    const isPattern = /[*?]/.test(input.value("key") ?? "");
+    const hint = hintForPattern(topic, input);
     // A tail has no end at which it could report that nothing matched.
-    if (isPattern && isFollowing) context.say(noWildcards(topic));
+    if (hint !== undefined && isFollowing) context.say(hint);
     try {
       const printing = { format, decoding, countMax, isFollowing, file };
       const count = await printRecords(reader, context, printing);
-      if (isPattern && !isFollowing && count === 0) context.say(noWildcards(topic));
+      if (hint !== undefined && !isFollowing && count === 0) context.say(hint);
+    } catch (thrown) {
+      throw namingOldServer(thrown, selection);
     } finally {
       unwatch();
       file?.save();
@@ -166,8 +180,16 @@ export const consumeCommand = serverCommand({
   },
 });
 
-function noWildcards(topic: string): string {
-  return `--key matches exactly, without wildcards. To list the keys, run: proglog consume ${topic} --format '%k\\n' | sort -u`;
+/** Advice for a key or a prefix that looks like a pattern. */
+function hintForPattern(topic: string, input: CommandInput): string | undefined {
+  const name = input.has("key") ? "key" : "key-prefix";
+  const prefix = /^([^*?]*)[*?]/.exec(input.value(name) ?? "")?.[1];
+  if (prefix === undefined) return undefined;
+  const command = printCommand("consume", [topic], {
+    "key-prefix": prefix,
+    ...serverFlagsOf(input),
+  });
+  return `--${name} takes * and ? literally. To read the keys that begin with ${JSON.stringify(prefix)}, run: ${command}`;
 }
 
 function readCursor(input: CommandInput): Cursor | undefined {
@@ -260,7 +282,7 @@ function refuseWithGroup(input: CommandInput): void {
       `Cannot use --${placing} with --group: to change the group's position, run \`proglog group move\``,
     );
   }
-  const flag = ["key", "key-base64", "newest-first"].find((name) => input.has(name));
+  const flag = [...KEY_FLAG_NAMES, "newest-first"].find((name) => input.has(name));
   if (flag !== undefined) {
     throw new UsageError(
       `Cannot use --${flag} with --group: a consumer group delivers all records of the topic`,
@@ -275,11 +297,14 @@ function namingAge(error: unknown): never {
 
 export const latestCommand = serverCommand({
   words: ["latest"],
-  summary: "Print the latest record of each given key, from one consistent snapshot.",
+  summary: "Print the latest record of each given key, or of all keys with a prefix.",
   examples: {
     "proglog latest orders --key order-17": "Print the latest value of one key.",
     "proglog latest accounts --key alice --key bob --format json":
       "Print two accounts as they were at the same moment.",
+    "proglog latest chat --key-prefix ann/ -n 10 --format '%k %v\\n'":
+      "Print the ten most recently written keys that begin with ann/, with their values.",
+    "proglog latest orders --key-prefix '' --format '%k\\n'": "List all keys, without values.",
   },
   arguments: [{ name: "TOPIC", help: "Topic to read." }],
   flags: [
@@ -287,7 +312,16 @@ export const latestCommand = serverCommand({
     flag("--key-base64 BASE64", "Like --key, for a binary key encoded in base64.", {
       isRepeatable: true,
     }),
-    flag("--partition N", "Partition to look in. Required if the topic is partitioned by client."),
+    flag(
+      "--key-prefix TEXT",
+      "List the keys that begin with this text, most recent first. An empty text lists all keys.",
+    ),
+    BINARY_PREFIX_FLAG,
+    flag("-n, --count COUNT", "With --key-prefix, exit after this many keys."),
+    flag(
+      "--partition N",
+      "Partition to look in. --key requires it if the topic is partitioned by client.",
+    ),
     flag("--format text|json|PATTERN", "Output format, as for `proglog consume`.", {
       fallback: "text",
     }),
@@ -295,15 +329,36 @@ export const latestCommand = serverCommand({
   ],
   details: [
     "Nothing is printed for a key that has no record. Standard error reports the offset of the snapshot and the number of such keys.",
-    "A snapshot covers one partition, so in a partitioned topic all keys must belong to the same one.",
+    "The records come from one consistent snapshot. A snapshot covers one partition, so in a partitioned topic all keys of --key must belong to the same one.",
     "The latest record of a deleted key is its tombstone, until compaction removes it. A tombstone is printed with an empty value, and standard error reports that the key is deleted.",
+    "--key-prefix omits deleted keys. It reads a snapshot of each partition, and merges them by append time. If the topic is partitioned by client, a key is listed once for each partition that has it. With a --format pattern that has neither %v nor %V, the server sends no values.",
   ],
   async call(server, input, context) {
     const named = readPartition(input, input.argument("TOPIC"));
     const keys = readKeys(input);
-    if (keys.length === 0) throw new UsageError("Cannot read without a key: add --key");
-    const format = parseFormat(input.value("format") ?? "text", named.topic);
+    const keyPrefix = readPrefix(input);
+    if (keys.length === 0 && keyPrefix === undefined) {
+      throw new UsageError(
+        "Cannot read without a key: add --key, or --key-prefix '' to list all keys",
+      );
+    }
+    const formatText = input.value("format") ?? "text";
+    const format = parseFormat(formatText, named.topic);
     const decoding = readDecoding(input, context);
+    if (keyPrefix !== undefined) {
+      const countMax = input.read("count", COUNT) ?? Number.POSITIVE_INFINITY;
+      const omitValues = !usesValues(formatText);
+      await printKeyList(server, context, {
+        ...named,
+        keyPrefix,
+        countMax,
+        format,
+        omitValues,
+        decoding,
+      });
+      return decoding?.finish();
+    }
+    if (input.has("count")) throw new UsageError("Cannot use --count without --key-prefix");
     let topic = await addressOf(server, named.topic, named.partition);
     let where = "";
     const record = new ConsumedRecord();

@@ -28,6 +28,7 @@ import { type InputRecord, PartitionsError, WrongPartitionError } from "../produ
 import { parseJsonRecord } from "../record-formats.ts";
 import { countRecords, progressOf } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
+import { warnIfHistoryStays } from "../status/setting-risks.ts";
 import { time } from "../time.ts";
 
 const BATCH_RECORDS = integer({ min: 1, max: 1_000_000 });
@@ -58,7 +59,7 @@ export const produceCommand = serverCommand({
     "proglog produce orders dump.json --input kcat":
       "Append the records that `kcat -C -e -J` has printed.",
     "proglog produce orders --key order-17 --delete":
-      "Append a tombstone, so that compaction removes the records of the key.",
+      "Delete a key with a tombstone. In a topic with erase-deleted-keys, this erases its records.",
     "proglog produce jobs -m 'send invoice' --id invoice-17":
       "Append a record once, however often the command runs.",
     "proglog produce jobs -m 'send reminder' --delay 10m":
@@ -133,6 +134,7 @@ export const produceCommand = serverCommand({
     "With --input lines, the input is treated as bytes, and only the line feed is removed from each line. A carriage return is kept, an empty line becomes an empty record, and the last line does not need a line feed. A leading byte-order mark is dropped; if it indicates UTF-16, the records are converted to UTF-8.",
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. The command warns if the first MiB looks like pretty-printed JSON, or like CSV with line breaks in quoted fields.",
     "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Blank lines are skipped. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",
+    "A tombstone marks its key as deleted. The earlier records of the key stay readable unless the topic has erase-deleted-keys, which removes only those, or compaction, which removes the history of every key. Standard error says so if they stay.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
     "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error.",
     "With --input ndjson, each line must be valid JSON other than an array of objects, and becomes a value without being reformatted. The field that --key-field names must exist in every line. If it is null or empty, the record has no key.",
@@ -155,7 +157,7 @@ export const produceCommand = serverCommand({
     const flags = readFlags(input);
     if (flags.messages.length === 0) await checkInput(flags.path);
     if (flags.newParser !== undefined) await checkContent(flags, flags.newParser, context);
-    context.say((await produce(server, context, flags)).describe());
+    context.say((await produce(server, context, flags, input)).describe());
     if (context.interrupted.aborted) throw new InterruptedError();
   },
 });
@@ -166,7 +168,7 @@ export async function produceOne(
   input: CommandInput,
   context: CommandContext,
 ) {
-  const { writer } = await produce(server, context, readFlags(input));
+  const { writer } = await produce(server, context, readFlags(input), input);
   for (const { partition, firstOffset, duplicates } of writer.summaries) {
     const offset = duplicates?.offset ?? firstOffset;
     if (offset !== undefined) return { partition, offset, isDuplicate: duplicates !== undefined };
@@ -226,6 +228,7 @@ function readFlags(input: CommandInput) {
     /** Records given on the command line: then nothing is read. */
     messages,
     isJson,
+    isDeletion,
     newParser: readParser(input),
     encoding: readEncoding(input),
     hasKeyField: input.has("key-field") || input.has("key-column"),
@@ -299,7 +302,12 @@ class RecordTooLargeError extends LineError {
  * Appends what the flags say, in batches.
  * @throws {CommandError}
  */
-async function produce(server: ServerConnection, context: CommandContext, flags: ProduceFlags) {
+async function produce(
+  server: ServerConnection,
+  context: CommandContext,
+  flags: ProduceFlags,
+  command: CommandInput,
+) {
   const { topic, path, messages, isJson, keySeparator, headers, unchanged } = flags;
   let input: Input | undefined;
   const target = await openTarget(server, context, flags, () => input?.close());
@@ -377,9 +385,11 @@ async function produce(server: ServerConnection, context: CommandContext, flags:
     return addParsed(parseJsonRecord(bytes.subarray(start, end)));
   };
   let keylessCount = 0;
+  let hasTombstone = flags.isDeletion;
   const addParsed = (record: ParsedRecord) => {
     const { id, key = flags.key, value } = record;
     if (flags.hasKeyField && key.length === 0) keylessCount += 1;
+    if (record.isDeletion) hasTombstone = true;
     const own = record.headers && copied.split(record.headers);
     const frame = encodeFrame({ ...record, key, headers: own?.headers ?? headers });
     const options = id === undefined ? own?.options : { ...own?.options, id };
@@ -476,6 +486,8 @@ async function produce(server: ServerConnection, context: CommandContext, flags:
   } finally {
     endProgress();
     input?.close();
+    if (hasTombstone && writer.acknowledgedCount > 0)
+      warnIfHistoryStays(topic, target.found, command, context);
   }
   if (keylessCount > 0) context.say(`The key was empty in ${countRecords(keylessCount)}`);
   if (copied.notice !== undefined) context.say(copied.notice);

@@ -5,6 +5,7 @@ import {
   describeUnarchived,
   describeVerified,
 } from "../../base/archive-status.ts";
+import { describeErasure } from "../../base/erasure-status.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { printSize } from "../../base/units.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
@@ -53,7 +54,12 @@ import {
   statusesOf,
   sumOf,
 } from "../status/partition-reports.ts";
-import { compactionRisks, warnOf, warnOfExposedGroups } from "../status/setting-risks.ts";
+import {
+  compactionRisks,
+  historyRisks,
+  warnOf,
+  warnOfExposedGroups,
+} from "../status/setting-risks.ts";
 import { describeTransactions, printOldestTransaction } from "../status/transaction-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printLeader, printRole } from "./cluster.ts";
@@ -67,7 +73,15 @@ const LEADER_MS = 5_000;
 const CALLS_AT_ONCE = 16;
 
 /** The settings that decide whether a topic keeps its `compaction-max-lag`. */
-const DEADLINE_FIELDS = ["compaction", "compaction_max_lag", "conflict_window_records"];
+const DEADLINE_FIELDS = [
+  "compaction",
+  "compaction_max_lag",
+  "conflict_window_records",
+  "erase_deleted_keys",
+];
+
+/** The settings with which keys lose their history. */
+const HISTORY_FIELDS = ["compaction", "erase_deleted_keys"];
 
 const NAME_ARGUMENT = { name: "NAME", help: "Name of the topic.", offers: "topics" } as const;
 
@@ -175,6 +189,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
       "A replica's LAG is the number of Raft entries that the leader has committed and the replica has not yet confirmed. An entry contains one or more batches. The lag is known only while the topic has a leader.",
+      "With erase-deleted-keys, the lines named erasure show the tombstones that are waiting and why, and the servers that may still have erased records. The JSON has this in `keyErasure` of each status, and omits what is unknown.",
     ],
     async call(server, input, context) {
       const topic = await readAddress(server, input);
@@ -216,6 +231,8 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     summary: "Change the settings of a topic.",
     examples: {
       "proglog topic update orders --retention-age 30d": "Keep records for a month.",
+      "proglog topic update chat --erase-deleted-keys on --compaction-max-lag 1h":
+        "Erase the records of a deleted key within an hour, and keep those of all other keys.",
       "proglog topic update orders --reset retention-age":
         "Return to the server's default retention age.",
     },
@@ -230,10 +247,16 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       const settings = TOPIC_SETTINGS.read(input);
       const { changed, paths } = readChanges(input, TOPIC_SETTINGS.flags);
       const request = { topic: name, settings, updateMask: { paths } };
+      const timeoutMs = Math.min(server.callOptions.timeoutMs, LEADER_MS);
+      // It only decides about a warning, so its failure must not prevent the update.
+      const before = paths.some((path) => HISTORY_FIELDS.includes(path))
+        ? await getTopic(server, { topic: name }, timeoutMs).catch(() => undefined)
+        : undefined;
       const { topic } = await server.topics.updateTopic(request);
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
       context.say(`Updated topic ${name}: ${changed.join(", ")}`);
       context.print(protoJson(TopicSchema, topic));
+      if (topic !== undefined) warnOf(historyRisks(before, topic, paths, input), context);
       if (topic !== undefined && paths.some((path) => DEADLINE_FIELDS.includes(path)))
         warnOf(compactionRisks(topic, input), context);
       if (paths.some((path) => path.startsWith("retention_")))
@@ -351,6 +374,10 @@ function describeTopic(answer: GetTopicResponse): readonly (readonly Cell[])[] {
     ["id", topic?.id ?? ""],
     ["created", topic === undefined ? "" : printCreateTime(topic)],
     ...(partitions.length === 0 ? describeStatus(status) : describeTotals(statusesOf(answer))),
+    ...describeErasure(answer, (timeUs) => printTime(Number(timeUs))).map((text) => [
+      "erasure",
+      text,
+    ]),
     ...settings.filter(([name]) => isPartitioned || !name.startsWith("partition")),
   ];
 }

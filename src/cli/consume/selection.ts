@@ -1,16 +1,24 @@
 import { isUtf8 } from "node:buffer";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { isBase64 } from "../../base/text.ts";
-import { SELECTION_IGNORED, type Selection } from "../../client-core/reader.ts";
+import { PREFIX_IGNORED, SELECTION_IGNORED, type Selection } from "../../client-core/reader.ts";
 import { ReadConsistency, ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
+import { failureOf } from "../client/failure.ts";
 import { type CommandInput, type FlagSpec, flag, readValue } from "../command.ts";
 import { UsageError } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { time } from "../time.ts";
 
 /** For calls other than the reader's. */
-export function ignoredSelection(): ConnectError {
-  return new ConnectError(SELECTION_IGNORED, Code.Unimplemented);
+export function ignoredSelection(message = SELECTION_IGNORED): ConnectError {
+  return new ConnectError(message, Code.Unimplemented);
+}
+
+/** Replaces the error of a server that does not know prefixes, and takes one for a key that belongs to another partition. */
+export function namingOldServer(thrown: unknown, { isPrefix }: Selection): unknown {
+  const errors = [thrown, thrown instanceof Error && thrown.cause];
+  const isMistaken = isPrefix && errors.some((one) => failureOf(one).reason === "WRONG_PARTITION");
+  return isMistaken ? ignoredSelection(PREFIX_IGNORED) : thrown;
 }
 
 /** A place in a topic, as `consume --offset` and `topic trim --before` take it. */
@@ -79,9 +87,16 @@ async function findPlace(
   };
 }
 
+export const BINARY_PREFIX_FLAG = flag(
+  "--key-prefix-base64 BASE64",
+  "Like --key-prefix, for a binary prefix encoded in base64.",
+);
+
 export const SELECTION_FLAGS: readonly FlagSpec[] = [
-  flag("-k, --key TEXT", "Print only records with exactly this key. There are no wildcards."),
+  flag("-k, --key TEXT", "Print only records with exactly this key."),
   flag("--key-base64 BASE64", "Like --key, for a binary key encoded in base64."),
+  flag("--key-prefix TEXT", "Print only records whose key begins with this text."),
+  BINARY_PREFIX_FLAG,
   flag(
     "--newest-first",
     "Read backwards, starting with the newest record or with the record before --offset.",
@@ -101,24 +116,51 @@ export function readSelection(input: CommandInput): Selection {
       "Cannot use --newest-first with --follow: new records can only be followed when reading forwards",
     );
   }
-  return { key, isNewestFirst };
+  const prefix = readPrefix(input);
+  if (prefix === undefined || prefix.length === 0) return { key, isNewestFirst };
+  return { key: prefix, isPrefix: true, isNewestFirst };
+}
+
+/** The flags that select keys. */
+export const KEY_FLAG_NAMES = ["key", "key-base64", "key-prefix", "key-prefix-base64"];
+
+/** The value of --key-prefix or --key-prefix-base64, which may be empty. @throws {UsageError} */
+export function readPrefix(input: CommandInput): Uint8Array | undefined {
+  const [prefix, another] = [
+    ...readTexts(input, "key-prefix"),
+    ...readBase64(input, "key-prefix-base64"),
+  ];
+  if (prefix === undefined) return undefined;
+  const given = KEY_FLAG_NAMES.filter((name) => input.has(name));
+  if (given.length > 1)
+    throw new UsageError(
+      `Cannot use --${given.at(-1)} with --${given[0]}: specify only one of them`,
+    );
+  if (another !== undefined)
+    throw new UsageError("Cannot read several prefixes at once: run the command once for each");
+  return prefix;
 }
 
 /** All values of --key and --key-base64. @throws {UsageError} */
 export function readKeys(input: CommandInput): readonly Uint8Array[] {
-  const texts = input.values("key").map((text) => {
-    if (text.includes("\uFFFD")) {
-      throw new UsageError("Cannot read --key: the key is not valid UTF-8. Use --key-base64");
-    }
-    return checkKey(Buffer.from(text), "--key");
+  return [
+    ...readTexts(input, "key").map((key) => checkKey(key, "--key")),
+    ...readBase64(input, "key-base64").map((key) => checkKey(key, "--key-base64")),
+  ];
+}
+
+function readTexts(input: CommandInput, name: string): Uint8Array[] {
+  return input.values(name).map((text) => {
+    if (!text.includes("\uFFFD")) return Buffer.from(text);
+    throw new UsageError(`Cannot read --${name}: the key is not valid UTF-8. Use --${name}-base64`);
   });
-  const bytes = input.values("key-base64").map((text) => {
-    if (!isBase64(text)) {
-      throw new UsageError(`Cannot read --key-base64: "${text}" is not base64`);
-    }
-    return checkKey(Buffer.from(text, "base64"), "--key-base64");
+}
+
+function readBase64(input: CommandInput, name: string): Uint8Array[] {
+  return input.values(name).map((text) => {
+    if (isBase64(text)) return Buffer.from(text, "base64");
+    throw new UsageError(`Cannot read --${name}: "${text}" is not base64`);
   });
-  return [...texts, ...bytes];
 }
 
 /** A key in a message: text in quotes, other bytes in base64. */
@@ -139,7 +181,7 @@ export async function findSelectedPlace(
   server: ServerConnection,
   topic: string,
   place: StartPlace,
-  { key }: Selection,
+  { key, isPrefix = false }: Selection,
 ) {
   const found = await findPlace(server, topic, place);
   if (place.at !== "last" || key.length === 0) return found;
@@ -150,10 +192,12 @@ export async function findSelectedPlace(
       topic,
       topicId: found.topicId,
       key,
+      keyIsPrefix: isPrefix,
       direction: ReadDirection.NEWEST_FIRST,
       start: { case: "offset", value: BigInt(before) },
       maxRecords: Math.min(left, 1_000),
     });
+    if (isPrefix && !answer.filteredByPrefix) throw ignoredSelection(PREFIX_IGNORED);
     if (!answer.filtered) throw ignoredSelection();
     offset = Number(answer.records.at(-1)?.offset ?? offset);
     before = Number(answer.resumeOffset);

@@ -93,7 +93,7 @@ export async function openReader(
         wanted.partition,
       );
   }
-  const hasKey = layout.isByKey && selection.key.length > 0;
+  const hasKey = layout.isByKey && selection.key.length > 0 && !selection.isPrefix;
   const partition =
     wanted.partition ?? (hasKey ? partitionOfKey(selection.key, layout.partitionCount) : undefined);
   const isWhole = "positions" in start ? start.positions.length > 1 : partition === undefined;

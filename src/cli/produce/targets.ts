@@ -3,7 +3,7 @@ import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
-import type { GetTopicResponse } from "../../gen/proglog/v1/topic_service_pb.ts";
+import type { GetTopicResponse, Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import { type Failure, failureOf } from "../client/failure.ts";
@@ -44,6 +44,8 @@ export interface TargetFlags {
 /** An existing topic, and the writer that appends to it. */
 export interface Target {
   readonly writer: TopicWriter;
+  /** As it was at the start. Undefined if no replica has responded. */
+  readonly found: Topic | undefined;
   /** Largest encoded record that the topic takes. */
   readonly recordBytesMax: number;
   hasProducer(): boolean;
@@ -155,7 +157,14 @@ export async function openTarget(
       return recordBytesMax;
     });
   const describe = () => describeAppended(topic, writer.summaries, wasReplaced);
-  return { writer, hasProducer: () => hasProducer, recordBytesMax, refresh, describe };
+  return {
+    writer,
+    found: inspected?.topic,
+    hasProducer: () => hasProducer,
+    recordBytesMax,
+    refresh,
+    describe,
+  };
 }
 
 function partitionLossReport(topic: string, context: CommandContext) {

@@ -1,3 +1,4 @@
+import { COUNTED_TOMBSTONES_MAX } from "../../base/erasure-status.ts";
 import { LEVELS } from "../../base/features.ts";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
@@ -11,9 +12,6 @@ import type { KeyErasureStatus } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
-
-/** The status of a topic counts no more tombstones than this. */
-export const COUNTED_TOMBSTONES_MAX = 10_000;
 
 /** How long a search waits for the newest records to be indexed. The other topics of a round wait meanwhile. */
 const INDEX_WAIT_MS = 200;
