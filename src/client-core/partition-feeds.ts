@@ -106,6 +106,8 @@ export class Feed {
   /** Set while it waits for its turn to fetch a page. */
   grant: (() => void) | undefined;
   windowBytes = PAGE_BYTES_MIN;
+  /** The high watermark of the first response. */
+  firstEnd: number | undefined;
   isBehind = true;
   isDone = false;
   /** True from a failure until the next response. */
@@ -123,6 +125,8 @@ export class PartitionFeeds {
   readonly awaited = new Set<Feed>();
   /** The feeds that have got records since the reader emptied this list. */
   readonly filled: Feed[] = [];
+  /** The feeds from which the reader has not taken all records that existed at their first response. */
+  readonly catchingUp = new Set<Feed>();
   /** The feeds that have not reached their end. */
   openCount: number;
   /** What has ended the read. */
@@ -161,6 +165,7 @@ export class PartitionFeeds {
     this.openCount = starts.length;
     for (const feed of this.all) {
       this.awaited.add(feed);
+      this.catchingUp.add(feed);
       void this.#run(feed);
     }
   }
@@ -344,6 +349,7 @@ export class PartitionFeeds {
     while (message.resumeOffset > end && offsetOf(records.at(-1)) >= end) records.pop();
     position.start = { offset: resumeOffset };
     position.cleanOffset = cleanOffset;
+    feed.firstEnd ??= highWatermark;
     feed.isDone = isNewestFirst ? resumeOffset === 0 : resumeOffset >= end;
     feed.isBehind = !feed.isDone && !isStreamed && (isNewestFirst || resumeOffset < highWatermark);
     if (feed.isDone) this.openCount -= 1;
@@ -395,6 +401,7 @@ export class PartitionFeeds {
   #update(feed: Feed): void {
     if (feed.pages.length === 0 && feed.isBehind && !feed.isLost) this.awaited.add(feed);
     else this.awaited.delete(feed);
+    if (this.catchingUp.has(feed) && hasCaughtUp(feed)) this.catchingUp.delete(feed);
     this.#enqueue(feed);
   }
 
@@ -419,6 +426,11 @@ export class PartitionFeeds {
 /** The start of a partition for which a cursor has no position. */
 export function startAt({ timeUs, includesOpen }: Cursor): ReadStart {
   return timeUs > 0 ? { timeUs, ...(includesOpen && { includesOpen }) } : {};
+}
+
+function hasCaughtUp({ firstEnd, pages: [page], position }: Feed): boolean {
+  const next = page === undefined ? position.start.offset : offsetOf(page.records[0]);
+  return firstEnd !== undefined && next !== undefined && next >= firstEnd;
 }
 
 /** Shared by all calls, which are synchronous. */

@@ -30,13 +30,19 @@ export interface PartitionedReadOptions
   readonly start: Omit<ReadStart, "offset"> | Cursor;
   /** The partitions to read. Default: all. */
   readonly partitions?: readonly number[];
+  /** Adds a message with `isCaughtUp` to a read in offset order, and another one after the topic has grown. */
+  readonly reportsCaughtUp?: boolean;
 }
 
 /** Records that are ready. */
 export interface MergedMessage {
+  /** The message has no records. Those that each partition had at its first response have been delivered. */
+  readonly isCaughtUp?: true;
   /** Calls `visit` for each record until it returns false. The record is valid only during the call. */
   forEachRecord(visit: (record: ConsumedRecord, partition: number) => boolean): void;
 }
+
+const CAUGHT_UP: MergedMessage = { isCaughtUp: true, forEachRecord() {} };
 
 /** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
 const PATIENCE_MS = 1_000;
@@ -147,7 +153,7 @@ export class PartitionedReader {
  * @param count is given to find the newest records. That needs every partition, except those that a follower has lost
  */
 async function* merge(
-  options: FeedOptions,
+  options: PartitionedReadOptions,
   starts: readonly FeedStart[],
   tracker: CursorTracker,
   count?: number,
@@ -184,12 +190,18 @@ async function* merge(
   let cancel = () => {};
   /** The number of awaited feeds when the timer was set. */
   let timedCount = 0;
+  let owesReport = options.reportsCaughtUp && count === undefined;
   try {
     for (;;) {
       changed = deferred();
       signal.throwIfAborted();
       const hasRecords = ready.size + filled.length > 0;
       if (feeds.failed !== undefined) throw feeds.failed.error;
+      if (owesReport && feeds.catchingUp.size === 0) {
+        owesReport = false;
+        yield CAUGHT_UP;
+        continue;
+      }
       if (awaited.size !== timedCount) {
         cancel();
         timedCount = awaited.size;

@@ -1,15 +1,17 @@
 /** Reads the arguments of the methods that every page loads. `input.ts` has the checks of the others. */
 import { type Names, warnExtra } from "../base/option-names.ts";
-import type { ReadStart } from "../client-core/reader.ts";
+import { EVERYTHING, type ReadStart, type Selection } from "../client-core/reader.ts";
 import type { ReadOptions, Schema, TopicOptions, TypedReadOptions } from "./types.ts";
 import { toBytes } from "./values/values.ts";
 
 export const READ_OPTIONS: Names<TypedReadOptions> = {
   from: 1,
   key: 1,
+  keyPrefix: 1,
   partition: 1,
   follow: 1,
   signal: 1,
+  onCaughtUp: 1,
   onInvalid: 1,
 };
 
@@ -40,6 +42,15 @@ export function toKey(key: string | Uint8Array): Uint8Array {
   const bytes = toBytes(key, "key");
   if (bytes.length > 0) return bytes;
   throw new TypeError("Cannot read by key: the key is empty");
+}
+
+/** An empty prefix is refused, so that an empty variable does not select all records. @throws {TypeError} */
+export function selectionOf({ key, keyPrefix }: Pick<ReadOptions, "key" | "keyPrefix">): Selection {
+  if (keyPrefix === undefined)
+    return key === undefined ? EVERYTHING : { ...EVERYTHING, key: toKey(key) };
+  const prefix = toBytes(keyPrefix, "keyPrefix");
+  if (prefix.length > 0 && key === undefined) return { ...EVERYTHING, key: prefix, isPrefix: true };
+  throw new TypeError("Cannot use a keyPrefix that is empty, or together with a key");
 }
 
 /** @throws {TypeError} */

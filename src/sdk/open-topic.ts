@@ -1,12 +1,12 @@
 import { warnUnknown } from "../base/option-names.ts";
 import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
-import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.ts";
+import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKey } from "./arguments.ts";
 import type * as Control from "./jobs/control.ts";
 import type { JobRef } from "./jobs/types.ts";
 import type { LogError } from "./log-error.ts";
+import type { Reading } from "./read/cursors.ts";
 import { logRecords } from "./read/log-records.ts";
-import type { Reading } from "./read/partitioned-read.ts";
 import type { Session, TopicCall, TopicInternals } from "./session.ts";
 import type {
   AnyRecord,
@@ -14,7 +14,11 @@ import type {
   AppendedAll,
   AppendOptions,
   Group,
+  KeyList,
+  ListKeysOptions,
   LogRecord,
+  Page,
+  PageOptions,
   ReadOptions,
   Resumable,
   RunOptions,
@@ -101,6 +105,22 @@ export class OpenTopic implements Topic, TopicInternals {
     return await this.#later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
   }
 
+  listKeys(options: ListKeysOptions = {}): Promise<KeyList> {
+    return this.#later(
+      () => import("./read/list-keys.ts"),
+      options,
+      ({ listKeys }, call) => listKeys(call),
+    );
+  }
+
+  readPage(options: PageOptions = {}): Promise<Page> {
+    return this.#later(
+      () => import("./read/read-page.ts"),
+      options,
+      ({ readPage }, call) => readPage(call),
+    );
+  }
+
   async transact(
     keys: readonly (string | Uint8Array)[],
     decide: Parameters<Topic["transact"]>[1],
@@ -127,12 +147,13 @@ export class OpenTopic implements Topic, TopicInternals {
   }
 
   async *#read(options: ReadOptions): AsyncGenerator<LogRecord, undefined> {
-    const { from = "start", key, follow, partition, signal } = options;
+    const { from = "start", follow, partition, signal } = options;
+    let { onCaughtUp } = options;
     const log = this.#log;
     const { calls, closing } = log;
     const stopping = this.#orClosing(signal);
     const reading: Reading = {
-      ...(key !== undefined && { selection: { key: toKey(key), isNewestFirst: false } }),
+      selection: selectionOf(options),
       calls: follow ? await log.following() : calls,
       clock: calls.clock,
       random: calls.random,
@@ -146,6 +167,14 @@ export class OpenTopic implements Topic, TopicInternals {
     // A cursor begins with "c". Such a read is not tried as a plain one.
     let isPlain = partition === undefined && (from as string)?.[0] !== "c";
     let required: LogError | undefined;
+    const report = async () => {
+      const [callback, wasPlain] = [onCaughtUp, isPlain];
+      // An error of the callback must not be taken for a refusal of this read.
+      [onCaughtUp, isPlain] = [undefined, false];
+      stopping.throwIfAborted();
+      await callback?.();
+      isPlain = wasPlain;
+    };
     const progress = { ...options };
     for (;;) {
       try {
@@ -157,12 +186,14 @@ export class OpenTopic implements Topic, TopicInternals {
               progress,
               required,
             );
-        for await (const received of messages) {
-          for (const one of received) {
+        for await (const { records, isCaughtUp } of messages) {
+          for (const one of records) {
             stopping.throwIfAborted();
             yield one;
           }
+          if (follow && isCaughtUp && onCaughtUp) await report();
         }
+        if (onCaughtUp) await report();
         return;
       } catch (thrown) {
         // What follows a topic has no end that it could miss.

@@ -52,6 +52,8 @@ export class Feed {
     /** Set while it waits for its turn to fetch a page. */
     grant;
     windowBytes = PAGE_BYTES_MIN;
+    /** The high watermark of the first response. */
+    firstEnd;
     isBehind = true;
     isDone = false;
     /** True from a failure until the next response. */
@@ -67,6 +69,8 @@ export class PartitionFeeds {
     awaited = new Set();
     /** The feeds that have got records since the reader emptied this list. */
     filled = [];
+    /** The feeds from which the reader has not taken all records that existed at their first response. */
+    catchingUp = new Set();
     /** The feeds that have not reached their end. */
     openCount;
     /** What has ended the read. */
@@ -94,6 +98,7 @@ export class PartitionFeeds {
         this.openCount = starts.length;
         for (const feed of this.all) {
             this.awaited.add(feed);
+            this.catchingUp.add(feed);
             void this.#run(feed);
         }
     }
@@ -283,6 +288,7 @@ export class PartitionFeeds {
             records.pop();
         position.start = { offset: resumeOffset };
         position.cleanOffset = cleanOffset;
+        feed.firstEnd ??= highWatermark;
         feed.isDone = isNewestFirst ? resumeOffset === 0 : resumeOffset >= end;
         feed.isBehind = !feed.isDone && !isStreamed && (isNewestFirst || resumeOffset < highWatermark);
         if (feed.isDone)
@@ -336,6 +342,8 @@ export class PartitionFeeds {
             this.awaited.add(feed);
         else
             this.awaited.delete(feed);
+        if (this.catchingUp.has(feed) && hasCaughtUp(feed))
+            this.catchingUp.delete(feed);
         this.#enqueue(feed);
     }
     #enqueue(feed) {
@@ -361,6 +369,10 @@ export class PartitionFeeds {
 /** The start of a partition for which a cursor has no position. */
 export function startAt({ timeUs, includesOpen }) {
     return timeUs > 0 ? { timeUs, ...(includesOpen && { includesOpen }) } : {};
+}
+function hasCaughtUp({ firstEnd, pages: [page], position }) {
+    const next = page === undefined ? position.start.offset : offsetOf(page.records[0]);
+    return firstEnd !== undefined && next !== undefined && next >= firstEnd;
 }
 /** Shared by all calls, which are synchronous. */
 const size = { value: 0, next: 0 };

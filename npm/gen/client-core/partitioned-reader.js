@@ -9,6 +9,7 @@ import { afterGrowth, CursorTracker } from "./cursor.js";
 import { PartitionFeeds, startAt, TopicGrown, } from "./partition-feeds.js";
 import { EVERYTHING } from "./reader.js";
 export { layoutOf } from "./partition-layout.js";
+const CAUGHT_UP = { isCaughtUp: true, forEachRecord() { } };
 /** If no awaited page arrives for this time, the records of the other partitions are delivered without them. */
 const PATIENCE_MS = 1_000;
 const MESSAGE_RECORDS_MAX = 1_000;
@@ -149,6 +150,7 @@ async function* merge(options, starts, tracker, count, onStart) {
     let cancel = () => { };
     /** The number of awaited feeds when the timer was set. */
     let timedCount = 0;
+    let owesReport = options.reportsCaughtUp && count === undefined;
     try {
         for (;;) {
             changed = deferred();
@@ -156,6 +158,11 @@ async function* merge(options, starts, tracker, count, onStart) {
             const hasRecords = ready.size + filled.length > 0;
             if (feeds.failed !== undefined)
                 throw feeds.failed.error;
+            if (owesReport && feeds.catchingUp.size === 0) {
+                owesReport = false;
+                yield CAUGHT_UP;
+                continue;
+            }
             if (awaited.size !== timedCount) {
                 cancel();
                 timedCount = awaited.size;

@@ -1,13 +1,16 @@
 // Generated from src/sdk/arguments.ts by "npm run generate". Do not edit.
 /** Reads the arguments of the methods that every page loads. `input.ts` has the checks of the others. */
 import { warnExtra } from "../base/option-names.js";
+import { EVERYTHING } from "../client-core/reader.js";
 import { toBytes } from "./values/values.js";
 export const READ_OPTIONS = {
     from: 1,
     key: 1,
+    keyPrefix: 1,
     partition: 1,
     follow: 1,
     signal: 1,
+    onCaughtUp: 1,
     onInvalid: 1,
 };
 /** @throws {TypeError} */
@@ -35,6 +38,15 @@ export function toKey(key) {
     if (bytes.length > 0)
         return bytes;
     throw new TypeError("Cannot read by key: the key is empty");
+}
+/** An empty prefix is refused, so that an empty variable does not select all records. @throws {TypeError} */
+export function selectionOf({ key, keyPrefix }) {
+    if (keyPrefix === undefined)
+        return key === undefined ? EVERYTHING : { ...EVERYTHING, key: toKey(key) };
+    const prefix = toBytes(keyPrefix, "keyPrefix");
+    if (prefix.length > 0 && key === undefined)
+        return { ...EVERYTHING, key: prefix, isPrefix: true };
+    throw new TypeError("Cannot use a keyPrefix that is empty, or together with a key");
 }
 /** @throws {TypeError} */
 export function readStart(from) {

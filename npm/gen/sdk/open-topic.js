@@ -2,7 +2,7 @@
 import { warnUnknown } from "../base/option-names.js";
 import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";
-import { checkGroup, READ_OPTIONS, readStart, schemaOf, toKey } from "./arguments.js";
+import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKey } from "./arguments.js";
 import { logRecords } from "./read/log-records.js";
 /** How often in a row a lost connection is made again while a part of a topic is read. */
 const TRIES_MAX = 10;
@@ -56,6 +56,12 @@ export class OpenTopic {
         const wanted = keys.map(toKey);
         return await this.#later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
     }
+    listKeys(options = {}) {
+        return this.#later(() => import("./read/list-keys.js"), options, ({ listKeys }, call) => listKeys(call));
+    }
+    readPage(options = {}) {
+        return this.#later(() => import("./read/read-page.js"), options, ({ readPage }, call) => readPage(call));
+    }
     async transact(keys, decide, options = {}) {
         const wanted = keys.map(toKey);
         return await this.#later(loadKeys, options, ({ transact }, call) => transact(call, wanted, decide));
@@ -70,12 +76,13 @@ export class OpenTopic {
         })();
     }
     async *#read(options) {
-        const { from = "start", key, follow, partition, signal } = options;
+        const { from = "start", follow, partition, signal } = options;
+        let { onCaughtUp } = options;
         const log = this.#log;
         const { calls, closing } = log;
         const stopping = this.#orClosing(signal);
         const reading = {
-            ...(key !== undefined && { selection: { key: toKey(key), isNewestFirst: false } }),
+            selection: selectionOf(options),
             calls: follow ? await log.following() : calls,
             clock: calls.clock,
             random: calls.random,
@@ -89,18 +96,30 @@ export class OpenTopic {
         // A cursor begins with "c". Such a read is not tried as a plain one.
         let isPlain = partition === undefined && from?.[0] !== "c";
         let required;
+        const report = async () => {
+            const [callback, wasPlain] = [onCaughtUp, isPlain];
+            // An error of the callback must not be taken for a refusal of this read.
+            [onCaughtUp, isPlain] = [undefined, false];
+            stopping.throwIfAborted();
+            await callback?.();
+            isPlain = wasPlain;
+        };
         const progress = { ...options };
         for (;;) {
             try {
                 const messages = isPlain
                     ? logRecords({ ...reading, start: readStart(from) }, progress)
                     : (await import("./read/partitioned-read.js")).readPartitions(log, reading, progress, required);
-                for await (const received of messages) {
-                    for (const one of received) {
+                for await (const { records, isCaughtUp } of messages) {
+                    for (const one of records) {
                         stopping.throwIfAborted();
                         yield one;
                     }
+                    if (follow && isCaughtUp && onCaughtUp)
+                        await report();
                 }
+                if (onCaughtUp)
+                    await report();
                 return;
             }
             catch (thrown) {

@@ -51,8 +51,8 @@ export interface NewRecord<Headers extends RecordHeaders = Readonly<Record<strin
     readonly headers?: Headers;
 }
 /**
- * A tombstone: a record that marks its key as deleted. In a compacted topic, compaction then removes the earlier
- * records of the key.
+ * A tombstone: a record that marks its key as deleted. The earlier records of the key are then removed if the topic
+ * has `eraseDeletedKeys`, or is compacted. Otherwise they remain.
  */
 export interface DeletionMark<Headers extends RecordHeaders = Readonly<Record<string, string | Uint8Array>>> extends RecordOptions {
     readonly key: string | Uint8Array;
@@ -183,6 +183,11 @@ export interface ReadOptions {
     readonly from?: "start" | "end" | number | Date | (string & {});
     /** Reads only the records with this key, which must be 1 to 1,024 bytes long. */
     readonly key?: string | Uint8Array;
+    /**
+     * Reads only the records whose key begins with this prefix, in all partitions. It cannot be empty, or be combined with
+     * `key`. It is fast if it ends with the topic's `prefixDelimiter`.
+     */
+    readonly keyPrefix?: string | Uint8Array | undefined;
     /** Reads only this partition, starting at 0. By default, the read merges all partitions. */
     readonly partition?: number | undefined;
     /**
@@ -190,8 +195,49 @@ export interface ReadOptions {
      * read started.
      */
     readonly follow?: boolean;
+    /**
+     * Called once, after the loop has processed the records that all partitions had when the read began, even if there were
+     * none. Use it to tell an empty result from one that is still loading. The read awaits it, and fails if it throws.
+     */
+    readonly onCaughtUp?: (() => unknown) | undefined;
     /** Cancels the read. The iterator throws the signal's reason. */
     readonly signal?: AbortSignal;
+}
+export interface InvalidOption {
+    /** Called for each record that does not match the schema, which is then skipped. Without it, the read throws the error. */
+    readonly onInvalid?: (error: InvalidRecord) => unknown;
+}
+export interface ListKeysOptions extends Pick<ReadOptions, "keyPrefix" | "partition" | "signal">, InvalidOption {
+    /** Returns the records with empty values. A schema is then not applied. */
+    readonly omitValues?: boolean | undefined;
+}
+/**
+ * The latest record of each key, most recent first. Iterating loads the pages as they are needed. After a `break` or an
+ * error, another loop continues with the next record.
+ */
+export interface KeyList<Read = LogRecord> extends AsyncIterable<Read> {
+    /** The position as of which the keys are listed. Pass it to `read` as `from` to get exactly the later changes. */
+    readonly cursor: string;
+}
+export interface PageOptions extends Pick<ReadOptions, "key" | "keyPrefix" | "partition" | "signal">, InvalidOption {
+    /**
+     * The page has the records before this position. The default is the end of the topic.
+     *
+     * - A cursor, usually `older` of the previous page. That of a record lies after it, so the page includes that record.
+     * - An offset, which is excluded. A partitioned topic needs `partition` for this, or a `key` that determines one.
+     */
+    readonly before?: string | number | undefined;
+    /** The number of records, from 1 to 1,000. Defaults to 100. Only the last page has fewer. */
+    readonly limit?: number | undefined;
+}
+/** Consecutive records, and the positions on both sides of them. A program can keep the positions, which are URL-safe. */
+export interface Page<Read = LogRecord> {
+    /** The newest record comes first. */
+    readonly records: readonly Read[];
+    /** Pass it as `before` to get the next page. It is undefined if there is no older record. */
+    readonly older: string | undefined;
+    /** The position after the page. Pass it to `read` as `from` to get exactly the newer records. */
+    readonly cursor: string;
 }
 export interface PartitionOption {
     /** Uses this partition, starting at 0. By default, the hash of the key selects one. */
@@ -376,6 +422,24 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
      */
     read(options?: Reading): AsyncIterableIterator<Read & Resumable>;
     /**
+     * Reads backwards: returns the newest records before a position, of the topic, a key or a key prefix. Partitions are
+     * merged by append time.
+     *
+     * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
+     */
+    readPage(options?: PageOptions): Promise<Page<Read>>;
+    /**
+     * Lists the keys of the topic, or those with a prefix, except for deleted ones. Each partition is listed as of one
+     * offset. In a topic that is partitioned by client, a key appears once for each partition that has it.
+     *
+     * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`. The iteration fails with
+     *   `OFFSET_OUT_OF_RANGE` if compaction has overtaken the list. List the keys again in that case.
+     */
+    listKeys(options?: ListKeysOptions & {
+        readonly omitValues?: false;
+    }): Promise<KeyList<Read>>;
+    listKeys(options: ListKeysOptions): Promise<KeyList>;
+    /**
      * Returns the latest record of each key, in the order of `keys`, from one consistent snapshot of the topic. The
      * result is undefined for a key that has no record.
      *
@@ -447,9 +511,7 @@ export interface InvalidRecord extends Error {
     readonly issues: readonly SchemaIssue[];
     readonly record: LogRecord;
 }
-export interface TypedReadOptions extends ReadOptions {
-    /** Called for each record that does not match the schema, which is then skipped. Without it, the read throws the error. */
-    readonly onInvalid?: (error: InvalidRecord) => unknown;
+export interface TypedReadOptions extends ReadOptions, InvalidOption {
 }
 /** A handle to a topic whose values are validated when they are appended and when they are read. */
 export type TypedTopic<Input, Output = Input> = Topic<TypedNewRecord<Input> | DeletionMark<RecordHeaders> | LogRecord, TypedRecord<Output>, TypedReadOptions>;
@@ -477,7 +539,7 @@ export interface ConnectOptions {
     readonly token?: string | (() => string | Promise<string>);
     /**
      * The timeout of an append in milliseconds, including retries and time spent waiting behind earlier appends. It also
-     * limits how long `latest` retries. Defaults to 30,000.
+     * limits how long `latest`, and each request of `readPage` and `listKeys`, retries. Defaults to 30,000.
      */
     readonly timeoutMs?: number;
     /**
@@ -641,5 +703,5 @@ export interface Log {
     close(): Promise<void>;
 }
 /** The error reasons that applications most often handle. See docs/reference/errors.md for the full list. */
-export type KnownReason = "OFFSET_MISMATCH" | "KEY_CHANGED" | "OFFSET_OUT_OF_RANGE" | "TOPIC_NOT_FOUND" | "TOPIC_EXISTS" | "TOPIC_REPLACED" | "PARTITION_REQUIRED" | "KEYS_SPAN_PARTITIONS" | "WRONG_PARTITION" | "GROUP_NOT_FOUND" | "GROUP_EXISTS" | "TOKEN_EXISTS" | "RECORD_TOO_LARGE" | "CREDENTIALS_MISSING" | "CREDENTIALS_INVALID" | "CREDENTIALS_EXPIRED" | "ACCESS_DENIED" | "DISK_FULL" | "RATE_LIMITED" | "NO_QUORUM";
+export type KnownReason = "OFFSET_MISMATCH" | "KEY_CHANGED" | "OFFSET_OUT_OF_RANGE" | "TOPIC_NOT_FOUND" | "TOPIC_EXISTS" | "TOPIC_REPLACED" | "PARTITION_REQUIRED" | "PREFIX_NOT_INDEXED" | "KEYS_SPAN_PARTITIONS" | "WRONG_PARTITION" | "GROUP_NOT_FOUND" | "GROUP_EXISTS" | "TOKEN_EXISTS" | "RECORD_TOO_LARGE" | "CREDENTIALS_MISSING" | "CREDENTIALS_INVALID" | "CREDENTIALS_EXPIRED" | "ACCESS_DENIED" | "DISK_FULL" | "RATE_LIMITED" | "NO_QUORUM";
 export {};

@@ -109,6 +109,8 @@ class WorkerdLog {
             appendAll: (...args) => handled(write((topic) => topic.appendAll(...args))),
             transact: (...args) => write((topic) => topic.transact(...args)),
             latest: (...args) => alone((topic) => topic.latest(...args)),
+            listKeys: (options = {}) => alone((topic) => topic.listKeys(options)),
+            readPage: (...args) => alone((topic) => topic.readPage(...args)),
             async *read(...args) {
                 const scope = new Scope(log, name);
                 log.#enter(scope);

@@ -22,6 +22,7 @@ import type {
   GroupProgress,
   GroupSettings,
   KafkaGroupList,
+  KeyErasure,
   Limits,
   LogStatus,
   NewToken,
@@ -229,7 +230,7 @@ export function decodeTopicDetails({ topic, status, partitions = [] }: Json): To
 }
 
 function decodeStatus(status: unknown): LogStatus {
-  const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication } =
+  const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication, keyErasure } =
     status as Json;
   const { shortenedWindow } = (deduplication ?? {}) as Json;
   return {
@@ -239,6 +240,18 @@ function decodeStatus(status: unknown): LogStatus {
     lastAppendTime: timeOfUs(lastAppendTimeUnixUs),
     shortenedDeduplicationWindow:
       shortenedWindow === undefined ? undefined : decodeDuration(shortenedWindow),
+    ...(keyErasure !== undefined && { keyErasure: decodeErasure(keyErasure as Json) }),
+  };
+}
+
+function decodeErasure(json: Json): KeyErasure {
+  const { erasedOffset, waitingTombstones, waitingFor, dueTimeUnixUs, rewritingServers } = json;
+  return {
+    erasedOffset: countOf(erasedOffset),
+    waitingTombstones: waitingTombstones === undefined ? undefined : countOf(waitingTombstones),
+    waitingFor: fromEnum("KEY_ERASURE_WAIT", waitingFor ?? UNSPECIFIED),
+    dueTime: timeOfUs(dueTimeUnixUs),
+    rewritingServers: (rewritingServers ?? []) as string[],
   };
 }
 

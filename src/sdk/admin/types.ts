@@ -78,6 +78,8 @@ export interface TopicDetails extends TopicInfo {
   readonly lastAppendTime: Date | undefined;
   /** As in {@link LogStatus}; the shortest one of any partition. */
   readonly shortenedDeduplicationWindow: number | undefined;
+  /** As in {@link LogStatus}. A partitioned topic has it in `partitions`. */
+  readonly keyErasure?: KeyErasure;
   /** All partitions, in order. Present only if the topic is partitioned. */
   readonly partitions?: readonly PartitionDetails[];
 }
@@ -101,6 +103,22 @@ export interface LogStatus {
   readonly lastAppendTime: Date | undefined;
   /** Set while the topic has so many IDs that it remembers them for less than `deduplicationWindow`, in milliseconds. */
   readonly shortenedDeduplicationWindow: number | undefined;
+  /** Present if the topic has `eraseDeletedKeys`, or an erasure is unfinished. */
+  readonly keyErasure?: KeyErasure;
+}
+
+/** What remains of the deleted keys. No file has any if `waitingFor` is `"nothing"` and `rewritingServers` is empty. */
+export interface KeyErasure {
+  /** No reader gets the records that the tombstones below this offset erase. */
+  readonly erasedOffset: number;
+  /** The later tombstones, of which at most 10,000 are counted. Undefined while they are being indexed. */
+  readonly waitingTombstones: number | undefined;
+  /** Why those have not taken effect. Later servers may report other reasons. */
+  readonly waitingFor: "nothing" | "index" | "due-time" | "transaction" | "archive" | (string & {});
+  /** When their erasure is due. Undefined if no tombstone is known to wait. */
+  readonly dueTime: Date | undefined;
+  /** The IDs of the servers that have not reported yet that their files lack the erased records. */
+  readonly rewritingServers: readonly string[];
 }
 
 /** For a partitioned topic, the counts are sums over its partitions. */

@@ -1,6 +1,6 @@
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
 
-import { partitionName, partitionWithId } from "../../base/partitions.ts";
+import { partitionName } from "../../base/partitions.ts";
 import { afterGrowth, type Cursor, formatCursor, parseCursor } from "../../client-core/cursor.ts";
 import { startAt } from "../../client-core/partition-feeds.ts";
 import {
@@ -9,22 +9,18 @@ import {
   type PartitionedReadOptions,
   type PartitionLayout,
 } from "../../client-core/partitioned-reader.ts";
-import { type ReadOptions as LogReadOptions, read } from "../../client-core/reader.ts";
+import type { ReadOptions as LogReadOptions } from "../../client-core/reader.ts";
 import { splitFields } from "../../client-core/wire.ts";
 import { readStart } from "../arguments.ts";
-import { invalid, toCount } from "../input.ts";
+import { toCount } from "../input.ts";
 import { LogError } from "../log-error.ts";
 import { inPartition, noSuchPartition, partitionRequired } from "../partition-errors.ts";
 import type { Session } from "../session.ts";
 import type { ReadOptions } from "../types.ts";
 import { Received } from "../values/values.ts";
+import { checkCursor, hasLayout, notCovered, type Reading, toCursor } from "./cursors.ts";
 import type { FollowCalls } from "./follow.ts";
-import { logRecords } from "./log-records.ts";
-
-const SHOWN_CHARACTERS_MAX = 40;
-
-/** A read without its start. */
-export type Reading = Omit<LogReadOptions, "start">;
+import { type Batch, logRecords } from "./log-records.ts";
 
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
 export async function* readPartitions(
@@ -32,7 +28,7 @@ export async function* readPartitions(
   reading: Reading,
   options: ReadOptions,
   required?: LogError,
-): AsyncGenerator<Received[]> {
+): AsyncGenerator<Batch> {
   const progress = { ...options };
   try {
     yield* readFrom(log, reading, progress, required);
@@ -50,11 +46,12 @@ async function* readFrom(
   reading: Reading,
   progress: ReadOptions,
   required: LogError | undefined,
-): AsyncGenerator<Received[]> {
+): AsyncGenerator<Batch> {
   const { from = "start", partition } = progress;
   const { topic } = reading;
   if (partition !== undefined) toCount(partition, "partition");
-  const start = typeof from === "string" && from[0] === "c" ? toCursor(from) : readStart(from);
+  const start =
+    typeof from === "string" && from[0] === "c" ? toCursor(from, "from") : readStart(from);
   const cursor = "positions" in start ? start : undefined;
   if (cursor === undefined || cursor.positions.length === 1) {
     const one = { ...reading, ...("positions" in start ? resumed(start) : { start }) };
@@ -76,12 +73,6 @@ async function* readFrom(
   yield* merged(log, reading, { topicId, partitionCount }, selected);
 }
 
-function toCursor(text: string): Cursor {
-  const cursor = parseCursor(text);
-  if (cursor !== undefined) return cursor;
-  throw invalid(text.slice(0, SHOWN_CHARACTERS_MAX), "from", "the whole cursor of a record");
-}
-
 function resumed(cursor: Cursor) {
   const {
     topicId,
@@ -96,14 +87,14 @@ async function* readOne(
   options: LogReadOptions,
   partition: number | undefined,
   progress: ReadOptions,
-): AsyncGenerator<Received[]> {
+): AsyncGenerator<Batch> {
   const { topic } = options;
   let hasBegun = false;
   try {
     const name = partition === undefined ? topic : partitionName(topic, partition);
-    for await (const received of logRecords({ ...options, topic: name }, progress)) {
+    for await (const batch of logRecords({ ...options, topic: name }, progress)) {
       hasBegun = true;
-      yield received;
+      yield batch;
     }
   } catch (thrown) {
     if (hasBegun || !(thrown instanceof LogError)) throw thrown;
@@ -111,40 +102,8 @@ async function* readOne(
     if (partition === 0 && thrown.reason === "TOPIC_NOT_FOUND") {
       return yield* readOne(options, undefined, progress);
     }
-    if (!hasLayout(thrown)) throw thrown;
-    const layout = layoutOf(thrown.metadata);
-    const own = partitionWithId(options.topicId, layout.topicId, layout.partitionCount);
-    // The ID of a partition is below that of its topic if the topic has grown since.
-    if (own === undefined && options.topicId >= layout.topicId) throw replaced(topic);
-    const advice = `the cursor covers only one, so pass { partition: ${own ?? "N"} }`;
-    throw partitionRequired(topic, layout, "resume the read", advice);
+    throw hasLayout(thrown) ? notCovered(topic, options.topicId, thrown) : thrown;
   }
-}
-
-/**
- * Makes sure that a cursor covers all partitions of this topic.
- * @returns the partition of the read's key, if the server has selected one
- */
-async function checkCursor(reading: Reading, cursor: Cursor): Promise<number | undefined> {
-  const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
-  try {
-    for await (const { partition } of read(probe)) {
-      if (partition !== undefined && partition < cursor.positions.length) return partition;
-      break;
-    }
-  } catch (thrown) {
-    if (!(thrown instanceof LogError)) throw thrown;
-    if (!hasLayout(thrown))
-      throw thrown.reason === "TOPIC_REPLACED" ? replaced(reading.topic) : thrown;
-    const { topicId, partitionCount } = layoutOf(thrown.metadata);
-    if (topicId === cursor.topicId && partitionCount === cursor.positions.length) return undefined;
-  }
-  throw replaced(reading.topic);
-}
-
-/** True if the server asks for a partition, and not because the topic has grown. */
-function hasLayout({ reason, metadata }: LogError): boolean {
-  return reason === "PARTITION_REQUIRED" && metadata["grownFrom"] === undefined;
 }
 
 async function* merged(
@@ -152,7 +111,7 @@ async function* merged(
   reading: Reading,
   { topicId, partitionCount }: Omit<PartitionLayout, "isByKey">,
   selected: Pick<PartitionedReadOptions, "start" | "partitions">,
-): AsyncGenerator<Received[]> {
+): AsyncGenerator<Batch> {
   const { clock, random, topic, selection, signal, triesMax = 0 } = reading;
   const reader = new PartitionedReader({
     clock,
@@ -165,6 +124,7 @@ async function* merged(
     ...selected,
     ...(selection && { selection }),
     follows: reading.end === undefined,
+    reportsCaughtUp: true,
     calls: {
       onRetry: reading.calls.onRetry,
       watchesSilence: true,
@@ -184,15 +144,6 @@ async function* merged(
     message.forEachRecord(
       (record, partition) => received.push(new Received(record, partition, reader.mark())) > 0,
     );
-    yield received;
+    yield { records: received, isCaughtUp: message.isCaughtUp === true };
   }
-}
-
-function replaced(topic: string): LogError {
-  const message = `Cannot resume the read of topic "${topic}": the cursor belongs to another topic, or to an earlier one of this name`;
-  return new LogError(message, {
-    code: "not_found",
-    reason: "TOPIC_REPLACED",
-    metadata: { topic },
-  });
 }

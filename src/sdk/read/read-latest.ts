@@ -1,7 +1,5 @@
-import { Backoff } from "../../base/backoff.ts";
 import { ByteWriter } from "../../base/bytes.ts";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
-import { pause } from "../../base/pause.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { FieldCursor } from "../../client-core/wire.ts";
 import {
@@ -19,10 +17,7 @@ import type { BatchSender } from "../append/batch-sender.ts";
 import { LogError } from "../log-error.ts";
 import type { LogRecord } from "../types.ts";
 import { Received } from "../values/values.ts";
-
-/** The delays between attempts stay short, so that the last attempt is made shortly before the timeout. */
-const RETRY_MS_MIN = 100;
-const RETRY_MS_MAX = 200;
+import { retrier } from "./retrier.ts";
 
 /** Of one call. */
 const KEYS_MAX = 1_000;
@@ -49,7 +44,7 @@ export async function readLatest(
   signal: AbortSignal,
   { name, topicId } = { name: sender.topic.name, topicId: 0 },
 ): Promise<Latest> {
-  const { calls, timeoutMs } = sender;
+  const { calls } = sender;
   const latest: Latest = {
     records: [],
     timesUs: [],
@@ -57,21 +52,12 @@ export async function readLatest(
     topicId,
     partition: undefined,
   };
-  const endMs = calls.clock.monotonicMs() + timeoutMs;
-  const backoff = new Backoff(calls.random, RETRY_MS_MIN, RETRY_MS_MAX);
+  const retry = retrier(sender, signal);
   while (latest.records.length < keys.length) {
-    try {
-      const request = encodeRequest(name, keys, latest);
-      addAnswer(latest, await calls.call("LogService/GetLatest", request, signal));
-      backoff.reset();
-    } catch (thrown) {
-      signal.throwIfAborted();
-      // The first read by key of a topic may need several calls. The server keeps the index that each one has built.
-      const { isRetryable } = calls.failureOf(thrown);
-      const delayMs = backoff.nextDelayMs();
-      if (!isRetryable || calls.clock.monotonicMs() + delayMs > endMs) throw thrown;
-      await pause(calls.clock, delayMs, signal);
-    }
+    const request = encodeRequest(name, keys, latest);
+    await retry(async () =>
+      addAnswer(latest, await calls.call("LogService/GetLatest", request, signal)),
+    );
   }
   return latest;
 }

@@ -174,7 +174,7 @@ export function decodeTopicDetails({ topic, status, partitions = [] }) {
     };
 }
 function decodeStatus(status) {
-    const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication } = status;
+    const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, deduplication, keyErasure } = status;
     const { shortenedWindow } = (deduplication ?? {});
     return {
         firstOffset: countOf(firstOffset),
@@ -182,6 +182,17 @@ function decodeStatus(status) {
         diskBytes: countOf(diskBytes),
         lastAppendTime: timeOfUs(lastAppendTimeUnixUs),
         shortenedDeduplicationWindow: shortenedWindow === undefined ? undefined : decodeDuration(shortenedWindow),
+        ...(keyErasure !== undefined && { keyErasure: decodeErasure(keyErasure) }),
+    };
+}
+function decodeErasure(json) {
+    const { erasedOffset, waitingTombstones, waitingFor, dueTimeUnixUs, rewritingServers } = json;
+    return {
+        erasedOffset: countOf(erasedOffset),
+        waitingTombstones: waitingTombstones === undefined ? undefined : countOf(waitingTombstones),
+        waitingFor: fromEnum("KEY_ERASURE_WAIT", waitingFor ?? UNSPECIFIED),
+        dueTime: timeOfUs(dueTimeUnixUs),
+        rewritingServers: (rewritingServers ?? []),
     };
 }
 export function decodeKafkaGroups(json) {

@@ -5,10 +5,10 @@ import { Received } from "../values/values.js";
 /**
  * Reads a topic with one partition, or one partition.
  * @param progress gets the cursor at which the read continues if the topic grows
- * @returns the records of each message
  */
 export async function* logRecords(options, progress) {
     const record = new ConsumedRecord();
+    let end;
     for await (const message of read(options)) {
         const { cleanOffset, topicId, partition } = message;
         // The text of `client-core/cursor.ts` for one position. Pages do not load that file for it.
@@ -16,6 +16,7 @@ export async function* logRecords(options, progress) {
         const received = [];
         message.forEachRecord(record, () => received.push(new Received(record, partition, cursorAt)) > 0);
         progress.from = cursorAt(message.resumeOffset);
-        yield received;
+        end ??= message.highWatermark;
+        yield { records: received, isCaughtUp: message.resumeOffset >= end };
     }
 }

@@ -1,18 +1,17 @@
 // Generated from src/sdk/read/partitioned-read.ts by "npm run generate". Do not edit.
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
-import { partitionName, partitionWithId } from "../../base/partitions.js";
+import { partitionName } from "../../base/partitions.js";
 import { afterGrowth, formatCursor, parseCursor } from "../../client-core/cursor.js";
 import { startAt } from "../../client-core/partition-feeds.js";
 import { layoutOf, PartitionedReader, } from "../../client-core/partitioned-reader.js";
-import { read } from "../../client-core/reader.js";
 import { splitFields } from "../../client-core/wire.js";
 import { readStart } from "../arguments.js";
-import { invalid, toCount } from "../input.js";
+import { toCount } from "../input.js";
 import { LogError } from "../log-error.js";
 import { inPartition, noSuchPartition, partitionRequired } from "../partition-errors.js";
 import { Received } from "../values/values.js";
+import { checkCursor, hasLayout, notCovered, toCursor } from "./cursors.js";
 import { logRecords } from "./log-records.js";
-const SHOWN_CHARACTERS_MAX = 40;
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
 export async function* readPartitions(log, reading, options, required) {
     const progress = { ...options };
@@ -33,7 +32,7 @@ async function* readFrom(log, reading, progress, required) {
     const { topic } = reading;
     if (partition !== undefined)
         toCount(partition, "partition");
-    const start = typeof from === "string" && from[0] === "c" ? toCursor(from) : readStart(from);
+    const start = typeof from === "string" && from[0] === "c" ? toCursor(from, "from") : readStart(from);
     const cursor = "positions" in start ? start : undefined;
     if (cursor === undefined || cursor.positions.length === 1) {
         const one = { ...reading, ...("positions" in start ? resumed(start) : { start }) };
@@ -55,12 +54,6 @@ async function* readFrom(log, reading, progress, required) {
     const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
     yield* merged(log, reading, { topicId, partitionCount }, selected);
 }
-function toCursor(text) {
-    const cursor = parseCursor(text);
-    if (cursor !== undefined)
-        return cursor;
-    throw invalid(text.slice(0, SHOWN_CHARACTERS_MAX), "from", "the whole cursor of a record");
-}
 function resumed(cursor) {
     const { topicId, positions: [position], } = cursor;
     const start = position === undefined ? startAt(cursor) : { offset: position.offset };
@@ -72,9 +65,9 @@ async function* readOne(options, partition, progress) {
     let hasBegun = false;
     try {
         const name = partition === undefined ? topic : partitionName(topic, partition);
-        for await (const received of logRecords({ ...options, topic: name }, progress)) {
+        for await (const batch of logRecords({ ...options, topic: name }, progress)) {
             hasBegun = true;
-            yield received;
+            yield batch;
         }
     }
     catch (thrown) {
@@ -84,44 +77,8 @@ async function* readOne(options, partition, progress) {
         if (partition === 0 && thrown.reason === "TOPIC_NOT_FOUND") {
             return yield* readOne(options, undefined, progress);
         }
-        if (!hasLayout(thrown))
-            throw thrown;
-        const layout = layoutOf(thrown.metadata);
-        const own = partitionWithId(options.topicId, layout.topicId, layout.partitionCount);
-        // The ID of a partition is below that of its topic if the topic has grown since.
-        if (own === undefined && options.topicId >= layout.topicId)
-            throw replaced(topic);
-        const advice = `the cursor covers only one, so pass { partition: ${own ?? "N"} }`;
-        throw partitionRequired(topic, layout, "resume the read", advice);
+        throw hasLayout(thrown) ? notCovered(topic, options.topicId, thrown) : thrown;
     }
-}
-/**
- * Makes sure that a cursor covers all partitions of this topic.
- * @returns the partition of the read's key, if the server has selected one
- */
-async function checkCursor(reading, cursor) {
-    const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
-    try {
-        for await (const { partition } of read(probe)) {
-            if (partition !== undefined && partition < cursor.positions.length)
-                return partition;
-            break;
-        }
-    }
-    catch (thrown) {
-        if (!(thrown instanceof LogError))
-            throw thrown;
-        if (!hasLayout(thrown))
-            throw thrown.reason === "TOPIC_REPLACED" ? replaced(reading.topic) : thrown;
-        const { topicId, partitionCount } = layoutOf(thrown.metadata);
-        if (topicId === cursor.topicId && partitionCount === cursor.positions.length)
-            return undefined;
-    }
-    throw replaced(reading.topic);
-}
-/** True if the server asks for a partition, and not because the topic has grown. */
-function hasLayout({ reason, metadata }) {
-    return reason === "PARTITION_REQUIRED" && metadata["grownFrom"] === undefined;
 }
 async function* merged({ calls }, reading, { topicId, partitionCount }, selected) {
     const { clock, random, topic, selection, signal, triesMax = 0 } = reading;
@@ -136,6 +93,7 @@ async function* merged({ calls }, reading, { topicId, partitionCount }, selected
         ...selected,
         ...(selection && { selection }),
         follows: reading.end === undefined,
+        reportsCaughtUp: true,
         calls: {
             onRetry: reading.calls.onRetry,
             watchesSilence: true,
@@ -153,14 +111,6 @@ async function* merged({ calls }, reading, { topicId, partitionCount }, selected
     for await (const message of reader.messages()) {
         const received = [];
         message.forEachRecord((record, partition) => received.push(new Received(record, partition, reader.mark())) > 0);
-        yield received;
+        yield { records: received, isCaughtUp: message.isCaughtUp === true };
     }
-}
-function replaced(topic) {
-    const message = `Cannot resume the read of topic "${topic}": the cursor belongs to another topic, or to an earlier one of this name`;
-    return new LogError(message, {
-        code: "not_found",
-        reason: "TOPIC_REPLACED",
-        metadata: { topic },
-    });
 }

@@ -1,20 +1,16 @@
 // Generated from src/sdk/read/read-latest.ts by "npm run generate". Do not edit.
-import { Backoff } from "../../base/backoff.js";
 import { ByteWriter } from "../../base/bytes.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
-import { pause } from "../../base/pause.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { FieldCursor } from "../../client-core/wire.js";
 import { LogError } from "../log-error.js";
 import { Received } from "../values/values.js";
-/** The delays between attempts stay short, so that the last attempt is made shortly before the timeout. */
-const RETRY_MS_MIN = 100;
-const RETRY_MS_MAX = 200;
+import { retrier } from "./retrier.js";
 /** Of one call. */
 const KEYS_MAX = 1_000;
 /** @param where the topic or partition, if it is not that of the sender @throws {LogError} */
 export async function readLatest(sender, keys, signal, { name, topicId } = { name: sender.topic.name, topicId: 0 }) {
-    const { calls, timeoutMs } = sender;
+    const { calls } = sender;
     const latest = {
         records: [],
         timesUs: [],
@@ -22,23 +18,10 @@ export async function readLatest(sender, keys, signal, { name, topicId } = { nam
         topicId,
         partition: undefined,
     };
-    const endMs = calls.clock.monotonicMs() + timeoutMs;
-    const backoff = new Backoff(calls.random, RETRY_MS_MIN, RETRY_MS_MAX);
+    const retry = retrier(sender, signal);
     while (latest.records.length < keys.length) {
-        try {
-            const request = encodeRequest(name, keys, latest);
-            addAnswer(latest, await calls.call("LogService/GetLatest", request, signal));
-            backoff.reset();
-        }
-        catch (thrown) {
-            signal.throwIfAborted();
-            // The first read by key of a topic may need several calls. The server keeps the index that each one has built.
-            const { isRetryable } = calls.failureOf(thrown);
-            const delayMs = backoff.nextDelayMs();
-            if (!isRetryable || calls.clock.monotonicMs() + delayMs > endMs)
-                throw thrown;
-            await pause(calls.clock, delayMs, signal);
-        }
+        const request = encodeRequest(name, keys, latest);
+        await retry(async () => addAnswer(latest, await calls.call("LogService/GetLatest", request, signal)));
     }
     return latest;
 }

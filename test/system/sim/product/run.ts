@@ -37,6 +37,8 @@ const LAZY_MODULES = [
     "create-topic",
     "read/follow",
     "read/partitioned-read",
+    "read/list-keys",
+    "read/read-page",
     "groups/group",
     "keys/keys",
     "keys/partitioned-keys",
