@@ -205,9 +205,10 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
 /**
  * Format 2 has lists of parts (`partition-archive.ts`). Format 3 is that of a partition, which earlier versions would take
  * for a whole topic. Format 4 has a {@link LargeState}. Format 5 may have compressed blocks, which earlier versions would
- * take for damage and replace. Format 6 has generations. A head is of the first one that can express it.
+ * take for damage and replace. Format 6 has generations. Format 7 is that of a topic that erases keys, whose records
+ * earlier versions would restore and never expire. A head is of the first one that can express it.
  */
-const FORMAT_MAX = 6;
+const FORMAT_MAX = 7;
 
 /** An object's time that is further from the time in its head may be that of a copy. */
 const CREDIBLE_MS = 600_000;

@@ -512,11 +512,19 @@ function describe(head: StoredHead): ArchivedTopic {
 
 /** The oldest format that can express a head. */
 function formatOf(head: StoredHead): number {
+  if (erasesKeys(head)) return 7;
   if (head.generations !== undefined) return 6;
   if (head.compressed) return 5;
   if (head.state?.large !== undefined) return 4;
   if (head.partitionCount !== undefined) return 3;
   return recordsIn(head).some(({ lists }) => lists !== undefined) ? 2 : 1;
+}
+
+function erasesKeys(head: StoredHead): boolean {
+  const state = stateOf(head);
+  if (state === undefined) return false;
+  const { isErasingKeys, keyErasure } = orderOf(state.bytes, state.nextOffset);
+  return isErasingKeys || keyErasure.endOffset > 0;
 }
 
 function compactedTo(head: StoredHead): number {
