@@ -192,7 +192,7 @@ export interface Captured {
   readonly isPart?: boolean;
   /** True if the state has, or has had, outcomes of transactions. The files do not show those. */
   readonly usesTransactions?: boolean;
-  /** Set if the state has erased deleted keys. The files do not tell those gaps from the ones of compaction. */
+  /** Set if the state has erased deleted keys. The files do not show how far. */
   readonly erased?: ErasedOffsets;
 }
 

@@ -1,6 +1,6 @@
 /*
- * `erased.json` repeats how far a topic has erased deleted keys, for the case that its checkpoint is lost. The segments do not
- * show whether an erasure or compaction has left a gap, and to compact them again would remove the histories of all keys.
+ * `erased.json` repeats how far a topic has erased deleted keys, for the case that its checkpoint is lost. The segments may
+ * still have erased records, which would then return. Nor do they show whether an erasure or compaction has left a gap.
  */
 
 import type { FileSystem } from "../platform/file-system.ts";
