@@ -17,6 +17,7 @@ export function work(log: Log) {
     .group("answerers")
     .run(
       async (record, { signal }) => {
+        if (record.isDeletion) return;
         const messages = await ai.convertToModelMessages(record.json() as ai.UIMessage[]);
         // If the job is canceled, the model stops, and the SDK ends the stream with the event `abort`.
         const { stream } = ai.streamText({ model, messages, abortSignal: signal });
@@ -53,11 +54,28 @@ export function resume(log: Log, user: string, id: string) {
 export async function stop(log: Log, user: string, id: string): Promise<boolean> {
   const [key, chats, prompts] = [keyOf(user, id), log.topic("chats"), log.topic("prompts")];
   const [job] = await prompts.latest([key]);
-  if (!job || !(await prompts.group("answerers").job(job).cancel({ includeRunning: true })))
-    return false;
+  if (job === undefined || job.isDeletion) return false;
+  if (!(await prompts.group("answerers").job(job).cancel({ includeRunning: true }))) return false;
   // A job that had not begun has no stream, for which its readers wait.
   const [last] = await chats.latest([key]);
   if (`${last === undefined ? 0 : last.offset + 1}` === job.id)
     await (await writeStream(chats, key, new Blob([STOPPED]).stream())).finished;
   return true;
+}
+
+/** Deletes a chat with its answers and their jobs. The chat's own key comes last, so a failed deletion can be repeated. */
+export async function deleteChat(log: Log, user: string, chat: string): Promise<void> {
+  const [chatKey, chats] = [`${user}/chats/${chat}`, log.topic("chats")];
+  for await (const question of chats.read({ key: chatKey })) {
+    if (question.isDeletion) continue;
+    const { id } = question.json<{ id: string }>();
+    const key = keyOf(user, id);
+    // An answer that is still being written would continue after its tombstone, so wait for its end.
+    await stop(log, user, id);
+    const rest = await resumeStream(chats, key, { onlyActive: true });
+    await rest.arrayBuffer().catch(() => {});
+    await log.topic("prompts").append({ key, isDeletion: true });
+    await chats.append({ key, isDeletion: true });
+  }
+  await chats.append({ key: chatKey, isDeletion: true });
 }

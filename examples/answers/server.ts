@@ -6,7 +6,7 @@ import { safeValidateUIMessages } from "ai";
 import { Hono } from "hono";
 import { bodyLimit } from "hono/body-limit";
 import { connect } from "proglog";
-import { ask, resume, stop, work } from "./chat.ts";
+import { ask, deleteChat, resume, stop, work } from "./chat.ts";
 import { signIn, userOf } from "./issuer.ts";
 
 const {
@@ -49,6 +49,11 @@ app.get("/api/chat/:id{[\\w-]{1,64}}/stream", (c) => resume(log, c.var.user, c.r
 app.post("/api/chat/:id{[\\w-]{1,64}}/stop", async (c) =>
   c.json({ isStopped: await stop(log, c.var.user, c.req.param("id")) }),
 );
+
+app.delete("/api/chats/:chat{[\\w-]{1,64}}", async (c) => {
+  await deleteChat(log, c.var.user, c.req.param("chat"));
+  return c.body(null, 204);
+});
 
 // The page loads the client's modules as they are. An application with a bundler does not need this route.
 app.get(

@@ -6,7 +6,14 @@ const { PROGLOG_SERVERS = "http://localhost:8400", PROGLOG_TOKEN = "" } = proces
 const log = connect(PROGLOG_SERVERS.split(","), { token: PROGLOG_TOKEN, waitForServer: true });
 const admin = createAdmin(log);
 
-await admin.createTopic("chats", { retentionAge: "7d", ifExists: "update" });
+// A tombstone hides the earlier records of its key at once, and the servers remove them from the topic's files within an hour.
+const erasing = { eraseDeletedKeys: true, compactionMaxLag: "1h" };
+await admin.createTopic("chats", {
+  ...erasing,
+  prefixDelimiter: "/",
+  retentionAge: "7d",
+  ifExists: "update",
+});
 
 // Users cannot reach this topic, so they can neither forge a job nor stop that of another user.
 await log.createQueue("prompts", "answerers", {
@@ -14,6 +21,8 @@ await log.createQueue("prompts", "answerers", {
   retention: "1d",
   afterDeadLetter: "continue",
 });
+// A job contains the messages of its chat.
+await admin.updateTopic("prompts", erasing);
 
 // Every signed-in user can read and append the keys that begin with their name, and no others.
 await admin.grantAccess("jwt:*", [{ actions: ["read", "append"], topic: "chats", key: "{sub}/*" }]);

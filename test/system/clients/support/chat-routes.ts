@@ -37,6 +37,7 @@ const topic = "chats";
 const bytesOf = (text: string) => new TextEncoder().encode(text);
 const headersOf = ({ jwt }: ChatUser) => ({ authorization: `Bearer ${jwt}` });
 const answerKeyOf = ({ name, id }: ChatUser) => `${name}/answers/${id}`;
+const prefixOf = (key: string) => key.slice(0, key.indexOf("/") + 1);
 const isDenied = (error: unknown) => ConnectError.from(error).code === Code.PermissionDenied;
 
 /** Returns the first message that matches, and cancels the call. */
@@ -122,6 +123,10 @@ function callsOf(transport: Transport, user: ChatUser) {
       ),
     Follow: (key) => subscribe(key, false),
     ChangeSubscriptions: (key) => subscribe(key, true),
+    "Consume by prefix": async (key) =>
+      (await log.consume({ ...readOf(prefixOf(key)), keyIsPrefix: true }, options)).records[0],
+    ListKeys: async (key) =>
+      (await log.listKeys({ topic, keyPrefix: bytesOf(prefixOf(key)) }, options)).records[0],
     async GetLatest(key) {
       const keys = [own, key].map(bytesOf);
       return (await log.getLatest({ topic, keys }, options)).results[1]?.record;
