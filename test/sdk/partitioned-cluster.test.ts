@@ -13,7 +13,7 @@ import { freePort } from "../support/free-port.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
-// Goal: no append of the library is forwarded, and a follower and a writer outlive a server with some partitions.
+// Goal: no append of the library is forwarded, and a follower, a writer and a list outlive a server with some partitions.
 // Method: three servers in processes of their own, and a client that knows one of them.
 
 const dir = makeFolder();
@@ -82,7 +82,26 @@ test("appends go straight to the leader of each partition, and others work while
     await log.close();
   }
 
+  const reader = connect(
+    addresses.toReversed().map((address) => `http://${address}`),
+    { direct: false },
+  );
+  const [chats, keyPrefix] = [reader.topic("r3"), "ann/"];
+  const texts = Array.from({ length: 300 }, (_, at) => `${at}`).sort();
+  await chats.appendAll(texts.map((value) => ({ key: keyPrefix + value, value })));
+  const list = await chats.listKeys({ keyPrefix });
+  const newest = await chats.readPage({ keyPrefix, limit: 10 });
+
   await servers[2]?.kill();
+  const [listed, rest, again] = await Promise.all([
+    textsOf(list),
+    chats.readPage({ keyPrefix, before: newest.older, limit: 1_000 }),
+    chats.listKeys({ keyPrefix }).then(textsOf),
+  ]);
+  const paged = [...newest.records, ...rest.records].map((record) => record.text());
+  assert.deepEqual([listed.toSorted(), paged, again], [texts, listed, listed]);
+  await reader.close();
+
   const topic = setup.topic("r1");
   const lost = await eventually("partitions without a leader", async () => {
     const { partitions = [], diskBytes } = await admin.getTopic("r1");
