@@ -26,6 +26,7 @@ import {
   checkSelection,
   EVERYTHING,
   encodeRequest,
+  explained,
   type Position,
   type ReadCalls,
   ReadMessage,
@@ -324,7 +325,7 @@ export class PartitionFeeds {
     } catch (thrown) {
       feed.windowBytes = PAGE_BYTES_MIN;
       if (isUnavailable(calls.failureOf(thrown))) this.#failureCount += 1;
-      throw thrown;
+      throw explained(this.#options, thrown);
     }
   }
 

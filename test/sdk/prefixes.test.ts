@@ -218,6 +218,10 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
         await assert.rejects(topic.read({ keyPrefix, follow: true }).next(), tooOld);
       for (const before of [undefined, cursor])
         await assert.rejects(topic.readPage({ keyPrefix, before }), tooOld);
+      for (const partition of layout === "plain" ? [] : [0, 1]) {
+        await assert.rejects(topic.read({ keyPrefix, partition }).next(), tooOld);
+        await assert.rejects(topic.readPage({ keyPrefix, partition }), tooOld);
+      }
       await assert.rejects(topic.listKeys(), { message: /too old to list keys/ });
     });
   });

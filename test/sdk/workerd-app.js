@@ -45,6 +45,12 @@ const ROUTES = {
   },
   count: (key) => topic.transact([key], ([last]) => [{ key, value: (last?.json() ?? 0) + 1 }]),
   latest: async (key) => (await topic.latest([key]))[0]?.json(),
+  async newest(key) {
+    const { records } = await topic.readPage({ key, limit: 1 });
+    for await (const listed of await topic.listKeys({ keyPrefix: key }))
+      return [records[0].json(), listed.json()];
+    return undefined;
+  },
   async work() {
     await topic.appendAll(["a"]);
     const stop = new AbortController();

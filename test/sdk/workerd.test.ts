@@ -80,6 +80,7 @@ test("concurrent requests append and follow, also after a request has abandoned 
   );
   await several(() => "count/counter");
   assert.equal(await call("latest/counter"), 8);
+  assert.deepEqual(await call("newest/counter"), [8, 8]);
 });
 
 test("the appends of one request keep their order", async () => {
