@@ -1,5 +1,5 @@
 /** Calls of one task at one time. A browser has six connections to a server without TLS, which the whole page shares. */
-const AT_ONCE = 3;
+export const AT_ONCE = 3;
 
 /** Calls `ask` for each item, a few at a time. @returns the results in the order of the items */
 export async function askEach<Item, Result>(

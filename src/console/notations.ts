@@ -67,7 +67,7 @@ export function notationOf(bytes: Uint8Array, all: Notations<Uint8Array>): strin
   return text === undefined || /[^\P{Cc}\r\n\t]/u.test(text) ? "hex" : "escaped";
 }
 
-function plainTextOf(bytes: Uint8Array, kept: string): string | undefined {
+export function plainTextOf(bytes: Uint8Array, kept: string): string | undefined {
   const text = textOf(bytes);
   return text !== undefined && visible(text, kept) === text ? text : undefined;
 }
@@ -87,7 +87,7 @@ function hexEscapes(bytes: Iterable<number>): string {
 }
 
 /** Text stays readable if it is valid UTF-8. Otherwise only ASCII does. */
-function escapeBytes(bytes: Uint8Array, kept: string): string {
+export function escapeBytes(bytes: Uint8Array, kept: string): string {
   const escaped = (character: string) => {
     if (character !== "\\" && visible(character, kept) === character) return character;
     return ESCAPES[character] ?? hexEscapes(UTF8.encode(character));
@@ -99,7 +99,7 @@ function escapeBytes(bytes: Uint8Array, kept: string): string {
   return Array.from(bytes, ofByte).join("");
 }
 
-function unescapeBytes(text: string): Uint8Array {
+export function unescapeBytes(text: string): Uint8Array {
   const parts = text.split(/(\\x[\da-fA-F]{2}|\\.?)/s).map((part) => {
     if (!part.startsWith("\\")) return UTF8.encode(part);
     if (part.length === 4) return Uint8Array.of(Number.parseInt(part.slice(2), 16));

@@ -9,6 +9,8 @@ import { recordContains } from "./text.ts";
 export interface RecordFilter {
   /** Only records with exactly this key; the server picks them. Empty: all. */
   readonly key: Uint8Array;
+  /** Selects every key that begins with `key`. */
+  readonly isPrefix?: boolean;
   /** Only records with this in key, value or a header, in capitals or not. They are looked through here. */
   readonly text: string;
 }
@@ -167,9 +169,11 @@ export class RecordWindow {
     maxRecords = PAGE_RECORDS,
   ): Promise<ConsumeResponse> {
     const { topic, filter } = this;
+    const keyIsPrefix = filter.isPrefix === true && filter.key.length > 0;
     const request = {
       topic,
       key: filter.key,
+      keyIsPrefix,
       direction,
       cleanOffset: this.cleanOffset,
       start: { case: "offset", value: offset } as const,
@@ -177,6 +181,9 @@ export class RecordWindow {
       maxBytes: Math.ceil(PAGE_BYTES / share),
     };
     const page = await this.#log.consume(request, { signal });
+    // Behind a load balancer, an older server than the one that sent the console may respond.
+    if (keyIsPrefix && !page.filteredByPrefix)
+      throw new Error("The server is too old to read by key prefix. Upgrade it.");
     this.cleanOffset = page.cleanOffset;
     const partition = parsePartitionName(topic)?.partition;
     for (const record of page.records) Object.assign(record, { partition });

@@ -1,6 +1,7 @@
 import type { ComponentChildren } from "preact";
 import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { maxBigInt } from "./bigints.ts";
+import { GrantedKeys } from "./granted-keys.tsx";
 import { placeOf } from "./hooks.ts";
 import { Dialog, download, Failure } from "./parts.tsx";
 import { ProduceForm } from "./produce-form.tsx";
@@ -8,6 +9,7 @@ import { RecordDetails } from "./record-details.tsx";
 import { DecodedPreview, DelayMark, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import {
+  matchOf,
   parsePlace,
   parseQuery,
   partitionOfSearch,
@@ -19,6 +21,8 @@ import { clockTime, count, countRecords, toCsv } from "./text.ts";
 import type { Layout } from "./topic-state.ts";
 import { type Source, useRecords } from "./use-records.ts";
 import { VirtualList } from "./virtual-list.tsx";
+
+const MATCHES = { "": "Exact", prefix: "Prefix", escaped: "Escaped" };
 
 const LATEST: Search = { key: "", text: "", partition: "", place: "end" };
 
@@ -70,7 +74,8 @@ export function RecordsPart(props: {
     try {
       const place = parsePlace(`${fields.get("place")}`);
       const [key, text] = [`${fields.get("key")}`, `${fields.get("text")}`];
-      const wanted = { key, text, partition: `${fields.get("partition") ?? ""}`.trim(), place };
+      const partition = `${fields.get("partition") ?? ""}`.trim();
+      const wanted = { key, ...matchOf(fields.get("match")), text, partition, place };
       // A search that does not fit the topic leaves the list as it is.
       partitionOfSearch(wanted, layout);
       setMistake(undefined);
@@ -110,6 +115,17 @@ export function RecordsPart(props: {
           autocomplete="off"
           defaultValue={search.key}
         />
+        <select name="match" aria-label="Key match">
+          {Object.entries(MATCHES).map(([match, title]) => (
+            <option
+              key={match}
+              value={match}
+              {...{ defaultSelected: match === (search.match ?? "") }}
+            >
+              {title}
+            </option>
+          ))}
+        </select>
         {isPartitioned && (
           <input
             name="partition"
@@ -147,6 +163,7 @@ export function RecordsPart(props: {
           Export CSV
         </button>
       </form>
+      <GrantedKeys topic={topic} part="records" />
       <Failure text={mistake ?? fault ?? found.error} />
       {found.warning !== undefined && (
         <p class="warning" role="alert">

@@ -1,5 +1,6 @@
 import { partitionOfKey } from "../base/partitions.ts";
 import { type Cursor, formatCursor, parseCursor } from "../client-core/cursor.ts";
+import { escapeBytes, plainTextOf, unescapeBytes } from "./notations.ts";
 import { clockTime } from "./text.ts";
 import { type Layout, parsePartition } from "./topic-state.ts";
 
@@ -12,8 +13,12 @@ export type PartitionPlace =
 
 export type Place = PartitionPlace | { readonly cursor: Cursor };
 
+/** How the key of a search is meant, if it is not the text of a whole key. `escaped` is a whole key in that notation. */
+export type KeyMatch = "prefix" | "escaped";
+
 export interface Search {
   readonly key: string;
+  readonly match?: KeyMatch;
   readonly text: string;
   /** As it was entered. Empty: all. */
   readonly partition: string;
@@ -72,10 +77,11 @@ export function printPlace(place: Place): string {
 }
 
 /** The query of an address that can be shared: times are in UTC. */
-export function queryOf({ key, text, partition, place }: Search): string {
+export function queryOf({ key, match, text, partition, place }: Search): string {
   const isTime = typeof place === "object" && "timeUs" in place;
   const at = isTime ? new Date(Number(place.timeUs / 1_000n)).toISOString() : printPlace(place);
-  const fields = Object.entries({ text, key, partition, at }).filter(([, value]) => value !== "");
+  const all = { text, key, match: (key && match) ?? "", partition, at };
+  const fields = Object.entries(all).filter(([, value]) => value !== "");
   return new URLSearchParams(fields).toString();
 }
 
@@ -85,7 +91,24 @@ export function parseQuery(query: string): Search {
   const [key = "", text = "", partition = "", at = ""] = ["key", "text", "partition", "at"].map(
     (name) => fields.get(name) ?? "",
   );
-  return { key, text, partition, place: parsePlace(at) };
+  return { key, ...matchOf(fields.get("match")), text, partition, place: parsePlace(at) };
+}
+
+export function matchOf(field: unknown): Pick<Search, "match"> {
+  return field === "prefix" || field === "escaped" ? { match: field } : {};
+}
+
+/** The key or the prefix that a search selects. @throws {RangeError} for an invalid escape sequence */
+export function keyOfSearch({ key, match }: Search): Uint8Array {
+  return match === "escaped" ? unescapeBytes(key) : new TextEncoder().encode(key);
+}
+
+/** The search for all records of a key. Its field must be able to hold every byte. */
+export function searchOfKey(key: Uint8Array): Search {
+  const text = plainTextOf(key, "");
+  const named =
+    text === undefined ? ({ key: escapeBytes(key, ""), match: "escaped" } as const) : { key: text };
+  return { ...named, text: "", partition: "", place: "end" };
 }
 
 function atMs(ms: number): Place {
@@ -108,11 +131,12 @@ export function placeInPartition(place: Place, partition: number): PartitionPlac
  * @throws {RangeError} if the search does not fit the topic
  */
 export function partitionOfSearch(search: Search, layout: Layout): number | undefined {
-  const { key, place } = search;
+  const { match, place } = search;
+  const key = keyOfSearch(search);
   const { partitionCount, isByKey } = layout;
   const ofKey =
-    key !== "" && isByKey
-      ? partitionOfKey(new TextEncoder().encode(key), partitionCount)
+    key.length > 0 && match !== "prefix" && isByKey
+      ? partitionOfKey(key, partitionCount)
       : undefined;
   const partition =
     parsePartition(search.partition, partitionCount) ?? partitionOfPlace(place, layout) ?? ofKey;

@@ -2,6 +2,7 @@ import { partitionName } from "../base/partitions.ts";
 import {
   briefRetriesOf,
   describeMissedDeadline,
+  HISTORY_LOSSES,
   isExposedToRetention,
   retentionOf,
 } from "../base/setting-risks.ts";
@@ -10,6 +11,7 @@ import type { Topic } from "../gen/proglog/v1/topic_service_pb.ts";
 import { isPartitioned } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
 import { groups, topics } from "./session.ts";
+import type { Change } from "./settings.ts";
 import { PAGE_MAX, PARTITIONS_MS } from "./topic-state.ts";
 
 const EVERY_MS = 10_000;
@@ -31,7 +33,31 @@ export function TopicRisks({ found }: { readonly found: Topic }) {
   );
 }
 
-/** The same for a consumer group. */
+/** Warns before compaction or erasure is turned on. @param props.isEmpty the topic has never had a record */
+export function HistoryRisks(props: {
+  readonly changes: readonly Change[];
+  readonly isEmpty: boolean;
+}) {
+  const turnsOn = (setting: keyof typeof HISTORY_LOSSES) =>
+    props.changes.some(
+      ({ name, effective, wanted }) => name === setting && effective !== "on" && wanted === "on",
+    );
+  return (
+    <>
+      {turnsOn("compaction") && !props.isEmpty && (
+        <p class="warning">
+          In this topic, {HISTORY_LOSSES.compaction}. To remove only the records of deleted keys,
+          use <code>erase-deleted-keys</code>.
+        </p>
+      )}
+      {turnsOn("erase-deleted-keys") && (
+        <p class="warning">In this topic, {HISTORY_LOSSES["erase-deleted-keys"]}.</p>
+      )}
+    </>
+  );
+}
+
+/** Warns of the risky settings of a consumer group. */
 export function GroupRisks({ found }: { readonly found: Group }) {
   const time = briefRetriesOf(found);
   return (

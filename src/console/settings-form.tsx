@@ -1,12 +1,15 @@
+import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { Confirmation, Form } from "./parts.tsx";
-import { type Setting, wordsOf } from "./settings.ts";
+import { type Change, type Setting, wordsOf } from "./settings.ts";
 
 /** Edits settings. Only those that were changed are sent, so that the changes of others are kept. */
 export function SettingsForm(props: {
   readonly all: readonly Setting[];
   /** Gets texts by the names of settings. An empty one restores the default. */
   readonly onSave: (edits: ReadonlyMap<string, string>) => Promise<void>;
+  /** Adds warnings to the confirmation. */
+  readonly risksOf?: (changes: readonly Change[]) => ComponentChildren;
 }) {
   const [typed, setTyped] = useState<ReadonlyMap<string, string>>(new Map());
   const [state, setState] = useState<"confirming" | "saved">();
@@ -58,6 +61,9 @@ export function SettingsForm(props: {
               </li>
             ))}
           </ul>
+          {props.risksOf?.(
+            changed.map((one) => ({ ...one, wanted: typed.get(one.name)?.trim() ?? "" })),
+          )}
           <p>Records that the new settings do not keep are removed permanently.</p>
         </Confirmation>
       )}

@@ -9,6 +9,7 @@ import {
 } from "@bufbuild/protobuf";
 import { type Duration, durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import {
+  codeOfCharacter,
   flagOf,
   GROUP_SETTINGS,
   type SettingDefinition,
@@ -45,6 +46,11 @@ export interface Setting {
   /** Empty if the default applies. */
   readonly own: string;
   readonly effective: string;
+}
+
+export interface Change extends Setting {
+  /** The new value. Empty for the default. */
+  readonly wanted: string;
 }
 
 /** Returns the settings that the server knows, which are those with an effective value. */
@@ -97,6 +103,18 @@ export function parseCount(text: string): number {
   throw new RangeError(`"${text}" is not a whole number`);
 }
 
+/** A field is trimmed, and could not show a space. */
+const SPACE = "space";
+
+/** @throws {RangeError} */
+function parseCharacter(text: string): string {
+  if (text === SPACE) return " ";
+  if (codeOfCharacter(text) !== undefined) return text;
+  throw new RangeError(
+    `"${text}" is not one printable ASCII character; use one such as /, or ${SPACE}, or none`,
+  );
+}
+
 /** @throws {RangeError} if the API cannot carry the number */
 export function atMost(value: number, max = Number.MAX_SAFE_INTEGER): number {
   if (value <= max) return value;
@@ -135,7 +153,7 @@ function print({ definition, field }: SettingField, message: Message | undefined
     case "choice":
       return definition.choices?.[Number(value) - 1] ?? `${value}`;
     case "character":
-      return `${value}` || (definition.zeroText ?? "");
+      return value === " " ? SPACE : `${value}` || (definition.zeroText ?? "");
     case "count":
       return `${value}`;
   }
@@ -145,7 +163,7 @@ function parse({ definition, field }: SettingField, text: string): unknown {
   const { kind } = definition;
   if (kind === "duration") return durationFromMs(atMost(parseDuration(text)));
   if (kind === "switch") return text === wordsOf(definition)[0];
-  if (kind === "character") return text === definition.zeroText ? "" : text;
+  if (kind === "character") return text === definition.zeroText ? "" : parseCharacter(text);
   if (kind === "choice") return (definition.choices?.indexOf(text) ?? -1) + 1;
   const value = kind === "size" ? parseSize(text) : parseCount(text);
   return field.scalar === ScalarType.UINT64 ? BigInt(atMost(value)) : atMost(value, UINT32_MAX);

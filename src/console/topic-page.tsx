@@ -4,6 +4,7 @@ import {
   describeUnarchived,
   describeVerified,
 } from "../base/archive-status.ts";
+import { describeErasure } from "../base/erasure-status.ts";
 import { namePartitions } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import {
@@ -16,16 +17,17 @@ import { FirstRecord } from "./first-record.tsx";
 import { GroupsPart } from "./groups-part.tsx";
 import { placeOf, usePolled } from "./hooks.ts";
 import { DelayedRecords } from "./job-kinds.tsx";
+import { KeysPart } from "./keys-part.tsx";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { PartitionsPart } from "./partitions-part.tsx";
 import { Deletion, Dialog, Failure, Figures, Heading, Tabs } from "./parts.tsx";
 import { RecordsPart } from "./records-part.tsx";
 import { SchedulesPart } from "./schedules-part.tsx";
 import { may, topics } from "./session.ts";
-import { TopicRisks } from "./setting-risks.tsx";
+import { HistoryRisks, TopicRisks } from "./setting-risks.tsx";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
-import { ago, count, size } from "./text.ts";
+import { ago, clockTime, count, size } from "./text.ts";
 import { type Layout, layoutOf, readTopic, sumText, totalsOf } from "./topic-state.ts";
 import { TransactionsPart, TransactionWarning } from "./transactions-part.tsx";
 import { Trimming } from "./trimming.tsx";
@@ -48,9 +50,11 @@ export function TopicPage(props: {
   const totals = value && totalsOf(value);
   const differing = partitions.flatMap((one) => (one.settingsDiffer ? one.partition : []));
   const damage = value && describeArchiveDamage(verificationsOf(value));
+  const erasure = value === undefined ? [] : describeErasure(value, clockTime);
   const hasTransactions = [value, ...partitions].some((one) => one?.status?.openTransactions);
   const tabs = {
     records: "Records",
+    keys: "Keys",
     delayed: "Delayed",
     schedules: "Schedules",
     ...(partitions.length > 0 && { partitions: "Partitions" }),
@@ -79,6 +83,9 @@ export function TopicPage(props: {
       {damage !== undefined && (
         <p class="warning">The archive has damage that could not be repaired: {damage}.</p>
       )}
+      {erasure.length > 0 && (
+        <p class="soft note">Erasure of deleted keys: {erasure.join("; ")}.</p>
+      )}
       {hasTransactions && part !== "transactions" && <TransactionWarning topic={topic} />}
       <Tabs
         label="Topic sections"
@@ -90,6 +97,8 @@ export function TopicPage(props: {
         <GroupsPart topic={topic} layout={layout} />
       ) : part === "partitions" && partitions.length > 0 ? (
         <PartitionsPart topic={topic} partitions={partitions} />
+      ) : part === "keys" ? (
+        layout && <KeysPart layout={layout} query={query} />
       ) : part === "delayed" ? (
         value && <DelayedRecords key={found?.id} topic={topic} found={value} />
       ) : part === "schedules" ? (
@@ -99,7 +108,9 @@ export function TopicPage(props: {
       ) : part === "load" ? (
         <LoadPart topic={topic} />
       ) : part === "settings" ? (
-        found && <SettingsPart found={found} onChange={refresh} />
+        found && (
+          <SettingsPart found={found} isEmpty={totals?.isUnused === true} onChange={refresh} />
+        )
       ) : (
         layout !== undefined && (
           <RecordsPart layout={layout} query={query}>
@@ -152,7 +163,11 @@ function LoadPart({ topic }: { readonly topic: string }) {
   );
 }
 
-function SettingsPart(props: { readonly found: Topic; readonly onChange: () => void }) {
+function SettingsPart(props: {
+  readonly found: Topic;
+  readonly isEmpty: boolean;
+  readonly onChange: () => void;
+}) {
   const { name: topic, id: topicId, settings, effectiveSettings } = props.found;
   const [unarchived, setUnarchived] = useState<readonly string[]>();
   const leave = () => {
@@ -163,6 +178,7 @@ function SettingsPart(props: { readonly found: Topic; readonly onChange: () => v
       <TopicRisks found={props.found} />
       <SettingsForm
         all={settingsOf(TopicSettingsSchema, settings, effectiveSettings)}
+        risksOf={(changes) => <HistoryRisks changes={changes} isEmpty={props.isEmpty} />}
         onSave={async (edits) => {
           await topics.updateTopic({ topic, ...updateOf(TopicSettingsSchema, edits) });
           props.onChange();

@@ -3,7 +3,7 @@ import { namePartitions, partitionName } from "../base/partitions.ts";
 import { pause } from "./hooks.ts";
 import { MergedWindow } from "./merged-window.ts";
 import { type ListedRecord, RecordWindow } from "./record-window.ts";
-import { placeInPartition, type Search } from "./search.ts";
+import { keyOfSearch, placeInPartition, type Search } from "./search.ts";
 import { log, messageOf, topics } from "./session.ts";
 import { asSentence, count } from "./text.ts";
 import type { Layout } from "./topic-state.ts";
@@ -19,8 +19,6 @@ const LOOK_PARTITION_MS = 2;
 const RETRY_MS = 2_000;
 /** Rows to read ahead; a search continues until it has so many. */
 const ROWS_WANTED = 300;
-
-const UTF8 = new TextEncoder();
 
 interface Found {
   readonly records: readonly ListedRecord[];
@@ -99,7 +97,11 @@ export function useRecords(source: Source, follows: boolean) {
 
 function windowOf({ layout, search, partition }: Source): RecordWindow | MergedWindow {
   const topic = layout.name;
-  const filter = { key: UTF8.encode(search.key), text: search.text };
+  const filter = {
+    key: keyOfSearch(search),
+    isPrefix: search.match === "prefix",
+    text: search.text,
+  };
   if (partition !== undefined) {
     return new RecordWindow(log, topics, partitionName(topic, partition), filter);
   }

@@ -31,6 +31,19 @@ test("a choice is read and written as its word", () => {
   assert.equal(settingsOf(TopicSettingsSchema, settings, settings)[0]?.own, "off");
 });
 
+test("a delimiter is one character, a space or none", () => {
+  for (const [text, stored] of [
+    ["/", "/"],
+    ["space", " "],
+    ["none", ""],
+  ] as const) {
+    const { settings } = update({ "prefix-delimiter": text });
+    assert.equal(settings.prefixDelimiter, stored);
+    assert.equal(settingsOf(TopicSettingsSchema, settings, settings)[0]?.own, text);
+  }
+  assert.throws(() => update({ "prefix-delimiter": "::" }), /prefix-delimiter: "::" is not one/);
+});
+
 test("a setting that cannot be read is named", () => {
   assert.throws(() => update({ "retention-age": "7" }), /retention-age: "7" has no unit/);
   assert.throws(() => update({ "max-record-bytes": "4GiB" }), /max-record-bytes: .* too large/);

@@ -1,7 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
-import { parsePlace, parseQuery, printPlace, queryOf } from "../../src/console/search.ts";
+import {
+  keyOfSearch,
+  parsePlace,
+  parseQuery,
+  printPlace,
+  queryOf,
+  searchOfKey,
+} from "../../src/console/search.ts";
 import {
   asSentence,
   countRecords,
@@ -137,6 +144,12 @@ test("a place is an offset, a time or how long ago", () => {
   for (const text of ["yesterday", "25:00", "2026-13-01", "-5", "99999999999999999999"]) {
     assert.throws(() => parsePlace(text, now), /^RangeError: Cannot go to .*: enter an offset/);
   }
+});
+
+test("the address of a key's history keeps every byte of the key", () => {
+  const texts = ["a b", " a\\x41 ", "a\nb\\", "\ufeffa", "?#&%+"].map((text) => Buffer.from(text));
+  for (const key of [...texts, Buffer.of(0, 0xff, 0x5c)])
+    assert.deepEqual([...keyOfSearch(parseQuery(queryOf(searchOfKey(key))))], [...key]);
 });
 
 test("a search is read again from an address, in any time zone", () => {

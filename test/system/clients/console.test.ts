@@ -1190,6 +1190,112 @@ describe("the console", () => {
     await visit("");
   });
 
+  const keyLink = (name: string) => page.getByRole("link", { name, exact: true });
+  const listKeys = async (prefix: string) => {
+    await page.getByRole("searchbox", { name: "Key prefix" }).fill(prefix);
+    await button("List").click();
+  };
+
+  test("keys are listed from all partitions, page by page, and lead to their history", async () => {
+    const { log, topics } = server.clients();
+    await topics.createTopic({ topic: "chat", settings: { partitions: 3, prefixDelimiter: "/" } });
+    const append = (key: string | Uint8Array, value: string) => {
+      const record = { key: Buffer.from(key), value: Buffer.from(value), deletion: value === "" };
+      return log.produce({ topic: "chat", records: [record] });
+    };
+    for (let room = 0; room < 120; room += 1) await append(`bob/${room}`, `room ${room}`);
+    await append("ann/tea", "first cup");
+    await append("anna/tea", "another user");
+    await append("ann/gone", "soon deleted");
+    await append(`ann/${HOSTILE}`, HOSTILE);
+    await append(Uint8Array.of(0xff, 10, 0), "of a binary key");
+    await append("ann/tea", "second cup");
+    await append("ann/gone", "");
+
+    await visit("#/topics/chat");
+    await keyLink("Keys").click();
+    await page.getByText("Keys 1 to 50").waitFor();
+    const keys = () => page.getByRole("rowheader").allTextContents();
+    const newest = ["ann/tea", "hex ff 0a 00", `ann/${HOSTILE}`, "anna/tea", "bob/119"];
+    assert.deepEqual((await keys()).slice(0, 5), newest);
+    assert.equal(await page.locator("main img").count(), 0);
+    await examine("keys");
+    await button("Next").click();
+    await page.getByText("Keys 51 to 100").waitFor();
+    await button("Next").click();
+    await page.getByText("Keys 101 to 124 of 124").waitFor();
+    assert.equal((await keys()).at(-1), "bob/0");
+    assert.equal(await button("Next").isDisabled(), true);
+    await button("Previous").click();
+    await keyLink("bob/73").waitFor();
+
+    await listKeys("cy/");
+    await page.getByText("No keys begin with this prefix.").waitFor();
+    await listKeys("ann/");
+    await page.getByText("Keys 1 to 2 of 2").waitFor();
+    await page.reload();
+    await page.getByRole("row").filter({ hasText: "second cup" }).getByRole("link").click();
+    await page.getByText("2 records").waitFor();
+    await option("first cup").waitFor();
+
+    await page.getByRole("searchbox", { name: "Key" }).fill("ann/");
+    await page.getByLabel("Key match").selectOption("Prefix");
+    await button("Find").click();
+    await page.getByText("5 records").waitFor();
+    assert.equal(await page.getByLabel("Key match").inputValue(), "prefix");
+    await append("anna/tea", "not for this list");
+    await append("ann/tea", "third cup");
+    await option("third cup").waitFor();
+    assert.equal(await option("anna/").count(), 0);
+    await examine("prefix");
+    await page.goBack();
+    await page.getByText("3 records").waitFor();
+    assert.equal(await page.getByLabel("Key match").inputValue(), "");
+
+    await visit("#/topics/chat/keys");
+    await keyLink("hex ff 0a 00").click();
+    await option("of a binary key").waitFor();
+    await button("Find").click();
+    await page.getByText("1 record,").waitFor();
+  });
+
+  test("a partition whose keys cannot be listed is named, and an ignored prefix shows nothing", async () => {
+    await page.route("**/ListKeys", (route) =>
+      route.request().postDataBuffer()?.includes("chat~1")
+        ? route.fulfill({ status: 400, json: { code: "unavailable", message: "No leader" } })
+        : route.continue(),
+    );
+    await visit("#/topics/chat/keys?prefix=cy");
+    await page.getByText("This list may lack keys of partition 1. No leader.").waitFor();
+    await page.getByText("No keys were found in the partitions that could be read.").waitFor();
+    await respond(ConsumeResponseSchema, { filtered: true, records: [{ record: {} }] });
+    await visit("#/topics/orders/records?key=order&match=prefix");
+    await page.getByRole("alert").getByText("too old to read by key prefix").waitFor();
+  });
+
+  test("settings that remove history are explained first, and the erasure is shown", async () => {
+    const dialog = page.getByRole("dialog");
+    await visit("#/topics/chat/settings");
+    await page.getByLabel("compaction", { exact: true }).selectOption("on");
+    await button("Save changes").click();
+    await dialog.getByText("every key loses its history").waitFor();
+    await page.keyboard.press("Escape");
+    await page.getByLabel("compaction", { exact: true }).selectOption("");
+    await page.getByLabel("erase-deleted-keys").selectOption("on");
+    await page.getByLabel("prefix-delimiter").fill(":");
+    await button("Save changes").click();
+    await dialog.getByText("also covers earlier tombstones").waitFor();
+    assert.equal(await dialog.getByText("every key loses its history").count(), 0);
+    await examine("erasure");
+    await dialog.getByRole("button", { name: "Save" }).click();
+    await page.getByText("Erasure of deleted keys: 1 tombstone waits for the erasure").waitFor();
+    const { settings } = (await server.clients().topics.getTopic({ topic: "chat~0" })).topic ?? {};
+    assert.deepEqual([settings?.prefixDelimiter, settings?.compaction], [":", undefined]);
+    await page.getByLabel("prefix-delimiter").fill("/");
+    await button("Save changes").click();
+    await page.getByText("The settings were saved.").waitFor();
+  });
+
   test("the first token closes the server, and its owner manages tokens and grants", async () => {
     const dialog = page.getByRole("dialog");
     const submit = (name: string) => dialog.getByRole("button", { name, exact: true }).click();
@@ -1278,6 +1384,29 @@ describe("the console", () => {
       .getByRole("alert")
       .filter({ hasText: /consume|work/ })
       .waitFor();
+  });
+
+  test("who may read only some keys is led to them", async () => {
+    const env = { PROGLOG_SERVER: server.address, PROGLOG_DATA_DIR: dir };
+    const flags = ["--may", "read", "--topic", "chat", "--key", "ann/*"];
+    const made = await runCommand(["token", "create", "ann", ...flags], { env });
+    assert.equal(made.code, 0, made.stderr);
+    await page.evaluate("sessionStorage.clear()");
+    await visit("");
+    await page.getByLabel("Access token").fill(made.stdout.toString().trim());
+    await button("Sign in").click();
+    await keyLink("chat").click();
+    await keyLink("ann/*").click();
+    await page.getByText("6 records").waitFor();
+    await keyLink("Keys").click();
+    await page.getByText("Keys 1 to 2 of 2").waitFor();
+    await examine("granted-keys");
+    await listKeys("ann");
+    await page.getByRole("alert").getByText("every key that begins with it").waitFor();
+    await keyLink("ann/*").click();
+    await keyLink("ann/tea").click();
+    await page.getByText("3 records").waitFor();
+    assert.equal(await page.getByRole("alert").count(), 0);
   });
 
   test("the browser had nothing to complain about but refused calls", () => {
