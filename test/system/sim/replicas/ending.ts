@@ -79,7 +79,10 @@ export class Ending {
     const different = offsets.filter(
       (at) =>
         own.frames.get(at) !== first.frames.get(at) &&
-        !(own.frames.has(at) !== first.frames.has(at) && history.isLeftover(at, state)),
+        !(
+          own.frames.has(at) !== first.frames.has(at) &&
+          (history.isLeftover(at, state) || history.mayKeepTombstone(at))
+        ),
     );
     violations.expect(
       different.length === 0,
@@ -97,6 +100,7 @@ export class Ending {
     const kept = own.offsets.filter((offset) => {
       const record = history.at(offset);
       if (record === undefined || !history.isRemoved(record)) return false;
+      if (history.mayKeepTombstone(offset)) return false;
       return isCompacted || record.fate === "aborted" || history.isErased(record);
     });
     violations.expect(kept.length === 0, () => `${name} has not removed the offsets ${kept}`);

@@ -24,6 +24,7 @@ const UTF8 = new TextDecoder();
 export class History {
   #compaction = NOT_COMPACTED;
   #erasedEnd = 0;
+  #hasErasedKeys = false;
   #keysErasedEnd = 0;
   /** The last erasure of copies, and the compaction that had been decided before it. */
   #erasure = { id: 0, compaction: NOT_COMPACTED };
@@ -88,6 +89,14 @@ export class History {
     return (isTombstone && offset < marksBefore) || (this.#byKey.get(key) ?? []).some(supersedes);
   }
 
+  /** Whether a replica keeps this superseded tombstone if the topic erased keys when the replica compacted it. */
+  mayKeepTombstone(offset: number): boolean {
+    const record = this.at(offset);
+    if (!this.#hasErasedKeys || record?.isTombstone !== true || record.fate !== "committed")
+      return false;
+    return offset >= this.#compaction.marksBefore && !this.isErased(record);
+  }
+
   /**
    * Whether a replica with that state may lack the record. A repair can bring it the gaps of a later compaction, but only
    * where its own state allows gaps. The rules for copies of delayed records are not modelled: replicas must agree on those.
@@ -145,7 +154,14 @@ export class History {
     if (transaction) this.#open.push({ record, key: transaction });
   }
 
-  #follow({ compaction, erasure: { id }, keyErasure, transactions }: PartitionState): void {
+  #follow({
+    compaction,
+    erasure: { id },
+    keyErasure,
+    settings,
+    transactions,
+  }: PartitionState): void {
+    this.#hasErasedKeys ||= settings.eraseDeletedKeys === 1 || keyErasure.endOffset > 0;
     this.#compaction = compaction;
     if (id !== this.#erasure.id) this.#erasure = { id, compaction };
     this.#erasedEnd = transactions.erasedEnd;
