@@ -46,6 +46,11 @@ export interface CompactionHost {
 interface Step {
   readonly end: number;
   readonly marksEnd: number;
+  /**
+   * Later tombstones stay even if they are superseded. A topic that erases keys needs them to find the erased records that
+   * a repair or a restore brings back.
+   */
+  readonly keepsMarks: boolean;
 }
 
 /** What a step has found in a group of segments. */
@@ -138,11 +143,13 @@ export class Compactor {
         await this.#eraseCopies(host);
         continue;
       }
-      const { endOffset, marksBefore } = this.#topic.state.compaction;
+      const { compaction, keyErasure, settings } = this.#topic.state;
+      const { endOffset, marksBefore } = compaction;
+      const keepsMarks = settings.eraseDeletedKeys === 1 || keyErasure.endOffset > 0;
       // The open segment takes appends. Others can be rewritten.
       if ((this.#log.segments().at(-1)?.base ?? endOffset) < endOffset) this.#log.roll();
       this.#log.repairedFrom = Number.POSITIVE_INFINITY;
-      const whole = { end: endOffset, marksEnd: Math.min(marksBefore, endOffset) };
+      const whole = { end: endOffset, marksEnd: Math.min(marksBefore, endOffset), keepsMarks };
       const step: FinishedStep | undefined =
         (await this.#stepInMemory(whole, !maySpill, host)) ?? (await this.#stepOnDisk(whole, host));
       if (step === undefined) {
@@ -216,7 +223,9 @@ export class Compactor {
     await this.#remove(end, host, async ({ segments }) => {
       const offsets: number[] = [];
       const visit: VisitKey = (bytes, key, offset) => {
-        const isGone = (key.isDeletion && offset < marksEnd) || latest.get(bytes, key) > offset;
+        const isGone = key.isDeletion
+          ? offset < marksEnd || (!whole.keepsMarks && latest.get(bytes, key) > offset)
+          : latest.get(bytes, key) > offset;
         if (isGone) offsets.push(offset);
         else if (key.isDeletion) markCount += 1;
       };
@@ -233,12 +242,12 @@ export class Compactor {
    * @returns undefined when the disk has run out of room; the spill file is then gone
    */
   async #stepOnDisk(step: Step, host: CompactionHost): Promise<FinishedStep | undefined> {
-    const { end, marksEnd } = step;
+    const { end, marksEnd, keepsMarks } = step;
     const { keyBytesMax, seed } = host;
     const work = async (file: SpillFile) => {
       const all = this.#log.segments().filter(({ base }) => base < end);
       const bases = all.map(({ base }) => base);
-      const keys = new SpilledKeys(file, { keyBytesMax, seed, bases, marksEnd });
+      const keys = new SpilledKeys(file, { keyBytesMax, seed, bases, marksEnd, keepsMarks });
       const flushing = { pace: (bytes: number) => file.flush().then(() => host.pace(bytes)) };
       const tallies = new Map<number, Tally>();
       for (const segment of all) {
@@ -249,7 +258,7 @@ export class Compactor {
         offsets: await keys.removedIn(group.base, group.end),
         ...group.segments.reduce((sum, { base }) => sumOf(sum, tallies.get(base)), NO_TALLY),
       }));
-      return { ...step, markCount: keys.markCount };
+      return { end, marksEnd, markCount: keys.markCount };
     };
     try {
       return await SpillFile.with(host.spill, (bytes) => host.pace(bytes), work);
@@ -393,7 +402,7 @@ export async function repairing<T>(topic: StoredPartition, work: () => Promise<T
 
 type Pacer = Pick<CompactionHost, "pace">;
 
-interface FinishedStep extends Step {
+interface FinishedStep extends Pick<Step, "end" | "marksEnd"> {
   /** Tombstones that are left below `end`. Too high if segments were trimmed during the step. */
   readonly markCount: number;
 }

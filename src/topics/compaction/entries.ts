@@ -66,6 +66,10 @@ export class Entries {
     return this.#view.getFloat64(position, true);
   }
 
+  isDeletionAt(position: number): boolean {
+    return (this.#view.getInt32(position + SIZE_AT, true) & 1) === 1;
+  }
+
   /** True when the entry at `position` has exactly this key. */
   hasKey(position: number, source: Uint8Array, { start, end }: RecordKey): boolean {
     if (this.#view.getInt32(position + SIZE_AT, true) >> 1 !== end - start) return false;

@@ -43,6 +43,13 @@ export class LatestOffsets {
     return position < 0 ? ABSENT : this.#entries.offsetAt(position);
   }
 
+  /** Whether the latest record of the key is a tombstone. */
+  isDeleted(bytes: Uint8Array, key: RecordKey): boolean {
+    const slot = this.#find(bytes, key, seededHash(bytes, key, this.#seed));
+    const position = this.#slots[slot]! - 1;
+    return position >= 0 && this.#entries.isDeletionAt(position);
+  }
+
   /** The offsets of one key must be set in ascending order. @returns its previous offset, or {@link ABSENT} */
   set(bytes: Uint8Array, key: RecordKey, offset: number): number {
     const hash = seededHash(bytes, key, this.#seed);

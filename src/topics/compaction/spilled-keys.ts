@@ -22,6 +22,8 @@ interface SpillOptions {
   readonly bases: readonly number[];
   /** Tombstones below this offset are removed. */
   readonly marksEnd: number;
+  /** Later tombstones stay even if they are superseded. */
+  readonly keepsMarks: boolean;
 }
 
 /**
@@ -74,6 +76,7 @@ export class SpilledKeys {
 
   /** Ends whatever the hashes are, because each level resolves at least one key of each partition. */
   async #resolve(keys: Partitions, level: number, latest: LatestOffsets): Promise<void> {
+    const { keepsMarks, marksEnd } = this.#options;
     await keys.finish();
     for (let partition = 0; partition < this.#partitionCount; partition += 1) {
       const overflow = this.#newPartitions(this.#partitionCount);
@@ -87,8 +90,10 @@ export class SpilledKeys {
       await keys.read(partition, (bytes, key, offset) => {
         hasCopies ||= offset < 0;
         if (offset < 0 || overflows(bytes, key, offset)) return;
+        const isAfterMark = keepsMarks && latest.isDeleted(bytes, key);
         const previous = latest.set(bytes, key, offset);
-        if (previous !== ABSENT) this.#remove(previous);
+        if (isAfterMark && previous >= marksEnd) this.markCount += 1;
+        else if (previous !== ABSENT) this.#remove(previous);
       });
       if (hasCopies) {
         await keys.read(partition, (bytes, key, stored) => {
@@ -98,7 +103,7 @@ export class SpilledKeys {
       }
       latest.forEach((_bytes, { isDeletion }, offset) => {
         if (!isDeletion) return;
-        if (offset < this.#options.marksEnd) this.#remove(offset);
+        if (offset < marksEnd) this.#remove(offset);
         else this.markCount += 1;
       });
       latest.clear();

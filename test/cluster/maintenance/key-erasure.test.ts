@@ -197,3 +197,35 @@ test("the restore of a later incremental backup does not bring the records back"
   const files = [...fs.dump()].filter(([path]) => path.startsWith("topics/"));
   assert.ok(files.every(([, bytes]) => !Buffer.from(bytes).includes("secret")));
 });
+
+for (const [name, compactionKeyBytesMax] of [
+  ["in memory", 1_000_000],
+  ["on disk", 1],
+] as const) {
+  test(`compaction ${name} keeps the tombstone of a key that is used again, which a restore needs`, async (t) => {
+    const cluster = await Several.three(1, {
+      settings: { ...OPTIONS.settings, compactionKeyBytesMax },
+    });
+    t.after(() => cluster.closeAll());
+    await cluster.create("t", {
+      ...ERASING,
+      compaction: 1,
+      conflictWindowRecords: 1,
+      maxSegmentRecords: 2,
+    });
+    const store = new MemoryStore();
+    const backUp = async () =>
+      cluster.run(backUpTopic(store, sourceOf((await cluster.leads("t")).node, "t"), 0));
+    await append(cluster, ["ann=secret", "bob=1"]);
+    await backUp();
+    for (const record of ["ann", "ann=new", "bob=2", "cy=1"]) await append(cluster, [record]);
+    await cluster.clock.advance(2 * LAG_MS);
+    assert.deepEqual(await read(cluster, "a"), ["ann=deleted", "ann=new", "bob=2", "cy=1"]);
+    assert.equal((await leaderOf(cluster)).compaction?.markCount, 1);
+    await backUp();
+    const { node } = await startNode(OPTIONS);
+    t.after(() => node.close());
+    await restoreAll(store, node);
+    assert.ok(!(await textsOf(node.topics.topic("t"))).includes("ann=secret"));
+  });
+}
