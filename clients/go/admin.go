@@ -39,6 +39,8 @@ type PartitionStatus struct {
 	FirstOffset, NextOffset, DiskBytes int64
 	// Leader is the ID of the server that leads the partition, if one does.
 	Leader string
+	// KeyErasure is nil unless the topic has [TopicSettings.EraseDeletedKeys], or an erasure is unfinished.
+	KeyErasure *KeyErasure
 }
 
 // GroupInfo describes a consumer group. Its numbers are sums over all partitions.
@@ -142,6 +144,7 @@ func (t *Topic) Info(ctx context.Context) (TopicInfo, error) {
 		if s := one.Status; s != nil {
 			partition.Status = &PartitionStatus{
 				int64(s.FirstOffset), int64(s.NextOffset), int64(s.DiskBytes), s.Leader.GetServerId(),
+				keyErasure(s.KeyErasure),
 			}
 		}
 		info.Partitions = append(info.Partitions, partition)

@@ -33,7 +33,7 @@ type Record struct {
 	Key     []byte
 	Value   []byte
 	Headers []Header
-	// Tombstone marks Key as deleted. In a compacted topic, compaction then removes the key's earlier records.
+	// Tombstone marks Key as deleted. Compaction or [TopicSettings.EraseDeletedKeys] then removes its earlier records.
 	Tombstone bool
 	// ID deduplicates the record, and has up to 256 characters. If a record with the same key and ID was appended
 	// within the topic's deduplication window, by any process, this one is not appended. The window covers at most

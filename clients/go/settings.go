@@ -83,6 +83,12 @@ type TopicSettings struct {
 	Partitioning Partitioning
 	// KeyIndex is KeyIndexAuto by default. Set it as in KeyIndex: new(KeyIndexOn).
 	KeyIndex *KeyIndexMode
+	// PrefixDelimiter is one character, such as "/". Key prefixes of up to three parts that end with it are indexed.
+	// It is empty by default.
+	PrefixDelimiter *string
+	// EraseDeletedKeys makes a tombstone remove the earlier records of its key within CompactionMaxLag, and no others.
+	// It also applies to the tombstones that the topic already has.
+	EraseDeletedKeys *bool
 }
 
 func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
@@ -106,6 +112,8 @@ func (s TopicSettings) encode() (*pb.TopicSettings, *Error) {
 		Compression:           s.Compression,
 		Transactions:          s.Transactions,
 		KeyIndex:              (*pb.KeyIndexMode)(s.KeyIndex),
+		PrefixDelimiter:       s.PrefixDelimiter,
+		EraseDeletedKeys:      s.EraseDeletedKeys,
 	}
 	if s.Partitioning != 0 {
 		encoded.Partitioning = new(pb.Partitioning(s.Partitioning))
@@ -137,6 +145,8 @@ func decodeTopicSettings(s *pb.TopicSettings) TopicSettings {
 		Transactions:          s.Transactions,
 		Partitioning:          Partitioning(s.GetPartitioning()),
 		KeyIndex:              (*KeyIndexMode)(s.KeyIndex),
+		PrefixDelimiter:       s.PrefixDelimiter,
+		EraseDeletedKeys:      s.EraseDeletedKeys,
 	}
 }
 

@@ -18,6 +18,8 @@ func setAllFields(settings proto.Message) {
 		switch field.Kind() {
 		case protoreflect.BoolKind:
 			message.Set(field, protoreflect.ValueOfBool(true))
+		case protoreflect.StringKind:
+			message.Set(field, protoreflect.ValueOfString("/"))
 		case protoreflect.EnumKind:
 			message.Set(field, protoreflect.ValueOfEnum(2))
 		case protoreflect.Uint32Kind:

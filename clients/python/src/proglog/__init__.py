@@ -1,6 +1,6 @@
 """The client library for proglog. `proglog.aio` has the same API for asyncio."""
 
-from ._admin import GroupInfo, GroupSettings, PartitionInfo, TopicInfo, TopicSettings
+from ._admin import GroupInfo, GroupSettings, KeyErasure, PartitionInfo, TopicInfo, TopicSettings
 from ._connections import TLS
 from ._delivery import Delivery, JobCanceledError, PermanentError, UnknownJobError
 from ._errors import LogError
@@ -28,6 +28,7 @@ __all__ = [
     "JobCanceledError",
     "JobState",
     "JobStatus",
+    "KeyErasure",
     "Log",
     "LogError",
     "Middleware",

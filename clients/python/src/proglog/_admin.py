@@ -16,6 +16,7 @@ from ._arguments import (
     Duration,
     Start,
     duration_fields,
+    from_micros,
     start_fields,
     to_count,
     to_flag,
@@ -55,6 +56,8 @@ class TopicSettings(TypedDict, total=False):
     compression: bool | None
     transactions: bool | None
     key_index: Literal["auto", "on", "off"] | None
+    prefix_delimiter: str | None
+    erase_deleted_keys: bool | None
 
 
 class GroupSettings(TypedDict, total=False):
@@ -79,6 +82,24 @@ class GroupSettings(TypedDict, total=False):
 
 
 @dataclass(frozen=True)
+class KeyErasure:
+    """What remains of the deleted keys of a partition.
+
+    Nothing remains in its files if `waiting_for` is "nothing" and `rewriting_servers` is empty.
+    """
+
+    erased_offset: int
+    """Tombstones below it have taken effect: no reader gets the records that they erase."""
+    waiting_tombstones: int | None
+    """The later ones, of which up to 10,000 are counted. None while they are being indexed."""
+    waiting_for: Literal["nothing", "index", "due_time", "transaction", "archive"] | None
+    """Why they have not taken effect. None for a reason that this library does not know."""
+    due_time: datetime | None
+    rewriting_servers: tuple[str, ...]
+    """The IDs of the servers whose files may still hold erased records."""
+
+
+@dataclass(frozen=True)
 class PartitionInfo:
     """The state of one partition. If it is unknown, the numbers are None and `error` says why."""
 
@@ -87,6 +108,8 @@ class PartitionInfo:
     next_offset: int | None
     disk_bytes: int | None
     error: str | None
+    key_erasure: KeyErasure | None = None
+    """Set if the topic has `erase_deleted_keys`, or an erasure is unfinished."""
 
 
 @dataclass(frozen=True)
@@ -136,6 +159,10 @@ def _choices_of(field: Any) -> dict[str, int]:
     return {value.name.removeprefix(prefix).lower(): value.number for value in values}
 
 
+def _choice_of(field: Any, number: int) -> Any:
+    return next((text for text, n in _choices_of(field).items() if n == number), None)
+
+
 def encode_settings(kind: type[M], settings: Mapping[str, object]) -> M:
     fields = _fields_of(kind)
     encoded: dict[str, object] = {}
@@ -152,6 +179,9 @@ def encode_settings(kind: type[M], settings: Mapping[str, object]) -> M:
             if not isinstance(value, str) or value not in choices:
                 raise ValueError(f"{name} must be one of {', '.join(choices)}, not {value!r}")
             value = choices[value]
+        elif field.type == FieldDescriptor.TYPE_STRING:
+            if not isinstance(value, str):
+                raise TypeError(f"{name} must be a str, not {type(value).__name__}")
         elif field.type != FieldDescriptor.TYPE_BOOL:
             is_long = field.type == FieldDescriptor.TYPE_UINT64
             value = to_count(value, name, 0, COUNT_MAX if is_long else 2**32 - 1)
@@ -170,7 +200,7 @@ def decode_settings(message: Message) -> dict[str, object]:
         if field.type == FieldDescriptor.TYPE_MESSAGE:
             value = value.ToTimedelta()
         elif field.type == FieldDescriptor.TYPE_ENUM:
-            value = next((text for text, n in _choices_of(field).items() if n == value), None)
+            value = _choice_of(field, value)
         settings[name] = value
     return settings
 
@@ -253,7 +283,7 @@ class TopicAdmin:
             status = one.status
             numbers = (status.first_offset, status.next_offset, status.disk_bytes)
             if one.HasField("status"):
-                partitions.append(PartitionInfo(one.partition, *numbers, None))
+                partitions.append(PartitionInfo(one.partition, *numbers, None, _erasure_of(status)))
             else:
                 partitions.append(PartitionInfo(one.partition, None, None, None, one.error))
         topic = found.topic
@@ -390,6 +420,20 @@ class GroupAdmin:
                 raise
             request.include_partitions = True
             await self._change(method, request, is_repeatable, deadline)
+
+
+def _erasure_of(status: topics.TopicStatus) -> KeyErasure | None:
+    if not status.HasField("key_erasure"):
+        return None
+    found = status.key_erasure
+    is_counted, is_due = found.HasField("waiting_tombstones"), found.HasField("due_time_unix_us")
+    return KeyErasure(
+        erased_offset=found.erased_offset,
+        waiting_tombstones=found.waiting_tombstones if is_counted else None,
+        waiting_for=_choice_of(_fields_of(type(found))["waiting_for"], found.waiting_for),
+        due_time=from_micros(found.due_time_unix_us) if is_due else None,
+        rewriting_servers=tuple(found.rewriting_servers),
+    )
 
 
 def _group_info(group: groups.Group) -> GroupInfo:
