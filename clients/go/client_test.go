@@ -556,6 +556,8 @@ type proxy struct {
 	before atomic.Pointer[func(method string, body []byte)]
 	// refuse, if set, is called like before. An error that it returns is the response.
 	refuse atomic.Pointer[func(method string, body []byte) error]
+	// answer, if set, is called like before. A message that it returns is the response.
+	answer atomic.Pointer[func(method string, body []byte) proto.Message]
 }
 
 // newProxiedTopic returns a new topic, with a client that calls it through a proxy.
@@ -601,6 +603,16 @@ func newProxy(t *testing.T) *proxy {
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			if err := (*refuse)(path.Base(r.URL.Path), body); err != nil {
 				connect.NewErrorWriter().Write(w, r, err)
+				return
+			}
+		}
+		if answer := p.answer.Load(); answer != nil && !strings.HasSuffix(r.URL.Path, "Stream") {
+			body, _ := io.ReadAll(r.Body)
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			if response := (*answer)(path.Base(r.URL.Path), body); response != nil {
+				encoded, _ := proto.Marshal(response)
+				w.Header().Set("Content-Type", "application/proto")
+				w.Write(encoded)
 				return
 			}
 		}

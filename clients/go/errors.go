@@ -106,6 +106,11 @@ func refusal(reason Reason, metadata map[string]string, format string, args ...a
 	return &Error{Code: reason.code(), Reason: reason, Metadata: metadata, Message: fmt.Sprintf(format, args...)}
 }
 
+// tooOld is the error for a server that lacks a feature. what continues "too old to".
+func tooOld(what string) *Error {
+	return &Error{Code: "unimplemented", Message: "the server is too old to " + what + "; upgrade it"}
+}
+
 func closedError() *Error {
 	return &Error{Code: "canceled", Message: ErrClosed.Error(), cause: ErrClosed}
 }

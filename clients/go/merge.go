@@ -46,14 +46,16 @@ type feed struct {
 	pages []page
 	// isAwaited is true while the reader has no record of it, but expects one soon.
 	isAwaited bool
+	// hasCaughtUp is true once the reader has finished the records below the partition's first high watermark.
+	hasCaughtUp bool
 }
 
 type page struct {
-	feed                      *feed
-	records                   []*pb.ConsumedRecord
-	resumeOffset, cleanOffset uint64
-	isBehind, isLast          bool
-	err                       *Error
+	feed                                 *feed
+	records                              []*pb.ConsumedRecord
+	resumeOffset, cleanOffset, endOffset uint64
+	isBehind, isLast                     bool
+	err                                  *Error
 }
 
 func (f *feed) call(response *pb.ConsumeResponse) *call {
@@ -73,14 +75,23 @@ func (f *feed) consume(ctx context.Context) (*pb.ConsumeResponse, *Error) {
 		f.request, c.request = fallback, fallback
 	}
 	if err := f.retrier.do(ctx, c); err != nil {
+		// Only a server that takes the prefix for a key assigns it to a partition.
+		if f.request.KeyIsPrefix && err.Reason == ReasonWrongPartition {
+			return nil, tooOld("read by key prefix")
+		}
 		return nil, err
 	}
 	return response, f.checkFiltered(response)
 }
 
 func (f *feed) checkFiltered(response *pb.ConsumeResponse) *Error {
-	if len(f.request.Key) > 0 && !response.Filtered {
-		return &Error{Code: "unimplemented", Message: "the server is too old to read by key; upgrade it"}
+	switch {
+	case f.request.KeyIsPrefix && !response.GetFilteredByPrefix():
+		return tooOld("read by key prefix")
+	case len(f.request.Key) > 0 && !response.Filtered:
+		return tooOld("read by key")
+	case f.request.Direction == pb.ReadDirection_READ_DIRECTION_NEWEST_FIRST && !response.Filtered:
+		return tooOld("read newest first")
 	}
 	return nil
 }
@@ -126,14 +137,14 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 			f.end = new(response.HighWatermark)
 		}
 		p := page{
-			feed: f, records: response.Records, resumeOffset: response.ResumeOffset,
+			feed: f, records: response.Records, resumeOffset: response.ResumeOffset, endOffset: response.HighWatermark,
 			cleanOffset: cmp.Or(response.CleanOffset, f.request.CleanOffset),
 			isBehind:    response.ResumeOffset < response.HighWatermark,
 		}
 		if f.end != nil {
 			isPastEnd := func(record *pb.ConsumedRecord) bool { return record.Offset >= *f.end }
 			p.records = slices.DeleteFunc(p.records, isPastEnd)
-			p.resumeOffset = min(p.resumeOffset, *f.end)
+			p.resumeOffset, p.endOffset = min(p.resumeOffset, *f.end), *f.end
 			p.isLast = p.resumeOffset == *f.end
 			p.isBehind = !p.isLast
 		}
@@ -166,6 +177,23 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 	open, awaited := len(r.feeds), len(r.feeds)
 	// ready holds the feeds that have a record. The one with the oldest record is last.
 	var ready []*feed
+	lagging := len(r.feeds)
+	// reach notes that the reader has finished the records of a feed below an offset.
+	reach := func(f *feed, p page, offset uint64) {
+		if r.onCaughtUp == nil || f.hasCaughtUp {
+			return
+		}
+		if _, isKnown := r.firstEnds[f.partition]; !isKnown {
+			r.firstEnds[f.partition] = p.endOffset
+		}
+		if f.hasCaughtUp = offset >= r.firstEnds[f.partition]; f.hasCaughtUp {
+			lagging--
+		}
+		if report := r.onCaughtUp; lagging == 0 && ctx.Err() == nil {
+			r.onCaughtUp = nil
+			report()
+		}
+	}
 	// advance drops the finished pages of a feed, and files it as ready or awaited.
 	advance := func(f *feed) *Error {
 		for len(f.pages[0].records) == 0 {
@@ -179,6 +207,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 			r.mark.move(f.slot, p.resumeOffset, p.cleanOffset)
 			f.pages = slices.Delete(f.pages, 0, 1)
 			<-f.room
+			reach(f, p, p.resumeOffset)
 			if p.isLast {
 				open--
 			}
@@ -189,6 +218,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 				return nil
 			}
 		}
+		reach(f, f.pages[0], f.pages[0].records[0].Offset)
 		at, _ := slices.BinarySearchFunc(ready, f, func(a, b *feed) int {
 			byTime := cmp.Compare(b.pages[0].records[0].AppendTimeUnixUs, a.pages[0].records[0].AppendTimeUnixUs)
 			return cmp.Or(byTime, b.partition-a.partition)

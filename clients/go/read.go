@@ -63,12 +63,12 @@ func AfterCursor(text string) Position {
 	return Position{cursor: c}
 }
 
-// ReadOption configures [Topic.Read]. It is a [Position], [WithKey] or [Follow].
+// ReadOption configures [Topic.Read], [Topic.ReadPage] or [Topic.ListKeys]. Each of them names the options that it takes.
 type ReadOption interface{ configureRead(*reading) *Error }
 
 func (p Position) configureRead(r *reading) *Error {
 	r.from = p
-	return p.err
+	return cmp.Or(p.err, r.accepts("a Position", "Read"))
 }
 
 type readOption func(*reading) *Error
@@ -79,8 +79,26 @@ func (o readOption) configureRead(r *reading) *Error { return o(r) }
 func WithKey(key []byte) ReadOption {
 	key = bytes.Clone(key)
 	return readOption(func(r *reading) *Error {
-		r.key = key
-		return checkKeys(key)
+		return cmp.Or(r.accepts("WithKey", "Read", "ReadPage"), r.selectKeys(key, false))
+	})
+}
+
+// WithKeyPrefix selects the keys that begin with a prefix of 1 to 1,024 bytes. [TopicSettings.PrefixDelimiter] makes
+// that fast.
+func WithKeyPrefix(prefix []byte) ReadOption {
+	prefix = bytes.Clone(prefix)
+	return readOption(func(r *reading) *Error { return r.selectKeys(prefix, true) })
+}
+
+// OnCaughtUp makes [Topic.Read] call f once, when the loop has processed all records that existed as the read began.
+// It runs in the loop's goroutine, between two records, and also if there were none.
+func OnCaughtUp(f func()) ReadOption {
+	return readOption(func(r *reading) *Error {
+		if f == nil {
+			return invalid("OnCaughtUp needs a function")
+		}
+		r.onCaughtUp, r.firstEnds = f, map[int]uint64{}
+		return r.accepts("OnCaughtUp", "Read")
 	})
 }
 
@@ -88,26 +106,20 @@ func WithKey(key []byte) ReadOption {
 func Follow() ReadOption {
 	return readOption(func(r *reading) *Error {
 		r.follows = true
-		return nil
+		return r.accepts("Follow", "Read")
 	})
 }
 
 // Read returns the records of the topic in order, from the oldest one unless a [Position] is given. It stops where the
 // topic ended when the read began, unless it has [Follow]. After a lost connection, it resumes without a gap or a
 // repeat. The partitions of a topic are merged by append time, in order within each partition and so within each key.
+// It also takes [WithKey] or [WithKeyPrefix], and [OnCaughtUp].
 //
 // An error is the last element, and has a nil record. A read with Follow ends without an error when the client is
 // closed, and with the error of ctx when that ends.
 func (t *Topic) Read(ctx context.Context, options ...ReadOption) iter.Seq2[*StoredRecord, error] {
 	return func(yield func(*StoredRecord, error) bool) {
-		r, err := &reading{Topic: t}, t.err
-		for _, option := range options {
-			if option == nil {
-				err = invalid("an option is nil")
-			} else {
-				err = cmp.Or(err, option.configureRead(r))
-			}
-		}
+		r, err := t.newReading("Read", options)
 		// A handler may still read while the client waits for it to return.
 		lifetime := t.client.life
 		if r.follows {
@@ -132,11 +144,49 @@ func (t *Topic) Read(ctx context.Context, options ...ReadOption) iter.Seq2[*Stor
 // reading is the state of one read.
 type reading struct {
 	*Topic
-	from    Position
-	key     []byte
-	follows bool
-	feeds   []*feed
-	mark    cursorMark
+	// method is the name of the method that was called.
+	method                         string
+	from                           Position
+	key                            []byte
+	isPrefix, follows, omitsValues bool
+	feeds                          []*feed
+	mark                           cursorMark
+
+	// onCaughtUp is nil once it has been called.
+	onCaughtUp func()
+	// firstEnds has the first high watermark of each partition.
+	firstEnds map[int]uint64
+}
+
+func (t *Topic) newReading(method string, options []ReadOption) (*reading, *Error) {
+	r, err := &reading{Topic: t, method: method}, t.err
+	for _, option := range options {
+		if option == nil {
+			err = invalid("an option is nil")
+		} else {
+			err = cmp.Or(err, option.configureRead(r))
+		}
+	}
+	return r, err
+}
+
+// accepts returns an error unless the option is given to one of its methods.
+func (r *reading) accepts(option string, methods ...string) *Error {
+	if !slices.Contains(methods, r.method) {
+		return invalid("%s does not take %s", r.method, option)
+	}
+	return nil
+}
+
+func (r *reading) selectKeys(key []byte, isPrefix bool) *Error {
+	switch {
+	case r.key != nil && r.isPrefix != isPrefix:
+		return invalid("cannot use WithKey together with WithKeyPrefix")
+	case isPrefix && (len(key) == 0 || len(key) > keyBytesMax):
+		return invalid("a key prefix must have 1 to %d bytes, not %d", keyBytesMax, len(key))
+	}
+	r.key, r.isPrefix = key, isPrefix
+	return checkKeys(key)
 }
 
 // run reads the topic, and continues with new feeds whenever the topic has grown.
@@ -158,7 +208,9 @@ func (r *reading) run(ctx context.Context, yield func(*StoredRecord) bool) *Erro
 }
 
 func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
-	request := &pb.ConsumeRequest{Topic: name, Key: r.key, MaxRecords: pageRecordsMax, MaxBytes: windowBytesMin}
+	request := &pb.ConsumeRequest{
+		Topic: name, Key: r.key, KeyIsPrefix: r.isPrefix, MaxRecords: pageRecordsMax, MaxBytes: windowBytesMin,
+	}
 	switch {
 	case from.offset != nil:
 		request.Start = &pb.ConsumeRequest_Offset{Offset: *from.offset}
@@ -167,7 +219,8 @@ func (r *reading) newRequest(name string, from Position) *pb.ConsumeRequest {
 	case from.timeUs != nil:
 		request.Start = &pb.ConsumeRequest_AppendTimeUnixUs{AppendTimeUnixUs: *from.timeUs}
 	}
-	if !r.follows {
+	// A tail, and a page before a given position, need not know the true end.
+	if hasPosition := r.from.cursor != nil || r.from.offset != nil; !r.follows && !(r.method == "ReadPage" && hasPosition) {
 		request.Consistency = pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE
 	}
 	return request
@@ -210,11 +263,8 @@ func (r *reading) start(ctx context.Context) *Error {
 	switch {
 	case layout == nil || hasGrown(err):
 		return err
-	// A lower ID that the server accepts is that of a partition from before a growth.
-	case c != nil && (c.topicID == layout.topicID || c.topicID > layout.topicID+uint64(layout.count)):
-		return r.replaced()
 	case c != nil:
-		return layout.required(r.name, "resume the read at the cursor of one partition")
+		return r.refuseSingle(c, layout)
 	case r.from.offset != nil:
 		return layout.required(r.name, "read from an offset")
 	}
@@ -262,6 +312,15 @@ func (r *reading) startAtCursor(ctx context.Context, c *cursor) *Error {
 	}
 	r.addFeeds(c, only)
 	return nil
+}
+
+// refuseSingle returns the error for the cursor of one partition in a read of several.
+func (r *reading) refuseSingle(c *cursor, l *layout) *Error {
+	// A lower ID that the server accepts is that of a partition from before a growth.
+	if c.topicID == l.topicID || c.topicID > l.topicID+uint64(l.count) {
+		return r.replaced()
+	}
+	return l.required(r.name, "resume the read at the cursor of one partition")
 }
 
 func (r *reading) replaced() *Error {

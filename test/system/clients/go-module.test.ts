@@ -18,7 +18,14 @@ const OPTIONS = { timeout: 600_000 };
 
 /** What the guide's program prints, after the lines of its other examples. */
 const PRINTED = [
-  ...["read 0 paid", "appended 3", "resumed at shipped", "has a backlog true"],
+  ...["read 0 paid", "appended 3", "resumed at shipped"],
+  ...[
+    "listed order-18",
+    "listed order-17",
+    "up to date",
+    "began with packed",
+    "has a backlog true",
+  ],
   "the topic does not exist",
   "billed order-17",
 ];

@@ -6,9 +6,10 @@ from ._delivery import Delivery, JobCanceledError, PermanentError, UnknownJobErr
 from ._errors import LogError
 from ._job import Job, JobState, JobStatus, job_id, job_identity
 from ._middleware import Middleware
+from ._page import Page
 from ._records import Appended, AppendedAll, NewRecord, Record
 from ._schedules import ScheduleInfo
-from ._sync import Log, PendingAppend, Reader, Topic, connect
+from ._sync import KeyList, Log, PendingAppend, Reader, Topic, connect
 from ._sync_group import Group
 from ._transaction import Transaction
 from ._waiting import DeadLetter, DelayedRecord, RetryingRecord
@@ -29,10 +30,12 @@ __all__ = [
     "JobState",
     "JobStatus",
     "KeyErasure",
+    "KeyList",
     "Log",
     "LogError",
     "Middleware",
     "NewRecord",
+    "Page",
     "PartitionInfo",
     "PendingAppend",
     "PermanentError",

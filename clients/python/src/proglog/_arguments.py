@@ -103,11 +103,11 @@ def to_name(name: object, what: str, length_max: int) -> str:
     return str.__str__(name)
 
 
-def to_key(key: object) -> bytes:
+def to_key(key: object, what: str = "key") -> bytes:
     """Convert a key that is to be looked up."""
-    result = to_bytes(key, "key")
+    result = to_bytes(key, what)
     if not 1 <= len(result) <= _KEY_BYTES_MAX:
-        raise ValueError(f"key must have 1 to {_KEY_BYTES_MAX} bytes, not {len(result)}")
+        raise ValueError(f"{what} must have 1 to {_KEY_BYTES_MAX} bytes, not {len(result)}")
     return result
 
 

@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 from ._appender import Appender
 from ._errors import closed
 from ._gevent import new_event_loop
-from ._reader import Read
+from ._reader import Source
 from ._records import Record
 from ._tasks import Stopped, Tasks, Threads, post, until
 from ._transport import Options, Transport
@@ -96,7 +96,7 @@ class Client:
     def call_async(self, work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         return asyncio.wrap_future(self.call(work))
 
-    def next_page(self, read: Read) -> Future[list[Record]]:
+    def next_page(self, read: Source) -> Future[list[Record]]:
         """Closing the client ends a follower normally, and any other read with an error."""
         if os.getpid() != self.pid:
             raise RuntimeError("A read cannot continue after fork(); call read() in the child")
@@ -115,7 +115,7 @@ class Client:
             return ended
         return self.call(fetch())
 
-    def close_read(self, read: Read) -> None:
+    def close_read(self, read: Source) -> None:
         read.is_closed = True
         if os.getpid() == self.pid:
             post(self._loop, read.close)

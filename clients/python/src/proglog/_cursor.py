@@ -68,7 +68,9 @@ class PageCursors:
         return format_cursor(self._before._replace(positions=positions))
 
 
-def parse_cursor(text: str) -> Cursor:
+def parse_cursor(
+    text: str, expected: str = 'start must be "start", "end" or a whole cursor'
+) -> Cursor:
     if _CURSOR.fullmatch(text):
         *parts, last = [[int(n, 36) for n in part.split("_") if n] for part in text[1:].split("-")]
         # A request with the ID 0 would accept any topic.
@@ -76,7 +78,7 @@ def parse_cursor(text: str) -> Cursor:
             positions = [(part[0], sum(part[1:])) if part else None for part in parts]
             time_us, is_marked = sum(last[:-1]), text.rpartition("-")[2].startswith("0")
             return Cursor(last[-1], positions, time_us, time_us > 0 and is_marked)
-    raise ValueError(f'start must be "start", "end" or a whole cursor, not {text[:40]!r}')
+    raise ValueError(f"{expected}, not {text[:40]!r}")
 
 
 # Successive cursors differ in one of up to 1,024 positions.

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Any
 
-from ._arguments import Data, Start, start_fields, to_flag, to_key, to_partition
+from ._arguments import Start, start_fields, to_flag
 from ._cursor import Cursor, PageCursors, Position, parse_cursor
 from ._errors import LogError, in_partition
 from ._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
@@ -28,19 +28,22 @@ from ._gen.record_pb2 import (
 from ._link_window import LinkWindow
 from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._records import Record
+from ._selection import CONSUME, Selection
 from ._tasks import Tasks, gather
 from ._transport import Outage, Transport
 
-_CONSUME = "LogService/Consume"
 _WAIT_SECONDS = 5
 # With many partitions, polls last longer, so that an idle read makes about this many per second.
 _IDLE_POLLS_PER_SECOND = 32
 # If no awaited page arrives for this time, the other partitions continue without it.
 _PATIENCE_SECONDS = 1.0
 # One page of every partition has about this size.
-_PAGES_BYTES = 16 * 2**20
-_PAGE_BYTES_MIN = 500_000
+PAGES_BYTES = 16 * 2**20
+PAGE_BYTES_MIN = 500_000
 _RECORD_OVERHEAD_BYTES = 128
+
+# `Read.next_page` returns this very list in place of a page when the read has caught up.
+CAUGHT_UP: list[Record] = []
 
 
 @dataclass(eq=False)
@@ -58,33 +61,54 @@ class _Feed:
     is_done: bool = False
     is_fetching: bool = False
     outage: Outage | None = None
-    window: LinkWindow = field(default_factory=lambda: LinkWindow(_PAGE_BYTES_MIN))
+    window: LinkWindow = field(default_factory=lambda: LinkWindow(PAGE_BYTES_MIN))
 
 
-class Read:
+class Source:
+    """Supplies the records of a Reader."""
+
+    def __init__(self) -> None:
+        self.follows = self.is_open = self.is_closed = False
+        self._stopped: asyncio.Future[None] | None = None
+
+    async def next_page(self) -> list[Record]:
+        """Return the next records, or none at the end."""
+        raise NotImplementedError
+
+    def stopped(self) -> asyncio.Future[None]:
+        """Return a future that is done once the source is closed."""
+        self._stopped = self._stopped or asyncio.get_running_loop().create_future()
+        return self._stopped
+
+    def close(self) -> None:
+        self.stopped().cancel()
+
+
+class Read(Source):
     """Checks its arguments on the caller's thread. Everything else runs on the loop."""
 
     def __init__(
         self,
         transport: Transport,
-        topic: str,
+        selection: Selection,
         start: Start,
-        key: Data | None,
-        partition: int | None,
         follows: bool,
+        reports_caught_up: bool = False,
     ) -> None:
+        super().__init__()
         is_cursor = isinstance(start, str) and start not in ("start", "end")
         self._cursor = parse_cursor(str(start)) if is_cursor else None
         self._start = {} if is_cursor else start_fields(start)
-        self._key = b"" if key is None else to_key(key)
-        self._partition = to_partition(partition)
+        self._selection = selection
+        self._partition = selection.partition
         self.follows = to_flag(follows, "follow")
         self._transport = transport
-        self._topic = topic
+        self._topic = selection.topic
         self._feeds: list[_Feed] = []
-        self.is_open = False
-        self.is_closed = False
-        self._stopped: asyncio.Future[None] | None = None
+        self._reports_caught_up = reports_caught_up
+        # The first high watermark of each partition, and the partitions that were read up to it.
+        self._first_ends: dict[int, int] = {}
+        self._reached: set[int] = set()
         self._topic_id = 0
         self._time_us = 0
         self._includes_open = False
@@ -95,7 +119,6 @@ class Read:
         self._fetches = Tasks()
 
     async def next_page(self) -> list[Record]:
-        """Return the next records, or none at the end."""
         while True:
             try:
                 return await self._next_page()
@@ -122,6 +145,9 @@ class Read:
                 self._changed.clear()
                 if self._failure is not None:
                     raise self._failure
+                if self._is_caught_up():
+                    self._reports_caught_up = False
+                    return CAUGHT_UP
                 self._fetch_all()
                 has_records = any(feed.records for feed in self._feeds)
                 if has_records and not self._awaited:
@@ -137,14 +163,9 @@ class Read:
             self._fetches.cancel()
             raise
 
-    def stopped(self) -> asyncio.Future[None]:
-        """Return a future that is done once the read is closed."""
-        self._stopped = self._stopped or asyncio.get_running_loop().create_future()
-        return self._stopped
-
     def close(self) -> None:
         self._fetches.cancel()
-        self.stopped().cancel()
+        super().close()
 
     async def _open(self) -> None:
         cursor = self._cursor
@@ -157,12 +178,7 @@ class Read:
                 raise
             layout = Layout.of(self._topic, error)
         if cursor is not None:
-            # The IDs of a topic's partitions follow its own, unless the topic has grown since.
-            own = cursor.topic_id - layout.topic_id - 1
-            if own == -1 or own >= layout.count:
-                raise self._replaced()
-            advice = f"the cursor covers only one, so pass partition={own if own >= 0 else 'N'}"
-            raise layout.required("resume the read", advice)
+            raise self._selection.refuse_single(cursor, layout)
         if "offset" in self._start:
             raise layout.required("read from an offset", "pass a cursor, or the argument partition")
         last = self._start.get("last_records")
@@ -199,22 +215,7 @@ class Read:
         self._receive(feed, response)
 
     async def _resume_all(self, cursor: Cursor) -> None:
-        only = self._partition
-        try:
-            probe = ConsumeRequest(topic=self._topic, key=self._key, last_records=0)
-            probe.topic_id = cursor.topic_id
-            response = await self._first_call(probe)
-            is_own = response.topic_id == cursor.topic_id + 1 + response.partition
-            is_same = response.HasField("partition") and is_own
-            only = response.partition if only is None else only
-        except LogError as error:
-            if has_grown(error):
-                raise
-            found = Layout.of(self._topic, error)
-            is_same = (found.topic_id, found.count) == (cursor.topic_id, len(cursor.positions))
-        if not is_same:
-            raise self._replaced()
-        self._start_at(cursor, only)
+        self._start_at(cursor, await self._selection.partition_in(cursor, self._first_call))
 
     def _start_at(self, cursor: Cursor, only: int | None) -> None:
         layout = Layout(self._topic, cursor.topic_id, len(cursor.positions))
@@ -237,9 +238,10 @@ class Read:
             while True:
                 try:
                     deadline = monotonic() + _WAIT_SECONDS if self.follows else None
-                    response = await self._transport.call(
-                        _CONSUME, request, ConsumeResponse, is_patient=True, deadline=deadline
+                    call = self._transport.call(
+                        CONSUME, request, ConsumeResponse, is_patient=True, deadline=deadline
                     )
+                    response = await self._selection.checked(call)
                 except LogError as error:
                     if self.follows and error.is_retryable:
                         return
@@ -286,17 +288,17 @@ class Read:
         deadline = math.inf if is_endless else None
 
         async def call() -> ConsumeResponse:
-            return await self._transport.call(_CONSUME, request, ConsumeResponse, deadline=deadline)
+            return await self._transport.call(CONSUME, request, ConsumeResponse, deadline=deadline)
 
         what = f'read "{self._topic}"'
-        return await (self._transport.begin(what, call) if self.follows else call())
+        first = self._transport.begin(what, call) if self.follows else call()
+        return await self._selection.checked(first)
 
     def _request(self, feed: _Feed) -> ConsumeRequest:
-        share = min(feed.window.size, _PAGES_BYTES // len(self._positions))
-        request = ConsumeRequest(
-            topic=feed.name,
-            topic_id=feed.topic_id,
-            key=self._key,
+        share = min(feed.window.size, PAGES_BYTES // len(self._positions))
+        request = self._selection.request(
+            feed.name,
+            feed.topic_id,
             clean_offset=feed.clean_offset,
             max_bytes=share,
             max_records=share // _RECORD_OVERHEAD_BYTES,
@@ -321,8 +323,10 @@ class Read:
             if feed.outage is not None:
                 await self._transport.pause(feed.outage)
             request, began = self._request(feed), monotonic()
-            response = await self._transport.attempt(
-                _CONSUME, request, ConsumeResponse, wait=request.wait.seconds
+            response = await self._selection.checked(
+                self._transport.attempt(
+                    CONSUME, request, ConsumeResponse, wait=request.wait.seconds
+                )
             )
             is_full = response.resume_offset < response.high_watermark
             feed.window.transferred(request.max_bytes if is_full else 0, monotonic() - began)
@@ -351,8 +355,6 @@ class Read:
             self._changed.set()
 
     def _receive(self, feed: _Feed, response: ConsumeResponse) -> None:
-        if self._key and not response.filtered:
-            raise LogError("The server is too old to read by key; upgrade it", "unimplemented")
         resume = response.resume_offset
         feed.records.extend(response.records)
         if not self.follows:
@@ -366,6 +368,17 @@ class Read:
         feed.is_behind = not feed.is_done and (not self.follows or resume < response.high_watermark)
         feed.outage = None
         self._move(feed, feed.records[0].offset if feed.records else resume, feed.clean_offset)
+        end = response.high_watermark if feed.end is None else feed.end
+        self._first_ends.setdefault(feed.partition, end)
+        self._note_progress(feed)
+
+    def _note_progress(self, feed: _Feed) -> None:
+        offset = feed.records[0].offset if feed.records else feed.start["offset"]
+        if offset >= self._first_ends[feed.partition]:
+            self._reached.add(feed.partition)
+
+    def _is_caught_up(self) -> bool:
+        return self._reports_caught_up and len(self._reached) == len(self._feeds)
 
     def _move(self, feed: _Feed, offset: int, clean_offset: int) -> None:
         self._positions[feed.partition if len(self._positions) > 1 else 0] = (offset, clean_offset)
@@ -388,6 +401,10 @@ class Read:
             self._positions[slot] = position
             changes.append((slot, position))
             page.append(Record(message, partition, cursor_at, len(page)))
+            if self._reports_caught_up:
+                self._note_progress(feed)
+                if self._is_caught_up():
+                    break
             if feed.records:
                 heapq.heapreplace(ready, (feed.records[0].append_time_unix_us, partition, feed))
             elif feed.is_behind:
@@ -395,10 +412,3 @@ class Read:
             else:
                 heapq.heappop(ready)
         return page
-
-    def _replaced(self) -> LogError:
-        message = (
-            f'Cannot resume the read of topic "{self._topic}": the cursor belongs to another '
-            "topic, or to an earlier one of this name"
-        )
-        return LogError(message, "not_found", "TOPIC_REPLACED", {"topic": self._topic})

@@ -24,11 +24,13 @@ from ._connections import TLS
 from ._cron import Cron
 from ._errors import LogError
 from ._handles import Handle, Root, TopicHandle
+from ._key_list import Listing
 from ._logging import Logger
 from ._middleware import Middleware, appending, to_middleware
+from ._page import Page, PageRead
 from ._pending import Append, Bulk
 from ._queues import DAY, AfterDeadLetter, QueuePlan
-from ._reader import Read
+from ._reader import CAUGHT_UP, Read, Source
 from ._records import (
     AnyRecord,
     Appended,
@@ -42,6 +44,7 @@ from ._records import (
 )
 from ._scheduler import Scheduler
 from ._schedules import ScheduleInfo, delete_schedule, list_schedules
+from ._selection import Selection
 from ._staging import Staging, conflict_backoff
 from ._sync_group import Group
 from ._tasks import Threads, wait_for_end
@@ -231,10 +234,14 @@ class PendingAppend:
 class Reader(Generic[V]):
     """An iterator over records. Any thread may close it, which ends the iteration."""
 
-    def __init__(self, topic: Topic[V], read: Read) -> None:
+    def __init__(
+        self, topic: Topic[V], read: Source, on_caught_up: Callable[[], object] | None = None
+    ) -> None:
         self._topic = topic
         self._client = topic._client
         self._read = read
+        self._codec = topic._codec
+        self._on_caught_up = on_caught_up
         self._page: Iterator[Record] = iter(())
         self._fetch: Future[list[Record]] | None = None
         self._lock = threading.Lock()
@@ -251,9 +258,16 @@ class Reader(Generic[V]):
                 return record
             # A wait that Ctrl-C has interrupted is taken up again, so that no page is lost.
             self._fetch = self._fetch or self._client.next_page(self._read)
-            page = typed(self._fetch.result(), self._topic._codec)
-            self._page, self._fetch = iter(page), None
-            return next(self._page)
+            page = self._fetch.result()
+            self._page, self._fetch = iter(typed(page, self._codec)), None
+            if page is not CAUGHT_UP or self._on_caught_up is None:
+                return next(self._page)
+        try:
+            self._on_caught_up()
+        except Exception:
+            self.close()
+            raise
+        return next(self)
 
     def close(self) -> None:
         self._client.close_read(self._read)
@@ -266,6 +280,17 @@ class Reader(Generic[V]):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+class KeyList(Reader[V]):
+    """An iterator over the latest record of each key, as `list_keys` returns it."""
+
+    def __init__(self, topic: Topic[V], listing: Listing, cursor: str) -> None:
+        super().__init__(topic, listing)
+        if listing.omits_values:
+            self._codec = None
+        self.cursor = cursor
+        """The position of the list. A read from it returns exactly the later changes."""
 
 
 class Topic(TopicHandle[V]):
@@ -360,8 +385,10 @@ class Topic(TopicHandle[V]):
         start: Start = "start",
         *,
         key: Data | None = None,
+        key_prefix: Data | None = None,
         partition: int | None = None,
         follow: bool = False,
+        on_caught_up: Callable[[], object] | None = None,
     ) -> Reader[V]:
         """Read records in order. After a lost connection, it resumes without a gap or a repeat.
 
@@ -369,11 +396,59 @@ class Topic(TopicHandle[V]):
             start: "start", "end", an offset, -n for the last n records, a datetime, or the cursor
                 of a record. It is resolved when the iteration begins.
             key: Reads only the records with this key.
+            key_prefix: Reads only the records whose key begins with this.
             partition: Reads only this partition. By default, all are merged by append time.
             follow: Keeps waiting for new records, instead of stopping at the present end.
+            on_caught_up: The iteration calls it once, when you have taken all records that existed
+                at its beginning and ask for the next. An exception in it ends the read.
         """
-        read = Read(self._client.transport, self.name, start, key, partition, follow)
-        return Reader(self, read)
+        if on_caught_up is not None:
+            check_function(on_caught_up, "on_caught_up", 0)
+            check_synchronous(on_caught_up, "on_caught_up")
+        selection = Selection(self.name, key, key_prefix, partition)
+        read = Read(self._client.transport, selection, start, follow, on_caught_up is not None)
+        return Reader(self, read, on_caught_up)
+
+    def read_page(
+        self,
+        *,
+        key: Data | None = None,
+        key_prefix: Data | None = None,
+        before: str | int | None = None,
+        limit: int = 100,
+        partition: int | None = None,
+    ) -> Page[V]:
+        """Return the last records before a position, newest first.
+
+        Args:
+            before: `older` of the previous page, any other cursor, or an offset. By default, the
+                page begins at the end of the topic.
+            limit: The number of records, from 1 to 1,000.
+        """
+        selection = Selection(self.name, key, key_prefix, partition)
+        read = PageRead(self._client.transport, selection, before, limit)
+        page = self._client.call(read.run()).result()
+        typed(page.records, self._codec)
+        return page
+
+    def list_keys(
+        self,
+        *,
+        key_prefix: Data | None = None,
+        omit_values: bool = False,
+        partition: int | None = None,
+    ) -> KeyList[V]:
+        """List the latest record of each key that is not deleted, most recent first.
+
+        The list shows the keys as they were at the call, and fetches its pages as you iterate. If
+        compaction passes it meanwhile, it fails with OFFSET_OUT_OF_RANGE.
+
+        Args:
+            key_prefix: Lists only the keys that begin with this.
+            omit_values: The records have empty values, to which `value_type` is not applied.
+        """
+        listing = Listing(self._client.transport, self.name, key_prefix, omit_values, partition)
+        return KeyList(self, listing, self._client.call(listing.open()).result())
 
     def latest(
         self, keys: Iterable[Data], *, partition: int | None = None

@@ -49,6 +49,7 @@ _LEADER_METHODS = {
     "LogService/OpenProducer",
     "LogService/Produce",
     "LogService/GetLatest",
+    "LogService/ListKeys",
     "GroupService/Settle",
     "TransactionService/Commit",
     "GroupService/Receive",

@@ -33,11 +33,13 @@ from ._delivery import Delivery
 from ._errors import LogError
 from ._handles import Handle, Root, TopicHandle
 from ._job import AsyncJob as Job
+from ._key_list import Listing
 from ._logging import Logger
 from ._middleware import Middleware, appending_async, to_middleware
+from ._page import Page, PageRead
 from ._pending import Append, Bulk
 from ._queues import DAY, AfterDeadLetter, QueuePlan
-from ._reader import Read
+from ._reader import CAUGHT_UP, Read, Source
 from ._records import (
     AnyRecord,
     Appended,
@@ -51,6 +53,7 @@ from ._records import (
 )
 from ._scheduler import Scheduler
 from ._schedules import ScheduleInfo, delete_schedule, list_schedules
+from ._selection import Selection
 from ._staging import Staging, conflict_backoff
 from ._tasks import Threads, event_of
 from ._transaction import Transaction, check_finished
@@ -65,6 +68,7 @@ __all__ = [
     "Delivery",
     "Group",
     "Job",
+    "KeyList",
     "Log",
     "PendingAppend",
     "Reader",
@@ -231,10 +235,14 @@ class PendingAppend:
 class Reader(Generic[V]):
     """An asynchronous iterator over records. A canceled wait for the next record loses none."""
 
-    def __init__(self, topic: Topic[V], read: Read) -> None:
+    def __init__(
+        self, topic: Topic[V], read: Source, on_caught_up: Callable[[], object] | None = None
+    ) -> None:
         self._topic = topic
         self._client = topic._client
         self._read = read
+        self._codec = topic._codec
+        self._on_caught_up = on_caught_up
         self._page: Iterator[Record] = iter(())
         self._fetch: Future[list[Record]] | None = None
         self._fetched = asyncio.Event()
@@ -260,9 +268,16 @@ class Reader(Generic[V]):
             self._fetch = self._client.next_page(self._read)
             self._fetched = event_of(self._fetch)
         await self._fetched.wait()
-        page = typed(self._fetch.result(), self._topic._codec)
-        self._page, self._fetch = iter(page), None
-        return next(self._page, None)
+        page = self._fetch.result()
+        self._page, self._fetch = iter(typed(page, self._codec)), None
+        if page is not CAUGHT_UP or self._on_caught_up is None:
+            return next(self._page, None)
+        try:
+            await _resolve(self._on_caught_up())
+        except Exception:
+            await self.aclose()
+            raise
+        return None if self._read.is_closed else await self._next_page()
 
     async def aclose(self) -> None:
         self._client.close_read(self._read)
@@ -275,6 +290,17 @@ class Reader(Generic[V]):
 
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
+
+
+class KeyList(Reader[V]):
+    """An asynchronous iterator over the latest record of each key, as `list_keys` returns it."""
+
+    def __init__(self, topic: Topic[V], listing: Listing, cursor: str) -> None:
+        super().__init__(topic, listing)
+        if listing.omits_values:
+            self._codec = None
+        self.cursor = cursor
+        """The position of the list. A read from it returns exactly the later changes."""
 
 
 class Topic(TopicHandle[V]):
@@ -358,12 +384,44 @@ class Topic(TopicHandle[V]):
         start: Start = "start",
         *,
         key: Data | None = None,
+        key_prefix: Data | None = None,
         partition: int | None = None,
         follow: bool = False,
+        on_caught_up: Callable[[], object] | None = None,
     ) -> Reader[V]:
         """Read records in order. After a lost connection, it resumes without a gap or a repeat."""
-        read = Read(self._client.transport, self.name, start, key, partition, follow)
-        return Reader(self, read)
+        if on_caught_up is not None:
+            check_function(on_caught_up, "on_caught_up", 0)
+        selection = Selection(self.name, key, key_prefix, partition)
+        read = Read(self._client.transport, selection, start, follow, on_caught_up is not None)
+        return Reader(self, read, on_caught_up)
+
+    async def read_page(
+        self,
+        *,
+        key: Data | None = None,
+        key_prefix: Data | None = None,
+        before: str | int | None = None,
+        limit: int = 100,
+        partition: int | None = None,
+    ) -> Page[V]:
+        """Return the last records before a position, newest first."""
+        selection = Selection(self.name, key, key_prefix, partition)
+        read = PageRead(self._client.transport, selection, before, limit)
+        page = await self._client.call_async(read.run())
+        typed(page.records, self._codec)
+        return page
+
+    async def list_keys(
+        self,
+        *,
+        key_prefix: Data | None = None,
+        omit_values: bool = False,
+        partition: int | None = None,
+    ) -> KeyList[V]:
+        """List the latest record of each key that is not deleted, most recent first."""
+        listing = Listing(self._client.transport, self.name, key_prefix, omit_values, partition)
+        return KeyList(self, listing, await self._client.call_async(listing.open()))
 
     async def latest(
         self, keys: Iterable[Data], *, partition: int | None = None

@@ -1,0 +1,146 @@
+package proglog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"example.com/proglog/internal/pb"
+)
+
+func appendKeys(t *testing.T, topic *Topic, keys ...string) {
+	_, err := topic.AppendAll(t.Context(), func(yield func(Record) bool) {
+		for _, key := range keys {
+			yield(Record{Key: []byte(key)})
+		}
+	})
+	must(t, err)
+}
+
+func keysIn(t *testing.T, records iter.Seq2[*StoredRecord, error]) (keys []string) {
+	for record, err := range records {
+		must(t, err)
+		keys = append(keys, string(record.Key))
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+func TestBinaryPrefixes(t *testing.T) {
+	_, topic := newProxiedTopic(t, 3)
+	want := []string{"\xff\x00", "\xff\x00\x80", "\xff\x00\xff"}
+	appendKeys(t, topic, append(want, "\xff", "\xfe\x00")...)
+	prefix := WithKeyPrefix([]byte("\xff\x00"))
+	list, err := topic.ListKeys(t.Context(), prefix)
+	must(t, err)
+	page, err := topic.ReadPage(t.Context(), 10, prefix)
+	must(t, err)
+	read, listed := keysIn(t, topic.Read(t.Context(), prefix)), keysIn(t, list.Records(t.Context()))
+	if !slices.Equal(read, want) || !slices.Equal(listed, want) || len(page.Records) != len(want) {
+		t.Errorf("read %q, listed %q, and paged %d records", read, listed, len(page.Records))
+	}
+}
+
+func TestListContinuesAfterACancellation(t *testing.T) {
+	p, topic := newProxiedTopic(t, 2)
+	var want, got []string
+	for at := range 500 {
+		want = append(want, fmt.Sprintf("%03d", at))
+	}
+	appendKeys(t, topic, want...)
+	list, err := topic.ListKeys(t.Context())
+	must(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	p.before.Store(new(func(string, []byte) { cancel() }))
+	for record, failure := range list.Records(ctx) {
+		if err = failure; err == nil {
+			got = append(got, string(record.Key))
+		}
+	}
+	got = slices.Sorted(slices.Values(append(got, keysIn(t, list.Records(t.Context()))...)))
+	if !errors.Is(err, context.Canceled) || !slices.Equal(got, want) {
+		t.Errorf("got %d keys, and the error %v", len(got), err)
+	}
+}
+
+func TestPageContinuesOverEmptyResponses(t *testing.T) {
+	p, topic := newProxiedTopic(t, 1)
+	appendKeys(t, topic, "a", "b", "c")
+	p.answer.Store(new(func(method string, body []byte) proto.Message {
+		var request pb.ConsumeRequest
+		if method != "Consume" || proto.Unmarshal(body, &request) != nil || request.GetOffset() < 2 {
+			return nil
+		}
+		return &pb.ConsumeResponse{Filtered: true, ResumeOffset: request.GetOffset() - 1}
+	}))
+	page, err := topic.ReadPage(t.Context(), 2)
+	if err != nil || len(page.Records) != 1 || page.Older != "" {
+		t.Errorf("got %+v, and the error %v", page, err)
+	}
+}
+
+func TestPageResolvesTheTimeOfUnreadPartitions(t *testing.T) {
+	_, topic := newProxiedTopic(t, 3)
+	appendKeys(t, topic, "before")
+	time.Sleep(2 * time.Millisecond)
+	appendKeys(t, topic, "after")
+	newest, err := topic.ReadPage(t.Context(), 1)
+	must(t, err)
+	c := parseCursor(newest.Cursor)
+	c.positions, c.timeUs = make([]position, 3), uint64(newest.Records[0].Time.UnixMicro())
+	page, err := topic.ReadPage(t.Context(), 10, BeforeCursor(c.String()))
+	if err != nil || len(page.Records) != 1 || string(page.Records[0].Key) != "before" {
+		t.Errorf("got %+v, and the error %v", page, err)
+	}
+}
+
+func TestTailsAndLaterPagesLeaveTheConsistencyToTheServer(t *testing.T) {
+	p, topic := newProxiedTopic(t, 1)
+	appendKeys(t, topic, "k")
+	var sent sync.Map
+	p.before.Store(new(func(method string, body []byte) {
+		var request pb.ConsumeRequest
+		if method == "Consume" && proto.Unmarshal(body, &request) == nil {
+			sent.Store(request.Consistency, true)
+		}
+	}))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	for range topic.Read(ctx, WithKey([]byte("k")), Follow(), OnCaughtUp(cancel)) {
+	}
+	_, err := topic.ReadPage(t.Context(), 1, WithKey([]byte("k")), BeforeOffset(1))
+	must(t, err)
+	for consistency := range sent.Range {
+		if consistency != pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED {
+			t.Errorf("sent %v", consistency)
+		}
+	}
+}
+
+func TestOptionsOfOtherReadsAreRefused(t *testing.T) {
+	_, topic := newTopic(t)
+	var errs []error
+	for _, option := range []ReadOption{OmitValues(), BeforeOffset(0), OnCaughtUp(nil)} {
+		for _, err := range topic.Read(t.Context(), option) {
+			errs = append(errs, err)
+		}
+	}
+	for _, option := range []ReadOption{FromEnd(), Follow(), OnCaughtUp(func() {}), nil} {
+		_, ofPage := topic.ReadPage(t.Context(), 1, option)
+		_, ofList := topic.ListKeys(t.Context(), option)
+		errs = append(errs, ofPage, ofList)
+	}
+	_, err := topic.ListKeys(t.Context(), WithKey([]byte("k")))
+	errs = append(errs, err)
+	if len(errs) != 12 || slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, ErrInvalid) }) {
+		t.Errorf("got %v", errs)
+	}
+}

@@ -1,0 +1,87 @@
+"""Which records of a topic a read covers, and whether a response or a cursor fits that."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, TypeAlias
+
+from ._arguments import Data, to_key, to_partition
+from ._cursor import Cursor
+from ._errors import LogError
+from ._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
+from ._partitions import Layout, has_grown
+
+CONSUME = "LogService/Consume"
+
+Consume: TypeAlias = Callable[[ConsumeRequest], Awaitable[ConsumeResponse]]
+
+
+def too_old(what: str) -> LogError:
+    return LogError(f"The server is too old to {what}; upgrade it", "unimplemented")
+
+
+class Selection:
+    def __init__(
+        self, topic: str, key: Data | None, key_prefix: Data | None, partition: int | None
+    ) -> None:
+        if key is not None and key_prefix is not None:
+            raise TypeError("pass either key or key_prefix, not both")
+        self.topic = topic
+        self.key = b"" if key is None else to_key(key)
+        self.is_prefix = key_prefix is not None
+        if self.is_prefix:
+            self.key = to_key(key_prefix, "key_prefix")
+        self.partition = to_partition(partition)
+
+    def request(self, name: str, topic_id: int, **fields: Any) -> ConsumeRequest:
+        return ConsumeRequest(
+            topic=name, topic_id=topic_id, key=self.key, key_is_prefix=self.is_prefix, **fields
+        )
+
+    async def checked(self, call: Awaitable[ConsumeResponse]) -> ConsumeResponse:
+        """Await a response, and fail if its server has not applied the selection."""
+        try:
+            response = await call
+        except LogError as error:
+            # Only a server that takes the prefix for a key assigns it to a partition.
+            if self.is_prefix and error.reason == "WRONG_PARTITION":
+                raise too_old("read by key prefix") from None
+            raise
+        if self.is_prefix and not response.filtered_by_prefix:
+            raise too_old("read by key prefix")
+        if self.key and not response.filtered:
+            raise too_old("read by key")
+        return response
+
+    async def partition_in(self, cursor: Cursor, consume: Consume) -> int | None:
+        """Check a cursor of several partitions. Return the only selected one, if there is one."""
+        only = self.partition
+        try:
+            response = await consume(self.request(self.topic, cursor.topic_id, last_records=0))
+            is_own = response.topic_id == cursor.topic_id + 1 + response.partition
+            is_same = response.HasField("partition") and is_own
+            only = response.partition if only is None else only
+        except LogError as error:
+            if has_grown(error):
+                raise
+            found = Layout.of(self.topic, error)
+            is_same = (found.topic_id, found.count) == (cursor.topic_id, len(cursor.positions))
+        if not is_same:
+            raise self._replaced()
+        return only
+
+    def refuse_single(self, cursor: Cursor, layout: Layout) -> LogError:
+        """Return the error for the cursor of one partition in a read of several."""
+        # The IDs of a topic's partitions follow its own, unless the topic has grown since.
+        own = cursor.topic_id - layout.topic_id - 1
+        if own == -1 or own >= layout.count:
+            return self._replaced()
+        advice = f"the cursor covers only one, so pass partition={own if own >= 0 else 'N'}"
+        return layout.required("resume the read", advice)
+
+    def _replaced(self) -> LogError:
+        message = (
+            f'Cannot resume the read of topic "{self.topic}": the cursor belongs to another '
+            "topic, or to an earlier one of this name"
+        )
+        return LogError(message, "not_found", "TOPIC_REPLACED", {"topic": self.topic})

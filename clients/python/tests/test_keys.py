@@ -1,0 +1,129 @@
+"""What the shared scenarios cannot express about prefixes, lists and pages."""
+
+import asyncio
+import time
+import uuid
+from typing import Any
+
+import pytest
+
+from proglog import Log, LogError, NewRecord, Topic, aio
+from proglog._arguments import to_micros
+from proglog._cursor import Cursor, format_cursor
+from proglog._gen.log_service_pb2 import ConsumeRequest
+from proglog._gen.record_pb2 import READ_CONSISTENCY_UNSPECIFIED, READ_DIRECTION_NEWEST_FIRST
+from proglog._transport import Transport
+
+
+def intercept(monkeypatch: pytest.MonkeyPatch, change: Any) -> None:
+    """Let `change` see and alter the response to each read."""
+    attempt = Transport.attempt
+
+    async def changed(self: Transport, method: str, request: Any, *rest: Any, **named: Any) -> Any:
+        response = await attempt(self, method, request, *rest, **named)
+        if isinstance(request, ConsumeRequest):
+            change(request, response)
+        return response
+
+    monkeypatch.setattr(Transport, "attempt", changed)
+
+
+def test_binary_prefixes(partitioned: Topic) -> None:
+    keys = [b"\xff\x00", b"\xff\x00\x80", b"\xff\x00\xff"]
+    partitioned.append_all(NewRecord("v", key=key) for key in [*keys, b"\xff", b"\xfe\x00"])
+    prefix = bytearray(b"\xff\x00")
+    assert sorted(one.key for one in partitioned.read(key_prefix=prefix)) == keys
+    assert sorted(one.key for one in partitioned.list_keys(key_prefix=prefix)) == keys
+    assert sorted(one.key for one in partitioned.read_page(key_prefix=prefix).records) == keys
+
+
+def test_value_type_applies_unless_values_are_omitted(log: Log, topic: Topic) -> None:
+    numbers = log.topic(topic.name, value_type=list[int])
+    numbers.append([1], key="k")
+    assert next(numbers.list_keys()).data == numbers.read_page().records[0].data == [1]
+    omitted: Any = next(numbers.list_keys(omit_values=True))
+    assert omitted.data == b""
+
+
+def test_page_continues_over_empty_responses(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    topic.append_all(["a", "b", "c"])
+    answered: set[int] = set()
+
+    def stall(request: Any, response: Any) -> None:
+        if request.direction == READ_DIRECTION_NEWEST_FIRST:
+            del response.records[1 if request.offset in answered else 0 :]
+            response.resume_offset = request.offset - len(response.records)
+            answered.add(request.offset)
+
+    intercept(monkeypatch, stall)
+    page = topic.read_page(limit=2)
+    assert [one.text() for one in page.records] == ["c", "b"]
+    last = topic.read_page(before=page.older)
+    assert ([one.text() for one in last.records], last.older) == (["a"], None)
+
+
+def test_page_resolves_the_time_of_unread_partitions(log: Log) -> None:
+    topic = log.create_topic(uuid.uuid4().hex, partitions=3, partitioning="client")
+    topic.append("before", partition=1)
+    time.sleep(0.002)
+    topic.append("after", partition=2)
+    time_us = to_micros(next(topic.read(partition=2)).time, "time")
+    cursor = format_cursor(Cursor(topic.info().id, [(0, 0), None, None], time_us))
+    assert [one.text() for one in topic.read_page(before=cursor).records] == ["before"]
+
+
+def test_every_response_must_be_filtered(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    topic.append("first", key="a/1")
+    tail = topic.read(key_prefix="a/", follow=True)
+    next(tail)
+    intercept(monkeypatch, lambda _, response: response.ClearField("filtered_by_prefix"))
+    topic.append("second", key="a/1")
+    with pytest.raises(LogError, match="too old to read by key prefix"):
+        next(tail)
+
+
+def test_tail_leaves_consistency_to_server(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    topic.append("v", key="k")
+    sent: set[int] = set()
+    intercept(monkeypatch, lambda request, _: sent.add(request.consistency))
+    next(topic.read(key="k", follow=True))
+    topic.read_page(key="k", before=1)
+    assert sent == {READ_CONSISTENCY_UNSPECIFIED}
+
+
+def test_caught_up_may_close_or_fail_the_read(topic: Topic) -> None:
+    topic.append("only")
+    tail = topic.read(follow=True, on_caught_up=lambda: tail.close())
+    assert [one.text() for one in tail] == ["only"]
+    failing = topic.read("end", follow=True, on_caught_up=lambda: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        next(failing)
+    assert list(failing) == []
+
+
+def test_caught_up_is_awaited_once_and_survives_a_cancellation(url: str, topic: Topic) -> None:
+    async def main() -> None:
+        calls: asyncio.Queue[None] = asyncio.Queue()
+
+        async def hang() -> None:
+            calls.put_nowait(None)
+            await asyncio.Event().wait()
+
+        async with aio.connect(url) as log:
+            tail = log.topic(topic.name).read(follow=True, on_caught_up=hang)
+            waiting = asyncio.ensure_future(anext(tail))
+            await calls.get()
+            await log.topic(topic.name).append("later")
+            assert waiting.cancel()
+            assert (await anext(tail)).text() == "later"
+            assert calls.empty()
+
+    asyncio.run(main())
+
+
+def test_settings_of_keys_are_checked_and_reset(log: Log) -> None:
+    topic = log.create_topic(uuid.uuid4().hex, prefix_delimiter="/")
+    with pytest.raises(TypeError, match="prefix_delimiter must be a str"):
+        topic.update(prefix_delimiter=b"/")  # type: ignore[arg-type]
+    topic.update(prefix_delimiter=None)
+    assert topic.info().settings["prefix_delimiter"] == ""
