@@ -55,6 +55,8 @@ SETTINGS = {
     "retentionAgeMs": "retention_age",
     "maxRecordBytes": "max_record_bytes",
     "compaction": "compaction",
+    "prefixDelimiter": "prefix_delimiter",
+    "eraseDeletedKeys": "erase_deleted_keys",
     "leaseMs": "lease",
     "maxAttempts": "max_attempts",
     "retryDelayMs": "retry_delay",
@@ -290,9 +292,45 @@ async def append_all(topic: Any, request: Json) -> Json:
     return {"count": result.appended_count, "duplicateCount": result.duplicate_count or None}
 
 
+def options_of(request: Json, *names: str) -> Json:
+    own = {"keyPrefix": "key_prefix", "omitValues": "omit_values"}
+    given = [name for name in ("key", "keyPrefix", "partition", *names) if name in request]
+    return {own.get(name, name): request[name] for name in given}
+
+
 async def read(topic: Any, request: Json) -> Json:
-    options = {name: request[name] for name in ("key", "partition", "follow") if name in request}
-    reader = topic.read(to_start(request.get("from", "start")), **options)
+    options = options_of(request, "follow")
+    if request.get("reportsCaughtUp"):
+        event = {"id": request["id"], "event": {"isCaughtUp": True}}
+        options["on_caught_up"] = lambda: write(event)
+    return await emit_records(
+        topic.read(to_start(request.get("from", "start")), **options), request
+    )
+
+
+async def read_page(topic: Any, request: Json) -> Json:
+    page = await resolve(topic.read_page(**options_of(request, "before", "limit")))
+    for record in page.records:
+        write({"id": request["id"], "event": {"record": from_record(record)}})
+    return {"older": page.older, "cursor": page.cursor}
+
+
+async def list_keys(topic: Any, request: Json) -> Json:
+    keys = await resolve(topic.list_keys(**options_of(request, "omitValues")))
+    if request.get("pauses"):
+        await ask(request, {"cursor": keys.cursor})
+    return {**await emit_records(keys, request), "cursor": keys.cursor}
+
+
+def from_erasure(erasure: Any) -> Json:
+    return {
+        "waitingTombstones": erasure.waiting_tombstones,
+        "waitingFor": erasure.waiting_for.replace("_", "-"),
+        "hasDueTime": erasure.due_time is not None,
+    }
+
+
+async def emit_records(reader: Any, request: Json) -> Json:
     on_cancel(request["id"], lambda: reader.close())
     for count in itertools.count(1):
         record = next(reader, None) if IS_SYNC else await anext(reader, None)
@@ -506,6 +544,10 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
             return await append_all(topic, request)
         case "read":
             return await read(topic, request)
+        case "readPage":
+            return await read_page(topic, request)
+        case "listKeys":
+            return await list_keys(topic, request)
         case "latest":
             records = await resolve(topic.latest(request["keys"]))
             return {"records": [from_record(record) for record in records]}
@@ -518,10 +560,17 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
         case "createTopic":
             await resolve(log.create_topic(topic.name, if_exists=request["ifExists"], **settings))
         case "updateTopic":
+            if request.get("writesBack"):
+                settings = (await resolve(topic.info())).settings
             await resolve(topic.update(**settings))
         case "getTopic":
             info = await resolve(topic.info())
-            return {**from_settings(info.settings), "partitions": len(info.partitions)}
+            erasure = info.partitions[0].key_erasure
+            return {
+                **from_settings(info.settings),
+                "partitions": len(info.partitions),
+                "keyErasure": erasure and from_erasure(erasure),
+            }
         case "addPartitions":
             await resolve(topic.add_partitions(request["total"], partitioning="client"))
         case "deleteTopic":

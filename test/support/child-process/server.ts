@@ -50,13 +50,15 @@ export class ServerProcess {
     dataDir: string,
     options: {
       readonly flags?: readonly string[];
+      readonly executable?: string;
       /** Limits the resources of the process. */
       readonly cap?: { wrap(command: readonly string[]): string[] };
       readonly cwd?: string;
       readonly env?: Readonly<Record<string, string>>;
     } = {},
   ): Promise<ServerProcess> {
-    const command = [EXECUTABLE, "serve", "--listen", "127.0.0.1:0", "--data-dir", dataDir];
+    const { executable = EXECUTABLE } = options;
+    const command = [executable, "serve", "--listen", "127.0.0.1:0", "--data-dir", dataDir];
     const [program = "", ...args] = options.cap?.wrap(command) ?? command;
     const child = spawn(program, [...args, ...(options.flags ?? [])], {
       stdio: ["ignore", "ignore", "pipe"],

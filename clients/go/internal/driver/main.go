@@ -39,6 +39,7 @@ type request struct {
 	Partition                                            *int
 	Limit, Concurrency, Total                            int
 	Settings                                             settings
+	keyFields
 	jobFields
 	controlFields
 	transactionFields

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"iter"
 	"strings"
 	"time"
 
@@ -23,7 +24,8 @@ type settings struct {
 	Partitions, MaxRecordBytes, MaxAttempts *int
 	RetentionAgeMs, LeaseMs, RetryDelayMs   *int64
 	Partitioning                            string
-	Compaction                              *bool
+	PrefixDelimiter                         *string
+	Compaction, EraseDeletedKeys            *bool
 }
 
 func duration(ms *int64) *time.Duration {
@@ -173,6 +175,10 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 	case "read":
 		count, err := r.read(ctx, topic)
 		return object{"count": count}, err
+	case "readPage":
+		return r.readPage(ctx, topic)
+	case "listKeys":
+		return r.listKeys(ctx, topic)
 	case "latest":
 		records, err := topic.Latest(ctx, keys...)
 		return object{"records": mapped(records, describeRecord)}, err
@@ -189,15 +195,19 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 	return r.useJobs(ctx, topic)
 }
 
-func (r *request) read(ctx context.Context, topic *proglog.Topic) (count int, _ error) {
-	options := []proglog.ReadOption{r.position()}
-	if r.Key != nil {
-		options = append(options, proglog.WithKey([]byte(*r.Key)))
+func (r *request) read(ctx context.Context, topic *proglog.Topic) (int, error) {
+	options := append(r.selection(), r.position())
+	if r.ReportsCaughtUp {
+		options = append(options, proglog.OnCaughtUp(func() { emit(r.ID, "event", object{"isCaughtUp": true}) }))
 	}
 	if r.Follow {
 		options = append(options, proglog.Follow())
 	}
-	for record, err := range topic.Read(ctx, options...) {
+	return r.emitRecords(topic.Read(ctx, options...))
+}
+
+func (r *request) emitRecords(records iter.Seq2[*proglog.StoredRecord, error]) (count int, _ error) {
+	for record, err := range records {
 		if err != nil {
 			return count, err
 		}
@@ -216,6 +226,7 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 	ofTopic := proglog.TopicSettings{
 		Partitions: s.Partitions, RetentionAge: duration(s.RetentionAgeMs),
 		MaxRecordBytes: s.MaxRecordBytes, Compaction: s.Compaction,
+		PrefixDelimiter: s.PrefixDelimiter, EraseDeletedKeys: s.EraseDeletedKeys,
 		Partitioning: map[string]proglog.Partitioning{
 			"key": proglog.PartitionByKey, "client": proglog.PartitionByClient,
 		}[s.Partitioning],
@@ -229,6 +240,13 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 	case "createTopickeep":
 		err = topic.Ensure(ctx, ofTopic)
 	case "updateTopic":
+		if r.WritesBack {
+			info, err := topic.Info(ctx)
+			if err != nil {
+				return nil, err
+			}
+			ofTopic = info.Effective
+		}
 		_, err = topic.Update(ctx, ofTopic)
 	case "addPartitions":
 		err = topic.AddPartitions(ctx, r.Total, proglog.PartitionByClient)
@@ -243,6 +261,8 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 		return object{
 			"retentionAgeMs": e.RetentionAge.Milliseconds(), "maxRecordBytes": e.MaxRecordBytes,
 			"compaction": e.Compaction, "partitions": len(info.Partitions),
+			"prefixDelimiter": e.PrefixDelimiter, "eraseDeletedKeys": e.EraseDeletedKeys,
+			"keyErasure": describeErasure(info.Partitions[0].Status),
 		}, nil
 	case "createGroupfail":
 		_, err = group.Create(ctx, r.position(), ofGroup)

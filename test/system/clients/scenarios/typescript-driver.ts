@@ -219,6 +219,16 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
   }, options);
 }
 
+async function emitRecords(records: AsyncIterable<LogRecord>, request: Json, emit: Emit) {
+  let count = 0;
+  for await (const record of records) {
+    if (!request.counts) emit({ record: fromRecord(record) });
+    count += 1;
+    if (count === request.limit) break;
+  }
+  return count;
+}
+
 async function open(request: Json): Promise<void> {
   const { client, urls, timeoutMs, waitForServer, token, isTokenFunction, direct, tls } = request;
   tokens.set(client, token);
@@ -254,6 +264,7 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
   lastTopics.set(client, topic);
   const from = toPosition(request.from);
   const given = request.lifetime && { signal };
+  const selection = defined({ key: request.key, keyPrefix: request.keyPrefix, partition, signal });
   switch (op) {
     case "append": {
       const result = await topic.append(
@@ -278,14 +289,21 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       return await topic.appendAll(records, { partition, ...given });
     }
     case "read": {
-      const { key, follow, limit } = request;
-      let count = 0;
-      for await (const record of topic.read(defined({ from, key, partition, follow, signal }))) {
-        if (!request.counts) emit({ record: fromRecord(record) });
-        count += 1;
-        if (count === limit) break;
-      }
-      return { count };
+      const onCaughtUp = request.reportsCaughtUp && (() => emit({ isCaughtUp: true }));
+      const options = defined({ ...selection, from, follow: request.follow, onCaughtUp });
+      return { count: await emitRecords(topic.read(options), request, emit) };
+    }
+    case "readPage": {
+      const { before, limit } = request;
+      const { records, ...positions } = await topic.readPage({ ...selection, before, limit });
+      for (const record of records) emit({ record: fromRecord(record) });
+      return positions;
+    }
+    case "listKeys": {
+      const list = await topic.listKeys({ ...selection, omitValues: request.omitValues });
+      const { cursor } = list;
+      if (request.pauses) await ask(emit, { cursor });
+      return { count: await emitRecords(list, request, emit), cursor };
     }
     case "latest":
       return { records: fromLatest(await topic.latest(keys, given)) };
@@ -384,12 +402,15 @@ async function administer(log: Log, request: Json): Promise<unknown> {
   const admin = createAdmin(log);
   if (op === "addPartitions")
     return await admin.addPartitions(topic, request.total, { partitioning: "client" });
+  if (request.writesBack)
+    return void (await admin.updateTopic(topic, (await admin.getTopic(topic)).settings));
   if (op === "getTopic") {
-    const { settings, partitions } = await admin.getTopic(topic);
+    const { settings, partitions, keyErasure } = await admin.getTopic(topic);
     return {
       ...settings,
       retentionAgeMs: settings.retentionAge,
       partitions: partitions?.length ?? 1,
+      keyErasure: keyErasure && { ...keyErasure, hasDueTime: keyErasure.dueTime !== undefined },
     };
   }
   if (op === "getGroup") {

@@ -9,6 +9,7 @@ import { GROWTH } from "./growth.ts";
 import { HEALTH } from "./health.ts";
 import { JOB_HANDLES } from "./job-handles.ts";
 import { JOBS } from "./jobs.ts";
+import { KEYS } from "./keys.ts";
 import { PARTITIONS } from "./partitions.ts";
 import { READS } from "./reads.ts";
 import { SCHEDULES } from "./schedules.ts";
@@ -23,6 +24,7 @@ export const SCENARIOS: readonly Scenario[] = [
   APPENDS,
   CONNECTIONS,
   READS,
+  KEYS,
   PARTITIONS,
   SCHEDULES,
   JOB_HANDLES,

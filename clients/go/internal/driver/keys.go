@@ -1,0 +1,70 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+
+	"example.com/proglog"
+)
+
+type keyFields struct {
+	KeyPrefix                                       *string
+	Before                                          json.RawMessage
+	ReportsCaughtUp, OmitValues, Pauses, WritesBack bool
+}
+
+func (r *request) selection() (options []proglog.ReadOption) {
+	if r.Key != nil {
+		options = append(options, proglog.WithKey([]byte(*r.Key)))
+	}
+	if r.KeyPrefix != nil {
+		options = append(options, proglog.WithKeyPrefix([]byte(*r.KeyPrefix)))
+	}
+	return options
+}
+
+func (r *request) readPage(ctx context.Context, topic *proglog.Topic) (object, error) {
+	options := r.selection()
+	var cursor string
+	var offset int64
+	if json.Unmarshal(r.Before, &cursor) == nil {
+		options = append(options, proglog.BeforeCursor(cursor))
+	} else if json.Unmarshal(r.Before, &offset) == nil {
+		options = append(options, proglog.BeforeOffset(offset))
+	}
+	page, err := topic.ReadPage(ctx, cmp.Or(r.Limit, 100), options...)
+	for _, record := range page.Records {
+		emit(r.ID, "event", object{"record": describeRecord(record)})
+	}
+	result := object{"cursor": page.Cursor}
+	if page.Older != "" {
+		result["older"] = page.Older
+	}
+	return result, err
+}
+
+func (r *request) listKeys(ctx context.Context, topic *proglog.Topic) (object, error) {
+	options := r.selection()
+	if r.OmitValues {
+		options = append(options, proglog.OmitValues())
+	}
+	list, err := topic.ListKeys(ctx, options...)
+	if err == nil && r.Pauses {
+		_, err = r.ask(ctx, nil, object{"cursor": list.Cursor})
+	}
+	if err != nil {
+		return nil, err
+	}
+	count, err := r.emitRecords(list.Records(ctx))
+	return object{"count": count, "cursor": list.Cursor}, err
+}
+
+func describeErasure(status *proglog.PartitionStatus) object {
+	if status == nil || status.KeyErasure == nil {
+		return nil
+	}
+	e := status.KeyErasure
+	names := map[proglog.ErasureWait]string{proglog.ErasureWaitNothing: "nothing", proglog.ErasureWaitDueTime: "due-time"}
+	return object{"waitingTombstones": e.WaitingTombstones, "waitingFor": names[e.WaitingFor], "hasDueTime": !e.Due.IsZero()}
+}
