@@ -5,40 +5,50 @@ import { parseArgs } from "node:util";
 import { buildGenerator } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";
 import { writeFiles } from "../compare/publish.ts";
-import { BASELINE, encodeResults, formatNumber, withoutBaseline } from "../compare/results.ts";
+import {
+  BASELINE,
+  encodeResults,
+  formatNumber,
+  type Measurement,
+  type Results,
+  withoutBaseline,
+} from "../compare/results.ts";
 import { checkMachine, select, settingsOf } from "../compare/setup.ts";
 import { NATS, proglogSystem, type System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-folder.ts";
-import { RESULTS_PATH, tablesOf } from "./report.ts";
+import { CONFIGURATIONS, measurePrefixes, GENERATOR as PREFIX_GENERATOR } from "./prefixes.ts";
+import { PREFIXES_PATH, prefixTablesOf, RESULTS_PATH, tablesOf } from "./report.ts";
 import { GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
 
 const USAGE = `Usage: npm run bench:keys -- [OPTIONS]
 
-Measures look-ups by key, in about 20 minutes. It needs Linux, Go, and 12 GB of memory.
+Measures look-ups by key and reads by prefix, in about 40 minutes. It needs Linux, Go, and 12 GB of memory.
 
-  --parts LIST          look-ups,cluster
-  --systems LIST        proglog,nats
-  --millions LIST       the numbers of keys for look-ups (default 1,10,100)
-  --peer-millions N     JetStream gets at most this many, since it keeps them in memory (default 10)
-  --cluster-millions N  the keys on three servers (default 10)
-  --rounds N            the turns of each server (default 5)
-  --seconds N           the time of a turn (default 4)
-  --quick               one short round with a twentieth of the keys, to test the benchmark
-  --publish             replace ${RESULTS_PATH}
-  --executable FILE     measure this executable instead of building one
-  --baseline FILE       also measure the look-ups of this executable, such as the previous release
-  --peers-dir DIR       where NATS is installed (default dist/peers)
+  --parts LIST            look-ups,cluster,prefixes
+  --systems LIST          proglog,nats
+  --millions LIST         the numbers of keys for look-ups (default 1,10,100)
+  --peer-millions N       JetStream gets at most this many keys or records (default 10)
+  --cluster-millions N    the keys on three servers (default 10)
+  --prefix-millions LIST  the numbers of records under prefixes (default 10,100)
+  --rounds N              the turns of each server (default 5)
+  --seconds N             the time of a turn (default 4)
+  --quick                 one short round with a twentieth of the keys, to test the benchmark
+  --publish               replace the results of the parts that were run
+  --executable FILE       measure this executable instead of building one
+  --baseline FILE         also measure the look-ups of this executable, such as the previous release
+  --peers-dir DIR         where NATS is installed (default dist/peers)
 `;
 
 function parseOptions() {
   return parseArgs({
     options: {
-      parts: { type: "string", default: "look-ups,cluster" },
+      parts: { type: "string", default: "look-ups,cluster,prefixes" },
       systems: { type: "string", default: "proglog,nats" },
       millions: { type: "string", default: "1,10,100" },
       "peer-millions": { type: "string", default: "10" },
       "cluster-millions": { type: "string", default: "10" },
+      "prefix-millions": { type: "string", default: "10,100" },
       rounds: { type: "string" },
       seconds: { type: "string" },
       quick: { type: "boolean", default: false },
@@ -74,13 +84,12 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
     if (!(count >= 1)) throw new Error(`"${millions}" is not a positive number of millions`);
     return count;
   };
-  const keyCounts = options.millions.split(",").map(countOf);
   const peerCountMax = countOf(options["peer-millions"]);
   const clusterCount = countOf(options["cluster-millions"]);
   const parts = select(
     "part",
     options.parts,
-    new Map(["look-ups", "cluster"].map((id) => [id, id])),
+    new Map(["look-ups", "cluster", "prefixes"].map((id) => [id, id])),
   );
   const known = allSystems(resolve(options.executable ?? "dist/proglog"));
   const selected = select("system", options.systems, new Map(known.map((one) => [one.name, one])));
@@ -88,34 +97,57 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
     selected.push(limitedProglog(BASELINE, resolve(options.baseline)));
   const machine = checkMachine();
   if (options.executable === undefined) runTool([process.execPath, "scripts/build/executable.ts"]);
-  buildGenerator(GENERATOR);
+  for (const generator of [GENERATOR, PREFIX_GENERATOR]) buildGenerator(generator);
   const peersDir = resolve(options["peers-dir"]);
   const systems = selected.map((system) => ({ ...system, program: system.install(peersDir) }));
-  const cases = systems
-    .flatMap((system) => keyCounts.map((keyCount) => ({ system, keyCount })))
-    .filter(({ system, keyCount }) => system.client === "proglog" || keyCount <= peerCountMax);
+  const casesOf = (millions: string) =>
+    systems
+      .flatMap((system) => millions.split(",").map((one) => ({ system, count: countOf(one) })))
+      .filter(({ system, count }) => system.client === "proglog" || count <= peerCountMax);
+  const [keyCases, prefixCases] = [casesOf(options.millions), casesOf(options["prefix-millions"])];
   const proglog = parts.includes("cluster") && systems.find(({ name }) => name === "proglog");
 
-  await withBench("keys", async (bench) => {
-    const plan = { bench, rounds, seconds };
-    const measurements = [
-      ...(parts.includes("look-ups") ? await measureLookUps(plan, cases) : []),
-      ...(proglog ? await measureCluster(plan, proglog, clusterCount) : []),
-    ];
+  const resultsOf = (
+    measurements: Measurement[],
+    notes: string[],
+    configurationOf: (system: System) => string,
+  ): Results => {
     const run = {
       date: new Date().toISOString().slice(0, 10),
       machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
       rounds,
       seconds,
-      notes: proglog ? [`The three servers begin with ${formatNumber(clusterCount)} keys`] : [],
-      systems: systems.map(({ name, title, configuration, program: { version } }) => {
-        return { name, title, configuration, version };
+      notes,
+      systems: systems.map((system) => {
+        const { name, title, program } = system;
+        return { name, title, configuration: configurationOf(system), version: program.version };
       }),
     };
-    const results = { run, measurements };
-    process.stdout.write(`${tablesOf(results)}\n\n${methodOf(results)}\n`);
-    if (options.publish)
-      writeFiles(new Map([[RESULTS_PATH, encodeResults(withoutBaseline(results))]]));
+    return { run, measurements };
+  };
+  const report = (path: string, results: Results, tables: (results: Results) => string) => {
+    if (results.measurements.length === 0) return;
+    process.stdout.write(`${tables(results)}\n\n${methodOf(results)}\n`);
+    if (options.publish) writeFiles(new Map([[path, encodeResults(withoutBaseline(results))]]));
+  };
+
+  await withBench("keys", async (bench) => {
+    const plan = { bench, rounds, seconds };
+    const ofKeys = [
+      ...(parts.includes("look-ups") ? await measureLookUps(plan, keyCases) : []),
+      ...(proglog ? await measureCluster(plan, proglog, clusterCount) : []),
+    ];
+    const notes = proglog
+      ? [`The three servers begin with ${formatNumber(clusterCount)} keys`]
+      : [];
+    report(
+      RESULTS_PATH,
+      resultsOf(ofKeys, notes, (system) => system.configuration),
+      tablesOf,
+    );
+    const ofPrefixes = parts.includes("prefixes") ? await measurePrefixes(plan, prefixCases) : [];
+    const configurationOf = (system: System) => CONFIGURATIONS[system.client ?? system.name] ?? "";
+    report(PREFIXES_PATH, resultsOf(ofPrefixes, [], configurationOf), prefixTablesOf);
   });
 }
 

@@ -1,53 +1,25 @@
-/** The two parts of `npm run bench:keys`. */
-import { readFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
+/** The parts of `npm run bench:keys` that look up single keys. */
 import { Deployment } from "../compare/deployment.ts";
 import { duration, type Flags, runGenerator } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";
-import { type Measurement, measurementOf, type Sample } from "../compare/results.ts";
+import type { Measurement, Sample } from "../compare/results.ts";
 import { fetchJson, type InstalledSystem } from "../compare/systems.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
 import { cpuSecondsOf, memoryBytesOf } from "../rpc/servers.ts";
+import {
+  type Case,
+  FILL_RECORDS,
+  type Plan,
+  readBytesOf,
+  Samples,
+  sumOf,
+  WARM_UP,
+  whenIdle,
+} from "./turns.ts";
 
 export const GENERATOR = "keys/generator";
 
-export interface Plan {
-  readonly bench: Bench;
-  readonly rounds: number;
-  readonly seconds: number;
-}
-
-/** The records of one run of the generator, which is limited in time. */
-const FILL_RECORDS = 2_000_000;
-
 /** The records of a turn of appends, for each of its seconds. A default turn includes two merges. */
 const APPENDS_PER_SECOND = 2 ** 19;
-
-/** A turn that warms up the compilers lasts so many times as long as a measured one. */
-const WARM_UP = 3;
-
-/** An idle server uses less in a second. */
-const IDLE_CPU_PART = 0.1;
-const IDLE_READ_BYTES = 1e6;
-
-/** The bytes that read calls have returned, from the page cache or from the disk. */
-function readBytesOf(pid: number): number {
-  return Number(/^rchar: (\d+)/m.exec(readFileSync(`/proc/${pid}/io`, "utf8"))?.[1]);
-}
-
-const sumOf = ({ pids }: Deployment, of: (pid: number) => number) =>
-  pids.reduce((sum, pid) => sum + of(pid), 0);
-
-/** Waits for the end of merges, and of the check for corruption that begins ten minutes after a start. It gives up after 20 minutes. */
-async function whenIdle(deployment: Deployment): Promise<void> {
-  const usedOf = (pid: number) =>
-    cpuSecondsOf(pid) / IDLE_CPU_PART + readBytesOf(pid) / IDLE_READ_BYTES;
-  for (let idleCount = 0, left = 1_200; idleCount < 2 && left > 0; left -= 1) {
-    const before = sumOf(deployment, usedOf);
-    await sleep(1_000);
-    idleCount = sumOf(deployment, usedOf) - before < deployment.pids.length ? idleCount + 1 : 0;
-  }
-}
 
 function generate(deployment: Deployment, flags: Flags): Promise<Sample> {
   const system = deployment.system.client ?? deployment.system.name;
@@ -67,30 +39,13 @@ async function fill(deployment: Deployment, keyCount: number, addr: string): Pro
   await whenIdle(deployment);
 }
 
-class Samples {
-  readonly #byName = new Map<string, { workload: string; system: string; all: Sample[] }>();
-
-  add(workload: string, system: string, sample: Sample): void {
-    const name = `${workload} ${system}`;
-    const { all = [] } = this.#byName.get(name) ?? {};
-    this.#byName.set(name, { workload, system, all: [...all, sample] });
-    process.stderr.write(`${name}: ${JSON.stringify(sample)}\n`);
-  }
-
-  get measurements(): Measurement[] {
-    return [...this.#byName.values()].map((one) =>
-      measurementOf(one.workload, one.system, one.all),
-    );
-  }
-}
-
 /** Each system and number of keys has a server of its own. They take turns. */
 export async function measureLookUps(
   { bench, rounds, seconds }: Plan,
-  cases: readonly { readonly system: InstalledSystem; readonly keyCount: number }[],
+  cases: readonly Case[],
 ): Promise<Measurement[]> {
   const filled: { deployment: Deployment; keyCount: number }[] = [];
-  for (const { system, keyCount } of cases) {
+  for (const { system, count: keyCount } of cases) {
     process.stderr.write(`Loading ${keyCount} keys into ${system.title}\n`);
     const probe = (address: string) => whenServing(system, address);
     const options = { serverCount: 1, isSynced: false, probe };
@@ -127,7 +82,7 @@ const call = <Result>(address: string, method: string, request: object) =>
   fetchJson<Result>(`http://${address}/proglog.v1.${method}`, request);
 
 /** Reads no key, and needs a leader. */
-async function whenServing({ name }: InstalledSystem, addr: string): Promise<void> {
+export async function whenServing({ name }: InstalledSystem, addr: string): Promise<void> {
   if (name === "nats") {
     const flags = { system: name, addr, mode: "absent", dur: "100ms" };
     await runGenerator(flags, AbortSignal.timeout(10_000), GENERATOR);

@@ -7,7 +7,12 @@ import { sectionsOf as apiSections, methodOf, versionOf } from "../compare/table
 import { RESULTS_PATH as JOBS_PATH, sectionsOf as jobSections } from "../jobs/report.ts";
 import { RESULTS_DIR, resultsPath } from "../kafka/publish.ts";
 import { overviewOf, steadySections } from "../kafka/tables.ts";
-import { RESULTS_PATH as KEYS_PATH, tablesOf as keyTables } from "../keys/report.ts";
+import {
+  RESULTS_PATH as KEYS_PATH,
+  tablesOf as keyTables,
+  PREFIXES_PATH,
+  prefixTablesOf,
+} from "../keys/report.ts";
 import { FAULTS } from "../pauses/faults.ts";
 import {
   RESULTS_PATH as PAUSES_PATH,
@@ -33,6 +38,7 @@ const TABLES = [
   },
   { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
   { name: "keys", path: KEYS_PATH, tableOf: keyTables },
+  { name: "prefixes", path: PREFIXES_PATH, tableOf: prefixTablesOf },
 ];
 
 const read = (path: string) => decodeResults(readFileSync(path, "utf8"));

@@ -9,15 +9,11 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"proglog/bench/internal/measure"
@@ -85,22 +81,7 @@ func appendKey(to []byte, number int) []byte {
 	return to
 }
 
-// A step makes one call. It returns the number of its records, or 0 at the end of the run.
-type step func(ctx context.Context) (int, error)
-
-func appending(s store, o options) step {
-	var taken atomic.Int64
-	return func(ctx context.Context) (int, error) {
-		done := int(taken.Add(int64(o.batch))) - o.batch
-		count := min(o.batch, o.records-done)
-		if count <= 0 {
-			return 0, nil
-		}
-		return count, s.append(ctx, o.first+done, o.first+done+count)
-	}
-}
-
-func lookingUp(s store, o options, isPresent bool) step {
+func lookingUp(s store, o options, isPresent bool) measure.Step {
 	end := time.Now().Add(o.dur)
 	return func(ctx context.Context) (int, error) {
 		if time.Now().After(end) {
@@ -135,38 +116,11 @@ func run(o options) error {
 	}
 	switch o.mode {
 	case "append":
-		return repeat(ctx, o, appending(s, o))
+		return measure.Repeat(ctx, o.inflight, o.pids, measure.Batches(o.records, o.batch, func(ctx context.Context, first, end int) error {
+			return s.append(ctx, o.first+first, o.first+end)
+		}))
 	case "present", "hot", "absent":
-		return repeat(ctx, o, lookingUp(s, o, o.mode != "absent"))
+		return measure.Repeat(ctx, o.inflight, o.pids, lookingUp(s, o, o.mode != "absent"))
 	}
 	return fmt.Errorf("unknown mode %q", o.mode)
-}
-
-func repeat(ctx context.Context, o options, next step) error {
-	cpuBefore, err := o.pids.CPUSeconds()
-	if err != nil {
-		return err
-	}
-	var total atomic.Int64
-	var callers sync.WaitGroup
-	failures := make([]error, o.inflight)
-	start := time.Now()
-	for caller := range o.inflight {
-		callers.Go(func() {
-			for count := 1; count > 0 && failures[caller] == nil; {
-				count, failures[caller] = next(ctx)
-				total.Add(int64(count))
-			}
-		})
-	}
-	callers.Wait()
-	seconds := time.Since(start).Seconds()
-	cpuAfter, err := o.pids.CPUSeconds()
-	if err := errors.Join(append(failures, err)...); err != nil {
-		return err
-	}
-	count := float64(total.Load())
-	return json.NewEncoder(os.Stdout).Encode(map[string]float64{
-		"count": count, "perSecond": count / seconds, "serverUs": 1e6 * (cpuAfter - cpuBefore) / count,
-	})
 }

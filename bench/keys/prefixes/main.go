@@ -1,0 +1,179 @@
+// Command prefixes appends records whose keys have prefixes, reads or lists random prefixes and
+// checks the results, or deletes a key. A run is bounded in time, and prints one line of JSON. If a
+// call fails or an answer is wrong, it prints the error instead, and exits with 1.
+//
+// Each prefix has ten keys, and each key ten records, which are evenly spread over the topic.
+//
+//	prefixes -addr 127.0.0.1:8400 -mode append -prefixes 1000 -records 100000
+//	prefixes -addr 127.0.0.1:8400 -mode last -prefixes 1000 -dur 2s
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"time"
+
+	"proglog/bench/internal/measure"
+)
+
+const (
+	runMax        = 4 * time.Minute
+	prefixDigits  = 8
+	valueBytes    = 16
+	keysPerPrefix = 10
+	recordsPerKey = 10
+)
+
+// A store is the client of one system. A record's value begins with the digits of its prefix.
+type store interface {
+	// append returns when the records from first to below end are stored.
+	append(ctx context.Context, first, end int, keyOf func(record int) key) error
+	// last visits the values of the last count records of a prefix.
+	last(ctx context.Context, prefix, count int, visit func(value []byte)) error
+	// list visits the latest value of each key of a prefix.
+	list(ctx context.Context, prefix int, visit func(value []byte)) error
+	// tail returns when the tail waits. Its function then waits for the next record.
+	tail(ctx context.Context, prefix int) (next func() error, err error)
+	// erase deletes the history of a key.
+	erase(ctx context.Context, k key) error
+}
+
+type key struct{ prefix, member int }
+
+// appendDigits appends the eight digits of a prefix.
+func appendDigits(to []byte, prefix int) []byte {
+	to = append(to, "00000000"...)
+	for at := len(to) - 1; prefix > 0; at, prefix = at-1, prefix/10 {
+		to[at] += byte(prefix % 10)
+	}
+	return to
+}
+
+func (k key) appendTo(to []byte, delimiter byte) []byte {
+	return append(appendDigits(to, k.prefix), delimiter, byte('0'+k.member))
+}
+
+type options struct {
+	system, mode, topic, addr                        string
+	pids                                             measure.Processes
+	prefixes, first, records, batch, inflight, tails int
+	dur                                              time.Duration
+}
+
+func (o options) keyOf(record int) key {
+	return key{record % o.prefixes, record / o.prefixes % keysPerPrefix}
+}
+
+func main() {
+	o, err := parseFlags()
+	if err == nil {
+		err = run(o)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func parseFlags() (options, error) {
+	var o options
+	flag.StringVar(&o.system, "system", "proglog", "proglog or nats")
+	flag.StringVar(&o.mode, "mode", "last", "append, last, list or erase")
+	flag.StringVar(&o.topic, "topic", "default", "the topic or stream")
+	flag.StringVar(&o.addr, "addr", "127.0.0.1:8400", "a loopback address")
+	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", o.pids.Add)
+	flag.IntVar(&o.prefixes, "prefixes", 1, "the number of prefixes")
+	flag.IntVar(&o.first, "first", 0, "the first record (append), or one of the key (erase)")
+	flag.IntVar(&o.records, "records", 1, "the number of records (append)")
+	flag.IntVar(&o.batch, "batch", 1000, "records per call (append)")
+	flag.IntVar(&o.tails, "tails", 0, "tails of other prefixes that wait meanwhile (append)")
+	flag.IntVar(&o.inflight, "inflight", 16, "calls in flight, on one connection")
+	flag.DurationVar(&o.dur, "dur", time.Second, "measured time (last, list)")
+	flag.Parse()
+	o.addr, _, _ = strings.Cut(o.addr, ",")
+	if min(o.prefixes, o.records, o.batch, o.inflight) < 1 || min(o.first, o.tails) < 0 {
+		return o, errors.New("counts must be positive")
+	}
+	return o, measure.CheckLoopback(o.addr)
+}
+
+func run(o options) error {
+	ctx, cancel := context.WithTimeout(context.Background(), runMax)
+	defer cancel()
+	open := map[string]func(context.Context, options) (store, error){"proglog": openProglog, "nats": openNats}[o.system]
+	if open == nil {
+		return fmt.Errorf("unknown system %q", o.system)
+	}
+	s, err := open(ctx, o)
+	if err != nil {
+		return err
+	}
+	switch o.mode {
+	case "append":
+		return appendBesideTails(ctx, s, o)
+	case "last":
+		const count = keysPerPrefix * recordsPerKey
+		return measure.Repeat(ctx, o.inflight, o.pids, reading(o, count, func(ctx context.Context, prefix int, visit func([]byte)) error {
+			return s.last(ctx, prefix, count, visit)
+		}))
+	case "list":
+		return measure.Repeat(ctx, o.inflight, o.pids, reading(o, keysPerPrefix, s.list))
+	case "erase":
+		return measure.Repeat(ctx, 1, o.pids, measure.Batches(1, 1, func(ctx context.Context, _, _ int) error {
+			return s.erase(ctx, o.keyOf(o.first))
+		}))
+	}
+	return fmt.Errorf("unknown mode %q", o.mode)
+}
+
+// appendBesideTails measures the appends. It then checks that each tail gets a record of its own prefix.
+func appendBesideTails(ctx context.Context, s store, o options) error {
+	var waiting []func() error
+	for number := range o.tails {
+		next, err := s.tail(ctx, o.prefixes+number)
+		if err != nil {
+			return err
+		}
+		waiting = append(waiting, next)
+	}
+	err := measure.Repeat(ctx, o.inflight, o.pids, measure.Batches(o.records, o.batch, func(ctx context.Context, first, end int) error {
+		return s.append(ctx, o.first+first, o.first+end, o.keyOf)
+	}))
+	if err == nil && o.tails > 0 {
+		err = s.append(ctx, 0, o.tails, func(number int) key { return key{o.prefixes + number, 0} })
+	}
+	for _, next := range waiting {
+		if err == nil {
+			err = next()
+		}
+	}
+	return err
+}
+
+// reading reads random prefixes, each of which must have count values.
+func reading(o options, count int, read func(context.Context, int, func([]byte)) error) measure.Step {
+	end := time.Now().Add(o.dur)
+	return func(ctx context.Context) (int, error) {
+		if time.Now().After(end) {
+			return 0, nil
+		}
+		prefix := rand.IntN(o.prefixes)
+		digits, own, all := appendDigits(nil, prefix), 0, 0
+		err := read(ctx, prefix, func(value []byte) {
+			all++
+			if bytes.HasPrefix(value, digits) {
+				own++
+			}
+		})
+		if err == nil && (own != count || all != count) {
+			err = fmt.Errorf("the prefix %s has %d values, of which %d are its own, instead of %d", digits, all, own, count)
+		}
+		return 1, err
+	}
+}

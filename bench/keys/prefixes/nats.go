@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// callMax replaces the client's timeout of 5 s, which a large stream can exceed.
+const callMax = time.Minute
+
+// natsStore has a subject for each key, and reads with batched direct gets, which need no consumer.
+type natsStore struct {
+	options
+	client jetstream.JetStream
+	stream jetstream.Stream
+}
+
+func openNats(ctx context.Context, o options) (store, error) {
+	connection, err := nats.Connect(o.addr)
+	if err != nil {
+		return nil, err
+	}
+	client, err := jetstream.New(connection, jetstream.WithDefaultTimeout(callMax))
+	if err != nil {
+		return nil, err
+	}
+	stream, err := client.Stream(ctx, o.topic)
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		stream, err = client.CreateStream(ctx, jetstream.StreamConfig{
+			Name: o.topic, Subjects: []string{o.topic + ".*.*"}, Storage: jetstream.FileStorage, AllowDirect: true,
+		})
+	}
+	return &natsStore{o, client, stream}, err
+}
+
+func (s *natsStore) filterOf(prefix int) string {
+	return s.topic + "." + string(appendDigits(nil, prefix)) + ".*"
+}
+
+// append waits only for the last record. The reads would notice a lost one.
+func (s *natsStore) append(ctx context.Context, first, end int, keyOf func(int) key) error {
+	value := make([]byte, valueBytes)
+	for record := first; ; record++ {
+		subject := s.topic + "." + string(keyOf(record).appendTo(value[:0], '.'))
+		if record == end-1 {
+			_, err := s.client.Publish(ctx, subject, value)
+			return err
+		}
+		if err := s.client.Conn().Publish(subject, value); err != nil {
+			return err
+		}
+	}
+}
+
+// last reads forwards, because JetStream has no other direction. The prefix has no more records.
+func (s *natsStore) last(ctx context.Context, prefix, count int, visit func([]byte)) error {
+	return s.getBatch(ctx, fmt.Sprintf(`{"seq":1,"next_by_subj":%q,"batch":%d}`, s.filterOf(prefix), count), visit)
+}
+
+func (s *natsStore) list(ctx context.Context, prefix int, visit func([]byte)) error {
+	return s.getBatch(ctx, fmt.Sprintf(`{"multi_last":[%q]}`, s.filterOf(prefix)), visit)
+}
+
+// getBatch makes a direct get, whose last response has a status.
+func (s *natsStore) getBatch(ctx context.Context, request string, visit func([]byte)) error {
+	connection := s.client.Conn()
+	inbox, err := connection.SubscribeSync(connection.NewInbox())
+	if err != nil {
+		return err
+	}
+	defer inbox.Unsubscribe()
+	if err := connection.PublishRequest("$JS.API.DIRECT.GET."+s.topic, inbox.Subject, []byte(request)); err != nil {
+		return err
+	}
+	for {
+		message, err := inbox.NextMsgWithContext(ctx)
+		if err != nil || message.Header.Get("Status") != "" {
+			return err
+		}
+		visit(message.Data)
+	}
+}
+
+func (s *natsStore) tail(ctx context.Context, prefix int) (func() error, error) {
+	consumer, err := s.stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{
+		FilterSubjects: []string{s.filterOf(prefix)}, DeliverPolicy: jetstream.DeliverNewPolicy,
+	})
+	if err != nil {
+		return nil, err
+	}
+	messages, err := consumer.Messages()
+	if err != nil {
+		return nil, err
+	}
+	return func() error {
+		_, err := messages.Next(jetstream.NextContext(ctx))
+		messages.Stop()
+		// The consumer would otherwise slow the next turns down.
+		return errors.Join(err, s.stream.DeleteConsumer(ctx, consumer.CachedInfo().Name))
+	}, nil
+}
+
+func (s *natsStore) erase(ctx context.Context, k key) error {
+	return s.stream.Purge(ctx, jetstream.WithPurgeSubject(s.topic+"."+string(k.appendTo(nil, '.'))))
+}
