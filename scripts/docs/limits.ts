@@ -44,6 +44,7 @@ import {
 } from "../../src/topics/groups/shared-limits.ts";
 import { POSTPONED_MAX, SHARED_POSTPONED_MAX } from "../../src/topics/groups/state/data.ts";
 import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../src/topics/kafka-offsets.ts";
+import { PREFIX_DEPTH_MAX } from "../../src/topics/keys/indexed-hashes.ts";
 import {
   GROUP_NAME,
   PRODUCER_ID,
@@ -146,6 +147,7 @@ cluster should be within a few milliseconds of each other. See [Run a cluster](.
 | Size of the records in a \`Consume\` response | ${bytes(calls.CONSUME_BYTES_MAX)}, or less with JSON. A single larger record is still returned. |
 | Time that \`Consume\` waits for a record | ${time(calls.CONSUME_WAIT_MS_MAX)} |
 | Keys in a \`GetLatest\` request | ${field("GetLatestRequest", "keys", "list").max} |
+| Delimiters in an indexed key prefix | ${PREFIX_DEPTH_MAX} |
 | Subscriptions on one \`Follow\` stream | ${calls.SUBSCRIPTIONS_MAX} |
 | Subscriptions on one server | ${calls.SUBSCRIPTIONS_PER_STREAM_MAX} times \`--streams-max\` |
 | Items in one page of a list | ${calls.PAGE_SIZE_DEFAULT} by default, at most ${calls.PAGE_SIZE_MAX} |
