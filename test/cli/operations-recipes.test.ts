@@ -48,11 +48,11 @@ test("compaction", async () => {
     "proglog serve --data-dir data --retention-interval 1s 2>log &\n" +
     "until proglog topic list >topics 2>&1; do sleep 0.2; done\n";
   const recipes = ["compaction", "at-once"].map((name) => recipe("operations/compaction", name));
-  const end = `until proglog topic describe positions | grep '2 records removed'; do sleep 0.5; done
+  const end = `while proglog consume positions --format '%v\\n' | grep , >values; do sleep 0.5; done
 proglog consume positions --format 'left %o\\n'`;
   const output = await follow(serve + recipes.join("") + end);
   assert.match(output, /^compacted +0 records removed, /m);
-  assert.deepEqual(output.match(/^left .*$/gm), ["left 2", "left 3"]);
+  assert.deepEqual(output.match(/^left .*$/gm), ["left 2", "left 4"]);
 });
 
 test("a topic is restored to a point in time, beside the original and in its place", async () => {
