@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { Walkthrough } from "./walkthrough.ts";
 
-// Goal: the commands of the README and the tutorial work, and print what those pages show.
+// Goal: the commands of the README, the tutorial and the page on prefixes work, and print what those pages show.
 
 test("the README's commands print what it shows", async (t) => {
   const shell = await Walkthrough.start();
@@ -22,6 +22,15 @@ test("the README's commands print what it shows", async (t) => {
     /^## (?:Append and read|Other ways to start)$/m,
   );
   await shell.follow(examples);
+});
+
+test("the page on prefixes, lists and deletion prints what it shows", async (t) => {
+  const shell = await Walkthrough.start();
+  t.after(() => shell.close());
+  await shell.run("export PROGLOG_SERVER=127.0.0.1:8400");
+  await shell.run("proglog serve --listen $PROGLOG_SERVER >log 2>&1 &");
+  await shell.expect("proglog topic list >/dev/null", [], true);
+  await shell.follow(readFileSync("docs/concepts/key-streams.md", "utf8"));
 });
 
 test("the tutorial works from the first append to the failover", async (t) => {
