@@ -151,6 +151,39 @@ for (const [name, read] of Object.entries(READS_BY_KEY)) {
   });
 }
 
+const READS_BY_PREFIX: typeof READS_BY_KEY = {
+  Consume: (log) => repeated(() => log.consume({ topic, key, keyIsPrefix: true })),
+  ConsumeStream: (log) => log.consumeStream({ topic, key, keyIsPrefix: true }),
+  ListKeys: (log) => repeated(() => log.listKeys({ topic, keyPrefix: key })),
+};
+
+for (const [name, read] of Object.entries(READS_BY_PREFIX)) {
+  test(`${name} holds no memory while it waits for the index of prefixes`, async (t) => {
+    const scene = await start(t);
+    const gate = holdIndexing(t);
+    // The wanted key ends with this delimiter.
+    await scene.node.topics.update(topic, { prefixDelimiter: key.at(-1) ?? 0 }, []);
+    assert.deepEqual(await besideOthers(scene, gate, () => firstOffsets(read(scene.log))), [0n]);
+  });
+}
+
+test("a later page of ListKeys holds no memory while it waits for the key index", async (t) => {
+  const scene = await start(t);
+  const { nextPageToken: pageToken } = await scene.log.listKeys({ topic, pageSize: 1 });
+  const offsets = await besideOthers(scene, holdIndexing(t), () =>
+    firstOffsets(repeated(() => scene.log.listKeys({ topic, pageSize: 1, pageToken }))),
+  );
+  assert.deepEqual(offsets, [47n]);
+});
+
+test("a read by key holds no memory while it waits for the index of tombstones", async (t) => {
+  const scene = await start(t);
+  const gate = holdIndexing(t);
+  await scene.node.topics.update(topic, { eraseDeletedKeys: 1 }, []);
+  const read = () => firstOffsets(repeated(() => scene.log.consume({ topic, key })));
+  assert.deepEqual(await besideOthers(scene, gate, read), [0n]);
+});
+
 test("GetLatest holds no memory while one of its keys waits for the index, and then returns all", async (t) => {
   const scene = await start(t);
   const keys = ["47", "46", "wanted", "missing", "20"].map(encodeText);

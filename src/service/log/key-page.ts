@@ -3,7 +3,7 @@ import { elementAt } from "../../base/errors.ts";
 import { findKey, type RecordKey } from "../../topics/key-hash.ts";
 import { SEARCH_MS_MAX } from "../../topics/keys/keyed-records.ts";
 import { withoutValue } from "../../topics/record.ts";
-import type { KeyedRecords, Partition, RecordRun } from "../../topics/topics.ts";
+import type { KeyedRecords, Partition, ReadLimits, RecordRun } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_RESERVE_BYTES } from "../limits.ts";
 import type { MeasuredRun, RecordSlice, SliceLimits } from "./slices.ts";
@@ -26,6 +26,8 @@ export interface PageOptions extends Pick<SliceLimits, "measure"> {
   readonly before: number;
   readonly keysMax: number;
   readonly omitsValues: boolean;
+  /** The result of a look-up for which the request has waited. */
+  readonly known?: { readonly offset: number; readonly hasLater: boolean };
 }
 
 /** The newest record of its key that this page has read. */
@@ -48,6 +50,8 @@ export class KeyPage {
   readonly #dueMs: number;
   readonly #seen = new Set<string>();
   readonly #listed: MeasuredRun[] = [];
+  /** The candidate at which the page has ended, if its look-up had no result. */
+  #undecided: Pick<Candidate, "key" | "offset"> | undefined;
   #seenBytes = 0;
   #listedBytes = 0;
   #examinedCount = 0;
@@ -69,6 +73,19 @@ export class KeyPage {
 
   /** The `resumeOffset` of the result is the `before` of the next page, or 0 if there is none. */
   async read(): Promise<RecordSlice> {
+    const slice = await this.#readBatches();
+    const [undecided, options] = [this.#undecided, this.#options];
+    if (undecided === undefined || slice.recordCount > 0 || options.known) return slice;
+    // The page has no records now, so it can wait for the key index without its reservation.
+    this.#seen.clear();
+    const hasLater = await this.#hasLaterRecord(undecided, this.#context);
+    if (hasLater === undefined) return slice;
+    const known = { offset: undecided.offset, hasLater };
+    const rest = { ...options, before: slice.resumeOffset, known };
+    return await new KeyPage(this.#topic, this.#records, this.#context, rest).read();
+  }
+
+  async #readBatches(): Promise<RecordSlice> {
     const { clock } = this.#context.server;
     // The search for records leaves time for the look-ups, without which the page could not advance.
     const dueMs = this.#dueMs - SEARCH_MS_MAX / 2;
@@ -108,11 +125,14 @@ export class KeyPage {
     for (let at = 0; at < candidates.length; ) {
       const count = Math.min(LOOK_UPS_AT_ONCE, Math.ceil(BATCH_BYTES_MAX / this.#largestBytes));
       const some = candidates.slice(at, at + count);
-      const verdicts = await Promise.all(some.map(({ key }) => this.#hasLaterRecord(key)));
+      const verdicts = await Promise.all(some.map((one) => this.#hasLaterRecord(one, "none")));
       // An erasure may have removed the later record of a candidate, and with it the candidate.
       const isOutdated = erasedKeysOffset !== this.#topic.erasedKeysOffset;
       for (const [number, candidate] of some.entries()) {
         const hasLater = isOutdated ? undefined : verdicts[number];
+        // The key is copied, because it would keep the whole run in memory.
+        if (verdicts[number] === undefined)
+          this.#undecided = { key: Uint8Array.from(candidate.key), offset: candidate.offset };
         if (hasLater === undefined || !(hasLater || this.#tryList(candidate)))
           return candidate.offset + 1;
       }
@@ -145,11 +165,15 @@ export class KeyPage {
     return candidates;
   }
 
-  /** Whether the earlier pages have covered a record of this key. @returns undefined if there is no time to find out */
-  async #hasLaterRecord(key: Uint8Array): Promise<boolean | undefined> {
-    const { readOffset, before: endOffset } = this.#options;
+  /** Whether the earlier pages have covered a record of this key. @returns undefined if the key index cannot tell in time */
+  async #hasLaterRecord(
+    { key, offset }: Pick<Candidate, "key" | "offset">,
+    waiter: ReadLimits["waiter"],
+  ): Promise<boolean | undefined> {
+    const { readOffset, before: endOffset, known } = this.#options;
+    if (offset === known?.offset) return known.hasLater;
     if (endOffset === readOffset) return false;
-    const limits = { recordsMax: 1, bytesMax: 1, endOffset, dueMs: this.#dueMs };
+    const limits = { recordsMax: 1, bytesMax: 1, endOffset, dueMs: this.#dueMs, waiter };
     const run = await this.#topic.ofKey(key).readBack(readOffset, limits);
     this.#largestBytes = Math.max(this.#largestBytes, run.bytes.length);
     return run.count > 0 || (run.resumeOffset === 0 ? false : undefined);
