@@ -48,6 +48,19 @@ const PARTITION_WORK: Record<string, (replica: LocalReplica) => void> = {
   retention: ({ machine }) => {
     machine.closeOldSegment = throwing(ASSERTION);
   },
+  "the planning of an erasure of keys": ({ handle, machine }) => {
+    machine.tombstones.list = throwing(ASSERTION);
+    void handle.update({ eraseDeletedKeys: 1 }, []);
+  },
+  "the erasure of keys": ({ handle, machine }) => {
+    const run = { value: () => Promise.reject(ASSERTION) };
+    Object.defineProperties(machine.keyEraser, { isDue: { value: true }, run });
+    void handle.update({ eraseDeletedKeys: 1 }, []);
+  },
+  "the indexing of prefixes": ({ handle, machine }) => {
+    machine.indexes.catchUp = () => Promise.reject(ASSERTION);
+    void handle.update({ prefixDelimiter: "/".charCodeAt(0) }, []);
+  },
   "the sweep of transactions": ({ machine }) => {
     const open = { value: throwing(ASSERTION) };
     Object.defineProperties(machine.state.transactions, {

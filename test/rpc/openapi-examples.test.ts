@@ -81,7 +81,7 @@ for (const kind of ["plain", "partitioned"] as const) {
     const { description, succeed } = await start(t);
     for (const [method, request] of examplesIn(description, kind)) {
       const body = await succeed(method, request);
-      if (/\/(?:Consume|GetLatest|Receive)$/.test(method)) {
+      if (/\/(?:Consume|GetLatest|ListKeys|Receive)$/.test(method)) {
         assert.match(JSON.stringify(body), /"value":"aGVsbG8="/, method);
       }
     }

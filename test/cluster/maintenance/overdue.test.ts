@@ -11,18 +11,21 @@ import { toBody } from "../../topics/compaction/mirror.ts";
 
 const MINUTE_MS = 60_000;
 const COMPACTED = { compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 } as const;
+const ERASING = { eraseDeletedKeys: 1, compactionMaxLagMs: 1_000 } as const;
 
 async function overdue(node: Node): Promise<string[]> {
   const { problems } = await node.cluster.survey();
   const found = problems.filter(({ kind }) => kind === "maintenanceOverdue");
   assert.ok(found.every(({ blocksRestart }) => !blocksRestart));
-  return found.map(({ message }) => /the \w+ of "\w+"/.exec(message)?.[0] ?? message);
+  return found.map(({ message }) => /the [a-z ]+ of "\w+"/.exec(message)?.[0] ?? message);
 }
 
 async function write(node: Node, topic: string): Promise<void> {
   const record = toBody({ key: "k", value: "x".repeat(KIB) });
+  const { eraseDeletedKeys } = node.topics.topic(topic).info.effectiveSettings;
+  const tombstones = eraseDeletedKeys === 1 ? [toBody({ key: "k", value: undefined })] : [];
   for (let count = 0; count < 3; count += 1)
-    await node.topics.topic(topic).produce({ records: [record] });
+    await node.topics.topic(topic).produce({ records: [record, ...tombstones] });
 }
 
 /** The rewritten segments of a topic have a generation in their names. */
@@ -40,6 +43,13 @@ const CASES: readonly [string, string, TopicSettings, (life: Life) => () => void
     },
   ],
   ["compaction", "hangs", COMPACTED, ({ fs }) => fs.hold({ op: "open", path: REWRITTEN })],
+  // The workers of compaction also rewrite the files of an erasure.
+  [
+    "compaction",
+    "hangs in an erasure of keys",
+    ERASING,
+    ({ fs }) => fs.hold({ op: "open", path: REWRITTEN }),
+  ],
   [
     "compression",
     "hangs",
@@ -52,10 +62,16 @@ const CASES: readonly [string, string, TopicSettings, (life: Life) => () => void
     { retentionAgeMs: 1_000 },
     ({ fs }) => fs.hold({ op: "remove", path: /\.log$/ }),
   ],
-  ...(["retention", "compaction"] as const).map((work): (typeof CASES)[number] => [
+  ...(
+    [
+      ["retention", { retentionAgeMs: 1_000 }],
+      ["compaction", COMPACTED],
+      ["erasure of deleted keys", ERASING],
+    ] as const
+  ).map(([work, settings]): (typeof CASES)[number] => [
     work,
     "waits for the archive",
-    work === "retention" ? { retentionAgeMs: 1_000 } : COMPACTED,
+    settings,
     ({ node }) => {
       const { offsets } = node.work.archiver;
       const { confirm } = offsets;

@@ -5,6 +5,9 @@ import { test } from "node:test";
 import type { ConsumedRecord } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { KeyIndexMode } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
+import { SystemClock } from "../../../src/platform/runtime.ts";
+import { PAGE_BYTES_MAX } from "../../../src/service/log/key-page.ts";
+import { PartitionKeyedRecords, SEARCH_MS_MAX } from "../../../src/topics/keys/keyed-records.ts";
 import { clientsOf, failsWith, text, WAYS } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
@@ -183,6 +186,63 @@ test("a tail whose last message was full says at once that it has caught up", as
     if (resumeOffset === highWatermark) break;
   }
   assert.deepEqual(positions.slice(-2), [1_000n, 1_001n]);
+});
+
+test("a list passes a key with very many records in pages of limited work", async (t) => {
+  const server = await startNodeApi(t);
+  const { log, topics } = clientsOf(server.port);
+  await topics.createTopic({ topic, settings: { prefixDelimiter: "/" } });
+  const busy = Array.from({ length: 5_000 }, () => record("ann/busy", "x"));
+  await log.produce({ topic, records: [record("ann/old", "x"), ...busy, record("ann/new", "x")] });
+  // Each batch that a page reads takes all of its time.
+  const { monotonicMs } = SystemClock.prototype;
+  const { readBack } = PartitionKeyedRecords.prototype;
+  let skippedMs = 0;
+  t.mock.method(SystemClock.prototype, "monotonicMs", function (this: SystemClock) {
+    return monotonicMs.call(this) + skippedMs;
+  });
+  const slowly: typeof readBack = async function (this: PartitionKeyedRecords, before, limits) {
+    const run = await readBack.call(this, before, limits);
+    if (limits.recordsMax > 1) skippedMs += SEARCH_MS_MAX;
+    return run;
+  };
+  t.mock.method(PartitionKeyedRecords.prototype, "readBack", slowly);
+  let pageCount = 1;
+  const { found } = await listAll(log, "ann/", 1_000, async () => {
+    pageCount += 1;
+    assert.ok(pageCount < 20, "The list makes no progress");
+  });
+  assert.deepEqual(keysOf(found), ["ann/new", "ann/busy", "ann/old"]);
+  assert.ok(pageCount >= 5);
+});
+
+test("a list limits its page size, and refuses an invalid request", async (t) => {
+  const server = await startNodeApi(t);
+  const { log, topics } = clientsOf(server.port);
+  await topics.createTopic({ topic });
+  await log.produce({
+    topic,
+    records: Array.from({ length: 1_001 }, (_, at) => record(`${at}`, "")),
+  });
+  for (const [pageSize, count] of [
+    [0, 100],
+    [2 ** 31 - 1, 1_000],
+  ] as const) {
+    const { records, nextPageToken } = await log.listKeys({ topic, pageSize });
+    assert.ok(records.length <= count && nextPageToken !== "");
+  }
+  const longest = new Uint8Array(1_024);
+  assert.deepEqual((await log.listKeys({ topic, keyPrefix: longest })).records, []);
+  const keyPrefix = new Uint8Array(longest.length + 1);
+  for (const fields of [{ pageSize: -1 }, { keyPrefix }, { pageToken: "?" }, { pageToken: "AAAA" }])
+    await failsWith(log.listKeys({ topic, ...fields }), "FIELD_INVALID");
+
+  // A record that exceeds the size of a page gets a page of its own.
+  const large = "x".repeat(PAGE_BYTES_MAX + 1);
+  await log.produce({ topic, records: [record("large/1", large), record("large/2", large)] });
+  const first = await log.listKeys({ topic, keyPrefix: text("large/") });
+  assert.deepEqual(keysOf(first.records), ["large/2"]);
+  assert.deepEqual(keysOf((await listAll(log, "large/", 10)).found), ["large/2", "large/1"]);
 });
 
 test("invalid delimiters and page tokens, and topics with partitions, are refused", async (t) => {

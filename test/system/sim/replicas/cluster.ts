@@ -210,7 +210,7 @@ export class Cluster {
     return this.corrupted.has(server) || server.isDiskFaulty;
   }
 
-  /** Without a wrong outcome, every report of a divergence is false. So is every error of a server with a sound disk. */
+  /** Without a wrong outcome, every report of a divergence is false. So is every error or corrupt file of a server with a sound disk. */
   #loggerOf(server: Machine): Logger {
     const { life } = server;
     const log = (level: string) => (message: string, fields?: LogFields, cause?: unknown) => {
@@ -222,7 +222,8 @@ export class Cluster {
       this.wrong.logged(server, message);
       const isTrue = isAlarm && this.wrong.hasHappened;
       if (isTrue && !message.startsWith("Failed")) return;
-      if ((isAlarm && !isTrue) || (level === "error" && !this.#mayComplain(server)))
+      const isComplaint = level === "error" || message.startsWith("Found a corrupt file");
+      if ((isAlarm && !isTrue) || (isComplaint && !this.#mayComplain(server)))
         this.violations.report(`False alarm: ${line()}`);
     };
     return { debug: log("debug"), info: log("info"), warn: log("warn"), error: log("error") };
