@@ -118,6 +118,10 @@ test("requests behind an open transaction", async (t) => {
   /** Each returns the number of records that it finds in a topic with one record of the key `a`. */
   const reads: Record<string, (topic: string) => Promise<number | bigint | undefined>> = {
     latest: async (topic) => (await log.getLatest({ topic, keys: keysOf("a") })).readOffset,
+    list: async (topic) => (await log.listKeys({ topic })).records.length,
+    prefix: async (topic) =>
+      (await log.consume({ topic, consistency, key: encodeText("a"), keyIsPrefix: true })).records
+        .length,
     consume: async (topic) => (await log.consume({ topic, consistency })).records.length,
     last: async (topic) =>
       (await log.consume({ topic, start: { ...END, value: 1n } })).records.length,

@@ -98,6 +98,11 @@ async function checkNative({ log, transport }: Served, model: Model, below: Belo
     ],
     [stableOffset, ...KEYS.map((key) => model.visible(key).at(-1))],
   );
+  const listed = await log.listKeys(READ);
+  assert.deepEqual(
+    new Set(listed.records.map(({ offset }) => Number(offset))),
+    new Set(KEYS.flatMap((key) => model.visible(key).slice(-1))),
+  );
 
   const { offset = 0, timeUs = 0 } = records[below(records.length)] ?? {};
   const timed = await log.consume({
