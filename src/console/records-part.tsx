@@ -22,8 +22,6 @@ import type { Layout } from "./topic-state.ts";
 import { type Source, useRecords } from "./use-records.ts";
 import { VirtualList } from "./virtual-list.tsx";
 
-const MATCHES = { "": "Exact", prefix: "Prefix", escaped: "Escaped" };
-
 const LATEST: Search = { key: "", text: "", partition: "", place: "end" };
 
 /**
@@ -115,17 +113,16 @@ export function RecordsPart(props: {
           autocomplete="off"
           defaultValue={search.key}
         />
-        <select name="match" aria-label="Key match">
-          {Object.entries(MATCHES).map(([match, title]) => (
-            <option
-              key={match}
-              value={match}
-              {...{ defaultSelected: match === (search.match ?? "") }}
-            >
-              {title}
-            </option>
-          ))}
-        </select>
+        {/* Only the link to a binary key selects the escaped notation. */}
+        <label class="check">
+          <input
+            name="match"
+            type="checkbox"
+            value={search.match ?? "prefix"}
+            defaultChecked={search.match !== undefined}
+          />
+          {search.match === "escaped" ? "Escaped" : "Prefix"}
+        </label>
         {isPartitioned && (
           <input
             name="partition"

@@ -1239,10 +1239,10 @@ describe("the console", () => {
     await option("first cup").waitFor();
 
     await page.getByRole("searchbox", { name: "Key" }).fill("ann/");
-    await page.getByLabel("Key match").selectOption("Prefix");
+    await page.getByLabel("Prefix").check();
     await button("Find").click();
     await page.getByText("5 records").waitFor();
-    assert.equal(await page.getByLabel("Key match").inputValue(), "prefix");
+    assert.equal(await page.getByLabel("Prefix").isChecked(), true);
     await append("anna/tea", "not for this list");
     await append("ann/tea", "third cup");
     await option("third cup").waitFor();
@@ -1250,7 +1250,7 @@ describe("the console", () => {
     await examine("prefix");
     await page.goBack();
     await page.getByText("3 records").waitFor();
-    assert.equal(await page.getByLabel("Key match").inputValue(), "");
+    assert.equal(await page.getByLabel("Prefix").isChecked(), false);
 
     await visit("#/topics/chat/keys");
     await keyLink("hex ff 0a 00").click();
