@@ -98,6 +98,11 @@ test("a list continues over all pages", async () => {
   assert.equal(stderr, "proglog: Listed 2200 keys from 2 partitions\n");
 });
 
+test("a pattern that matches nothing gets a hint about prefixes", async () => {
+  assert.match((await run("consume one --key ann/*")).stderr, /use --key-prefix/);
+  assert.match((await run("consume one --key-prefix ann/*")).stderr, /has no wildcards/);
+});
+
 test("values are requested only if the format needs them", () => {
   const formats = ["text", "json", "%k %v", "%V", "%k\\n", "%%v", "\\\\%v"];
   assert.deepEqual(formats.map(usesValues), [true, true, true, true, false, false, true]);

@@ -47,18 +47,18 @@ test("consume prints the records of a key, from any place and in both directions
   assert.deepEqual(await consume("--key", "none"), [""]);
 });
 
-test("a key that looks like a pattern and has no records gets a hint, which reads the prefix", async () => {
-  const hint = /takes \* and \? literally.*: proglog consume orders (--key-prefix a)\n$/;
+test("a key that looks like a pattern and has no records gets a hint, which lists the keys", async () => {
+  const hint = /without wildcards.*: proglog consume orders --format '(.*)' \| sort -u\n$/;
   const { code, stdout, stderr } = await server.run(["consume", "orders", "--key", "a*"]);
   assert.deepEqual([code, stdout.length], [0, 0]);
-  const [, flags = ""] = hint.exec(stderr) ?? assert.fail(stderr);
-  assert.deepEqual(await consume(...flags.split(" ")), ["a1", "a2", "a3"]);
+  const [, format = ""] = hint.exec(stderr) ?? assert.fail(stderr);
+  assert.deepEqual(await consume("--format", format, "-n", "3"), ["a", "b", "a"]);
   assert.equal((await server.run(["consume", "orders", "--key", "none"])).stderr, "");
 
   await server.run(["produce", "default", "--key", "a*", "--message", "literal"]);
   const literal = ["consume", "default", "--key", "a*", "-n", "1"];
   assert.equal((await server.run(literal)).stderr, "");
-  assert.match((await server.run([...literal, "--follow"])).stderr, /literally/);
+  assert.match((await server.run([...literal, "--follow"])).stderr, /without wildcards/);
 });
 
 test("newest first, too, only the records of the key count for -N", async () => {

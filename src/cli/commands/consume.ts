@@ -38,8 +38,7 @@ import {
   usesValues,
 } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
-import { serverCommand, serverFlagsOf } from "../server-connection.ts";
-import { printCommand } from "../shell-command.ts";
+import { serverCommand } from "../server-connection.ts";
 
 /** What a command finds in its environment, for help. */
 const RECORD_VARIABLES =
@@ -182,14 +181,11 @@ export const consumeCommand = serverCommand({
 
 /** Advice for a key or a prefix that looks like a pattern. */
 function hintForPattern(topic: string, input: CommandInput): string | undefined {
-  const name = input.has("key") ? "key" : "key-prefix";
-  const prefix = /^([^*?]*)[*?]/.exec(input.value(name) ?? "")?.[1];
-  if (prefix === undefined) return undefined;
-  const command = printCommand("consume", [topic], {
-    "key-prefix": prefix,
-    ...serverFlagsOf(input),
-  });
-  return `--${name} takes * and ? literally. To read the keys that begin with ${JSON.stringify(prefix)}, run: ${command}`;
+  const isPattern = (name: string) => /[*?]/.test(input.value(name) ?? "");
+  if (isPattern("key-prefix"))
+    return "--key-prefix has no wildcards: give only the text with which the keys begin";
+  if (!isPattern("key")) return undefined;
+  return `--key matches exactly, without wildcards. To read a prefix, use --key-prefix. To list all keys, even deleted ones, run: proglog consume ${topic} --format '%k\\n' | sort -u`;
 }
 
 function readCursor(input: CommandInput): Cursor | undefined {
