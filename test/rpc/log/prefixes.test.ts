@@ -1,3 +1,4 @@
+// @tiers fast ci release
 // @runtimes bun
 
 import assert from "node:assert/strict";
