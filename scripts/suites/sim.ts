@@ -16,6 +16,7 @@
  *   --product     runs the model of the whole product (test/system/sim/product/) instead of that of replication
  *   --kafka       runs only the part of that model that tests Kafka's clients, with more faults
  *   --growth      runs only the part of that model that adds partitions
+ *   --keys        runs only the part of that model that tests prefixes, lists and erasure, with corrupt and new replicas
  *   --queues      runs only the part of that model in which jobs fail, crash their workers or cannot be decoded
  *   --settings    runs only the part of that model that draws all settings, and checks retention and compaction
  *   --transactions  runs only the part of that model that tests transactions, with faults at their steps
@@ -51,6 +52,7 @@ const { values: options } = parseArgs({
     release: { type: "string" },
     product: { type: "boolean" },
     settings: { type: "boolean" },
+    keys: { type: "boolean" },
     queues: { type: "boolean" },
     growth: { type: "boolean" },
     transactions: { type: "boolean" },
@@ -106,6 +108,7 @@ const { runSeed } = await import("../../test/system/sim/sim.ts");
 
 const isKafkaOnly = options.kafka === true;
 const isGrowthOnly = options.growth === true;
+const isKeysOnly = options.keys === true;
 const isQueuesOnly = options.queues === true;
 const isSettingsOnly = options.settings === true;
 const isTransactionsOnly = options.transactions === true;
@@ -130,6 +133,7 @@ const isProduct =
   options.product === true ||
   isKafkaOnly ||
   isGrowthOnly ||
+  isKeysOnly ||
   isQueuesOnly ||
   isSettingsOnly ||
   isTransactionsOnly ||
@@ -188,6 +192,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
     hasDrawnSizes: options.sizes === true,
     isKafkaOnly,
     isGrowthOnly,
+    isKeysOnly,
     isQueuesOnly,
     isSettingsOnly,
     isTransactionsOnly,
@@ -206,7 +211,7 @@ async function runAndShow(seed: number): Promise<readonly string[]> {
 
 if (isProduct && options.mutant !== undefined) {
   process.stderr.write(
-    "Cannot use --mutant with --product, --kafka, --growth, --queues, --settings, --transactions, --minority, --overload or --archive: mutants belong to the model of replication\n",
+    "Cannot use --mutant with --product, --kafka, --growth, --keys, --queues, --settings, --transactions, --minority, --overload or --archive: mutants belong to the model of replication\n",
   );
   process.exit(2);
 }

@@ -4,13 +4,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsFromEnv } from "../../support/prng.ts";
-import { SETTINGS } from "./product/actors/settings.ts";
+import { drawnSettings } from "./product/actors/settings.ts";
+import { READER_COUNTS } from "./product/keys/reader.ts";
 import { runProduct } from "./product/run.ts";
 
-const SEEDS = [7, 9, 21];
+/** The odd seeds found wrong trims in 0.11.0. Only even seeds draw prefixes and erasure. */
+const SEEDS = [7, 9, 21, 2];
 
 /** Every change of the product changes all runs. These seeds run only as long as an operation has not happened. */
 const SPARE_SEEDS = Array.from({ length: 20 }, (_, at) => 101 + at);
+
+const DECLARED = drawnSettings({ hasKeyFeatures: true }).counts;
 
 const reached = new Set<string>();
 
@@ -28,6 +32,9 @@ for (const seed of seedsFromEnv(SEEDS))
 test("every operation of the runs with drawn settings has happened", {
   skip: process.env["SEED"] !== undefined,
 }, async () => {
-  for (const seed of SPARE_SEEDS) if (reached.size < SETTINGS.counts.length) await run(seed);
-  assert.deepEqual([...reached].sort(), SETTINGS.counts.toSorted());
+  const missing = () => DECLARED.filter((name) => !reached.has(name));
+  for (const seed of SPARE_SEEDS) if (missing().length > 0) await run(seed);
+  // These runs reach the other cases of that reader only by chance. `keys.test.ts` requires them.
+  for (const name of READER_COUNTS) if (!DECLARED.includes(name)) reached.delete(name);
+  assert.deepEqual([...reached].sort(), DECLARED.toSorted());
 });

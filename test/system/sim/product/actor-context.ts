@@ -4,11 +4,13 @@ import { pause } from "../../../../src/base/pause.ts";
 import { Serial } from "../../../../src/base/serial.ts";
 import { failureOf } from "../../../../src/cli/client/failure.ts";
 import type { CallFailure } from "../../../../src/client-core/servers.ts";
+import type { TopicSettings } from "../../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { integerFrom } from "../../../../src/testing/random.ts";
 import type { Cluster } from "./cluster.ts";
 import type { Pipeline } from "./cuts/drill.ts";
 import type { TopicHistory } from "./history.ts";
 import { Ledger } from "./ledger.ts";
+import { KEYS } from "./topics.ts";
 import { Transactions } from "./transactions/checker.ts";
 import { Witness } from "./witness.ts";
 
@@ -33,6 +35,8 @@ export interface Feature {
   readonly counts: readonly string[];
   create(world: ActorContext): Actor;
 }
+
+type KeySettings = Pick<TopicSettings, "eraseDeletedKeys" | "prefixDelimiter" | "keyIndex">;
 
 /** The result of a call that may fail under faults. */
 export type Attempt<T> =
@@ -72,6 +76,10 @@ export class ActorContext {
   /** The token of applications: it may produce to and consume from the standing topics and their copies. */
   applicationToken = "";
   applicationName = "";
+  /** The keys of most records. */
+  keys: readonly string[] = KEYS;
+  /** Draws the settings for prefixes and erasure of a new topic. Undefined in the runs without them. */
+  drawKeySettings: (() => KeySettings) | undefined;
   isEnding = false;
   /** The run has ended, and its clients are closed. */
   isOver = false;
@@ -79,6 +87,10 @@ export class ActorContext {
   isQuiet = false;
   /** The factor of the pauses of Kafka's clients. Among all other features they work less, to keep a run short. */
   kafkaSlowness = 4;
+  /** When the last fault of a server was repaired. Infinite while one is active. */
+  healthySinceUs = 0;
+  /** The repair of a corrupt record, which needs a peer. No server fails before it has ended. */
+  recordRepair: Promise<unknown> | undefined;
   /** Real I/O that is in progress. The clock stands until it is done. */
   realWork: Promise<unknown> | undefined;
   readonly #random: () => number;

@@ -10,6 +10,8 @@ export interface Range {
   readonly compactedTo?: number;
   /** The reader has asked only for this key. */
   readonly key?: string | undefined;
+  /** The reader has asked only for the keys that begin with this. */
+  readonly prefix?: string | undefined;
 }
 
 export function isSame(left: Entry, right: Entry | undefined): boolean {
@@ -23,7 +25,7 @@ export function isSame(left: Entry, right: Entry | undefined): boolean {
 }
 
 /**
- * Compares what a reader got with the history: the same records in order, none missing unless compaction may remove it,
+ * Compares what a reader got with the history: the same records in order, none missing unless it may be removed or hidden,
  * and in the end the same latest value for each key.
  *
  * @returns the first difference; undefined when there is none
@@ -31,10 +33,19 @@ export function isSame(left: Entry, right: Entry | undefined): boolean {
 export function findDifference(
   topic: TopicHistory,
   read: readonly Entry[],
-  { firstOffset, endOffset, heldFrom = firstOffset, compactedTo = endOffset, key }: Range,
+  {
+    firstOffset,
+    endOffset,
+    heldFrom = firstOffset,
+    compactedTo = endOffset,
+    key,
+    prefix = "",
+  }: Range,
 ): string | undefined {
   const between = (from: number, end: number) =>
-    topic.between(from, end).filter((entry) => entry.key === (key ?? entry.key));
+    topic
+      .between(from, end)
+      .filter((entry) => entry.key === (key ?? entry.key) && entry.key.startsWith(prefix));
   const exposed = findUncommitted(topic, read, firstOffset, endOffset);
   if (exposed !== undefined) return `it ${exposed}`;
   let next = firstOffset;
@@ -49,8 +60,10 @@ export function findDifference(
     next = entry.offset + 1;
   }
   const offsets = new Set(read.map(({ offset }) => offset));
-  const missing = between(firstOffset, endOffset).filter(({ offset }) => !offsets.has(offset));
-  const lost = missing.find((entry) => !topic.mayBeCompacted(entry, compactedTo));
+  const missing = between(firstOffset, endOffset).filter(
+    (entry) => !offsets.has(entry.offset) && !(key !== undefined && topic.mayBeHidden(entry)),
+  );
+  const lost = missing.find((entry) => !topic.mayBeRemoved(entry, compactedTo));
   if (lost !== undefined) return `${describe(lost)} is missing`;
 
   const latest = latestByKey([...between(heldFrom, firstOffset), ...read]);

@@ -16,6 +16,7 @@ import { KAFKA_FAIL_OVERS } from "./actors/kafka-fail-overs.ts";
 import { KAFKA_CLASSIC_GROUP, KAFKA_CONSUMER_GROUP } from "./actors/kafka-groups.ts";
 import { KAFKA_OPERATOR } from "./actors/kafka-operator.ts";
 import { KAFKA_PRODUCERS } from "./actors/kafka-producers.ts";
+import { KEY_STREAMS } from "./actors/key-streams.ts";
 import { LEADERSHIP } from "./actors/leadership.ts";
 import { OPERATOR } from "./actors/operator.ts";
 import { KAFKA_PIPELINE, NATIVE_PIPELINE } from "./actors/pipelines.ts";
@@ -23,6 +24,7 @@ import { PRODUCE_COMMAND } from "./actors/produce-command.ts";
 import { PRODUCERS } from "./actors/producers.ts";
 import { QUEUES } from "./actors/queues.ts";
 import { READERS } from "./actors/readers.ts";
+import { REPLICA_FAULTS } from "./actors/replica-faults.ts";
 import { restores } from "./actors/restores.ts";
 import { ROUTES } from "./actors/routes.ts";
 import { SCHEDULES } from "./actors/schedules.ts";
@@ -52,6 +54,7 @@ export const FEATURES: readonly Feature[] = [
   SCHEDULES,
   groups({ hasShareMember: true }),
   READERS,
+  KEY_STREAMS,
   ...KAFKA,
   BACKUPS,
   restores({ replacesTopics: true }),
@@ -79,6 +82,13 @@ export const TRANSACTION_FEATURES: readonly Feature[] = [
   ...[TRANSACTIONS, KAFKA_PIPELINE, NATIVE_PIPELINE, CONDITIONS, STREAMS, DELAYS],
   ...[groups({ hasShareMember: true }), READERS, TAILS, KAFKA_CONSUMERS],
   ...[BACKUPS, restores({ replacesTopics: false }), CUTS],
+];
+
+/** The features of a run that spends its time on prefixes, lists and erasure. No import could read its corrupt files. */
+export const KEY_FEATURES: readonly Feature[] = [
+  ...[FAULTS, LEADERSHIP, FIXED_TOPICS, REPLICA_FAULTS],
+  ...[PRODUCERS, CONDITIONS, STREAMS, TRANSACTIONS, DELAYS, groups({ hasShareMember: true })],
+  ...[KEY_STREAMS, KAFKA_CONSUMERS, BACKUPS, restores({ replacesTopics: false })],
 ];
 
 /** The features of a run with bad jobs. Its checks need a topic that is never replaced. */

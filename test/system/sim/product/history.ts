@@ -19,6 +19,8 @@ export interface Entry {
   readonly isDeletion: boolean;
   /** Consumer groups get the record as a copy, when it is due. */
   readonly isDelayed?: boolean;
+  /** For the copy of a delayed record: the offset of that record. */
+  readonly originalOffset?: number;
   /** The entry takes the place of a copy, and nobody gets it. */
   readonly isCancellation?: boolean;
   /** A restore lacks this copy, which was made and compacted after the restored state. Its record may be released again. */
@@ -42,6 +44,10 @@ export interface Moment {
   readonly compactedTo: number;
   /** How many records at its end compaction must leave alone. Infinite while compaction is off. */
   readonly protectedCount: number;
+  /** The setting `erase-deleted-keys` is on. */
+  readonly erasesKeys: boolean;
+  /** Each committed tombstone below this offset has erased the earlier records of its key. */
+  readonly erasedTo: number;
 }
 
 const EMPTY: Moment = {
@@ -52,6 +58,8 @@ const EMPTY: Moment = {
   groups: new Map(),
   compactedTo: 0,
   protectedCount: Number.POSITIVE_INFINITY,
+  erasesKeys: false,
+  erasedTo: 0,
 };
 
 /** What is fixed when a topic is created. */
@@ -90,6 +98,12 @@ export class TopicHistory {
   reportedEnd = 0;
   /** Compaction is on, or has been. */
   isCompacted = false;
+  /** The setting `erase-deleted-keys` is on, or has been. */
+  hasErasedKeys = false;
+  /** Compaction may have removed the superseded tombstones below this offset before the topic erased keys. */
+  plainlyCompactedTo = 0;
+  /** For a restored topic: its archive may lack what the tombstones below this offset have erased in its source. */
+  sourceErasedTo = 0;
   retentionMs = 0;
   /** It was created with Kafka's `LogAppendTime`. */
   showsAppendTime = false;
@@ -217,8 +231,52 @@ export class TopicHistory {
     return isDelayed === true && !this.copies.all.some((copy) => copy.content === content);
   }
 
-  /** Whether compaction may have removed the record when the topic ended at `endOffset`. */
-  mayBeCompacted({ offset, key, isDeletion }: Entry, endOffset: number): boolean {
+  /** Notes what the source of a restored topic may have removed below `endOffset`. */
+  inheritRemovals(source: TopicHistory, endOffset: number): void {
+    this.sourceErasedTo = Math.min(source.erasedToMax, endOffset);
+    this.plainlyCompactedTo = Math.max(
+      this.plainlyCompactedTo,
+      Math.min(source.plainlyCompactedTo, endOffset),
+    );
+  }
+
+  /** Whether records between the first offset and the end may be missing. */
+  get mayHaveGaps(): boolean {
+    return this.isCompacted || this.hasErasedKeys || this.erasedToMax > 0;
+  }
+
+  /** The records that tombstones below this offset erase may be missing. */
+  get erasedToMax(): number {
+    return Math.max(this.now.erasedTo, this.sourceErasedTo);
+  }
+
+  /** Whether a committed tombstone of its key follows the record below `endOffset`. A copy counts as its original. */
+  #isDeletedBelow({ offset, originalOffset = offset, key }: Entry, endOffset: number): boolean {
+    return this.between(originalOffset + 1, endOffset).some(
+      (later) => later.isDeletion && later.key === key,
+    );
+  }
+
+  /** Whether an erasure up to `endOffset` must remove the record. */
+  mustBeErased(entry: Entry, endOffset: number): boolean {
+    const after = Math.max(entry.originalOffset ?? entry.offset, this.plainlyCompactedTo - 1);
+    return this.#isDeletedBelow({ ...entry, originalOffset: after }, endOffset);
+  }
+
+  /** Whether a read of its key may skip the record, and the record may be canceled if it is delayed. */
+  mayBeHidden(entry: Entry): boolean {
+    return this.hasErasedKeys && this.#isDeletedBelow(entry, this.now.logEndOffset);
+  }
+
+  /** Whether an erasure may have removed the record when the topic ended at `endOffset`. */
+  mayBeErased(entry: Entry, endOffset = this.erasedToMax): boolean {
+    return this.#isDeletedBelow(entry, Math.min(endOffset, this.erasedToMax));
+  }
+
+  /** Whether compaction or an erasure may have removed the record when the topic ended at `endOffset`. */
+  mayBeRemoved(entry: Entry, endOffset: number): boolean {
+    const { offset, key, isDeletion } = entry;
+    if (this.mayBeErased(entry, endOffset)) return true;
     if (!this.isCompacted || key === "") return false;
     return isDeletion || this.between(offset + 1, endOffset).some((later) => later.key === key);
   }

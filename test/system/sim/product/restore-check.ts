@@ -1,7 +1,7 @@
 import type { Saved } from "./actor-context.ts";
 import { findDifference } from "./compare.ts";
 import { HOLD_US_MAX, withoutOmitted } from "./cuts/cut-check.ts";
-import type { Entry, Layout, TopicHistory } from "./history.ts";
+import { describe, type Entry, type Layout, type TopicHistory } from "./history.ts";
 
 /** What an operator has asked `proglog restore` for. */
 export interface RestoreRequest {
@@ -83,7 +83,7 @@ function compare(
   { untilUs, keepsRecords, saved: all, cutUs }: RestoreRequest,
   source: TopicHistory,
 ): RestoreVerdict {
-  const { firstOffset, nextOffset, groups } = restored.now;
+  const { firstOffset, nextOffset, groups, erasedTo } = restored.now;
   // A cut takes precedence over later backups.
   const heldUs = (cutUs ?? Number.POSITIVE_INFINITY) - HOLD_US_MAX;
   const saved = all.filter(({ topic, byUs }) => topic === source && byUs <= heldUs);
@@ -99,7 +99,7 @@ function compare(
   const endThen = Math.min(...[late, lateCopy].map((one) => one?.offset ?? source.now.nextOffset));
   // At the very time of a backup, a restore may end before records that were in flight and have been compacted since.
   const isAtBackup =
-    source.isCompacted && saved.some(({ fromUs, byUs }) => fromUs === byUs && byUs === untilUs);
+    source.mayHaveGaps && saved.some(({ fromUs, byUs }) => fromUs === byUs && byUs === untilUs);
   const savedUs = isAtBackup ? untilUs : lastUs(saved);
   // A cut does not wait for the uploads of a partition without transactions.
   const isInCut = cutUs !== undefined && source.before(heldUs).hasTransactions;
@@ -135,6 +135,11 @@ function compare(
     if (firstOffset < firstMin || firstOffset > then.firstOffset) {
       return `it begins at offset ${firstOffset}, expected ${firstMin} to ${then.firstOffset}`;
     }
+    const erasedMin = Math.min(earliest?.erasedTo ?? 0, nextOffset);
+    const returned = records.find(
+      (one) => expected.mustBeErased(one, erasedMin) && !expected.mustBeErased(one, erasedTo),
+    );
+    if (returned !== undefined) return `it brings back the erased ${describe(returned)}`;
     if (
       restored.isCompacted !== source.isCompacted ||
       restored.showsAppendTime !== source.showsAppendTime ||

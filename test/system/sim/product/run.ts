@@ -9,13 +9,14 @@ import { Trace } from "../trace.ts";
 import { Violations } from "../violation.ts";
 import { ActorContext, type Feature } from "./actor-context.ts";
 import { VERIFY_INTERVAL_MS } from "./actors/archive-attacks.ts";
-import { MAINTENANCE_INTERVAL_MS, SETTINGS } from "./actors/settings.ts";
+import { drawnSettings, MAINTENANCE_INTERVAL_MS } from "./actors/settings.ts";
 import { Cluster } from "./cluster.ts";
 import {
   archiveFeatures,
   FEATURES,
   GROWTH_FEATURES,
   KAFKA_FEATURES,
+  KEY_FEATURES,
   QUEUE_FEATURES,
   TRANSACTION_FEATURES,
 } from "./features.ts";
@@ -54,11 +55,13 @@ export interface ProductOptions {
   readonly isKafkaOnly?: boolean;
   /** Runs only {@link GROWTH_FEATURES}. */
   readonly isGrowthOnly?: boolean;
+  /** Runs only {@link KEY_FEATURES}. */
+  readonly isKeysOnly?: boolean;
   /** Runs only {@link QUEUE_FEATURES}. */
   readonly isQueuesOnly?: boolean;
   /** Runs only {@link TRANSACTION_FEATURES}. */
   readonly isTransactionsOnly?: boolean;
-  /** Runs only {@link SETTINGS}, on three servers. */
+  /** Runs only {@link drawnSettings}, on three servers. Even seeds also draw prefixes and erasure. */
   readonly isSettingsOnly?: boolean;
   /** Runs only this feature, which ends the run itself. */
   readonly script?: Feature;
@@ -137,7 +140,7 @@ export async function runProduct(
   try {
     let isDone = false;
     world.spawn(
-      play(world, options).then(() => {
+      play(world, seed, options).then(() => {
         isDone = true;
       }),
     );
@@ -170,24 +173,29 @@ export async function runProduct(
   return { violations: [...violations.found], counts: world.counts, digest: lines.digest() };
 }
 
-function featuresOf(world: ActorContext, options: ProductOptions): readonly Feature[] {
+function featuresOf(
+  world: ActorContext,
+  seed: number,
+  options: ProductOptions,
+): readonly Feature[] {
   if (options.minority !== undefined) return minorityFeatures(world, options.minority);
   if (options.overload !== undefined) return [overload(options.overload)];
   if (options.script !== undefined) return [options.script];
   if (options.attacks !== undefined) return archiveFeatures(options.attacks);
-  if (options.isSettingsOnly) return [SETTINGS];
+  if (options.isSettingsOnly) return [drawnSettings({ hasKeyFeatures: seed % 2 === 0 })];
+  if (options.isKeysOnly) return KEY_FEATURES;
   if (options.isQueuesOnly) return QUEUE_FEATURES;
   if (options.isKafkaOnly) return KAFKA_FEATURES;
   if (options.isTransactionsOnly) return TRANSACTION_FEATURES;
   return options.isGrowthOnly ? GROWTH_FEATURES : FEATURES;
 }
 
-async function play(world: ActorContext, options: ProductOptions): Promise<void> {
+async function play(world: ActorContext, seed: number, options: ProductOptions): Promise<void> {
   const { machines } = world.cluster;
   for (const machine of machines) machine.start();
   while (!machines.every(isRunning)) await world.sleep(20);
   const { actors } = world;
-  actors.push(...featuresOf(world, options).map((feature) => feature.create(world)));
+  actors.push(...featuresOf(world, seed, options).map((feature) => feature.create(world)));
   for (const actor of actors) await actor.prepare?.();
   // Scripts, attacks on the archive, faulty minorities and overloads end the run themselves.
   if ((options.attacks ?? options.script ?? options.minority ?? options.overload) === undefined)

@@ -43,7 +43,7 @@ export function newRecords(
   world: ActorContext,
   topic: string,
   countMax: number,
-  keys = KEYS,
+  keys = world.keys,
 ): Sent[] {
   return Array.from({ length: world.integer(1, countMax) }, () => {
     const key = world.chance(0.1) ? "" : world.pick(keys);
@@ -58,15 +58,15 @@ export function newRecords(
 export function pickTarget(
   world: ActorContext,
   topic: string,
-): { address: string; keys: string[] } {
+): { address: string; keys: readonly string[] } {
   const candidates = world.witness
     .usableNamed(topic)
-    .filter((one) => KEYS.some((key) => one.mayHold(key)));
-  if (candidates.length === 0) return { address: topic, keys: KEYS };
+    .filter((one) => world.keys.some((key) => one.mayHold(key)));
+  if (candidates.length === 0) return { address: topic, keys: world.keys };
   const one = world.pick(candidates);
   return {
     address: !one.whole.isByKey || world.chance(0.3) ? one.name : topic,
-    keys: world.chance(0.15) ? KEYS : KEYS.filter((key) => one.mayHold(key)),
+    keys: world.chance(0.15) ? world.keys : world.keys.filter((key) => one.mayHold(key)),
   };
 }
 
@@ -84,6 +84,7 @@ export async function createTopic(
   const kafkaConfigs = showsAppendTime ? ["message.timestamp.type=LogAppendTime"] : [];
   const settings = {
     ...STANDING[like as keyof typeof STANDING],
+    ...(world.drawKeySettings && { ...world.drawKeySettings(), compactionMaxLag: seconds(2) }),
     ...(world.cluster.hasCompression && world.chance(0.5) && { compression: true }),
     ...(partitions > 1 && { partitions }),
     ...(isByClient && { partitioning: Partitioning.CLIENT }),

@@ -103,7 +103,7 @@ export class Witness {
     isServed: () => boolean,
   ): Promise<void> {
     const { topic } = watched;
-    const { state, effectiveSettings, uncommitted: reader } = machine;
+    const { state, effectiveSettings, unfiltered: reader } = machine;
     const index = raft.lastCommandIndex;
     if (state.isRestoring) {
       topic.isRestoring = true;
@@ -114,7 +114,7 @@ export class Witness {
     const isRestored = state.restore !== undefined && !topic.isRestored;
     const hidden = hiddenOf(state, topic.now.nextOffset);
     const written: Entry[] = [];
-    const copies: [copy: Entry, originalOffset: number][] = [];
+    const copies: (Entry & { readonly originalOffset: number })[] = [];
     watched.isReading = true;
     try {
       let offset = Math.max(topic.now.logEndOffset, moment.firstOffset);
@@ -129,10 +129,11 @@ export class Witness {
           const record = fromBinary(RecordSchema, run.bytes.subarray(found.start, run.ends[at]));
           const entry = fromWire(run.offsets[at] ?? 0, run.appendTimesUs[at] ?? 0, record);
           if (isCopy)
-            copies.push([
-              { ...entry, isCancellation: found.start === run.ends[at] },
-              found.originalOffset,
-            ]);
+            copies.push({
+              ...entry,
+              originalOffset: found.originalOffset,
+              isCancellation: found.start === run.ends[at],
+            });
           else written.push(entry);
         }
         offset = run.resumeOffset;
@@ -146,12 +147,16 @@ export class Witness {
     }
     watched.index = index;
     topic.isCompacted ||= effectiveSettings.compaction !== 0;
+    topic.hasErasedKeys ||= moment.erasesKeys;
+    if (!moment.erasesKeys && moment.erasedTo === 0)
+      topic.plainlyCompactedTo = Math.max(topic.plainlyCompactedTo, moment.compactedTo);
     topic.retentionMs = effectiveSettings.retentionAgeMs;
     topic.showsAppendTime = effectiveSettings["message.timestamp.type"] === "LogAppendTime";
     topic.recordLimits.add(effectiveSettings.maxRecordBytes);
     const records = decide(topic, written, hidden, moment);
     this.#checkKeys(topic, records);
-    for (const [found, originalOffset] of copies) {
+    for (const found of copies) {
+      const { originalOffset } = found;
       const { content = "" } = topic.entries.get(originalOffset) ?? {};
       const copy = found.isCancellation ? { ...found, content } : found;
       if (!isRestored) this.onReleased(topic, copy, originalOffset);
@@ -166,6 +171,7 @@ export class Witness {
       const { firstOffset, nextOffset } = moment;
       if (firstOffset < topic.now.firstOffset || nextOffset < topic.now.nextOffset)
         this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
+      if (moment.erasedTo !== topic.now.erasedTo) this.#checkErasure(topic, moment);
       if (firstOffset > topic.now.firstOffset) this.onTrimmed(topic, moment);
       topic.moments.push(moment);
       for (const entry of records) this.onAppended(topic, entry);
@@ -183,6 +189,14 @@ export class Witness {
       if (other !== undefined)
         this.#report(`${topic} has ${describe(entry)}, and ${other} has that key`);
     }
+  }
+
+  /** The readers' checks rely on the product's offset of erasure, so it needs rules of its own. */
+  #checkErasure(topic: TopicHistory, { erasedTo, nextOffset }: Moment): void {
+    const what = `${topic} has erased keys up to offset ${erasedTo}`;
+    if (!topic.hasErasedKeys) this.#report(`${what} without the setting`);
+    else if (erasedTo < topic.now.erasedTo || erasedTo > nextOffset)
+      this.#report(`${what}, expected ${topic.now.erasedTo} to ${nextOffset}`);
   }
 
   /** Only a trim that an operator has requested, or the topic's retention, may move its start. */
@@ -248,5 +262,7 @@ function momentOf({ state, effectiveSettings }: LocalReplica["machine"], timeUs:
     groups,
     compactedTo: state.compaction.endOffset,
     protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,
+    erasesKeys: effectiveSettings.eraseDeletedKeys === 1,
+    erasedTo: state.keyErasure.endOffset,
   };
 }

@@ -90,9 +90,9 @@ async function listArchive(
     const topic = world.witness.topics.find(({ id }) => `${id}` === topicId);
     if (topic === undefined || timeUs === undefined) continue;
     const [fromUs, byUs] = [Number(timeUs), Number(timeUs)];
-    // Compaction may remove a record that was in flight before the next backup reads it. A restore then refuses this time.
+    // Compaction or an erasure may remove a record that was in flight before the next backup reads it. A restore then refuses this time.
     const next = topic.entries.get(Number(nextOffset));
-    const mayLackRecord = topic.isCompacted && next !== undefined && next.timeUs <= byUs;
+    const mayLackRecord = topic.mayHaveGaps && next !== undefined && next.timeUs <= byUs;
     // A backup saves the last partition after all others.
     const isBackupTime =
       !mayLackRecord &&

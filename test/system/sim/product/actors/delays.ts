@@ -1,5 +1,6 @@
 import type { Feature } from "../actor-context.ts";
 import { describe, ID_HEADER, type TopicHistory } from "../history.ts";
+import { DELETED_DELAY } from "../keys/counts.ts";
 import { newRecords, pickTarget, RECORD_TOPICS } from "../topics.ts";
 
 const encoder = new TextEncoder();
@@ -27,7 +28,8 @@ export const DELAYS: Feature = {
       if (original?.content !== copy.content) fault(`in place of offset ${originalOffset}`);
       const mayBeCanceled = cancellations.get(copy.content);
       if (copy.isCancellation) {
-        if (mayBeCanceled === undefined) fault("as canceled, which nobody has asked for");
+        if (original !== undefined && topic.mayBeHidden(original)) world.count(DELETED_DELAY);
+        else if (mayBeCanceled === undefined) fault("as canceled, which nobody has asked for");
       } else if (mayBeCanceled?.has(topic.id)) fault("after it was canceled");
       else if (world.nowUs < (dueUs.get(copy.content) ?? Number.POSITIVE_INFINITY)) fault("early");
       if (topic.copies.all.some((other) => other.content === copy.content && !other.isUnrestored))

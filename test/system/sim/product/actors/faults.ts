@@ -69,7 +69,12 @@ export const FAULTS: Feature = {
           return isReset ? "reset" : world.integer(10, world.chance(0.25) ? 8_000 : 1_500);
         };
         await Promise.all([
-          world.repeat(2_000, 10_000, () => inject(SERVER_FAULTS)),
+          world.repeat(2_000, 10_000, async () => {
+            if (world.recordRepair !== undefined) await world.recordRepair;
+            world.healthySinceUs = Number.POSITIVE_INFINITY;
+            await inject(SERVER_FAULTS);
+            world.healthySinceUs = world.nowUs;
+          }),
           world.repeat(4_000, 14_000, () => inject(OTHER_FAULTS)),
           world.repeat(50, 600, async () => {
             const { http } = world.pick(hosts);

@@ -4,6 +4,7 @@ import { isSame } from "../compare.ts";
 import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
 import { KafkaClient } from "../kafka/client.ts";
 import { ShareMember, startAtOldest } from "../kafka/share-member.ts";
+import { GROUP_GAP } from "../keys/counts.ts";
 
 export const GROUP = "workers";
 export const GROUP_TOPICS = ["orders", "accounts"];
@@ -29,8 +30,14 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
       const { firstOffset, nextOffset } = topic.now;
       return topic
         .deliveredBetween(firstOffset, endOffset)
-        .filter((entry) => !handled.has(entry.content) && !topic.mayBeCompacted(entry, nextOffset));
+        .filter((entry) => !handled.has(entry.content) && !topic.mayBeRemoved(entry, nextOffset));
     };
+
+    const hasPassedErased = (topic: TopicHistory, { isDeletion, key, offset }: Entry) =>
+      isDeletion &&
+      topic
+        .between(topic.now.firstOffset, offset)
+        .some((one) => one.key === key && !handled.has(one.content) && topic.mayBeErased(one));
 
     /** @param topics those that have the record. @returns false if the handler fails */
     const handle = async (
@@ -51,6 +58,7 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
       }
       await world.sleep(0, 30);
       if (attempt === 1 && world.chance(0.05)) return false;
+      if (topics.some((topic) => hasPassedErased(topic, entry))) world.count(GROUP_GAP);
       world.count(attempt === 1 ? "group record handled" : "group record retried");
       handled.add(entry.content);
       return true;

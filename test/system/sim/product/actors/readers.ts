@@ -5,7 +5,7 @@ import { ReadConsistency } from "../../../../../src/gen/proglog/v1/record_pb.ts"
 import type { ActorContext, Feature } from "../actor-context.ts";
 import { findDifference, isSame, latestByKey } from "../compare.ts";
 import { describe, type Entry, fromClient, fromWire, type TopicHistory } from "../history.ts";
-import { KEYS, RECORD_TOPICS } from "../topics.ts";
+import { RECORD_TOPICS } from "../topics.ts";
 
 /** Reads topics from the start, from an offset or a cursor, by key and as they grow, and compares them with their histories. */
 export const READERS: Feature = {
@@ -38,7 +38,7 @@ export const READERS: Feature = {
       (topic: TopicHistory) => readAll(world, log, topic.siblings, {}),
       (topic: TopicHistory) =>
         world.chance(0.5)
-          ? readAll(world, log, topic.siblings, { key: world.pick(KEYS) })
+          ? readAll(world, log, topic.siblings, { key: world.pick(world.keys) })
           : readAll(world, log, [topic], { partition: topic.partition ?? 0 }),
       (topic: TopicHistory) => readLatest(world, log, topic),
       // Only some offsets show a missing tombstone, so this check runs more often.
@@ -131,7 +131,7 @@ async function searchLatest(
   log: Log,
   { siblings, whole }: TopicHistory,
 ): Promise<string | undefined> {
-  const key = world.pick(KEYS);
+  const key = world.pick(world.keys);
   const ofKey = (topic: TopicHistory) =>
     topic.between(topic.now.firstOffset, topic.now.nextOffset).filter((one) => one.key === key);
   const before = siblings.flatMap(ofKey);
@@ -158,7 +158,7 @@ async function readLatest(
   topic: TopicHistory,
 ): Promise<string | undefined> {
   if (!topic.whole.isByKey) return await searchLatest(world, log, topic);
-  const keys = KEYS.filter((key) => topic.mayHold(key));
+  const keys = world.keys.filter((key) => topic.mayHold(key));
   if (keys.length === 0) return undefined;
   const [{ firstOffset }, nextOffset] = [topic.now, topic.committedEnd(keys)];
   const result = await world.whileStable([topic], () =>

@@ -147,7 +147,8 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
           topic.entries = new Entries(verdict.entries);
           if (source !== undefined) parts.push({ ...topic.now, source, records, cutUs });
           topic.origin = source && { source, savedUs };
-          const stateEnd = source?.isCompacted ? source.before(savedUs).nextOffset : endOffset;
+          if (source !== undefined) topic.inheritRemovals(source, endOffset);
+          const stateEnd = source?.mayHaveGaps ? source.before(savedUs).nextOffset : endOffset;
           topic.copies = new Entries(
             source?.copies
               .between(0, endOffset)

@@ -13,6 +13,9 @@ import { ARCHIVE_INTERVAL_MS, type Host } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
 import { Entries } from "../entries.ts";
 import { describe, type Entry, fromWire, type Moment, type TopicHistory } from "../history.ts";
+import { checkFiles, FILES_CHECKED } from "../keys/files.ts";
+import { NESTED_KEYS } from "../keys/names.ts";
+import { KeyReader } from "../keys/reader.ts";
 import {
   COMPACTED_CHOICES,
   changesOf,
@@ -23,6 +26,7 @@ import {
   TOPIC_CHOICES,
   type TopicChoices,
   type TopicValues,
+  WITHOUT_KEY_FEATURES,
 } from "../settings/draw.ts";
 import { RemovalRules, SHORT_LAG_MS } from "../settings/rules.ts";
 import { APPEND_BYTES_MAX, GROUP, TOPIC, Workload } from "../settings/workload.ts";
@@ -41,14 +45,15 @@ const ROUND_COUNT = 2;
  * Draws every setting of a topic and of its consumer group. Each round writes under a fault, changes settings, and lets the
  * topic come to rest. New replicas then become its leaders, and it is restored. Each must keep what the original kept.
  */
-export const SETTINGS: Feature = {
+export const drawnSettings = ({ hasKeyFeatures }: { hasKeyFeatures: boolean }): Feature => ({
   counts: [
     ...["trimmed by size", "trimmed by age", "append refused by a setting"],
     ...["new replica has led", "compacted topic with a size limit copied"],
     ...["compressed topic with a size limit copied", "restored topic compared"],
+    ...[FILES_CHECKED, "keys: listed", "keys: prefix read forwards", "keys: prefix read backwards"],
   ],
-  create: (world) => new SettingsActor(world),
-};
+  create: (world) => new SettingsActor(world, hasKeyFeatures),
+});
 
 class SettingsActor implements Actor {
   readonly #world: ActorContext;
@@ -57,12 +62,13 @@ class SettingsActor implements Actor {
   readonly #rpc: ServerConnection;
   readonly #rules = new RemovalRules();
   readonly #workload: Workload;
+  readonly #keyReader: KeyReader | undefined;
   #kafkaConfigs: string[];
   readonly #choices: TopicChoices;
   #settings: TopicValues;
   #group: GroupValues;
 
-  constructor(world: ActorContext) {
+  constructor(world: ActorContext, hasKeyFeatures: boolean) {
     const { cluster, witness } = world;
     this.#world = world;
     this.#host = cluster.addHost("application");
@@ -70,8 +76,15 @@ class SettingsActor implements Actor {
       logger: { warn() {}, error() {} },
     });
     this.#rpc = this.#host.services(cluster.administratorToken);
+    if (hasKeyFeatures) {
+      world.keys = NESTED_KEYS;
+      this.#keyReader = new KeyReader(world, this.#host);
+    }
     this.#workload = new Workload(world, this.#log, this.#rules.paddings);
-    this.#choices = world.pick([TOPIC_CHOICES, COMPACTED_CHOICES]);
+    this.#choices = {
+      ...world.pick([TOPIC_CHOICES, COMPACTED_CHOICES]),
+      ...(!hasKeyFeatures && WITHOUT_KEY_FEATURES),
+    };
     this.#settings = drawTopic(world, this.#choices);
     this.#group = drawGroup(world, this.#settings);
     this.#kafkaConfigs = drawKafkaConfigs(world);
@@ -81,6 +94,7 @@ class SettingsActor implements Actor {
         this.#partitions[topic.partition ?? 0] ?? assert.fail(`${topic} has no source`);
       topic.entries = new Entries(source.entries.all);
       topic.isCompacted = source.isCompacted;
+      topic.inheritRemovals(source, topic.now.nextOffset);
       if (
         topic.now.firstOffset > source.now.firstOffset ||
         topic.now.nextOffset !== source.now.nextOffset
@@ -167,7 +181,8 @@ class SettingsActor implements Actor {
     const consuming = world
       .sleep(world.pick([0, REST_MS]))
       .then(() => this.#workload.consume(this.#group, stop.signal));
-    await Promise.all([this.#workload.write(this.#settings), this.#injectFault()]);
+    const deletesKeys = this.#keyReader !== undefined;
+    await Promise.all([this.#workload.write(this.#settings, deletesKeys), this.#injectFault()]);
     const admin = createAdmin(this.#log);
     const isBusy = (topic: TopicHistory) => {
       const { firstOffset, groups, logEndOffset } = topic.now;
@@ -218,7 +233,9 @@ class SettingsActor implements Actor {
 
   async #rest(partitions: readonly TopicHistory[]): Promise<void> {
     const progress = () =>
-      partitions.map(({ now }) => [now.firstOffset, now.compactedTo, now.logEndOffset]).join();
+      partitions
+        .map(({ now }) => [now.firstOffset, now.compactedTo, now.erasedTo, now.logEndOffset])
+        .join();
     for (let [last, quietMs] = [progress(), 0]; quietMs < REST_MS; last = progress()) {
       await this.#world.sleep(1_000);
       quietMs = progress() === last ? quietMs + 1_000 : 0;
@@ -238,6 +255,8 @@ class SettingsActor implements Actor {
       const excess = rules.excessBytes(read, settings, APPEND_BYTES_MAX);
       if (excess > 0) world.report(`${topic} keeps at least ${excess} bytes too many`);
       await this.#compareByKey(topic, read);
+      await this.#keyReader?.inspect(topic, true);
+      await this.#checkErased(topic, read);
     }
     const { topic } = await this.#rpc.topics.getTopic({ topic: name, includePartitions: true });
     const { group } = await this.#rpc.groups.getGroup(groupOf(name));
@@ -273,6 +292,16 @@ class SettingsActor implements Actor {
       if (keys !== undefined && keys.isWanted !== (keyIndex === KEY_INDEX_ON))
         world.report(`${machine.name} ignores the setting keyIndex of ${topic}`);
     }
+  }
+
+  /** No reader gets an erased record, and no file has one. With a short lag, every tombstone has erased its key. */
+  async #checkErased(topic: TopicHistory, read: readonly Entry[]): Promise<void> {
+    const { eraseDeletedKeys, compactionMaxLagMs } = this.#settings;
+    const isDue = eraseDeletedKeys === 1 && compactionMaxLagMs > 0;
+    const endOffset = isDue ? topic.now.nextOffset : topic.now.erasedTo;
+    const kept = read.find((one) => topic.mustBeErased(one, endOffset));
+    if (kept !== undefined) this.#world.report(`${topic} has not erased ${describe(kept)}`);
+    await checkFiles(this.#world, topic, endOffset);
   }
 
   /** Reads a partition from its leader, and checks that nothing is missing. */

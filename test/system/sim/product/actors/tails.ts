@@ -74,9 +74,7 @@ export const TAILS: Feature = {
             const { firstOffset, nextOffset } = topic.now;
             const unread = topic
               .between(Math.max(tail.offset, firstOffset), nextOffset)
-              .find(
-                (one) => one.key === (key ?? one.key) && !topic.mayBeCompacted(one, nextOffset),
-              );
+              .find((one) => one.key === (key ?? one.key) && !topic.mayBeRemoved(one, nextOffset));
             return unread && `${describe(unread)} does not arrive`;
           });
         }

@@ -2,7 +2,7 @@ import type { ActorContext, Feature } from "../actor-context.ts";
 import { TIMEOUT_MS } from "../cluster.ts";
 import { KafkaClient } from "../kafka/client.ts";
 import { TransactionalProducer } from "../kafka/transactional-producer.ts";
-import { KEYS, RECORD_TOPICS, STANDING_TOPICS, STREAM_TOPIC } from "../topics.ts";
+import { RECORD_TOPICS, STANDING_TOPICS, STREAM_TOPIC } from "../topics.ts";
 import { WRITE_CYCLE } from "../transactions/checker.ts";
 import { type Append, NativeClient } from "../transactions/native-client.ts";
 import { Observer } from "../transactions/observer.ts";
@@ -89,7 +89,7 @@ export const TRANSACTIONS: Feature = {
       );
       const others = world.witness
         .usableNamed("accounts")
-        .map((topic) => ({ topic, key: world.pick(KEYS) }));
+        .map((topic) => ({ topic, key: world.pick(world.keys) }));
       const keys = [...written, ...others].filter(
         ({ topic, key }) => key !== "" && topic.mayHold(key) && world.chance(0.3),
       );
@@ -140,7 +140,7 @@ function pickAppends(world: ActorContext): Append[] {
     world.pick([...RECORD_TOPICS, "orders", STREAM_TOPIC]),
   );
   return names.flatMap((name) => {
-    const key = name === STREAM_TOPIC ? TRANSACTION_STREAM : world.pick(KEYS);
+    const key = name === STREAM_TOPIC ? TRANSACTION_STREAM : world.pick(world.keys);
     const holders = world.witness.usableNamed(name).filter((one) => one.mayHold(key));
     if (holders.length === 0) return [];
     const records = Array.from({ length: world.integer(1, 3) }, () =>

@@ -113,7 +113,7 @@ export const WEBHOOKS: Feature = {
 function mayBeForgotten(topic: TopicHistory, entry: Entry): boolean {
   const { firstOffset = 0, nextOffset = 0 } = topic.moments[0] ?? {};
   if (entry.offset >= nextOffset) return false;
-  return entry.offset < firstOffset || topic.mayBeCompacted(entry, nextOffset);
+  return entry.offset < firstOffset || topic.mayBeRemoved(entry, nextOffset);
 }
 
 /** A restored topic remembers the IDs of records that were trimmed before the backup, which its history may lack. */

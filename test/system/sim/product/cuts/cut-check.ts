@@ -57,7 +57,7 @@ export function findPresence(parts: readonly RestoredPart[]): Map<string, boolea
       const isUnknown =
         !offsets.has(offset) &&
         offset < nextOffset &&
-        source.mayBeCompacted(entry, nextOffset) &&
+        source.mayBeRemoved(entry, nextOffset) &&
         (latest.get(key)?.isDeletion !== false || (latest.get(key)?.offset ?? 0) > offset);
       // An earlier restore may have copied only a part of a transaction.
       const isInherited = source.origin?.source.entries.get(offset) === entry;

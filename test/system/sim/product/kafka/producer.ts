@@ -3,7 +3,7 @@ import { INIT_PRODUCER_ID, PRODUCE } from "../../../../../src/kafka/gen/messages
 import type { ActorContext } from "../actor-context.ts";
 import type { Host } from "../cluster.ts";
 import type { Sent } from "../ledger.ts";
-import { KEYS, RECORD_TOPICS } from "../topics.ts";
+import { RECORD_TOPICS } from "../topics.ts";
 import { codeOf, historyOf, KafkaClient, type Place, RETRIABLE } from "./client.ts";
 import { PartitionProducer } from "./partition-producer.ts";
 import { PRODUCE_BY_NAME, produceOnce } from "./produce.ts";
@@ -83,7 +83,9 @@ export async function sendOnce(client: KafkaClient, place: Place): Promise<void>
 
 /** Records with keys that Java's partitioner sends there. Now and then one has no key, which a compacted topic refuses. */
 function newRecords(world: ActorContext, { name, index, partitionCount }: Place): Sent[] {
-  const keys = KEYS.filter((key) => partitionOfKey(Buffer.from(key), partitionCount) === index);
+  const keys = world.keys.filter(
+    (key) => partitionOfKey(Buffer.from(key), partitionCount) === index,
+  );
   return Array.from({ length: world.integer(1, 2) }, () => {
     const key = keys.length === 0 || world.chance(0.03) ? "" : world.pick(keys);
     return world.ledger.add(name, key, key !== "" && world.chance(0.2));

@@ -4,6 +4,8 @@ import { SessionFetcher } from "../../../../kafka/support/session-fetcher.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { findUncommitted } from "../compare.ts";
 import { describe, type Entry, fromWire, type TopicHistory } from "../history.ts";
+import { KAFKA_GAP } from "../keys/counts.ts";
+import { ErasureFloor } from "../keys/erasure-floor.ts";
 import { codeOf, historyOf, type KafkaClient, type Place, RETRIABLE } from "./client.ts";
 
 type Fetched = FetchResponse["responses"][0]["partitions"][0];
@@ -121,6 +123,10 @@ export class Reader {
     const isolationLevel = Number(this.#isCommitted);
     const request = { isolationLevel, maxWaitMs, minBytes: world.pick([1, 400]), maxBytes, topics };
     const reportedEnds = cursors.map(({ place }) => historyOf(world, place)?.reportedEnd ?? 0);
+    const floors = cursors.map(({ place }) => {
+      const topic = historyOf(world, place);
+      return topic && new ErasureFloor(world, topic);
+    });
     const fetcher =
       this.#fetchers.get(leader) ??
       new SessionFetcher((sent) => this.#client.call(leader, FETCH, sent));
@@ -139,13 +145,21 @@ export class Reader {
         ?.partitions.find(({ partitionIndex }) => partitionIndex === index);
       const what = `A Fetch of ${name} ${index} from offset ${cursor.offset} at ${leader}`;
       const endMin = mayBeStale ? 0 : (reportedEnds[at] ?? 0);
-      const problem = fetched ? this.#take(cursor, fetched, endMin, sinceUs) : "has no result";
+      const problem = fetched
+        ? this.#take(cursor, fetched, endMin, sinceUs, floors[at])
+        : "has no result";
       if (problem !== undefined) world.report(`${what} ${problem}`);
     }
   }
 
   /** @returns what is wrong with the result */
-  #take(cursor: Cursor, fetched: Fetched, endMin: number, sinceUs: number): string | undefined {
+  #take(
+    cursor: Cursor,
+    fetched: Fetched,
+    endMin: number,
+    sinceUs: number,
+    floor: ErasureFloor | undefined,
+  ): string | undefined {
     const world = this.#world;
     const code = codeOf(fetched);
     if (code !== "NONE") cursor.replica = undefined;
@@ -194,6 +208,10 @@ export class Reader {
     if (topic.between(offset, position).length > records.length)
       world.count("Kafka: compacted records passed");
     const read = records.map(toEntry);
+    const returned = floor?.findReturned(read);
+    if (returned !== undefined) return returned;
+    if (topic.between(offset, position).some((one) => topic.mayBeErased(one)))
+      world.count(KAFKA_GAP);
     if (this.#isCommitted)
       return (
         findUncommitted(topic, read, offset, position) ??
@@ -222,7 +240,7 @@ function findDifference(
   for (const expected of topic.between(firstOffset, endOffset)) {
     const entry = read[at];
     if (entry !== undefined && describe(entry) === describe(expected)) at += 1;
-    else if (!topic.mayBeCompacted(expected, topic.now.nextOffset))
+    else if (!topic.mayBeRemoved(expected, topic.now.nextOffset))
       return `skips ${describe(expected)}`;
   }
   const extra = read[at];

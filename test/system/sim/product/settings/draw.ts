@@ -16,9 +16,10 @@ import {
   type TopicSettingName,
 } from "../../../../../src/topics/settings.ts";
 import type { ActorContext } from "../actor-context.ts";
+import { DELIMITERS } from "../keys/names.ts";
 
-/** A value that is repeated is drawn more often. */
-type Choices<Name extends string> = Readonly<Record<Name, readonly [number, number, ...number[]]>>;
+/** A value that is repeated is drawn more often. A single value takes no draw. */
+type Choices<Name extends string> = Readonly<Record<Name, readonly [number, ...number[]]>>;
 
 export type TopicChoices = Choices<TopicSettingName>;
 export type TopicValues = Readonly<Record<TopicSettingName, number>>;
@@ -45,8 +46,8 @@ export const TOPIC_CHOICES: TopicChoices = {
   compression: [0, 1],
   transactions: [0, 1],
   keyIndex: [0, 1, 2],
-  prefixDelimiter: [0, 0],
-  eraseDeletedKeys: [0, 0],
+  prefixDelimiter: [0, ...DELIMITERS.map((one) => one.charCodeAt(0))],
+  eraseDeletedKeys: [0, 1, 1],
 };
 
 /** Half of the runs draw from these, because compaction and a size limit seldom both take effect otherwise. */
@@ -60,6 +61,9 @@ export const COMPACTED_CHOICES: TopicChoices = {
   compactionMinLagMs: [0, 1_000],
   compactionMaxLagMs: [1_000, 3_000],
 };
+
+/** Replaces the choices for prefixes and erasure in the runs without them. */
+export const WITHOUT_KEY_FEATURES = { prefixDelimiter: [0], eraseDeletedKeys: [0] } as const;
 
 const GROUP_CHOICES: Choices<GroupSettingName> = {
   order: [0, 1, 2],
@@ -99,6 +103,7 @@ function draw<Name extends string>(
   old?: Readonly<Record<Name, number>>,
 ): Record<Name, number> {
   const entries = (Object.keys(table) as Name[]).map((name) => {
+    if (choices[name].length === 1) return [name, choices[name][0]];
     const isKept = old && (table[name].isFixed || !world.chance(CHANGE_PROBABILITY));
     return [name, isKept ? old[name] : world.pick(choices[name])];
   });

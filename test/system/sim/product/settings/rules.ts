@@ -42,7 +42,9 @@ export class RemovalRules {
     removed: readonly Entry[],
     moment: Moment,
   ): { reason: string } | { problem: string } | undefined {
-    const live = removed.filter(({ content }) => !this.#compacted.has(content));
+    const live = removed.filter(
+      (one) => !this.#compacted.has(one.content) && !topic.mayBeErased(one),
+    );
     if (live.length === 0) return undefined;
     const ageUs = 1_000 * this.#lowest("retentionAgeMs");
     const young = live.find(({ timeUs }) => timeUs > moment.timeUs - ageUs);
@@ -83,6 +85,7 @@ export class RemovalRules {
     const [present, latest] = [new Set(read.map(({ offset }) => offset)), latestByKey(written)];
     for (const entry of written) {
       if (present.has(entry.offset) || this.#compacted.has(entry.content)) continue;
+      if (topic.mayBeErased(entry)) continue;
       const ageMs = (nowUs - entry.timeUs) / 1_000;
       const isLatest = latest.get(entry.key) === entry;
       const allows = (settings: TopicValues) =>
@@ -107,7 +110,10 @@ export class RemovalRules {
       ({ key, offset }) => key !== "" && offset < topic.now.nextOffset - conflictWindowRecords,
     );
     const latest = latestByKey(due);
-    return due.find((entry) => latest.get(entry.key) !== entry);
+    // A topic that erases keys keeps its tombstones for the deletion retention.
+    const isKept = ({ isDeletion }: Entry) =>
+      isDeletion && (topic.hasErasedKeys || topic.erasedToMax > 0);
+    return due.find((entry) => latest.get(entry.key) !== entry && !isKept(entry));
   }
 
   /**

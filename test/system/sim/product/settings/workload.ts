@@ -34,14 +34,15 @@ export class Workload {
   }
 
   /** Writes keys that are never replaced, and then many updates of a few others, which compaction turns into a wide gap. */
-  async write(settings: TopicValues): Promise<void> {
+  async write(settings: TopicValues, deletesKeys: boolean): Promise<void> {
     const world = this.#world;
     for (let left = world.pick([3, 10, 50]); left > 0; left -= 1)
       await this.#append([this.#newAccount()], world.integer(0, 600));
     await this.#useLimits(settings);
     for (let left = world.pick([2, 15, 30]); left > 0; left -= 1) {
-      const key = world.pick(["a", "b"]);
-      await this.#append(Array.from({ length: 25 }, () => world.ledger.add(TOPIC, key)));
+      const key = world.pick(world.keys.slice(0, 2));
+      const update = () => world.ledger.add(TOPIC, key, deletesKeys && world.chance(0.01));
+      await this.#append(Array.from({ length: 25 }, update));
       await world.sleep(0, 300);
     }
     await this.#append(newRecords(world, TOPIC, 6));
@@ -106,7 +107,7 @@ export class Workload {
         (one) =>
           one.key === (key ?? one.key) &&
           !this.#handled.has(one.content) &&
-          !topic.mayBeCompacted(one, nextOffset),
+          !topic.mayBeRemoved(one, nextOffset),
       );
   }
 
