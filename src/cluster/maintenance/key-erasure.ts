@@ -5,6 +5,7 @@ import { toOffset } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { ifSound } from "../../storage/errors.ts";
+import { ErasedJobs } from "../../topics/erasure/erased-jobs.ts";
 import { NEVER_WAIT, UNKNOWN, type WaitForIndex } from "../../topics/keys/tombstones.ts";
 import type { PartitionMachine } from "../../topics/partition-machine.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
@@ -23,6 +24,7 @@ interface Known {
   oldestUs: number | undefined;
   /** The replicas that have rewritten their files for the erasure up to `endOffset`. */
   finished: { readonly endOffset: number; readonly replicaIds: Set<number> };
+  readonly jobs: ErasedJobs;
 }
 
 /** The leader's part in the erasure of deleted keys: see `topics/erasure/point.ts`. */
@@ -37,7 +39,7 @@ export class KeyErasurePlanner {
   }
 
   /**
-   * Proposes an erasure if one is due, and asks the other replicas about the last one.
+   * Proposes an erasure if one is due, asks the other replicas about the last one, and cancels the jobs that it has removed.
    * @returns false if something keeps a due erasure waiting
    */
   async plan(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
@@ -49,6 +51,7 @@ export class KeyErasurePlanner {
       const report = await reports.compactedOf(replica.entry.id, replicaId);
       if ((report?.keysErasedOffset ?? 0) >= endOffset) replicaIds.add(replicaId);
     }
+    await this.#knownOf(replica).jobs.cancelSome();
     return isOnTime;
   }
 
@@ -147,7 +150,8 @@ export class KeyErasurePlanner {
     const finished = { endOffset, replicaIds: new Set<number>() };
     let known = this.#known.get(replica);
     if (known?.term !== term || known.finished.endOffset !== endOffset) {
-      known = { term, oldestUs: undefined, finished };
+      const jobs = known?.jobs ?? new ErasedJobs(replica.handle.groups);
+      known = { term, oldestUs: undefined, finished, jobs };
       this.#known.set(replica, known);
     }
     return known;

@@ -8,6 +8,7 @@
  * | 3 | this file | When the entry is applied, its offset becomes a part of the topic's state on every replica. |
  * | 4 | `erased-filter.ts` | From then on, no reader gets the records that the tombstones below that offset erase. |
  * | 5 | `key-eraser.ts` | Every replica rewrites the segments that have such records. That ends step 4. |
+ * | 6 | `erased-jobs.ts` | Meanwhile, the leader cancels the dead letters and the retrying jobs that are erased. |
  */
 
 import { type Decoded, INTEGER, struct } from "../../base/codec.ts";

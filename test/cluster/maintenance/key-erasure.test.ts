@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
+import { AbortSource } from "../../../src/base/abortable.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
+import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { Tombstones } from "../../../src/topics/keys/tombstones.ts";
 import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/settings.ts";
 import type { ProduceBatch, RecordSource } from "../../../src/topics/topics.ts";
@@ -176,6 +178,37 @@ test("delayed records of a deleted key are canceled, and the copies of released 
     waiting.map(({ offset }) => offset),
     [4],
   );
+});
+
+test("erased jobs that have failed, or fail later, do not block their keys", async (t) => {
+  const cluster = await start(t);
+  const groups = async () => (await leaderOf(cluster)).groups;
+  await append(cluster, ["ann=secret", "bob=1"]);
+  const receive = async (group: string, member: string) => {
+    const call = { group, member, sequence: 0, settlements: [], waitMs: 100 };
+    const limits = { recordsMax: 10, bytesMax: 1_000 };
+    const { signal } = new AbortController();
+    const { received } = await cluster.run(
+      (await groups()).receive({ ...call, ...limits }, new AbortSource(), signal),
+    );
+    const { deliveryId = 0, offsets = [] } = received.delivered ?? {};
+    const fail = async (outcome: number) => {
+      const settlements = [{ deliveryId, offsets, outcome, delayMs: 3_600_000, reason: "" }];
+      return await cluster.run((await groups()).settle({ ...call, settlements }));
+    };
+    return { offsets: [...offsets], fail };
+  };
+  const names = ["dead", "retrying", "leased"];
+  for (const name of names) await cluster.run((await groups()).create(name, 0, {}));
+  await (await receive("dead", "m")).fail(OUTCOME_SET_ASIDE);
+  await (await receive("retrying", "m")).fail(OUTCOME_FAILED);
+  const leased = await receive("leased", "m");
+  await append(cluster, ["ann", "ann=new", "bob=2"]);
+  await cluster.clock.advance(LAG_MS);
+  await leased.fail(OUTCOME_SET_ASIDE);
+  await cluster.clock.advance(2_000);
+  // The failed job of the other key still blocks that one.
+  for (const name of names) assert.deepEqual((await receive(name, "n")).offsets, [2, 3], name);
 });
 
 test("the restore of a later incremental backup does not bring the records back", async (t) => {
