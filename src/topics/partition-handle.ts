@@ -17,7 +17,7 @@ import type { BatchFrames } from "../storage/sparse-reader.ts";
 import type { UnchangedHashes } from "./batches.ts";
 import type { PartitionChanges } from "./changes.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
-import { checkRoomForCopies, DueTimes } from "./delays/due-times.ts";
+import { checkRoomForCopies, DueTimes, refuseDelayedTombstones } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
 import { type DelayHost, Releaser } from "./delays/releaser.ts";
 import { cannotLookBack, refusalError, refuse, topicRestoring } from "./errors.ts";
@@ -415,6 +415,7 @@ export class PartitionHandle implements Partition {
     const isRelay = clientIdOf(producer?.id ?? "").startsWith(RELAY_PRODUCER_PREFIX);
     const annotated = annotateBatch(sent, { options: resolved, writer, isRelay, isStamped });
     checkRoomForCopies(annotated, maxRecordBytes);
+    if (this.#replica.state.settings.eraseDeletedKeys === 1) refuseDelayedTombstones(annotated);
     return annotated;
   }
 

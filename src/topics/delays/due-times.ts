@@ -1,6 +1,7 @@
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { printDuration } from "../../base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
+import { findKey, type RecordKey } from "../key-hash.ts";
 import { type AnnotatedBatch, COPY_OVERHEAD_BYTES } from "../server-headers.ts";
 import type { RecordOptions } from "../topics.ts";
 
@@ -66,6 +67,23 @@ export function checkRoomForCopies(
       "RECORD_TOO_LARGE",
       `Cannot append record ${recordNumber}: its size is ${recordBytes} bytes, including the server's overhead for a delayed record, and the limit is ${recordBytesMax}`,
       { metadata: { recordNumber, recordBytes, recordBytesMax } },
+    );
+  }
+}
+
+/**
+ * A delay holds a record back only from consumer groups, so a delayed tombstone would erase its key before it is due.
+ * @throws FIELD_INVALID
+ */
+export function refuseDelayedTombstones({ records, annotations }: AnnotatedBatch): void {
+  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+  for (const { index } of annotations.dueTimes) {
+    const [start, end] = [elementAt(records.starts, index), elementAt(records.ends, index)];
+    if (!findKey(records.bytes, start, end, key) || !key.isDeletion) continue;
+    throw new ProglogError(
+      "FIELD_INVALID",
+      `Cannot append record ${index}: a tombstone cannot be delayed in a topic with erase_deleted_keys, because it would erase its key before it is due. Delay a job that appends the tombstone instead`,
+      { metadata: { field: "records" } },
     );
   }
 }

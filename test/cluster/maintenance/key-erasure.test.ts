@@ -170,6 +170,7 @@ test("delayed records of a deleted key are canceled, and the copies of released 
   await append(cluster, ["ann=secret"], after(1_000));
   await append(cluster, ["ann=secret"], after(1_000_000));
   await append(cluster, ["bob=kept"], after(1_000_000));
+  await assert.rejects(append(cluster, ["bob"], after(1_000_000)), /tombstone cannot be delayed/);
   await append(cluster, ["ann"]);
   await cluster.clock.advance(LAG_MS);
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
