@@ -84,6 +84,11 @@ export class WrongOutcome {
   /** Watches what the node copies, and what it sets aside. */
   attach(server: Machine, { work: { peers, replicas, damage } }: Node): void {
     const wrong = this;
+    // The repair of quarantined records begins while the node opens, so its source is unknown.
+    const [suspectId] = this.#suspectIds;
+    const own = replicas.list().find(({ entry }) => entry.name === this.#cluster.topic);
+    if (suspectId !== undefined && own !== undefined && damage.found > 0)
+      this.received(own.entry.replicaId, { fromReplica: suspectId, index: this.#wrongIndex });
     const { copyRange } = peers;
     const watchedCopy: typeof copyRange = async function* (nodeId, request, options) {
       const { fromReplica, toReplica, snapshotIndex } = request;
