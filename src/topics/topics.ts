@@ -26,7 +26,7 @@ import type {
   SkipCall,
 } from "./jobs/job.ts";
 import type { PartitionOfTopic } from "./partitioning.ts";
-import type { ReadWaiter } from "./read-waiter.ts";
+import type { ReadReserver, ReadWaiter } from "./read-waiter.ts";
 import type { Schedules } from "./schedules/schedules.ts";
 import type {
   EffectiveGroupSettings,
@@ -276,6 +276,11 @@ export interface Waiting {
   readonly caller?: Abortable | undefined;
   /** The step of a trace that it is done for. */
   readonly span?: Span | undefined;
+}
+
+export interface Resolving extends Waiting {
+  /** It covers the records that are read to count the last ones of a key or prefix. */
+  readonly reserver?: ReadReserver;
 }
 
 export interface Appending extends Waiting {
@@ -620,7 +625,7 @@ export interface RecordSource {
    */
   confirm(options?: Waiting): Promise<void>;
   /** The offset where a read begins. @throws OFFSET_OUT_OF_RANGE for an offset outside [first, log end] */
-  resolve(start: StartPlace, options?: Waiting): Promise<number>;
+  resolve(start: StartPlace, options?: Resolving): Promise<number>;
   /**
    * Reads records that are still in memory, at once: for readers at the end of the topic.
    * @returns undefined when the record at `offset` is not in memory (then use {@link readRun}), or

@@ -14,6 +14,7 @@ import { FETCH } from "../../src/kafka/gen/messages.ts";
 import { SystemRandom } from "../../src/platform/runtime.ts";
 import type { RequestContext } from "../../src/service/context.ts";
 import { Log } from "../../src/storage/log.ts";
+import { KeyedRun } from "../../src/topics/keys/keyed-run.ts";
 import { PartitionReader } from "../../src/topics/reader.ts";
 import { RecentRecords } from "../../src/topics/recent-records.ts";
 import { fetchFrom, readBatches } from "../kafka/support/batches.ts";
@@ -164,6 +165,33 @@ for (const [name, read] of Object.entries(READS_BY_PREFIX)) {
     // The wanted key ends with this delimiter.
     await scene.node.topics.update(topic, { prefixDelimiter: key.at(-1) ?? 0 }, []);
     assert.deepEqual(await besideOthers(scene, gate, () => firstOffsets(read(scene.log))), [0n]);
+  });
+}
+
+const LAST_ONE = { case: "lastRecords", value: 1n } as const;
+
+const READS_OF_LAST: typeof READS_BY_KEY = {
+  "Consume by key": (log) => repeated(() => log.consume({ topic, key, start: LAST_ONE })),
+  "Consume by prefix": (log) =>
+    repeated(() => log.consume({ topic, key, keyIsPrefix: true, start: LAST_ONE })),
+  "ConsumeStream by prefix": (log) =>
+    log.consumeStream({ topic, key, keyIsPrefix: true, start: LAST_ONE }),
+};
+
+for (const [name, read] of Object.entries(READS_OF_LAST)) {
+  test(`${name} reserves memory while it counts the last records, but not while it waits for an index`, async (t) => {
+    const scene = await start(t);
+    const heldBytes: number[] = [];
+    replace(t, KeyedRun.prototype, "add", (add) => {
+      return function (this: KeyedRun, run) {
+        heldBytes.push(scene.calls[0]?.share?.heldBytes ?? 0);
+        add.call(this, run);
+      };
+    });
+    const gate = holdIndexing(t);
+    await scene.node.topics.update(topic, { prefixDelimiter: key.at(-1) ?? 0 }, []);
+    assert.deepEqual(await besideOthers(scene, gate, () => firstOffsets(read(scene.log))), [0n]);
+    assert.ok((heldBytes[0] ?? 0) > 0);
   });
 }
 

@@ -113,7 +113,7 @@ export async function resolveStart(
   const place = placeOf(source, start, isNewestFirst);
   // A tail from the stable offset would later return records from before the time.
   const searched = place.at === "time" && !isNewestFirst ? topic.uncommitted : source;
-  const offset = await searched.resolve(place, { caller: context });
+  const offset = await searched.resolve(place, { caller: context, reserver: context });
   if (isNewestFirst) await requireDecided(topic, { keys, before: offset }, context);
   else if (place.at === "time" && request.includesOpen === true) {
     const held = topic.outcomes.firstOpenOffsetSince(place.timeUs);

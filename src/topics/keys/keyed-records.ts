@@ -28,6 +28,7 @@ import type {
   ReadLimits,
   RecordRun,
   RecordSource,
+  Resolving,
   StartPlace,
   Waiting,
   WaitingReader,
@@ -126,17 +127,22 @@ export class PartitionKeyedRecords implements KeyedRecords {
   }
 
   /** For `last` only records with the key count. */
-  async resolve(start: StartPlace, { caller }: Waiting = {}): Promise<number> {
+  async resolve(start: StartPlace, { caller, reserver }: Resolving = {}): Promise<number> {
     if (start.at !== "last" || this.#selector.key.length === 0)
       return await this.#topic.resolve(start);
     let offset = this.status().nextOffset;
     let before = offset;
     for (let left = start.count; left > 0 && before > 0; ) {
       if (caller?.reason !== undefined) throw caller.reason;
-      const run = await this.readBack(before, { recordsMax: left, bytesMax: READ_BYTES });
-      offset = run.offsets[run.count - 1] ?? offset;
-      before = run.resumeOffset;
-      left -= run.count;
+      // No records outlive a step, because the next one may wait for its reservation.
+      const step = async () => {
+        const limits = { recordsMax: left, bytesMax: READ_BYTES, waiter: reserver };
+        const run = await this.readBack(before, limits);
+        offset = run.offsets[run.count - 1] ?? offset;
+        before = run.resumeOffset;
+        left -= run.count;
+      };
+      await (reserver?.reserving(step) ?? step());
     }
     return offset;
   }
