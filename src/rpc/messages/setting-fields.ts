@@ -132,7 +132,7 @@ function toCharacterCode(text: string, path: string): number {
   const code = codeOfCharacter(text);
   if (code !== undefined) return code;
   const shown = JSON.stringify(shortened(text, 20));
-  throw fieldError(path, `expected one printable ASCII character or none, got ${shown}`);
+  throw fieldError(path, `expected one printable ASCII character or an empty string, got ${shown}`);
 }
 
 function toField({ definition: { kind }, field }: Setting<string>, value: number): unknown {

@@ -254,6 +254,9 @@ test("invalid delimiters and page tokens, and topics with partitions, are refuse
       topics.createTopic({ topic, settings: { prefixDelimiter } }),
       "SETTING_INVALID",
     );
+  // Only the CLI has this word for no delimiter.
+  const settings = { prefixDelimiter: "none" };
+  await assert.rejects(topics.createTopic({ topic, settings }), /or an empty string, got "none"/);
   await topics.createTopic({ topic });
   await log.produce({ topic, records: [record("a", "1"), record("ab", "2")] });
   const { nextPageToken: pageToken } = await log.listKeys({ topic, pageSize: 1 });
