@@ -55,6 +55,8 @@ interface RecordOrder {
   readonly erasureId?: number;
   /** Unlike compaction, it leaves the other keys their histories, and it removes no tombstone that is the last of its key. */
   readonly keyErasure: KeyErasure;
+  /** The offset after the last copy of a delayed record. */
+  readonly copiesEnd: number;
   /** Its settings turn the erasure of deleted keys on. */
   readonly isErasingKeys: boolean;
   /** Offsets at which append times were set back. Between them they never fall. */
@@ -79,6 +81,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
   try {
     const {
       compaction,
+      delays,
       timeResets,
       restore,
       settings,
@@ -96,6 +99,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       compactedTo,
       marksBefore,
       keyErasure,
+      copiesEnd: delays.copies.end,
       isErasingKeys: settings.eraseDeletedKeys === 1,
       timeResets,
       isRestored,
@@ -108,6 +112,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
     return {
       compactedTo: nextOffset,
       keyErasure: NO_KEY_ERASURE,
+      copiesEnd: nextOffset,
       isErasingKeys: false,
       timeResets: [],
       isRestored: true,

@@ -98,9 +98,23 @@ function needsRereading({ state, parts, marksBefore, read }: ArchiveHead): boole
   );
 }
 
+/**
+ * A restored topic finds its erased records by their tombstones. The copy of a delayed record can follow its tombstone, so
+ * a restore would deliver it if a trim has removed only the tombstone.
+ */
+function mayReviveCopies({ state, read }: ArchiveHead): boolean {
+  const readOffset = read?.keysErasedOffset ?? 0;
+  if (state === undefined || state.startOffset <= readOffset) return false;
+  const { keyErasure, copiesEnd } = orderOf(state.bytes, state.nextOffset);
+  // The outline of a large state omits the copies.
+  const end = Math.min(keyErasure.recordsEnd, state.large === undefined ? copiesEnd : Infinity);
+  return keyErasure.endOffset > readOffset && end > state.startOffset;
+}
+
 /** True when all records should be read again, so that those which were compacted or erased can expire. */
 export function needsRenewal({ head, heads }: PartitionArchive, retentionMs: number): boolean {
   if (head?.state === undefined || head.renewal !== undefined) return false;
+  if (mayReviveCopies(head)) return true;
   const readUs = Math.min(head.read?.timeUs ?? 0, heads.storeMs * 1_000);
   return head.state.timeUs - readUs > stepUs(retentionMs) && needsRereading(head);
 }

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import { DAY_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
@@ -230,6 +231,30 @@ test("the restore of a later incremental backup does not bring the records back"
   await clock.advance(3_000);
   const files = [...fs.dump()].filter(([path]) => path.startsWith("topics/"));
   assert.ok(files.every(([, bytes]) => !Buffer.from(bytes).includes("secret")));
+});
+
+test("a restore does not bring back the erased copy of a delayed record whose tombstone was trimmed", async (t) => {
+  const cluster = await start(t, { compactionMaxLagMs: LAG_MS });
+  const store = new MemoryStore();
+  store.nowMs = cluster.clock.wallUs() / 1_000;
+  const backUp = async () =>
+    cluster.run(backUpTopic(store, sourceOf((await cluster.leads("t")).node, "t"), 30 * DAY_MS));
+  await append(cluster, ["ann=secret"], { options: [{ index: 0, delayMs: 1_000 }] });
+  await append(cluster, ["ann"]);
+  await cluster.clock.advance(2_000);
+  assert.equal((await append(cluster, ["bob=kept"])).firstOffset, 3);
+  await backUp();
+  await cluster.run((await cluster.leads("t")).node.topics.update("t", ERASING, []));
+  await cluster.clock.advance(LAG_MS);
+  await cluster.run((await leaderOf(cluster)).trim(2));
+  await backUp();
+  const { node, fs, clock } = await startNode(OPTIONS);
+  t.after(() => node.close());
+  await restoreAll(store, node);
+  await clock.advance(3_000);
+  const files = [...fs.dump()].filter(([path]) => path.startsWith("topics/"));
+  const has = (text: string) => files.some(([, bytes]) => Buffer.from(bytes).includes(text));
+  assert.deepEqual([has("secret"), has("kept")], [false, true]);
 });
 
 for (const [name, compactionKeyBytesMax] of [
