@@ -1,4 +1,9 @@
-import type { PartitionView, ReadLimits, RecordRun, RecordSource } from "../../src/topics/topics.ts";
+import type {
+  PartitionView,
+  ReadLimits,
+  RecordRun,
+  RecordSource,
+} from "../../src/topics/topics.ts";
 
 /** A record by itself: what tests compare. */
 export interface StoredRecord {

@@ -28,6 +28,8 @@ export const HTTP_LIMITS = {
      * a connection that is closing. docs/operations/proxies.md advises 90 seconds.
      */
     keepAliveTimeoutMs: 120_000,
+    /** After this idle time, an HTTP/1.1 connection is closed if a new one would otherwise exceed `connectionsMax`. */
+    evictableAfterMs: 60_000,
     /** How often an HTTP/2 connection gets a PING. */
     pingIntervalMs: 60_000,
     /** How long it may take to answer. After half of this time it also gets SETTINGS, whose acknowledgement counts too. */
