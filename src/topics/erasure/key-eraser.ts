@@ -97,15 +97,20 @@ export class KeyEraser {
     const deleted = new LatestOffsets(host.keyBytesMax, host.seed);
     let [from, count] = [this.#doneOffset, 0];
     while (from < end && !deleted.isFull) {
-      const offsets = await tombstones.list({ from, before: end }, LISTED_MAX, ALWAYS_WAIT);
+      let offsets = await tombstones.list({ from, before: end }, LISTED_MAX, ALWAYS_WAIT);
       if (offsets === UNKNOWN || offsets.length === 0) from = end;
       else
-        for (const offset of offsets) {
-          if (deleted.isFull) break;
-          const key = await tombstones.keyAt(offset);
-          if (key) deleted.set(key, { start: 0, end: key.length, isDeletion: true }, offset);
-          await host.pace(key?.length ?? 0);
-          [from, count] = [offset + 1, count + 1];
+        while (offsets.length > 0 && !deleted.isFull) {
+          const keys = await tombstones.firstKeysAt(offsets);
+          let keyBytes = 0;
+          for (const [at, key] of keys.entries()) {
+            if (deleted.isFull) break;
+            const offset = offsets[at]!;
+            if (key) deleted.set(key, { start: 0, end: key.length, isDeletion: true }, offset);
+            [from, count, keyBytes] = [offset + 1, count + 1, keyBytes + (key?.length ?? 0)];
+          }
+          await host.pace(keyBytes);
+          offsets = offsets.slice(keys.length);
         }
     }
     const isFew = count <= LISTED_MAX && count * SEARCH_BYTES < this.#topic.log.diskBytes;

@@ -1,4 +1,6 @@
 import { bytesEqual } from "../../base/bytes.ts";
+import { elementAt } from "../../base/errors.ts";
+import { KIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { findKey, hashOfKey, type KeyHash, type RecordKey } from "../key-hash.ts";
 import type { PartitionState } from "../partition-state.ts";
@@ -9,6 +11,10 @@ import type { PartitionIndexes } from "./partition-indexes.ts";
 
 /** The index may list other keys with the same hash, and aborted tombstones. */
 const CANDIDATES_MAX = 16;
+
+/** Tombstones that are at most so far apart are read together, up to this size. */
+const GAP_MAX = 16;
+const READ_BYTES = 256 * KIB;
 
 /** The search has stopped, because the tombstones are not indexed yet. */
 export const UNKNOWN = "unknown";
@@ -55,7 +61,8 @@ export class Tombstones {
       const query = { from, before: at, newestFirst: true, max: CANDIDATES_MAX };
       const { offsets, resumeOffset, indexing } = await byKey.find(hash, query);
       for (const offset of offsets) {
-        const deleted = this.#isCommitted(offset) && (await ifSound(this.keyAt(offset)));
+        if (!this.#isCommitted(offset)) continue;
+        const [deleted] = (await ifSound(this.firstKeysAt([offset]))) ?? [];
         if (deleted && bytesEqual(deleted, key)) return offset;
       }
       if (indexing !== undefined && !(await wait(indexing))) return UNKNOWN;
@@ -75,14 +82,30 @@ export class Tombstones {
     return this.#search(this.#indexes.tombstones.all, ANY_TOMBSTONE, range, max, wait);
   }
 
-  /** The key of the tombstone at `offset`; undefined if there is none, or it is gone. @throws STORE_CORRUPT */
-  async keyAt(offset: number): Promise<Uint8Array | undefined> {
-    const limits = { recordsMax: 1, bytesMax: 1, endOffset: offset + 1 };
-    const run = await this.#reader.readKept(offset, limits);
-    if (run === undefined || run.count === 0) return undefined;
+  /**
+   * Reads the first of these tombstones, and those that closely follow it.
+   * @param offsets ascending, and not empty
+   * @returns the keys of at least the first one, in order. A key is undefined if its record is no tombstone, or is gone
+   * @throws STORE_CORRUPT for the first one
+   */
+  async firstKeysAt(offsets: readonly number[]): Promise<(Uint8Array | undefined)[]> {
+    const first = elementAt(offsets, 0);
+    let last = first;
+    for (const offset of offsets) {
+      if (offset - last > GAP_MAX) break;
+      last = offset;
+    }
+    const limits = { recordsMax: last + 1 - first, bytesMax: READ_BYTES, endOffset: last + 1 };
+    const run = await this.#reader.readKept(first, limits);
+    if (run === undefined) return [undefined];
+    const { bytes, starts, ends, count } = run;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    const isFound = findKey(run.bytes, run.starts[0] ?? 0, run.ends[0] ?? 0, key);
-    return isFound && key.isDeletion ? run.bytes.subarray(key.start, key.end) : undefined;
+    const keys = new Map<number, Uint8Array>();
+    for (let at = 0; at < count; at += 1)
+      if (findKey(bytes, elementAt(starts, at), elementAt(ends, at), key) && key.isDeletion)
+        keys.set(elementAt(run.offsets, at), bytes.subarray(key.start, key.end));
+    const end = Math.max(first + 1, Math.min(run.resumeOffset, last + 1));
+    return offsets.filter((offset) => offset < end).map((offset) => keys.get(offset));
   }
 
   #isCommitted(offset: number): boolean {

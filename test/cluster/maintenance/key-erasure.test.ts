@@ -7,6 +7,7 @@ import type { Node } from "../../../src/cluster/node.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { Tombstones } from "../../../src/topics/keys/tombstones.ts";
+import { PartitionReader } from "../../../src/topics/reader.ts";
 import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/settings.ts";
 import type { ProduceBatch, RecordSource } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
@@ -24,8 +25,12 @@ const OPTIONS = { settings: { retentionIntervalMs: 1_000, keyFileRecords: 8 } };
 const ERASING: TopicSettings = { eraseDeletedKeys: 1, compactionMaxLagMs: LAG_MS };
 const LIMITS = { recordsMax: 3, bytesMax: 600 };
 
-async function start(t: TestContext, settings: TopicSettings = ERASING): Promise<Several> {
-  const cluster = await Several.three(1, OPTIONS);
+async function start(
+  t: TestContext,
+  settings: TopicSettings = ERASING,
+  options = OPTIONS,
+): Promise<Several> {
+  const cluster = await Several.three(1, options);
   t.after(() => cluster.closeAll());
   await cluster.create("t", settings);
   await cluster.until(() => cluster.isReplicated("t"));
@@ -90,6 +95,34 @@ test("a quiet topic erases the history of a deleted key on all replicas, and kee
   const since = (key: string) => ({ unchanged: { since: 0, keys: [Buffer.from(key)] } });
   await append(cluster, ["cy=1"], since("cy"));
   await assert.rejects(append(cluster, ["cy=2"], since("ann")), { reason: "KEY_CHANGED" });
+});
+
+test("an erasure reads neighbouring tombstones together", async (t) => {
+  // Writing a key file reads a single record too.
+  const settings = { ...OPTIONS.settings, keyFileRecords: 1_024 };
+  const cluster = await start(t, ERASING, { settings });
+  const keys = Array.from({ length: 60 }, (_, at) => `k${at}`);
+  await append(
+    cluster,
+    keys.map((key) => `${key}=secret`),
+  );
+  await append(
+    cluster,
+    keys.flatMap((key, at) => (at % 20 === 0 ? [key, "other=kept"] : [key])),
+  );
+  const { readKept } = PartitionReader.prototype;
+  t.after(() => {
+    PartitionReader.prototype.readKept = readKept;
+  });
+  let singleCount = 0;
+  PartitionReader.prototype.readKept = function (this: PartitionReader, offset, limits) {
+    if (limits.recordsMax === 1) singleCount += 1;
+    return readKept.call(this, offset, limits);
+  };
+  await cluster.clock.advance(LAG_MS);
+  for (const name of NAMES) assert.equal(isStored(cluster, name, "secret"), false);
+  assert.ok(singleCount < keys.length, `${singleCount} reads of one record`);
+  assert.equal((await read(cluster, "a")).filter((text) => text === "other=kept").length, 3);
 });
 
 for (const [name, settings] of [
