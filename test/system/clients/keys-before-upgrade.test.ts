@@ -50,10 +50,7 @@ async function check(driver: DriverProcess, url: string, name: string, error: Fi
       ...["end", { last: 1 }, { cursor }].map((from) => ["read", { from, follow: true }] as const),
       ["readPage", { before: cursor }] as const,
     ]) {
-      // TypeScript passes on the error of an old server for which the prefix is a key of another partition.
-      const isPassedOn = topic === "typescript-old-by-key" && "partition" in fields;
-      const expected = isPassedOn ? { oneOf: [error, { reason: "WRONG_PARTITION" }] } : error;
-      await call(op, { keyPrefix: "a", ...fields }, { error: expected, events: [] });
+      await call(op, { keyPrefix: "a", ...fields }, { error, events: [] });
     }
 
     if (layout === "single") await call("updateTopic", { writesBack: true });
