@@ -380,6 +380,12 @@ test("wrong options are refused, and a signal or `close` cancels", async () => {
   ])
     await assert.rejects(topic.readPage(options), TypeError);
   await assert.rejects(topic.listKeys({ keyPrefix: "" }), TypeError);
+  // These must not select every key.
+  for (const options of [keyPrefix, [keyPrefix], { prefix: keyPrefix }] as never[]) {
+    await assert.rejects(topic.listKeys(options), TypeError);
+    await assert.rejects(topic.readPage(options), TypeError);
+  }
+  await assert.rejects(topic.listKeys({ key: keyPrefix } as never), /Did you mean "keyPrefix"/);
   await assert.rejects(topic.readPage({ before: 1 }), { reason: "PARTITION_REQUIRED" });
   await assert.rejects(topic.readPage({ before: 99, partition: 1 }), {
     reason: "OFFSET_OUT_OF_RANGE",

@@ -1,6 +1,5 @@
 /** `Topic.listKeys`. This code is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.ts";
-import { warnUnknown } from "../../base/option-names.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { formatCursor } from "../../client-core/cursor.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
@@ -17,7 +16,7 @@ import {
   LIST_KEYS_RESPONSE_READ_OFFSET_TAG,
 } from "../../gen/fields.ts";
 import { selectionOf } from "../arguments.ts";
-import { toFlag } from "../input.ts";
+import { checkKnown, toFlag } from "../input.ts";
 import { LogError } from "../log-error.ts";
 import { CALL_OPTIONS, type TopicCall } from "../session.ts";
 import type { KeyList, ListKeysOptions } from "../types.ts";
@@ -38,7 +37,8 @@ type ListCall = TopicCall<ListKeysOptions>;
 /** @throws {LogError} @throws {TypeError} */
 export async function listKeys(call: ListCall): Promise<KeyList> {
   const { options } = call;
-  warnUnknown("listKeys", options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: 1 });
+  // Without its prefix, the list has every key, and a program may go on to delete them.
+  checkKnown(options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: 1 });
   const omitsValues = toFlag(options.omitValues ?? false, "omitValues");
   const { key } = selectionOf({ keyPrefix: options.keyPrefix });
   const writer = new ByteWriter().u8(LIST_KEYS_REQUEST_KEY_PREFIX_TAG).sized(key);

@@ -1,6 +1,5 @@
 /** `Topic.readPage`. This code is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.ts";
-import { warnUnknown } from "../../base/option-names.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import {
@@ -26,7 +25,7 @@ import {
   CONSUME_REQUEST_MAX_RECORDS_TAG,
 } from "../../gen/fields.ts";
 import { selectionOf } from "../arguments.ts";
-import { invalid, toCount } from "../input.ts";
+import { checkKnown, invalid, toCount } from "../input.ts";
 import { LogError } from "../log-error.ts";
 import { noSuchPartition, partitionRequired } from "../partition-errors.ts";
 import { CALL_OPTIONS, type TopicCall } from "../session.ts";
@@ -59,7 +58,7 @@ interface PageCall extends TopicCall<PageOptions> {
 export async function readPage(plain: TopicCall<PageOptions>): Promise<Page> {
   const { options } = plain;
   const known = { key: 1, keyPrefix: 1, before: 1, limit: 1, onInvalid: 1 } as const;
-  warnUnknown("readPage", options, { ...CALL_OPTIONS, ...known });
+  checkKnown(options, { ...CALL_OPTIONS, ...known });
   const { before, limit = LIMIT_DEFAULT, partition } = options;
   if (!Number.isInteger(limit) || limit < 1 || limit > LIMIT_MAX) {
     throw invalid(limit, "limit", `an integer from 1 to ${LIMIT_MAX}`);

@@ -335,7 +335,9 @@ export const KEYS: readonly Scenario[] = [
     connect: { timeoutMs: 3_600_000, waitForServer: true },
     steps: [
       { proxy: "refuse" },
-      ...["read", "readPage", "listKeys"].map((op) => ({ op, keyPrefix: "", error: ARGUMENT })),
+      ...["read", "readPage", "listKeys"].flatMap((op) =>
+        ["", "x".repeat(1_025)].map((keyPrefix) => ({ op, keyPrefix, error: ARGUMENT })),
+      ),
       { op: "read", key: "a", ...ANN, error: ARGUMENT },
       { op: "readPage", key: "a", ...ANN, error: ARGUMENT },
       ...[-1, 1_001].map((limit) => ({ op: "readPage", limit, error: ARGUMENT })),
