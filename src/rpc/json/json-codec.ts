@@ -10,6 +10,7 @@ import {
 } from "@bufbuild/protobuf";
 import { encodeText } from "../../base/bytes.ts";
 import { messageOf } from "../../base/errors.ts";
+import { ListKeysRequestSchema } from "../../gen/proglog/v1/log_service_pb.ts";
 import { countAllocation } from "../../platform/allocations.ts";
 import { unreadableError } from "../fields.ts";
 import type { Route } from "../method.ts";
@@ -62,8 +63,8 @@ export class JsonCodec {
   constructor(route: Route) {
     const { desc, isPeer, jsonOptions, method } = route;
     this.#route = route;
-    // An unknown field could be a misspelt condition.
-    this.#ignoresUnknown = !method.isWrite && !isPeer;
+    // An unknown field could be a misspelt condition, or the misspelt prefix of the keys that a caller is about to delete.
+    this.#ignoresUnknown = !method.isWrite && !isPeer && desc.input !== ListKeysRequestSchema;
     this.input = this.#ignoresUnknown ? wrapperOf(desc.input) : desc.input;
     this.options = { ...jsonOptions, ignoreUnknownFields: this.#ignoresUnknown };
   }

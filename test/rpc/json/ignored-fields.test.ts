@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { startApi, text } from "../../support/in-process/api.ts";
 import { startPair } from "../../support/in-process/fake-cluster-api.ts";
+import { startNodeApi } from "../../support/in-process/node-api.ts";
 import { startServer } from "../../support/in-process/start-server.ts";
 import { envelope } from "../../support/raw-calls.ts";
 
@@ -44,6 +45,20 @@ test("a response names the ignored fields of its own request, and no others", as
     responses.map(({ status, ignored }) => [status, ignored]),
     cases.map(([, ignored]) => [200, ignored]),
   );
+});
+
+test("ListKeys refuses an unknown field, so that a misspelled prefix does not list every key", async (t) => {
+  const { port } = await startNodeApi(t);
+  const list = (fields: object) =>
+    post(port, { method: "LogService/ListKeys", body: read(fields) });
+  for (const fields of [{ prefix: "YQ==" }, { key: "YQ==", keyIsPrefix: true }]) {
+    const refused = await list(fields);
+    assert.equal(refused.status, 400);
+    assert.match(refused.text, /FIELD_UNKNOWN/);
+    assert.match(refused.text, /keyPrefix/);
+  }
+  const served = await list({ key_prefix: "YQ==" });
+  assert.equal(served.status, 200, served.text);
 });
 
 test("GET, gzip, gRPC-Web, streams and errors have the header", async (t) => {
