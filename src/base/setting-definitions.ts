@@ -225,8 +225,8 @@ export const TOPIC_SETTINGS = {
     fallback: 7 * DAY_MS,
     level: 4,
     hidesFallback: true,
-    help: "Maximum time before a record is compacted or erased, even if few new records have arrived. 0 means no limit.",
-    hint: "Maximum time before a record is compacted or erased. 0 means no limit.",
+    help: "Maximum time before a record is compacted or erased, even if few new records have arrived. 0 means no limit for compaction, and the default for erasure.",
+    hint: "Maximum time before a record is compacted or erased. 0 lifts only the limit for compaction.",
   },
   deletionRetentionMs: {
     tag: 11,

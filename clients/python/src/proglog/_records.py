@@ -119,7 +119,11 @@ class NewRecord:
         delay: Duration | None = None,
         not_before: datetime | None = None,
     ) -> NewRecord:
-        """Make a record that marks its key as deleted, for a compacted topic."""
+        """Make a record that marks its key as deleted.
+
+        The earlier records of the key are removed if the topic has `erase_deleted_keys` or
+        `compaction`.
+        """
         record = cls(b"", key=key, headers=headers, id=id, delay=delay, not_before=not_before)
         if not record.key:
             raise ValueError("a tombstone must have a key")
