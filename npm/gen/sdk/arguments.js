@@ -39,14 +39,18 @@ export function toKey(key) {
         return bytes;
     throw new TypeError("Cannot read by key: the key is empty");
 }
+const PREFIX_BYTES_MAX = 1_024;
 /** An empty prefix is refused, so that an empty variable does not select all records. @throws {TypeError} */
 export function selectionOf({ key, keyPrefix }) {
     if (keyPrefix === undefined)
         return key === undefined ? EVERYTHING : { ...EVERYTHING, key: toKey(key) };
+    if (key !== undefined)
+        throw new TypeError("Cannot use a keyPrefix with a key");
     const prefix = toBytes(keyPrefix, "keyPrefix");
-    if (prefix.length > 0 && key === undefined)
-        return { ...EVERYTHING, key: prefix, isPrefix: true };
-    throw new TypeError("Cannot use a keyPrefix that is empty, or together with a key");
+    if (prefix.length === 0 || prefix.length > PREFIX_BYTES_MAX) {
+        throw new TypeError(`Cannot use the keyPrefix: expected 1 to ${PREFIX_BYTES_MAX} bytes`);
+    }
+    return { ...EVERYTHING, key: prefix, isPrefix: true };
 }
 /** @throws {TypeError} */
 export function readStart(from) {

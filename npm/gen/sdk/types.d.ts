@@ -184,8 +184,8 @@ export interface ReadOptions {
     /** Reads only the records with this key, which must be 1 to 1,024 bytes long. */
     readonly key?: string | Uint8Array;
     /**
-     * Reads only the records whose key begins with this prefix, in all partitions. It cannot be empty, or be combined with
-     * `key`. It is fast if it ends with the topic's `prefixDelimiter`.
+     * Reads only the records whose key begins with this prefix, in all partitions. It must be 1 to 1,024 bytes long,
+     * and cannot be combined with `key`. It is fast if it ends with the topic's `prefixDelimiter`.
      */
     readonly keyPrefix?: string | Uint8Array | undefined;
     /** Reads only this partition, starting at 0. By default, the read merges all partitions. */

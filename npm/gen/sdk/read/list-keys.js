@@ -1,14 +1,13 @@
 // Generated from src/sdk/read/list-keys.ts by "npm run generate". Do not edit.
 /** `Topic.listKeys`. This code is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
-import { warnUnknown } from "../../base/option-names.js";
 import { allPartitions, partitionName } from "../../base/partitions.js";
 import { formatCursor } from "../../client-core/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { ReadMessage } from "../../client-core/reader.js";
 import { contentsOf, numberIn, splitFields } from "../../client-core/wire.js";
 import { selectionOf } from "../arguments.js";
-import { toFlag } from "../input.js";
+import { checkKnown, toFlag } from "../input.js";
 import { LogError } from "../log-error.js";
 import { CALL_OPTIONS } from "../session.js";
 import { forEachPartition, isValid, NewestFirst, openNamed, Pages, } from "./newest-first.js";
@@ -17,7 +16,8 @@ const FIRST_KEYS = 100;
 /** @throws {LogError} @throws {TypeError} */
 export async function listKeys(call) {
     const { options } = call;
-    warnUnknown("listKeys", options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: 1 });
+    // Without its prefix, the list has every key, and a program may go on to delete them.
+    checkKnown(options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: 1 });
     const omitsValues = toFlag(options.omitValues ?? false, "omitValues");
     const { key } = selectionOf({ keyPrefix: options.keyPrefix });
     const writer = new ByteWriter().u8(/* LIST_KEYS_REQUEST_KEY_PREFIX_TAG */ 0x12).sized(key);

@@ -1,7 +1,6 @@
 // Generated from src/sdk/read/read-page.ts by "npm run generate". Do not edit.
 /** `Topic.readPage`. This code is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
-import { warnUnknown } from "../../base/option-names.js";
 import { allPartitions, partitionName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { afterGrowth, formatCursor, } from "../../client-core/cursor.js";
@@ -11,7 +10,7 @@ import { layoutOf } from "../../client-core/partition-layout.js";
 import { checkSelection, encodeRequest, explained, ReadMessage, } from "../../client-core/reader.js";
 import { splitFields } from "../../client-core/wire.js";
 import { selectionOf } from "../arguments.js";
-import { invalid, toCount } from "../input.js";
+import { checkKnown, invalid, toCount } from "../input.js";
 import { LogError } from "../log-error.js";
 import { noSuchPartition, partitionRequired } from "../partition-errors.js";
 import { CALL_OPTIONS } from "../session.js";
@@ -27,7 +26,7 @@ const END = { lastRecords: 0 };
 export async function readPage(plain) {
     const { options } = plain;
     const known = { key: 1, keyPrefix: 1, before: 1, limit: 1, onInvalid: 1 };
-    warnUnknown("readPage", options, { ...CALL_OPTIONS, ...known });
+    checkKnown(options, { ...CALL_OPTIONS, ...known });
     const { before, limit = LIMIT_DEFAULT, partition } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > LIMIT_MAX) {
         throw invalid(limit, "limit", `an integer from 1 to ${LIMIT_MAX}`);

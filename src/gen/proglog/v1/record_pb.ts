@@ -22,7 +22,8 @@
 // - A request that modifies state fails with INVALID_ARGUMENT (FIELD_UNKNOWN) if it
 //   contains a field that the server does not know, because that field could be a
 //   precondition. Read-only requests may contain unknown fields. If such a request is in
-//   JSON, the response header `proglog-ignored-fields` names them.
+//   JSON, the response header `proglog-ignored-fields` names them, except that ListKeys
+//   refuses them.
 // - Every error carries exactly one google.rpc.ErrorInfo with the domain `proglog`. Its reason
 //   never changes. A method lists the codes and, in parentheses, the reasons of its errors.
 //   Any method can also fail with the common errors of LogService.
@@ -86,9 +87,10 @@ export type Record = Message<"proglog.v1.Record"> & {
   clientTimeUnixUs?: bigint | undefined;
 
   /**
-   * Marks the record as a tombstone for `key`. In a compacted topic, the earlier records of
-   * the key are removed, and the tombstone itself is removed after `deletion_retention`.
-   * The server gives this field no meaning in other topics or on records without a key.
+   * Marks the record as a tombstone for `key`. ListKeys then omits the key. Its earlier
+   * records are removed only if the topic has `erase_deleted_keys` or `compaction`.
+   * Compaction also removes the tombstone, after `deletion_retention`. The server gives this
+   * field no meaning on records without a key.
    *
    * @generated from field: bool deletion = 5;
    */
@@ -292,7 +294,8 @@ export const DurabilitySchema: GenEnum<Durability> = /*@__PURE__*/
 export const ReadConsistency = {
   /**
    * Selects LINEARIZABLE if the request depends on the end of the topic (`last_records`,
-   * GetTopic, FindOffset), and COMMITTED otherwise.
+   * GetTopic, FindOffset), for GetLatest and ListKeys, and for a read of one key in a topic
+   * with `erase_deleted_keys`. Otherwise it selects COMMITTED.
    *
    * @generated from enum value: READ_CONSISTENCY_UNSPECIFIED = 0;
    */
