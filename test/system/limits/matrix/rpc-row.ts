@@ -38,7 +38,9 @@ export function rpc<Method extends DescMethod>(
     async prepare(scene) {
       const message = create(method.input, await fieldsOf(scene));
       const isRead = method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS;
-      if (isRead) pad(method, message, isPublic(name) ? KIB : scene.scale.paddingBytes);
+      // ListKeys refuses unknown fields.
+      if (isRead && method.name !== "ListKeys")
+        pad(method, message, isPublic(name) ? KIB : scene.scale.paddingBytes);
       // Servers speak only gRPC.
       const encodings = name.startsWith("proglog.internal.") ? [GRPC] : ENCODINGS;
       const requests = encodings
