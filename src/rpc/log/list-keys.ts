@@ -13,7 +13,7 @@ import {
 } from "../../service/log/list-keys.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { encodedOf } from "../calls/envelope.ts";
-import { readRequest } from "../check-request.ts";
+import { checkKnownFields, readRequest } from "../check-request.ts";
 import { readPageToken, toConsistency, writePageToken } from "../fields.ts";
 import type { UnaryMethod } from "../method.ts";
 import { recordsAt } from "../record-count.ts";
@@ -25,6 +25,8 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
   operation: LIST_KEYS,
   decode(body, call) {
     const message = readRequest(ListKeysRequestSchema, body);
+    // Ignoring a filter would list more keys than the caller means, and it may go on to delete them.
+    checkKnownFields(ListKeysRequestSchema, message);
     const { topic, keyPrefix: prefix, pageSize, pageToken } = message;
     const place = pageToken === "" ? undefined : readPlace(pageToken, prefix);
     return {
