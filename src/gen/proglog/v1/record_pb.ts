@@ -22,8 +22,8 @@
 // - A request that modifies state fails with INVALID_ARGUMENT (FIELD_UNKNOWN) if it
 //   contains a field that the server does not know, because that field could be a
 //   precondition. Read-only requests may contain unknown fields. If such a request is in
-//   JSON, the response header `proglog-ignored-fields` names them, except that ListKeys
-//   refuses them.
+//   JSON, the response header `proglog-ignored-fields` names them. ListKeys is the
+//   exception, and refuses them in every encoding.
 // - Every error carries exactly one google.rpc.ErrorInfo with the domain `proglog`. Its reason
 //   never changes. A method lists the codes and, in parentheses, the reasons of its errors.
 //   Any method can also fail with the common errors of LogService.
