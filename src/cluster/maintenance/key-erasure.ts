@@ -82,6 +82,17 @@ export class KeyErasurePlanner {
     return true;
   }
 
+  /** Whether no replica needs the tombstones below `offset` for an erasure. */
+  async isFinishedBelow(replica: LocalReplica, offset: number): Promise<boolean> {
+    const { machine } = replica;
+    const { settings, keyErasure } = machine.state;
+    if (settings.eraseDeletedKeys === 1 && keyErasure.endOffset < offset) {
+      const found = await this.#findWaiting(machine, 1);
+      if (found === UNKNOWN || (found[0] ?? offset) < offset) return false;
+    }
+    return this.#rewritingNodeIds(replica).length === 0;
+  }
+
   /** @returns undefined unless this server leads the topic, and that erases keys or has not finished doing so */
   async statusOf(partitionId: number): Promise<KeyErasureStatus | undefined> {
     const replica = this.#node.replicas.get(partitionId);

@@ -289,7 +289,8 @@ export class Retention {
   /**
    * A deletion mark may be removed when no replica has older records of its key: a repair or a copy could bring them
    * back. After that it stays for the topic's deletion retention, so that readers see it, and until all consumer groups have
-   * finished it: their members are not told to begin anew, as a reader is that has missed a mark.
+   * finished it: their members are not told to begin anew, as a reader is that has missed a mark. The erasure of its key
+   * needs it too, to find the copies of delayed records.
    */
   async #nextMarks(topic: LocalReplica, reports: ReplicaReports, nowUs: number) {
     const { machine: replica } = topic;
@@ -299,7 +300,10 @@ export class Retention {
       const isSeen = nowUs - cleanTimeUs >= effectiveSettings.deletionRetentionMs * 1_000;
       const { finishedTo = cleanOffset } = replica.state.groups;
       const mayGo = isSeen && finishedTo >= cleanOffset && this.#node.clockWatch.isTrusted;
-      const isClean = mayGo && (await reports.haveReached(topic, "cleanOffset", cleanOffset));
+      const isClean =
+        mayGo &&
+        (await this.keyErasure.isFinishedBelow(topic, cleanOffset)) &&
+        (await reports.haveReached(topic, "cleanOffset", cleanOffset));
       return { cleanOffset, marksBefore: isClean ? cleanOffset : marksBefore };
     }
     const hasMarks = compactor.done.markCount > 0 && endOffset > cleanOffset;

@@ -215,6 +215,22 @@ test("delayed records of a deleted key are canceled, and the copies of released 
   );
 });
 
+test("compaction removes a tombstone only after its key is erased", async (t) => {
+  const schedule = { "segment.ms": "500", "min.cleanable.dirty.ratio": "0" };
+  const eager = { compaction: 1, deletionRetentionMs: 0, ...schedule };
+  const cluster = await start(t, { ...ERASING, ...eager, compactionMaxLagMs: 4 * LAG_MS });
+  await append(cluster, ["ann=secret"], { options: [{ index: 0, delayMs: 1 }] });
+  await cluster.clock.advance(1_000);
+  await append(cluster, ["ann"]);
+  await cluster.clock.advance(1_000);
+  await append(cluster, ["bob=kept"]);
+  await cluster.clock.advance(1.5 * LAG_MS);
+  assert.equal((await read(cluster, "a")).length, 2);
+  await cluster.clock.advance(2 * LAG_MS);
+  assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
+  assert.deepEqual(await read(cluster, "a"), ["bob=kept"]);
+});
+
 test("erased jobs that have failed, or fail later, do not block their keys", async (t) => {
   const cluster = await start(t);
   const groups = async () => (await leaderOf(cluster)).groups;
