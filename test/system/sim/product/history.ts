@@ -100,7 +100,7 @@ export class TopicHistory {
   isCompacted = false;
   /** The setting `erase-deleted-keys` is on, or has been. */
   hasErasedKeys = false;
-  /** Compaction may have removed the superseded tombstones below this offset before the topic erased keys. */
+  /** Compaction may have removed the tombstones below this offset while the topic did not erase keys. */
   plainlyCompactedTo = 0;
   /** For a restored topic: its archive may lack what the tombstones below this offset have erased in its source. */
   sourceErasedTo = 0;

@@ -148,7 +148,7 @@ export class Witness {
     watched.index = index;
     topic.isCompacted ||= effectiveSettings.compaction !== 0;
     topic.hasErasedKeys ||= moment.erasesKeys;
-    if (!moment.erasesKeys && moment.erasedTo === 0)
+    if (!moment.erasesKeys)
       topic.plainlyCompactedTo = Math.max(topic.plainlyCompactedTo, moment.compactedTo);
     topic.retentionMs = effectiveSettings.retentionAgeMs;
     topic.showsAppendTime = effectiveSettings["message.timestamp.type"] === "LogAppendTime";
