@@ -73,12 +73,21 @@ export class ErasedFilter implements ErasedRecords {
     const tombstones = this.#tombstones();
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     const erased = new Set<number>();
+    const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    /** By key: the last tombstone after an offset, or -1. */
+    const searched = new Map<string, { readonly after: number; readonly last: number }>();
     for (let at = 0; at < count && offsets[at]! < recordsEnd; at += 1) {
       const after = findErasable(bytes, starts[at]!, ends[at]!, offsets[at]!, key);
       if (after === NOT_ERASABLE) continue;
-      const range = { from: Math.max(from, after + 1), before };
-      const found = await tombstones.lastOf(bytes.subarray(key.start, key.end), range);
-      if (found !== undefined) erased.add(offsets[at]!);
+      const name = text.toString("latin1", key.start, key.end);
+      let known = searched.get(name);
+      if (known === undefined || known.after > after) {
+        const range = { from: Math.max(from, after + 1), before };
+        const last = await tombstones.lastOf(bytes.subarray(key.start, key.end), range);
+        known = { after, last: typeof last === "number" ? last : -1 };
+        searched.set(name, known);
+      }
+      if (known.last > after) erased.add(offsets[at]!);
     }
     if (erased.size === 0) return run;
     const view = select(run, (_bytes, start, _end, offset) =>
