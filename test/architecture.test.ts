@@ -341,6 +341,8 @@ const UNFILTERED_READERS = {
   "service/log/stable-offset.ts": "It finds the keys for which a read must wait.",
   "topics/compactor.ts": "It rewrites files, and consults the aborted ranges itself.",
   "topics/delays/releaser.ts": "A delayed record can become due behind an open transaction.",
+  "topics/erasure/erased-jobs.ts":
+    "A job can follow an open transaction. It only tests whether a record exists.",
   "topics/erasure/key-eraser.ts": "It rewrites files, which also have aborted records.",
   "topics/jobs/locator.ts":
     "A job can follow an open transaction. It returns only committed records.",
