@@ -6,7 +6,7 @@ import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { ErasedJobs } from "../../topics/erasure/erased-jobs.ts";
-import { NEVER_WAIT, UNKNOWN, type WaitForIndex } from "../../topics/keys/tombstones.ts";
+import { UNKNOWN, type WaitForIndex } from "../../topics/keys/tombstones.ts";
 import type { PartitionMachine } from "../../topics/partition-machine.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
 import type { KeyErasureStatus } from "../cluster-view.ts";
@@ -128,14 +128,9 @@ export class KeyErasurePlanner {
     const dueMs = clock.monotonicMs() + INDEX_WAIT_MS;
     const wait: WaitForIndex = async (indexing) => {
       const leftMs = dueMs - clock.monotonicMs();
-      if (leftMs <= 0) return await NEVER_WAIT(indexing);
-      return (
-        (await waitFor(
-          clock,
-          leftMs,
-          indexing.then(() => true),
-        )) === true
-      );
+      if (leftMs <= 0) return false;
+      const isIndexed = indexing.then(() => true);
+      return (await waitFor(clock, leftMs, isIndexed)) === true;
     };
     const range = { from: state.keyErasure.endOffset, before: state.nextOffset };
     return tombstones.list(range, max, wait);

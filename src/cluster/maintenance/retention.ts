@@ -287,10 +287,10 @@ export class Retention {
   }
 
   /**
-   * A deletion mark may be removed when no replica has older records of its key: a repair or a copy could bring them
-   * back. After that it stays for the topic's deletion retention, so that readers see it, and until all consumer groups have
-   * finished it: their members are not told to begin anew, as a reader is that has missed a mark. The erasure of its key
-   * needs it too, to find the copies of delayed records.
+   * A tombstone may be removed when no replica has older records of its key, since a repair or a copy could bring them
+   * back. After that it stays for the topic's deletion retention, so that readers see it. It also stays until all consumer
+   * groups have finished it, because their members get no error for a missed tombstone. The erasure of its key needs it too,
+   * to find the copies of delayed records.
    */
   async #nextMarks(topic: LocalReplica, reports: ReplicaReports, nowUs: number) {
     const { machine: replica } = topic;
