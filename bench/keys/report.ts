@@ -30,10 +30,11 @@ const CLUSTER_ROWS: Readonly<Record<string, string>> = {
   "after-first": "The next look-up",
 };
 
-/** A workload is named like `present-1000000`. */
+/** A workload is named like `present-1000000` or `present-1000000-separate`. */
 function labelOf(workload: string, title: string): string {
-  const [kind, count] = workload.split("-");
-  return `${title}, ${formatNumber(Number(count) / 1e6)} million keys, ${kind}`;
+  const [kind, count, separate] = workload.split("-");
+  const connections = separate === undefined ? "" : ", separate connections";
+  return `${title}, ${formatNumber(Number(count) / 1e6)} million keys, ${kind}${connections}`;
 }
 
 function tableOf(

@@ -19,7 +19,7 @@ import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-folder.ts";
 import { CONFIGURATIONS, measurePrefixes, GENERATOR as PREFIX_GENERATOR } from "./prefixes.ts";
 import { PREFIXES_PATH, prefixTablesOf, RESULTS_PATH, tablesOf } from "./report.ts";
-import { GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
+import { CONNECTIONS, GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
 
 const USAGE = `Usage: npm run bench:keys -- [OPTIONS]
 
@@ -28,6 +28,7 @@ Measures look-ups by key and reads by prefix, in about 40 minutes. It needs Linu
   --parts LIST            look-ups,cluster,prefixes
   --systems LIST          proglog,nats
   --millions LIST         the numbers of keys for look-ups (default 1,10,100)
+  --connections LIST      shared,separate: one connection for all look-ups in flight, or one for each (default shared)
   --peer-millions N       JetStream gets at most this many keys or records (default 10)
   --cluster-millions N    the keys on three servers (default 10)
   --prefix-millions LIST  the numbers of records under prefixes (default 10,100)
@@ -46,6 +47,7 @@ function parseOptions() {
       parts: { type: "string", default: "look-ups,cluster,prefixes" },
       systems: { type: "string", default: "proglog,nats" },
       millions: { type: "string", default: "1,10,100" },
+      connections: { type: "string", default: "shared" },
       "peer-millions": { type: "string", default: "10" },
       "cluster-millions": { type: "string", default: "10" },
       "prefix-millions": { type: "string", default: "10,100" },
@@ -91,6 +93,13 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
     options.parts,
     new Map(["look-ups", "cluster", "prefixes"].map((id) => [id, id])),
   );
+  const connections = select(
+    "kind of connection",
+    options.connections,
+    new Map(CONNECTIONS.map((kind) => [kind, kind])),
+  );
+  if (options.publish && !connections.includes("shared"))
+    throw new Error("--publish needs the shared connection, whose result is in the README");
   const known = allSystems(resolve(options.executable ?? "dist/proglog"));
   const selected = select("system", options.systems, new Map(known.map((one) => [one.name, one])));
   if (options.baseline !== undefined)
@@ -134,7 +143,7 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
   await withBench("keys", async (bench) => {
     const plan = { bench, rounds, seconds };
     const ofKeys = [
-      ...(parts.includes("look-ups") ? await measureLookUps(plan, keyCases) : []),
+      ...(parts.includes("look-ups") ? await measureLookUps(plan, keyCases, connections) : []),
       ...(proglog ? await measureCluster(plan, proglog, clusterCount) : []),
     ];
     const notes = proglog

@@ -18,6 +18,9 @@ import {
 
 export const GENERATOR = "keys/generator";
 
+/** Whether the look-ups in flight share one connection, or have one each. */
+export const CONNECTIONS = ["shared", "separate"] as const;
+
 /** The records of a turn of appends, for each of its seconds. A default turn includes two merges. */
 const APPENDS_PER_SECOND = 2 ** 19;
 
@@ -43,6 +46,7 @@ async function fill(deployment: Deployment, keyCount: number, addr: string): Pro
 export async function measureLookUps(
   { bench, rounds, seconds }: Plan,
   cases: readonly Case[],
+  connections: readonly (typeof CONNECTIONS)[number][],
 ): Promise<Measurement[]> {
   const filled: { deployment: Deployment; keyCount: number }[] = [];
   for (const { system, count: keyCount } of cases) {
@@ -59,18 +63,23 @@ export async function measureLookUps(
     if (system.client === "proglog") await deployment.restart((addr) => whenServing(system, addr));
   }
   const samples = new Samples();
+  const workloads = ["present", "hot", "absent"].flatMap((mode) =>
+    connections.map((kind) => ({ mode, isSeparate: kind === "separate" })),
+  );
   for (let round = 0; round <= rounds; round += 1) {
-    for (const mode of ["present", "hot", "absent"]) {
+    for (const { mode, isSeparate } of workloads) {
       for (const { deployment, keyCount } of filled) {
         const dur = duration(round === 0 ? WARM_UP * seconds : seconds);
         await whenIdle(deployment);
         const before = sumOf(deployment, readBytesOf);
-        const turn = await generate(deployment, { mode, records: keyCount, dur });
+        const flags = { mode, records: keyCount, dur, separate: `${isSeparate}` };
+        const turn = await generate(deployment, flags);
         const { count = Number.NaN, ...figures } = turn;
         const readKib = (sumOf(deployment, readBytesOf) - before) / count / 1_024;
         const memoryMb = sumOf(deployment, (pid) => memoryBytesOf(pid, "RssAnon")) / 1e6;
         const sample = { ...figures, readKib, memoryMb };
-        if (round > 0) samples.add(`${mode}-${keyCount}`, deployment.system.name, sample);
+        const workload = `${mode}-${keyCount}${isSeparate ? "-separate" : ""}`;
+        if (round > 0) samples.add(workload, deployment.system.name, sample);
       }
     }
   }

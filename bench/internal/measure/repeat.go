@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,17 +27,33 @@ func Batches(count, size int, call func(ctx context.Context, first, end int) err
 	}
 }
 
-// Repeat takes steps until they end, and prints their rate and the CPU time of the servers as JSON.
+// During repeats a call until a deadline.
+func During(end time.Time, call func(ctx context.Context) error) Step {
+	return func(ctx context.Context) (int, error) {
+		if time.Now().After(end) {
+			return 0, nil
+		}
+		return 1, call(ctx)
+	}
+}
+
+// Repeat is RepeatEach with the same step for all calls in flight.
 func Repeat(ctx context.Context, inflight int, servers Processes, next Step) error {
+	return RepeatEach(ctx, servers, slices.Repeat([]Step{next}, inflight))
+}
+
+// RepeatEach repeats the steps concurrently until they end, and prints their rate and the CPU time
+// of the servers as JSON.
+func RepeatEach(ctx context.Context, servers Processes, steps []Step) error {
 	cpuBefore, err := servers.CPUSeconds()
 	if err != nil {
 		return err
 	}
 	var total atomic.Int64
 	var callers sync.WaitGroup
-	failures := make([]error, inflight)
+	failures := make([]error, len(steps))
 	start := time.Now()
-	for caller := range inflight {
+	for caller, next := range steps {
 		callers.Go(func() {
 			for count := 1; count > 0 && failures[caller] == nil; {
 				count, failures[caller] = next(ctx)

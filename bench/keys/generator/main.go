@@ -12,15 +12,13 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strings"
 	"time"
 
 	"proglog/bench/internal/measure"
+	"proglog/bench/keys/internal/driver"
 )
 
 const (
-	runMax   = 4 * time.Minute
 	keyBytes = 10
 	hotKeys  = 1000
 )
@@ -34,42 +32,25 @@ type store interface {
 }
 
 type options struct {
-	system, mode, topic, addr             string
-	pids                                  measure.Processes
-	first, records, size, batch, inflight int
-	dur                                   time.Duration
+	driver.Options
+	mode       string
+	size       int
+	isSeparate bool
 }
 
 func main() {
-	o, err := parseFlags()
-	if err == nil {
-		err = run(o)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
+	var o options
+	flag.StringVar(&o.mode, "mode", "present", "append, or look up keys that are present, hot or absent")
+	flag.IntVar(&o.size, "size", 16, "bytes per value (append)")
+	flag.BoolVar(&o.isSeparate, "separate", false, "a connection for each call in flight, instead of one for all (look-ups)")
+	driver.Main(&o.Options, func(ctx context.Context) error { return run(ctx, o) })
 }
 
-func parseFlags() (options, error) {
-	var o options
-	flag.StringVar(&o.system, "system", "proglog", "proglog or nats")
-	flag.StringVar(&o.mode, "mode", "present", "append, or look up keys that are present, hot or absent")
-	flag.StringVar(&o.topic, "topic", "default", "the topic or stream")
-	flag.StringVar(&o.addr, "addr", "127.0.0.1:8400", "a loopback address; of a list, the first is used")
-	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", o.pids.Add)
-	flag.IntVar(&o.first, "first", 0, "the first key (append)")
-	flag.IntVar(&o.records, "records", 1, "the keys that are appended, or that exist")
-	flag.IntVar(&o.size, "size", 16, "bytes per value (append)")
-	flag.IntVar(&o.batch, "batch", 1000, "records per call (append)")
-	flag.IntVar(&o.inflight, "inflight", 16, "calls in flight, on one connection")
-	flag.DurationVar(&o.dur, "dur", time.Second, "measured time (look-ups)")
-	flag.Parse()
-	o.addr, _, _ = strings.Cut(o.addr, ",")
-	if min(o.records, o.batch, o.inflight) < 1 || o.size < keyBytes || o.first < 0 {
-		return o, fmt.Errorf("counts must be positive, and -size at least %d", keyBytes)
+func open(ctx context.Context, o options) (store, error) {
+	if o.System == "nats" {
+		return openNats(ctx, o)
 	}
-	return o, measure.CheckLoopback(o.addr)
+	return openProglog(o)
 }
 
 // appendKey appends the ten digits of a key.
@@ -81,46 +62,67 @@ func appendKey(to []byte, number int) []byte {
 	return to
 }
 
-func lookingUp(s store, o options, isPresent bool) measure.Step {
-	end := time.Now().Add(o.dur)
-	return func(ctx context.Context) (int, error) {
-		if time.Now().After(end) {
-			return 0, nil
-		}
-		number := rand.IntN(o.records)
-		if o.mode == "hot" {
-			number = rand.IntN(hotKeys) * o.records / hotKeys
-		}
-		if !isPresent {
-			number += o.records
-		}
-		key := appendKey(nil, number)
-		value, err := s.latest(ctx, key)
-		if err == nil && (isPresent != (value != nil) || isPresent && !bytes.HasPrefix(value, key)) {
-			err = fmt.Errorf("the key %s has the value %q", key, value)
-		}
-		return 1, err
+func run(ctx context.Context, o options) error {
+	switch o.mode {
+	case "append":
+		return measureAppends(ctx, o)
+	case "present", "hot", "absent":
+		return measureLookUps(ctx, o)
 	}
+	return fmt.Errorf("unknown mode %q", o.mode)
 }
 
-func run(o options) error {
-	ctx, cancel := context.WithTimeout(context.Background(), runMax)
-	defer cancel()
-	open := map[string]func(context.Context, options) (store, error){"proglog": openProglog, "nats": openNats}[o.system]
-	if open == nil {
-		return fmt.Errorf("unknown system %q", o.system)
+func measureAppends(ctx context.Context, o options) error {
+	if o.size < keyBytes {
+		return fmt.Errorf("-size must be at least %d", keyBytes)
 	}
 	s, err := open(ctx, o)
 	if err != nil {
 		return err
 	}
-	switch o.mode {
-	case "append":
-		return measure.Repeat(ctx, o.inflight, o.pids, measure.Batches(o.records, o.batch, func(ctx context.Context, first, end int) error {
-			return s.append(ctx, o.first+first, o.first+end)
-		}))
-	case "present", "hot", "absent":
-		return measure.Repeat(ctx, o.inflight, o.pids, lookingUp(s, o, o.mode != "absent"))
+	return measure.Repeat(ctx, o.Inflight, o.Pids, measure.Batches(o.Records, o.Batch, func(ctx context.Context, first, end int) error {
+		return s.append(ctx, o.First+first, o.First+end)
+	}))
+}
+
+// measureLookUps does not measure the first look-up of a connection, which establishes it.
+func measureLookUps(ctx context.Context, o options) error {
+	stores := make([]store, 1)
+	if o.isSeparate {
+		stores = make([]store, o.Inflight)
 	}
-	return fmt.Errorf("unknown mode %q", o.mode)
+	for at := range stores {
+		s, err := open(ctx, o)
+		if err == nil {
+			err = lookUp(ctx, s, o)
+		}
+		if err != nil {
+			return err
+		}
+		stores[at] = s
+	}
+	end := time.Now().Add(o.Dur)
+	steps := make([]measure.Step, o.Inflight)
+	for caller := range steps {
+		s := stores[caller%len(stores)]
+		steps[caller] = measure.During(end, func(ctx context.Context) error { return lookUp(ctx, s, o) })
+	}
+	return measure.RepeatEach(ctx, o.Pids, steps)
+}
+
+// lookUp reads a random key, and checks the answer.
+func lookUp(ctx context.Context, s store, o options) error {
+	number := rand.IntN(o.Records)
+	switch o.mode {
+	case "hot":
+		number = rand.IntN(hotKeys) * o.Records / hotKeys
+	case "absent":
+		number += o.Records
+	}
+	key, isPresent := appendKey(nil, number), o.mode != "absent"
+	value, err := s.latest(ctx, key)
+	if err == nil && (isPresent != (value != nil) || isPresent && !bytes.HasPrefix(value, key)) {
+		return fmt.Errorf("the key %s has the value %q", key, value)
+	}
+	return err
 }

@@ -3,14 +3,9 @@ package main
 import (
 	"context"
 	"errors"
-	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
-
-// callMax replaces the client's timeout of 5 s, which a large stream can exceed.
-const callMax = time.Minute
 
 // natsStore has a subject for each key, and reads with direct gets, which are JetStream's fastest.
 type natsStore struct {
@@ -20,20 +15,7 @@ type natsStore struct {
 }
 
 func openNats(ctx context.Context, o options) (store, error) {
-	connection, err := nats.Connect(o.addr)
-	if err != nil {
-		return nil, err
-	}
-	client, err := jetstream.New(connection, jetstream.WithDefaultTimeout(callMax))
-	if err != nil {
-		return nil, err
-	}
-	stream, err := client.Stream(ctx, o.topic)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		stream, err = client.CreateStream(ctx, jetstream.StreamConfig{
-			Name: o.topic, Subjects: []string{"k.*"}, Storage: jetstream.FileStorage, AllowDirect: true,
-		})
-	}
+	client, stream, err := o.OpenStream(ctx, "k.*")
 	return &natsStore{o, client, stream}, err
 }
 

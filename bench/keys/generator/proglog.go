@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"proglog/bench/internal/wire"
 )
@@ -17,15 +16,13 @@ type proglogStore struct {
 	connection *grpc.ClientConn
 }
 
-func openProglog(_ context.Context, o options) (store, error) {
-	connection, err := grpc.NewClient("passthrough:///"+o.addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(wire.Codec{})))
+func openProglog(o options) (store, error) {
+	connection, err := o.DialProglog()
 	return &proglogStore{o, connection}, err
 }
 
 func (s *proglogStore) append(ctx context.Context, first, end int) error {
-	request := wire.ProduceRequest(s.topic, nil)
+	request := wire.ProduceRequest(s.Topic, nil)
 	value := make([]byte, s.size)
 	for number := first; number < end; number++ {
 		request = wire.AppendRecord(request, appendKey(value[:0], number), value)
@@ -37,6 +34,6 @@ func (s *proglogStore) latest(ctx context.Context, key []byte) (value []byte, er
 	take := func(message []byte) error {
 		return wire.EachLatestValue(message, func(found []byte) { value = bytes.Clone(found) })
 	}
-	err = s.connection.Invoke(ctx, logService+"GetLatest", wire.LatestRequest(s.topic, key), take)
+	err = s.connection.Invoke(ctx, logService+"GetLatest", wire.LatestRequest(s.Topic, key), take)
 	return value, err
 }

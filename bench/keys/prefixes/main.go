@@ -15,15 +15,13 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"strings"
 	"time"
 
 	"proglog/bench/internal/measure"
+	"proglog/bench/keys/internal/driver"
 )
 
 const (
-	runMax        = 4 * time.Minute
 	prefixDigits  = 8
 	valueBytes    = 16
 	keysPerPrefix = 10
@@ -60,10 +58,9 @@ func (k key) appendTo(to []byte, delimiter byte) []byte {
 }
 
 type options struct {
-	system, mode, topic, addr                        string
-	pids                                             measure.Processes
-	prefixes, first, records, batch, inflight, tails int
-	dur                                              time.Duration
+	driver.Options
+	mode            string
+	prefixes, tails int
 }
 
 func (o options) keyOf(record int) key {
@@ -71,44 +68,23 @@ func (o options) keyOf(record int) key {
 }
 
 func main() {
-	o, err := parseFlags()
-	if err == nil {
-		err = run(o)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-}
-
-func parseFlags() (options, error) {
 	var o options
-	flag.StringVar(&o.system, "system", "proglog", "proglog or nats")
 	flag.StringVar(&o.mode, "mode", "last", "append, last, list or erase")
-	flag.StringVar(&o.topic, "topic", "default", "the topic or stream")
-	flag.StringVar(&o.addr, "addr", "127.0.0.1:8400", "a loopback address")
-	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", o.pids.Add)
 	flag.IntVar(&o.prefixes, "prefixes", 1, "the number of prefixes")
-	flag.IntVar(&o.first, "first", 0, "the first record (append), or one of the key (erase)")
-	flag.IntVar(&o.records, "records", 1, "the number of records (append)")
-	flag.IntVar(&o.batch, "batch", 1000, "records per call (append)")
 	flag.IntVar(&o.tails, "tails", 0, "tails of other prefixes that wait meanwhile (append)")
-	flag.IntVar(&o.inflight, "inflight", 16, "calls in flight, on one connection")
-	flag.DurationVar(&o.dur, "dur", time.Second, "measured time (last, list)")
-	flag.Parse()
-	o.addr, _, _ = strings.Cut(o.addr, ",")
-	if min(o.prefixes, o.records, o.batch, o.inflight) < 1 || min(o.first, o.tails) < 0 {
-		return o, errors.New("counts must be positive")
-	}
-	return o, measure.CheckLoopback(o.addr)
+	driver.Main(&o.Options, func(ctx context.Context) error { return run(ctx, o) })
 }
 
-func run(o options) error {
-	ctx, cancel := context.WithTimeout(context.Background(), runMax)
-	defer cancel()
-	open := map[string]func(context.Context, options) (store, error){"proglog": openProglog, "nats": openNats}[o.system]
-	if open == nil {
-		return fmt.Errorf("unknown system %q", o.system)
+func open(ctx context.Context, o options) (store, error) {
+	if o.System == "nats" {
+		return openNats(ctx, o)
+	}
+	return openProglog(o)
+}
+
+func run(ctx context.Context, o options) error {
+	if o.prefixes < 1 || o.tails < 0 {
+		return errors.New("counts must be positive")
 	}
 	s, err := open(ctx, o)
 	if err != nil {
@@ -119,14 +95,14 @@ func run(o options) error {
 		return appendBesideTails(ctx, s, o)
 	case "last":
 		const count = keysPerPrefix * recordsPerKey
-		return measure.Repeat(ctx, o.inflight, o.pids, reading(o, count, func(ctx context.Context, prefix int, visit func([]byte)) error {
+		return measure.Repeat(ctx, o.Inflight, o.Pids, reading(o, count, func(ctx context.Context, prefix int, visit func([]byte)) error {
 			return s.last(ctx, prefix, count, visit)
 		}))
 	case "list":
-		return measure.Repeat(ctx, o.inflight, o.pids, reading(o, keysPerPrefix, s.list))
+		return measure.Repeat(ctx, o.Inflight, o.Pids, reading(o, keysPerPrefix, s.list))
 	case "erase":
-		return measure.Repeat(ctx, 1, o.pids, measure.Batches(1, 1, func(ctx context.Context, _, _ int) error {
-			return s.erase(ctx, o.keyOf(o.first))
+		return measure.Repeat(ctx, 1, o.Pids, measure.Batches(1, 1, func(ctx context.Context, _, _ int) error {
+			return s.erase(ctx, o.keyOf(o.First))
 		}))
 	}
 	return fmt.Errorf("unknown mode %q", o.mode)
@@ -142,8 +118,8 @@ func appendBesideTails(ctx context.Context, s store, o options) error {
 		}
 		waiting = append(waiting, next)
 	}
-	err := measure.Repeat(ctx, o.inflight, o.pids, measure.Batches(o.records, o.batch, func(ctx context.Context, first, end int) error {
-		return s.append(ctx, o.first+first, o.first+end, o.keyOf)
+	err := measure.Repeat(ctx, o.Inflight, o.Pids, measure.Batches(o.Records, o.Batch, func(ctx context.Context, first, end int) error {
+		return s.append(ctx, o.First+first, o.First+end, o.keyOf)
 	}))
 	if err == nil && o.tails > 0 {
 		err = s.append(ctx, 0, o.tails, func(number int) key { return key{o.prefixes + number, 0} })
@@ -158,11 +134,7 @@ func appendBesideTails(ctx context.Context, s store, o options) error {
 
 // reading reads random prefixes, each of which must have count values.
 func reading(o options, count int, read func(context.Context, int, func([]byte)) error) measure.Step {
-	end := time.Now().Add(o.dur)
-	return func(ctx context.Context) (int, error) {
-		if time.Now().After(end) {
-			return 0, nil
-		}
+	return measure.During(time.Now().Add(o.Dur), func(ctx context.Context) error {
 		prefix := rand.IntN(o.prefixes)
 		digits, own, all := appendDigits(nil, prefix), 0, 0
 		err := read(ctx, prefix, func(value []byte) {
@@ -174,6 +146,6 @@ func reading(o options, count int, read func(context.Context, int, func([]byte))
 		if err == nil && (own != count || all != count) {
 			err = fmt.Errorf("the prefix %s has %d values, of which %d are its own, instead of %d", digits, all, own, count)
 		}
-		return 1, err
-	}
+		return err
+	})
 }

@@ -4,14 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
-
-// callMax replaces the client's timeout of 5 s, which a large stream can exceed.
-const callMax = time.Minute
 
 // natsStore has a subject for each key, and reads with batched direct gets, which need no consumer.
 type natsStore struct {
@@ -21,32 +16,19 @@ type natsStore struct {
 }
 
 func openNats(ctx context.Context, o options) (store, error) {
-	connection, err := nats.Connect(o.addr)
-	if err != nil {
-		return nil, err
-	}
-	client, err := jetstream.New(connection, jetstream.WithDefaultTimeout(callMax))
-	if err != nil {
-		return nil, err
-	}
-	stream, err := client.Stream(ctx, o.topic)
-	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		stream, err = client.CreateStream(ctx, jetstream.StreamConfig{
-			Name: o.topic, Subjects: []string{o.topic + ".*.*"}, Storage: jetstream.FileStorage, AllowDirect: true,
-		})
-	}
+	client, stream, err := o.OpenStream(ctx, o.Topic+".*.*")
 	return &natsStore{o, client, stream}, err
 }
 
 func (s *natsStore) filterOf(prefix int) string {
-	return s.topic + "." + string(appendDigits(nil, prefix)) + ".*"
+	return s.Topic + "." + string(appendDigits(nil, prefix)) + ".*"
 }
 
 // append waits only for the last record. The reads would notice a lost one.
 func (s *natsStore) append(ctx context.Context, first, end int, keyOf func(int) key) error {
 	value := make([]byte, valueBytes)
 	for record := first; ; record++ {
-		subject := s.topic + "." + string(keyOf(record).appendTo(value[:0], '.'))
+		subject := s.Topic + "." + string(keyOf(record).appendTo(value[:0], '.'))
 		if record == end-1 {
 			_, err := s.client.Publish(ctx, subject, value)
 			return err
@@ -74,7 +56,7 @@ func (s *natsStore) getBatch(ctx context.Context, request string, visit func([]b
 		return err
 	}
 	defer inbox.Unsubscribe()
-	if err := connection.PublishRequest("$JS.API.DIRECT.GET."+s.topic, inbox.Subject, []byte(request)); err != nil {
+	if err := connection.PublishRequest("$JS.API.DIRECT.GET."+s.Topic, inbox.Subject, []byte(request)); err != nil {
 		return err
 	}
 	for {
@@ -106,5 +88,5 @@ func (s *natsStore) tail(ctx context.Context, prefix int) (func() error, error) 
 }
 
 func (s *natsStore) erase(ctx context.Context, k key) error {
-	return s.stream.Purge(ctx, jetstream.WithPurgeSubject(s.topic+"."+string(k.appendTo(nil, '.'))))
+	return s.stream.Purge(ctx, jetstream.WithPurgeSubject(s.Topic+"."+string(k.appendTo(nil, '.'))))
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"proglog/bench/internal/wire"
 )
@@ -23,14 +22,8 @@ type proglogStore struct {
 	tailCount           int
 }
 
-func dial(addr string) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(wire.Codec{})))
-}
-
-func openProglog(_ context.Context, o options) (store, error) {
-	connection, err := dial(o.addr)
+func openProglog(o options) (store, error) {
+	connection, err := o.DialProglog()
 	return &proglogStore{options: o, connection: connection}, err
 }
 
@@ -39,7 +32,7 @@ func textOf(prefix int) []byte { return append(appendDigits(nil, prefix), delimi
 func ignore([]byte) error { return nil }
 
 func (s *proglogStore) append(ctx context.Context, first, end int, keyOf func(int) key) error {
-	request := wire.ProduceRequest(s.topic, nil)
+	request := wire.ProduceRequest(s.Topic, nil)
 	value := make([]byte, valueBytes)
 	for record := first; record < end; record++ {
 		request = wire.AppendRecord(request, keyOf(record).appendTo(value[:0], delimiter), value)
@@ -49,7 +42,7 @@ func (s *proglogStore) append(ctx context.Context, first, end int, keyOf func(in
 
 func (s *proglogStore) last(ctx context.Context, prefix, count int, visit func([]byte)) (err error) {
 	for before, isFirst := uint64(0), true; err == nil && count > 0 && (isFirst || before > 0); isFirst = false {
-		request := wire.PrefixRequest(s.topic, textOf(prefix), before, count)
+		request := wire.PrefixRequest(s.Topic, textOf(prefix), before, count)
 		err = s.connection.Invoke(ctx, logService+"Consume", request, func(message []byte) error {
 			before = wire.ResumeOffset(message)
 			return wire.EachValue(message, func(value []byte) { count--; visit(value) })
@@ -61,7 +54,7 @@ func (s *proglogStore) last(ctx context.Context, prefix, count int, visit func([
 func (s *proglogStore) list(ctx context.Context, prefix int, visit func([]byte)) (err error) {
 	var token []byte
 	for isFirst := true; err == nil && (isFirst || len(token) > 0); isFirst = false {
-		request := wire.ListKeysRequest(s.topic, textOf(prefix), token)
+		request := wire.ListKeysRequest(s.Topic, textOf(prefix), token)
 		err = s.connection.Invoke(ctx, logService+"ListKeys", request, func(message []byte) error {
 			token = bytes.Clone(wire.NextPageToken(message))
 			return wire.EachValue(message, visit)
@@ -72,14 +65,14 @@ func (s *proglogStore) list(ctx context.Context, prefix int, visit func([]byte))
 
 func (s *proglogStore) tail(ctx context.Context, prefix int) (next func() error, err error) {
 	if s.tailCount%tailsPerConnection == 0 {
-		if s.ofTails, err = dial(s.addr); err != nil {
+		if s.ofTails, err = s.DialProglog(); err != nil {
 			return nil, err
 		}
 	}
 	s.tailCount++
 	stream, err := s.ofTails.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, logService+"ConsumeStream")
 	if err == nil {
-		err = stream.SendMsg(wire.PrefixTailRequest(s.topic, textOf(prefix)))
+		err = stream.SendMsg(wire.PrefixTailRequest(s.Topic, textOf(prefix)))
 	}
 	if err == nil {
 		err = stream.CloseSend()
@@ -98,6 +91,6 @@ func (s *proglogStore) tail(ctx context.Context, prefix int) (next func() error,
 }
 
 func (s *proglogStore) erase(ctx context.Context, k key) error {
-	request := wire.AppendTombstone(wire.ProduceRequest(s.topic, nil), k.appendTo(nil, delimiter))
+	request := wire.AppendTombstone(wire.ProduceRequest(s.Topic, nil), k.appendTo(nil, delimiter))
 	return s.connection.Invoke(ctx, logService+"Produce", request, ignore)
 }
