@@ -4,11 +4,9 @@ import { markdownTable, NOT_MEASURED } from "../compare/tables.ts";
 import type { Workload } from "../compare/workloads.ts";
 import { median } from "../rpc/rounds.ts";
 import { OTHER_RUNTIMES, REFERENCE } from "./systems.ts";
-import { BUSY_TAILS, CALLS, pacedTailsOf } from "./workloads.ts";
+import { CALLS, TAILS } from "./workloads.ts";
 
 export const RESULTS_PATH = "bench/calls/results.jsonl";
-
-const TAILS = [...BUSY_TAILS, ...pacedTailsOf("Chromium"), ...pacedTailsOf("Safari")];
 
 /** A row for the executable, followed by one for each other runtime that was measured. */
 function rowsOf(results: Results, { id, label }: Workload, others: readonly string[]): string[][] {
@@ -38,13 +36,13 @@ function rowsOf(results: Results, { id, label }: Workload, others: readonly stri
 export function tablesOf(results: Results): string {
   const hasBaseline = results.run.systems.some(({ name }) => name === BASELINE);
   const others = [...(hasBaseline ? [BASELINE] : []), REFERENCE.name];
-  const tableOf = (heading: string, workloads: readonly Workload[]) =>
-    markdownTable(
-      [heading, "proglog", ...others.flatMap((name) => [name, "CPU ratio"])],
-      workloads.flatMap((workload) => rowsOf(results, workload, others)),
-    );
+  const tableOf = (heading: string, workloads: readonly Workload[]) => {
+    const header = [heading, "proglog", ...others.flatMap((name) => [name, "CPU ratio"])];
+    const rows = workloads.flatMap((workload) => rowsOf(results, workload, others));
+    return rows.length === 0 ? [] : [markdownTable(header, rows)];
+  };
   return [
-    tableOf("CPU µs per call (calls per second)", CALLS),
-    tableOf("500 tails: CPU µs per delivery (deliveries per second)", TAILS),
+    ...tableOf("CPU µs per call (calls per second)", CALLS),
+    ...tableOf("500 tails: CPU µs per delivery (deliveries per second)", TAILS),
   ].join("\n\n");
 }

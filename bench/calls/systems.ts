@@ -1,8 +1,8 @@
 /** The servers of `npm run bench:calls`. */
-import { resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { pathOf } from "../compare/generator.ts";
 import { describeProglog, runTool } from "../compare/install.ts";
-import { proglogSystem, type System } from "../compare/systems.ts";
+import { type InstalledSystem, proglogSystem, type System } from "../compare/systems.ts";
 import { ORIGIN } from "./workloads.ts";
 
 export const GENERATOR = "calls/generator";
@@ -43,3 +43,15 @@ export const REFERENCE: System = {
   },
   configure: ({ own }) => ["-mode=serve", `-addr=${own.client}`],
 };
+
+/** @param certs a directory that `proglog cert` has made */
+export function withTls(system: InstalledSystem, certs: string): InstalledSystem {
+  const flags =
+    system.name === REFERENCE.name
+      ? [`-certs=${certs}`]
+      : ["--tls-cert", join(certs, "server.pem"), "--tls-key", join(certs, "server.key")];
+  return {
+    ...system,
+    configure: (setup, program) => [...system.configure(setup, program), ...flags],
+  };
+}

@@ -8,6 +8,7 @@ import { tablesOf as callTables } from "../../bench/calls/report.ts";
 import { publishedFiles, RESULTS_PATH } from "../../bench/compare/publish.ts";
 import { decodeResults, measurementOf, type Results } from "../../bench/compare/results.ts";
 import { sectionsOf } from "../../bench/compare/tables.ts";
+import { tablesOf as keyTables } from "../../bench/keys/report.ts";
 import { archiveTableOf } from "../../bench/report/archive.ts";
 import { drawChart } from "../../bench/report/chart.ts";
 import { barsOf, headlineTableOf } from "../../bench/report/headlines.ts";
@@ -111,11 +112,39 @@ test("a call has a row for each runtime, and a ratio only where the other server
   assert.deepEqual(
     lines.filter((line) => line.includes("JSON")),
     [
-      "| Produce 1, JSON | 60 (7) | 120 (7) | 0.50 | 30 (7) | 2.00 |",
-      "| Produce 1, JSON, Deno | 90 (7) | – | – | 30 (7) | 3.00 |",
-      "| One record per second, JSON, Safari | 200 (7) | 250 (7) | 0.80 | – | – |",
+      "| Produce 1, JSON, HTTP/1.1, separate connections | 60 (7) | 120 (7) | 0.50 | 30 (7) | 2.00 |",
+      "| Produce 1, JSON, HTTP/1.1, separate connections, Deno | 90 (7) | – | – | 30 (7) | 3.00 |",
+      "| One record per second, JSON, HTTP/1.1, separate connections, Safari | 200 (7) | 250 (7) | 0.80 | – | – |",
     ],
   );
+});
+
+test("shared and separate connections have their own rows, and what was not measured is absent", () => {
+  const labelsOf = (tablesOf: (results: Results) => string, ...workloads: string[]) => {
+    const sample = { serverUs: 1, perSecond: 1 };
+    const measurements = workloads.map((id) => measurementOf(id, "proglog", [sample]));
+    const rows = tablesOf({ ...INVENTED, measurements })
+      .split("\n")
+      .slice(2);
+    return rows.map((row) => row.split("|")[1]?.trim());
+  };
+  assert.deepEqual(
+    labelsOf(
+      callTables,
+      "consume-1-json-tls-h2-separate",
+      "latest-1-grpc",
+      "latest-1-grpc-h2-separate",
+    ),
+    [
+      "Consume 1, JSON, HTTP/2 with TLS, separate connections",
+      "GetLatest 1, gRPC, HTTP/2, shared connection",
+      "GetLatest 1, gRPC, HTTP/2, separate connections",
+    ],
+  );
+  assert.deepEqual(labelsOf(keyTables, "hot-1000000", "hot-1000000-separate"), [
+    "proglog, 1 million keys, hot",
+    "proglog, 1 million keys, hot, separate connections",
+  ]);
 });
 
 test("a run with an import shows the rates of the other commands in relation to it", () => {

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -20,11 +21,11 @@ const (
 
 type protocol struct {
 	unaryType, streamType string
-	isHTTP2, isJSON       bool
+	isJSON                bool
 }
 
 var protocols = map[string]protocol{
-	"grpc":     {unaryType: "application/grpc", streamType: "application/grpc", isHTTP2: true},
+	"grpc":     {unaryType: "application/grpc", streamType: "application/grpc"},
 	"grpc-web": {unaryType: "application/grpc-web+proto", streamType: "application/grpc-web+proto"},
 	"json":     {unaryType: "application/json", streamType: "application/connect+json", isJSON: true},
 }
@@ -33,19 +34,26 @@ var protocols = map[string]protocol{
 // time from the server than connect-go's client would.
 type client struct {
 	protocol
-	url  string
-	http *http.Client
+	isHTTP2 bool
+	url     string
+	http    *http.Client
 }
 
+// newClient returns a client with connections of its own. In HTTP/2, all its calls share one.
 func newClient(o options) client {
 	versions := new(http.Protocols)
-	versions.SetHTTP1(!o.protocol.isHTTP2)
-	versions.SetUnencryptedHTTP2(o.protocol.isHTTP2)
 	transport := &http.Transport{Protocols: versions, MaxIdleConnsPerHost: o.inflight, DisableCompression: true}
-	if o.protocol.isHTTP2 {
+	scheme := "http://"
+	if o.roots != nil {
+		scheme, transport.TLSClientConfig = "https://", &tls.Config{RootCAs: o.roots}
+	}
+	versions.SetHTTP1(!o.isHTTP2)
+	versions.SetHTTP2(o.isHTTP2)
+	versions.SetUnencryptedHTTP2(o.isHTTP2)
+	if o.isHTTP2 {
 		transport.MaxConnsPerHost = 1
 	}
-	return client{o.protocol, "http://" + o.addr + logService, &http.Client{Transport: transport}}
+	return client{o.protocol, o.isHTTP2, scheme + o.addr + logService, &http.Client{Transport: transport}}
 }
 
 // encode returns the body of a request. Only a unary call in JSON has no envelope.
@@ -73,6 +81,10 @@ func (c client) post(ctx context.Context, method string, header http.Header, bod
 	response, err := c.http.Do(request)
 	if err != nil {
 		return nil, err
+	}
+	if (response.ProtoMajor == 2) != c.isHTTP2 {
+		response.Body.Close()
+		return nil, fmt.Errorf("%s: the server responded in %s", method, response.Proto)
 	}
 	// gRPC reports an early failure in the headers.
 	if response.StatusCode != http.StatusOK || response.Header.Get("Grpc-Status") != "" {

@@ -3,16 +3,19 @@
 // the error instead, and exits with 1. With -mode serve, it is the reference server.
 //
 //	generator -addr 127.0.0.1:8400 -mode produce -protocol json -dur 2s
+//	generator -addr 127.0.0.1:8400 -mode consume -protocol json -http2 -separate -certs DIR
 //	generator -addr 127.0.0.1:8400 -mode tail -protocol grpc-web -interval 1s -dur 5s
 package main
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"time"
 
 	"proglog/bench/internal/measure"
@@ -22,6 +25,9 @@ const runMax = 4 * time.Minute
 
 type options struct {
 	mode, addr, origin, agent string
+	certs                     string
+	roots                     *x509.CertPool
+	isHTTP2, isSeparate       bool
 	protocol                  protocol
 	pids                      measure.Processes
 	batch, inflight, tails    int
@@ -53,11 +59,14 @@ func parseFlags() (options, error) {
 	var o options
 	flag.StringVar(&o.mode, "mode", "produce", "fill, produce, consume, latest, tail or serve")
 	flag.StringVar(&o.addr, "addr", "127.0.0.1:8400", "a loopback address")
-	name := flag.String("protocol", "json", "grpc, or grpc-web or json over HTTP/1.1")
+	name := flag.String("protocol", "json", "json, grpc-web, or grpc, which needs -http2")
+	flag.BoolVar(&o.isHTTP2, "http2", false, "use HTTP/2 instead of HTTP/1.1")
+	flag.BoolVar(&o.isSeparate, "separate", false, "a connection for each call in flight, as in HTTP/1.1 (produce, consume, latest)")
+	flag.Func("certs", "use TLS, with a directory that proglog cert has made", o.readCerts)
 	flag.Func("pids", "processes whose CPU time is measured, separated by commas (Linux)", o.pids.Add)
 	flag.IntVar(&o.batch, "batch", 1, "records per call (produce)")
 	flag.IntVar(&o.inflight, "inflight", 16, "calls in flight (produce, consume, latest)")
-	flag.IntVar(&o.tails, "tails", 500, "pages, with a connection each (tail)")
+	flag.IntVar(&o.tails, "tails", 500, "pages, with a connection each in HTTP/1.1 (tail)")
 	flag.StringVar(&o.origin, "origin", "", "the origin of the pages (tail)")
 	flag.StringVar(&o.agent, "agent", "", "the User-Agent of the pages (tail)")
 	flag.DurationVar(&o.interval, "interval", 0, "the least time from one record to the next (tail)")
@@ -67,6 +76,8 @@ func parseFlags() (options, error) {
 	switch o.protocol, isKnown = protocols[*name]; {
 	case !isKnown:
 		return o, fmt.Errorf("unknown protocol %q", *name)
+	case *name == "grpc" && !o.isHTTP2:
+		return o, errors.New("gRPC needs -http2")
 	case modes[o.mode] == nil && o.mode != "serve":
 		return o, fmt.Errorf("unknown mode %q", o.mode)
 	case min(o.batch, o.inflight, o.tails) < 1 || o.dur <= 0:
@@ -75,9 +86,18 @@ func parseFlags() (options, error) {
 	return o, measure.CheckLoopback(o.addr)
 }
 
+func (o *options) readCerts(dir string) error {
+	authority, err := os.ReadFile(filepath.Join(dir, "ca.pem"))
+	o.certs, o.roots = dir, x509.NewCertPool()
+	if err == nil && !o.roots.AppendCertsFromPEM(authority) {
+		return errors.New("ca.pem holds no certificate")
+	}
+	return err
+}
+
 func run(o options) error {
 	if o.mode == "serve" {
-		return serve(o.addr)
+		return serve(o.addr, o.certs)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), runMax)
 	defer cancel()

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net/http"
+	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -28,7 +29,8 @@ type delivery struct {
 
 func newDelivery() *delivery { return &delivery{isReady: make(chan struct{})} }
 
-func serve(addr string) error {
+// serve uses TLS if certs names a directory.
+func serve(addr, certs string) error {
 	r := new(reference)
 	r.awaited.Store(newDelivery())
 	mux := http.NewServeMux()
@@ -39,8 +41,13 @@ func serve(addr string) error {
 	mux.Handle(stream, connect.NewServerStreamHandlerSimple(stream, r.consumeStream))
 	versions := new(http.Protocols)
 	versions.SetHTTP1(true)
+	versions.SetHTTP2(true)
 	versions.SetUnencryptedHTTP2(true)
-	return (&http.Server{Addr: addr, Handler: mux, Protocols: versions}).ListenAndServe()
+	server := &http.Server{Addr: addr, Handler: mux, Protocols: versions}
+	if certs == "" {
+		return server.ListenAndServe()
+	}
+	return server.ListenAndServeTLS(filepath.Join(certs, "server.pem"), filepath.Join(certs, "server.key"))
 }
 
 func handleUnary[Request, Response any](

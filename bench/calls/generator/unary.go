@@ -101,15 +101,24 @@ func latest(ctx context.Context, o options) (figures, error) {
 	})
 }
 
-// repeat keeps calls in flight for the measured time. Each caller makes at least one.
+// repeat keeps calls in flight for the measured time. Each caller makes at least one. The call
+// that establishes a connection is not measured.
 func repeat(
 	o options, request func(number int) proto.Message, call func(c client, body []byte, number int) error,
 ) (figures, error) {
 	const spacing = readRecords / requestCount
-	c := newClient(o)
+	clients := []client{newClient(o)}
+	for (o.isSeparate || !o.isHTTP2) && len(clients) < o.inflight {
+		clients = append(clients, newClient(o))
+	}
 	bodies := make([][]byte, requestCount)
 	for at := range bodies {
-		bodies[at] = c.encode(request(at*spacing), false)
+		bodies[at] = clients[0].encode(request(at*spacing), false)
+	}
+	for _, c := range clients {
+		if err := call(c, bodies[0], 0); err != nil {
+			return nil, err
+		}
 	}
 	return timed(o, func() (int, error) {
 		var calls atomic.Int64
@@ -117,6 +126,7 @@ func repeat(
 		failures := make([]error, o.inflight)
 		end := time.Now().Add(o.dur)
 		for caller := range o.inflight {
+			c := clients[caller%len(clients)]
 			callers.Go(func() {
 				for isDue := true; isDue && failures[caller] == nil; isDue = time.Now().Before(end) {
 					at := int(calls.Add(1) % requestCount)
