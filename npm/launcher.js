@@ -8,7 +8,7 @@ import { constants, devNull } from "node:os";
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP", "SIGQUIT"];
 
 /**
- * Runs a script that calls `main` of `src/cli/main.ts`. Like the executable, it ignores `.env` and `bunfig.toml` in
+ * Runs a script that calls `main` of `src/cli/run.ts`. Like the executable, it ignores `.env` and `bunfig.toml` in
  * the working directory.
  *
  * @param {string} bun

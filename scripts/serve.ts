@@ -14,7 +14,7 @@ const PROGLOG = IS_WINDOWS
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 
 await enlargeThreadPool();
-const { main } = await import("../src/cli/main.ts");
+const { main } = await import("../src/cli/run.ts");
 
 let isAddressInUse = false;
 const exitCode = await main(["serve", ...process.argv.slice(2)], process.env, undefined, {

@@ -205,6 +205,9 @@ export const HELP_ALL = "all";
 /** `proglog help api` shows how to call the server without this program. */
 export const HELP_API = "api";
 
+/** The hidden command by which the scripts of `proglog completion` ask for candidates. */
+export const COMPLETE_WORD = "__complete";
+
 export type Request =
   | { readonly kind: "run"; readonly command: Command; readonly input: CommandInput }
   /** `words` are the beginning of one command or of several, {@link HELP_ALL} or {@link HELP_API}; empty for the first page. */

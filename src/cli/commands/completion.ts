@@ -1,5 +1,6 @@
 import {
   type ArgumentSpec,
+  COMPLETE_WORD,
   type Command,
   commandInput,
   currentFlags,
@@ -18,8 +19,6 @@ import type { CommandContext } from "../context.ts";
 import { UsageError } from "../errors.ts";
 import { SERVER_FLAGS, withServer } from "../server-connection.ts";
 
-/** The hidden command by which the scripts of `proglog completion` ask for candidates. */
-export const COMPLETE_WORD = "__complete";
 const SHELLS = ["bash", "zsh", "fish"] as const;
 type Shell = (typeof SHELLS)[number];
 
