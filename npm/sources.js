@@ -5,9 +5,11 @@ import { readFileSync } from "node:fs";
 import module from "node:module";
 import { fileURLToPath } from "node:url";
 import { checkRuntime } from "./runtime.js";
+import { withCache } from "./source-cache.js";
 
 const SOURCES = new URL("../src/", import.meta.url).href;
 
+const IS_BUN = process.versions.bun !== undefined;
 const IS_DENO = process.versions.deno !== undefined;
 
 const ADDON_LOADER = {
@@ -19,8 +21,7 @@ const ADDON_LOADER = {
 const require = module.createRequire(import.meta.url);
 
 let isReady =
-  process.versions.bun !== undefined ||
-  (Boolean(process.features.typescript) && !SOURCES.includes("/node_modules/"));
+  IS_BUN || (Boolean(process.features.typescript) && !SOURCES.includes("/node_modules/"));
 
 /**
  * Returns the exports of a module of `src/`. Deno 2.9 cannot `require` these modules, so there it returns a promise. Only
@@ -28,12 +29,27 @@ let isReady =
  */
 export function load(path) {
   checkRuntime();
-  if (!isReady) stripTypes();
+  if (!isReady) stripTypes(strip);
   const url = new URL(path, SOURCES);
   return IS_DENO ? import(url.href) : require(fileURLToPath(url));
 }
 
-function stripTypes() {
+/** Makes {@link load} cache its work on Node.js. Only the command does so: a library must not write to the home directory. */
+export function useCache() {
+  if (IS_BUN || IS_DENO) return;
+  // With NODE_COMPILE_CACHE, Node.js caches the sources that it strips itself.
+  if (isReady && (module.getCompileCacheDir() !== undefined || hasPreload())) return;
+  const cached = withCache(strip, process.env);
+  if (cached !== undefined) stripTypes(cached);
+}
+
+/** A preloaded module may register hooks. Ours would bypass them, and Node.js 22.18 cannot combine it with asynchronous ones. */
+function hasPreload() {
+  const options = [...process.execArgv, process.env.NODE_OPTIONS].join(" ");
+  return /(^|[\s"])(-r|--require|--import|--(experimental[-_])?loader)\b/.test(options);
+}
+
+function stripTypes(stripSource) {
   isReady = true;
   module.registerHooks({
     load(url, context, next) {
@@ -41,17 +57,18 @@ function stripTypes() {
       if (IS_DENO && url.endsWith(".node")) return ADDON_LOADER;
       if (IS_DENO && url.endsWith(".json")) return { ...next(url, context), format: "json" };
       if (!url.startsWith(SOURCES) || !url.endsWith(".ts")) return next(url, context);
-      return { format: "module", source: strip(fileURLToPath(url)), shortCircuit: true };
+      const source = stripSource(readFileSync(fileURLToPath(url), "utf8"));
+      return { format: "module", source, shortCircuit: true };
     },
   });
 }
 
-function strip(path) {
+function strip(source) {
   const { emitWarning } = process;
   // Node.js warns once that this function is experimental.
   process.emitWarning = () => {};
   try {
-    return module.stripTypeScriptTypes(readFileSync(path, "utf8"));
+    return module.stripTypeScriptTypes(source);
   } finally {
     process.emitWarning = emitWarning;
   }

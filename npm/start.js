@@ -1,4 +1,5 @@
 // Starts proglog from its sources; the published package has another start.js.
-import { load } from "./sources.js";
+import { load, useCache } from "./sources.js";
 
+useCache();
 load("main.ts");
