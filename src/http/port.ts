@@ -16,6 +16,7 @@ import { limitReceiveBuffers } from "../platform/libc.ts";
 import { requirePermission } from "../platform/permissions.ts";
 import { IS_BUN, IS_DENO } from "../platform/runtime.ts";
 import { resetSocket } from "../platform/socket-reset.ts";
+import { Arrivals } from "./arrivals.ts";
 import { Http1Connections } from "./http1.ts";
 import { Http2Connections } from "./http2/connection.ts";
 import { HTTP_LIMITS, type HttpLimits } from "./limits.ts";
@@ -69,7 +70,7 @@ export interface TlsMaterial {
   readonly isClientOptional?: boolean;
 }
 
-export interface PortOptions extends Omit<PortContext, "limits"> {
+export interface PortOptions extends Omit<PortContext, "arrivals" | "limits"> {
   /** Name or address to bind. */
   readonly host: string;
   /** 0 picks a free port. */
@@ -79,9 +80,11 @@ export interface PortOptions extends Omit<PortContext, "limits"> {
   readonly limits?: Partial<HttpLimits>;
   /**
    * Takes over a paused connection that speaks Kafka's protocol. Without it, the port speaks only HTTP. The socket gets
-   * the method `reset`, because a TLS socket cannot reset its TCP connection.
+   * the method `reset`, because a TLS socket cannot reset its TCP connection, and `addArrival` for what it delivers.
    */
-  readonly onKafka?: ((socket: Socket & { reset(): void }) => void) | undefined;
+  readonly onKafka?:
+    | ((socket: Socket & { reset(): void; addArrival: Arrivals["add"] }) => void)
+    | undefined;
 }
 
 /** Closes connections of HTTP/1.1 whose peers are gone. HTTP/2 has PING. */
@@ -157,7 +160,12 @@ export class Port {
     this.#options = options;
     this.#limits = { ...HTTP_LIMITS, ...options.limits };
     this.#clock = new ScanClock(options.clock, this.#limits.scanIntervalMs);
-    this.#context = { ...options, limits: this.#limits, clock: this.#clock };
+    this.#context = {
+      ...options,
+      arrivals: new Arrivals(),
+      limits: this.#limits,
+      clock: this.#clock,
+    };
     this.#http2 = new Http2Connections(this.#context);
   }
 
@@ -370,6 +378,7 @@ export class Port {
     protocol: Protocol,
   ): void {
     if (listener.isExternal) socket.isExternal = true;
+    this.#context.arrivals.watch(socket);
     if (bare !== undefined) this.#unknown.delete(bare);
     if (bare !== undefined && (this.#unverified.has(bare) || this.#verified.delete(bare)))
       this.#unverified.set(bare, socket);
@@ -386,7 +395,9 @@ export class Port {
       if (bare !== undefined && !socket.writableEnded && !socket.destroyed) resetSocket(bare);
       socket.destroy();
     };
-    this.#options.onKafka?.(Object.assign(socket, { reset }));
+    this.#options.onKafka?.(
+      Object.assign(socket, { reset, addArrival: this.#context.arrivals.add }),
+    );
   }
 
   /**

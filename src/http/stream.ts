@@ -3,6 +3,7 @@ import type { Socket } from "node:net";
 import type { Clock, Logger } from "../base/environment.ts";
 import { KIB } from "../base/units.ts";
 import type { CertificateVerdict } from "../platform/certificate-trust.ts";
+import type { Arrivals } from "./arrivals.ts";
 import type { HttpLimits } from "./limits.ts";
 
 /**
@@ -132,10 +133,11 @@ export type StreamHandler = (stream: HttpStream) => void;
 /** What the connections of a port share. */
 export interface PortContext {
   readonly onStream: StreamHandler;
-  /** True for requests of other servers, for which connections are reserved. Absent: none are reserved. */
+  /** True for requests of other servers. Connections are reserved for them, and are served before the other arrivals. */
   readonly isFromServer?: (request: Pick<HttpStream, "target" | "headers">) => boolean;
   /** True for a connection that may be closed to make room for a new one. Absent: none may. */
   readonly isAnonymous?: (connection: HttpConnection) => boolean;
+  readonly arrivals: Arrivals;
   readonly limits: HttpLimits;
   readonly clock: Clock;
   readonly logger: Logger;

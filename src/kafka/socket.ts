@@ -17,6 +17,8 @@ export interface KafkaSocket extends Connection {
   readonly readableHighWaterMark?: number;
   on(event: "data", listener: (chunk: Uint8Array) => void): unknown;
   on(event: "close", listener: () => void): unknown;
+  /** Calls `serve` together with what other sockets have delivered (`http/arrivals.ts`). Absent: a chunk is served at once. */
+  addArrival?(serve: () => void, bytes: number): void;
   pause(): unknown;
   resume(): unknown;
   /** @param onSent called when the socket no longer needs these bytes, nor earlier ones, or when it has failed */
@@ -90,7 +92,10 @@ export class SocketInput {
   constructor(socket: KafkaSocket, onQueued?: (bytes: number) => void) {
     this.#socket = socket;
     this.#onQueued = onQueued;
-    socket.on("data", (chunk) => this.#add(chunk));
+    socket.on("data", (chunk) => {
+      if (socket.addArrival === undefined) this.#add(chunk);
+      else socket.addArrival(() => this.#add(chunk), chunk.length);
+    });
     socket.resume();
   }
 

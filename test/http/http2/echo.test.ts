@@ -3,6 +3,7 @@ import http2 from "node:http2";
 import net, { type AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { Arrivals } from "../../../src/http/arrivals.ts";
 import { Http2Connection, Http2Connections } from "../../../src/http/http2/connection.ts";
 import { HTTP_LIMITS } from "../../../src/http/limits.ts";
 import { type BodyReader, FieldSection, type HttpStream } from "../../../src/http/stream.ts";
@@ -60,6 +61,7 @@ async function openInPieces(t: TestContext, random: Random): Promise<number> {
   const onStream = (stream: HttpStream) => void new Echo(stream, random);
   const port = new Http2Connections({
     onStream,
+    arrivals: new Arrivals(),
     limits: HTTP_LIMITS,
     clock,
     logger: SILENT_LOGGER,

@@ -2,6 +2,7 @@ import type { AddressInfo, Socket } from "node:net";
 import net from "node:net";
 import tls from "node:tls";
 import { type Clock, SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { Arrivals } from "../../../src/http/arrivals.ts";
 import { Http2Connections } from "../../../src/http/http2/connection.ts";
 import { HTTP_LIMITS, type Http2Limits, type HttpLimits } from "../../../src/http/limits.ts";
 import { ScanClock } from "../../../src/http/port.ts";
@@ -26,12 +27,21 @@ export class Http2Port {
     const { tls: material, limits } = options;
     const allLimits = { ...HTTP_LIMITS, ...limits };
     const clock = new ScanClock(options.clock ?? new SystemClock(), allLimits.scanIntervalMs);
-    const context = { ...options, onStream, limits: allLimits, clock, logger: SILENT_LOGGER };
+    const arrivals = new Arrivals();
+    const context = {
+      ...options,
+      onStream,
+      arrivals,
+      limits: allLimits,
+      clock,
+      logger: SILENT_LOGGER,
+    };
     this.connections = new Http2Connections(context, options.http2Limits);
     const accept = (socket: Socket) => {
       this.#sockets.add(socket);
       socket.once("close", () => this.#sockets.delete(socket));
       socket.pause();
+      arrivals.watch(socket);
       this.connections.accept(socket);
     };
     this.#server =

@@ -3,6 +3,7 @@ import { EventEmitter } from "node:events";
 import type { Socket } from "node:net";
 import { test } from "node:test";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
+import { Arrivals } from "../../../src/http/arrivals.ts";
 import { Http2Connection, Http2Connections } from "../../../src/http/http2/connection.ts";
 import { HTTP_LIMITS } from "../../../src/http/limits.ts";
 import { FieldSection, type HttpStream } from "../../../src/http/stream.ts";
@@ -177,6 +178,7 @@ for (const seed of seedsFromEnv(RUNS)) {
     };
     const port = new Http2Connections({
       onStream,
+      arrivals: new Arrivals(),
       limits: HTTP_LIMITS,
       clock,
       logger: SILENT_LOGGER,

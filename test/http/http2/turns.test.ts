@@ -74,3 +74,22 @@ test("connections that all send many requests are read in full", async (t) => {
   const switches = ids.filter((id, at) => at > 0 && id !== (ids[at - 1] ?? 0) + 2);
   assert.equal(switches.length, 1);
 });
+
+test("chunks that arrive in one turn keep their order when the first has to wait", async (t) => {
+  const ids: number[] = [];
+  const sockets: HttpStream["connection"][] = [];
+  const onStream = (stream: HttpStream) => {
+    ids.push(Number(stream.target.slice(1)));
+    sockets.push(stream.connection);
+  };
+  const { client } = await openFrames(t, onStream, { clock: new HeldClock() });
+  client.send(FrameClient.opening, request(1));
+  await client.settle();
+  const manyIds = idsFrom(3);
+  const bytes = Buffer.concat(manyIds.map(request));
+  const middle = bytes.length / 2 + 1;
+  for (const chunk of [bytes.subarray(0, middle), bytes.subarray(middle)])
+    sockets[0]?.emit("data", chunk);
+  await eventually("the streams to arrive", () => ids.length, { is: COUNT + 1 });
+  assert.deepEqual(ids, [1, ...manyIds]);
+});
