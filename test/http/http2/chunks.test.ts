@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { KIB } from "../../../src/base/units.ts";
 import type { HttpConnection } from "../../../src/http/stream.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
@@ -40,6 +41,7 @@ async function isFreed(t: TestContext, ...frames: readonly Buffer[]): Promise<bo
   await eventually("the streams to arrive", () => sockets.length, { is: heads.length + 1 });
   const chunk = Buffer.from(new Uint8Array(Buffer.concat(frames)).buffer);
   sockets[0]?.emit("data", chunk);
+  await setImmediate(); // the arrivals of this turn are served
   return chunk.length === 0;
 }
 
