@@ -1,4 +1,4 @@
-/** The workloads of the comparison. Results, tables and the chart refer to them by `id`. */
+/** The workloads of the comparison. Results and tables refer to them by `id`. */
 import type { Flags } from "./generator.ts";
 
 export interface Workload {

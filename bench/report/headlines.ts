@@ -1,18 +1,23 @@
-/** The README's chart and table: a few workloads of proglog's own API, of job queues and of Kafka's protocol. */
+/** The README's table: a few workloads of proglog's own API, of job queues and of Kafka's protocol. */
 import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
 import { markdownTable, versionOf } from "../compare/tables.ts";
 import { median } from "../rpc/rounds.ts";
-import { type Bar, drawChart } from "./chart.ts";
 
 export type Comparisons = Readonly<Record<"api" | "calls" | "keys" | "jobs" | "kafka", Results>>;
 
-/** A row has a label, a workload and a figure. The chart shows the first two rows of each group. */
-const GROUPS = [
+interface Group {
+  readonly source: keyof Comparisons;
+  readonly name: string;
+  /** How each system was run, by its title. A title without an entry gets no remark. */
+  readonly conditions: Readonly<Record<string, string>>;
+  readonly rows: readonly (readonly [label: string, workload: string, figure: string])[];
+}
+
+const GROUPS: readonly Group[] = [
   {
     source: "api",
     name: "Own API",
-    unit: "records",
-    note: "Records have 100 bytes. All systems sync to disk before they respond.",
+    conditions: { Redis: "synced", JetStream: "synced", Kafka: "synced" },
     rows: [
       ["Append batches of 100, 8 in flight", "batch-8", "recordsPerSecond"],
       ["Append singly, 64 connections", "connections", "recordsPerSecond"],
@@ -23,22 +28,19 @@ const GROUPS = [
   {
     source: "calls",
     name: "JSON over HTTP/1.1",
-    unit: "calls",
-    note: "The connect-go server stores nothing. proglog stores the records, with --sync none.",
-    rows: [["Append singly, 16 in flight, no syncs", "produce-1-json", "perSecond"]],
+    conditions: { proglog: "no sync", "connect-go": "stores nothing" },
+    rows: [["Append singly, 16 in flight", "produce-1-json", "perSecond"]],
   },
   {
     source: "keys",
     name: "Reads by key",
-    unit: "look-ups",
-    note: "proglog reads its index from the page cache. JetStream keeps all keys in memory.",
+    conditions: { JetStream: "keys in memory" },
     rows: [["Look up one of a million keys, 16 in flight", "present-1000000", "perSecond"]],
   },
   {
     source: "jobs",
     name: "Job queue",
-    unit: "jobs",
-    note: "proglog syncs every job and every outcome. By default, BullMQ's Redis does not.",
+    conditions: { BullMQ: "no sync" },
     rows: [
       ["Process, concurrency 16", "work-16", "perSecond"],
       ["Enqueue singly, one call in flight", "add-1", "perSecond"],
@@ -48,51 +50,46 @@ const GROUPS = [
   {
     source: "kafka",
     name: "Kafka's protocol",
-    unit: "records",
-    note: "Records have about 860 bytes. proglog syncs before it responds. Kafka has its defaults, and does not.",
+    conditions: { Kafka: "no sync" },
     rows: [
       ["Produce with lz4, three servers", "3-lz4", "produce.recordsPerSecond"],
       ["Consume with lz4, three servers", "3-lz4", "consume.recordsPerSecond"],
       ["Produce without compression, three servers", "3-none", "produce.recordsPerSecond"],
     ],
   },
-] as const;
+];
 
-export function barsOf(results: Results, workload: string, figure: string): Bar[] {
-  return results.run.systems.flatMap(({ name, title }) => {
-    const rounds = roundsOf(results, workload, name, figure);
-    return rounds.length === 0 ? [] : { title, value: median(rounds) };
-  });
+/** The medians of the systems that ran the workload, fastest first. */
+function ratesOf(results: Results, workload: string, figure: string) {
+  return results.run.systems
+    .flatMap(({ name, title }) => {
+      const rounds = roundsOf(results, workload, name, figure);
+      return rounds.length === 0 ? [] : { title, value: median(rounds) };
+    })
+    .toSorted((a, b) => b.value - a.value);
 }
 
-export function headlineChartOf(all: Comparisons): string {
-  return drawChart(
-    GROUPS.map(({ source, name, unit, note, rows }) => ({
-      heading: `${name}: ${unit} per second`,
-      note,
-      panels: rows.slice(0, 2).map(([title, workload, figure]) => ({
-        title,
-        bars: barsOf(all[source], workload, figure),
-      })),
-    })),
-  );
+function cellOf(value: number, ...remarks: readonly (string | undefined)[]): string {
+  const text = remarks.filter((remark) => remark !== undefined).join(", ");
+  return text === "" ? formatNumber(value) : `${formatNumber(value)} (${text})`;
 }
 
 /** @throws if a workload lacks the result of proglog, or those of all other systems */
 export function headlineTableOf(all: Comparisons): string {
-  const lines = GROUPS.flatMap(({ source, name, rows }) =>
+  const lines = GROUPS.flatMap(({ source, name, conditions, rows }) =>
     rows.map(([label, workload, figure]) => {
-      const bars = barsOf(all[source], workload, figure).toSorted((a, b) => b.value - a.value);
-      const own = bars.find(({ title }) => title === "proglog");
-      const peer = bars.find(({ title }) => !title.startsWith("proglog"));
+      const rates = ratesOf(all[source], workload, figure);
+      const own = rates.find(({ title }) => title === "proglog");
+      const [peer, ...slower] = rates.filter(({ title }) => !title.startsWith("proglog"));
       if (own === undefined || peer === undefined)
         throw new Error(`The results have no comparison for "${label}"`);
+      const peerName = slower.length === 0 ? `only ${peer.title}` : peer.title;
       const ratio = (own.value / peer.value).toFixed(2);
       return [
         name,
         label,
-        formatNumber(own.value),
-        `${formatNumber(peer.value)} (${peer.title})`,
+        cellOf(own.value, conditions[own.title]),
+        cellOf(peer.value, peerName, conditions[peer.title]),
         ratio,
       ];
     }),
@@ -101,7 +98,7 @@ export function headlineTableOf(all: Comparisons): string {
     "Interface",
     "Records or jobs per second",
     "proglog",
-    "Fastest other system",
+    "Fastest other system measured",
     "Ratio",
   ];
   return [markdownTable(header, lines), originsOf(all)].join("\n\n");

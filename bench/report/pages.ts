@@ -20,10 +20,9 @@ import {
   readResults,
 } from "../pauses/report.ts";
 import { ARCHIVE_RESULTS_PATH, archiveTableOf } from "./archive.ts";
-import { headlineChartOf, headlineTableOf } from "./headlines.ts";
+import { headlineTableOf } from "./headlines.ts";
 
 const PAGES = ["docs/reference/benchmarks.md", "README.md"];
-const CHART_PATH = "docs/images/benchmarks.svg";
 const KAFKA_PATH = resultsPath(RESULTS_DIR, "defaults");
 
 /** The sections that consist of one table and the description of its run. */
@@ -63,10 +62,7 @@ export function generatedFiles(): Map<string, string> {
       ? `${tableOf(read(path))}\n\n${methodOf(read(path))}`
       : "Not measured.";
   }
-  return new Map([
-    [CHART_PATH, headlineChartOf(comparisons)],
-    ...PAGES.map((path) => [path, fillSections(readFileSync(path, "utf8"), sections)] as const),
-  ]);
+  return new Map(PAGES.map((path) => [path, fillSections(readFileSync(path, "utf8"), sections)]));
 }
 
 /**

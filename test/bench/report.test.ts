@@ -10,12 +10,11 @@ import { decodeResults, measurementOf, type Results } from "../../bench/compare/
 import { sectionsOf } from "../../bench/compare/tables.ts";
 import { tablesOf as keyTables } from "../../bench/keys/report.ts";
 import { archiveTableOf } from "../../bench/report/archive.ts";
-import { drawChart } from "../../bench/report/chart.ts";
-import { barsOf, headlineTableOf } from "../../bench/report/headlines.ts";
+import { headlineTableOf } from "../../bench/report/headlines.ts";
 import { fillSections, findInconsistentResults, generatedFiles } from "../../bench/report/pages.ts";
 import { fromTier } from "../support/tier.ts";
 
-// Goal: the published figures are those of the recorded run, and the tables and the chart represent a run correctly.
+// Goal: the published figures are those of the recorded run, and the tables represent a run correctly.
 // Method: the writers run on recorded and on invented results. Nothing is measured.
 
 const published = () => decodeResults(readFileSync(RESULTS_PATH, "utf8"));
@@ -49,7 +48,7 @@ const INVENTED: Results = {
   ],
 };
 
-test("the benchmarks page, the README and the chart match the recorded results", () => {
+test("the benchmarks page and the README match the recorded results", () => {
   for (const [path, content] of generatedFiles()) {
     const hint = `${path} is stale: run npm run bench:publish`;
     assert.equal(readFileSync(path, "utf8"), content, hint);
@@ -92,6 +91,14 @@ test("the README compares each workload with the fastest other system, and omits
     /^Own API, .*: measured on proglog 1\..*\nJSON .* and Reads by key: measured on proglog 2\./m,
   );
   assert.throws(() => headlineTableOf({ ...all, jobs: INVENTED }), /no comparison/);
+});
+
+test("the README's cells say which systems do not sync, and where only one was compared", () => {
+  const readme = generatedFiles().get("README.md") ?? "";
+  assert.match(readme, /\| [\d,]+ \(no sync\) \| [\d,]+ \(only connect-go, stores nothing\) \|/);
+  assert.match(readme, /^\| Job queue \|.*\(BullMQ, no sync\) \|/m);
+  assert.match(readme, /^\| Kafka's protocol \|.*Kafka, no sync\) \|/m);
+  assert.match(readme, /^\| Own API \|.*three servers.*\(only JetStream, synced\) \|/m);
 });
 
 test("a call has a row for each runtime, and a ratio only where the other server was measured", () => {
@@ -176,17 +183,6 @@ test("a row has the medians, the best value in bold, and the ratio to the best o
 
 test("a system that could not be installed is reported as skipped", () => {
   assert.match(sectionsOf(INVENTED)["method"] ?? "", /kafka: Skipped/);
-});
-
-test("the bars of the chart are proportional to the medians", () => {
-  const panels = [{ title: "", bars: barsOf(INVENTED, "single", "recordsPerSecond") }];
-  const bars = [
-    ...drawChart([{ heading: "", panels }]).matchAll(/class="(own|other)".* width="(\d+)"/g),
-  ];
-  assert.deepEqual(
-    bars.map(([, kind, width]) => `${kind} ${width}`),
-    ["own 38", "other 190", "other 76", "other 19"],
-  );
 });
 
 test("the baseline is in no published file", () => {

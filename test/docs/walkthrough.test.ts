@@ -15,7 +15,7 @@ test("the README's commands print what it shows", async (t) => {
   t.after(() => shell.close());
   const readme = readFileSync("README.md", "utf8");
   await shell.run("export PROGLOG_SERVER=127.0.0.1:8400");
-  // `proglog serve` replaces `npm start` and the other ways to start, which test/system/install/ covers.
+  // `proglog serve` replaces the build and the other ways to start, which test/system/install/ covers.
   await shell.run("proglog serve --listen $PROGLOG_SERVER >log 2>&1 &");
   await shell.expect("proglog topic list >/dev/null", [], true);
   const [, examples = assert.fail("The README has no such section")] = readme.split(
