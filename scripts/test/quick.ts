@@ -1,7 +1,7 @@
 /**
- * Checks a change within 90 seconds: lint, types, and the unit tests that are related to the changed files, closest first
- * (`related-tests.ts`). Each test file runs once, on Bun unless it is declared for Node.js only. The files that do not
- * fit into the time are listed. Tests that need other programs do not run.
+ * Checks a change within 90 seconds: lint, types, the generated files that need no other program, and the unit tests that
+ * are related to the changed files, closest first (`related-tests.ts`). Each test file runs once, on Bun unless it is
+ * declared for Node.js only. The files that do not fit into the time are listed. Tests that need other programs do not run.
  *
  *   node scripts/test/quick.ts                       checks what differs from `main`, committed or not
  *   node scripts/test/quick.ts --base HEAD~3         checks what differs from another commit
@@ -82,8 +82,8 @@ const leftMs = () => TIME_MS - (performance.now() - begunMs);
 const commands = new Map<string, readonly string[]>([
   ["lint", ["biome", "check", "--error-on-warnings", "."]],
   ["types", ["tsc", "-p", "."]],
-  // Some tests import the compiled client library, so it must be current.
-  ["generated", ["node", "scripts/generate/main.ts", "--check", "npm/gen"]],
+  ["generated:code", ["node", "scripts/generate/main.ts", "--check"]],
+  ["generated:docs", ["node", "scripts/docs/main.ts", "--check"]],
   ["types:console", ["tsc", "-p", "src/console"]],
   ["test/architecture.test.ts", testCommand("bun", ["test/architecture.test.ts"])],
 ]);

@@ -1,7 +1,9 @@
+// A generator uses this file, so it must not import the test harness, which needs the built executable.
+import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
+import { promisify } from "node:util";
 import { installOnce } from "./install-once.ts";
-import { runBuildStep } from "./test-client.ts";
 
 /**
  * Installs packages for PYTHONPATH into `dir`, unless those are there: a virtual environment takes more time than they.
@@ -9,10 +11,10 @@ import { runBuildStep } from "./test-client.ts";
  */
 export async function installPython(dir: string, requirements: string): Promise<void> {
   const flags = ["--quiet", "--disable-pip-version-check", "--no-deps", "--no-compile"];
-  const install = ["python3", "-m", "pip", "install", ...flags, "--target", dir];
-  await installOnce(dir, readFileSync(requirements, "utf8"), () =>
-    runBuildStep([...install, "-r", requirements]),
-  );
+  const install = ["-m", "pip", "install", ...flags, "--target", dir];
+  await installOnce(dir, readFileSync(requirements, "utf8"), async () => {
+    await promisify(execFile)("python3", [...install, "-r", requirements]);
+  });
 }
 
 /** Installs what the Python library needs. @returns the environment in which Python finds that, and `dirs` */
