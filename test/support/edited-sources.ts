@@ -6,10 +6,10 @@ import module from "node:module";
 export type Edit = readonly [path: string, text: string, replacement: string];
 
 /**
- * Changes modules as this process loads them, to reach a state that would take billions of operations. The files stay
- * as they are. It needs Node.js, and has no effect on modules that are already loaded.
+ * @returns the edited text of each file, by its URL
+ * @throws unless the text of each edit occurs once, after the edits before it
  */
-export function editSources(edits: readonly Edit[]): void {
+export function sourcesWith(edits: readonly Edit[]): ReadonlyMap<string, string> {
   const sources = new Map<string, string>();
   for (const [path, text, replacement] of edits) {
     const url = new URL(`../../${path}`, import.meta.url);
@@ -18,6 +18,16 @@ export function editSources(edits: readonly Edit[]): void {
     if (count !== 1) throw new Error(`Update the edit of ${path}: "${text}" occurs ${count} times`);
     sources.set(url.href, source.replace(text, replacement));
   }
+  return sources;
+}
+
+/**
+ * Changes modules as this process loads them, to reach a state that would take billions of operations. The files stay
+ * as they are. It needs Node.js, and has no effect on modules that are already loaded.
+ * List the edits in `edited-sources.test.ts` too, so that `npm test` notices when a text changes.
+ */
+export function editSources(edits: readonly Edit[]): void {
+  const sources = sourcesWith(edits);
   module.registerHooks({
     load(url, context, next) {
       const source = sources.get(url);

@@ -5,9 +5,10 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { editSources } from "../../support/edited-sources.ts";
+import { LAST_STREAM_IDS } from "./last-stream-ids.ts";
 
-// The simulator has no HTTP/2. Here, each connection of the client that servers use has only four stream IDs left.
-editSources([["src/http/http2/client-connection.ts", "#nextId = 1", `#nextId = ${2 ** 31 - 7}`]]);
+// The simulator has no HTTP/2, so its boundary runs do not cover this counter.
+editSources([LAST_STREAM_IDS]);
 
 const { AbortSource } = await import("../../../src/base/abortable.ts");
 const { HttpClient } = await import("../../../src/http/client.ts");

@@ -25,20 +25,23 @@ export function firstOffsetOf({ createTimeUs, name }: CatalogueEntry): number {
   return offset;
 }
 
+/** The edits that move the counters below `boundary`, and count their crossings. */
+export function editsBelow(boundary: number): Edit[] {
+  return Object.entries(countersAt(boundary)).flatMap(([name, { start, crossing }]): Edit[] => {
+    const [path, statement, condition] = crossing;
+    return [[path, statement, `if (${condition}) countCrossing("${name}"); $&`], ...start];
+  });
+}
+
 /**
  * Call it once, before the model is imported.
  * @returns how often each counter has crossed its boundary so far. Each replica counts, also when it replays its journal
  */
 export function startBelow(bits: number, more: readonly Edit[] = []): ReadonlyMap<string, number> {
   boundary = 2 ** bits;
-  const counters = Object.entries(countersAt(boundary));
-  const crossings = new Map(counters.map(([name]) => [name, 0]));
+  const crossings = new Map(Object.keys(countersAt(boundary)).map((name) => [name, 0]));
   const countCrossing = (name: string) => crossings.set(name, (crossings.get(name) ?? 0) + 1);
   Object.assign(globalThis, { countCrossing, firstOffsetOf });
-  const edits = counters.flatMap(([name, { start, crossing }]): Edit[] => {
-    const [path, statement, condition] = crossing;
-    return [[path, statement, `if (${condition}) countCrossing("${name}"); $&`], ...start];
-  });
-  editSources([...edits, ...more]);
+  editSources([...editsBelow(boundary), ...more]);
   return crossings;
 }
