@@ -32,7 +32,6 @@ class ReplicaSimulation {
   readonly #leaderOfTerm = new Map<number, number>();
   #cut = new Set<number>();
   #proposals = 0;
-  crashes = 0;
 
   constructor(seed: number) {
     this.#random = makeRandom(seed);
@@ -46,8 +45,8 @@ class ReplicaSimulation {
     }
   }
 
-  get committedCount(): number {
-    return this.#committed.size;
+  get lastCommittedIndex(): number {
+    return Math.max(0, ...this.#committed.keys());
   }
 
   get terms(): number {
@@ -65,7 +64,7 @@ class ReplicaSimulation {
     else if (dice < 0.97) this.#leader().partition.transferLeader(this.#pick().id);
     else if (dice < 0.98) this.#compact(replica);
     else if (dice < 0.985) this.#cut = new Set(this.#random() < 0.5 ? [replica.id] : []);
-    else if (dice < 0.99) this.#crash(replica);
+    else if (dice < 0.99) replica.restart();
     this.#settle();
   }
 
@@ -171,11 +170,6 @@ class ReplicaSimulation {
     replica.compact();
   }
 
-  #crash(replica: CoreReplica): void {
-    this.crashes += 1;
-    replica.restart();
-  }
-
   #leader(): CoreReplica {
     const all = [...this.#replicas.values()];
     return all.find(({ role }) => role === CoreRole.leader) ?? this.#pick();
@@ -196,10 +190,11 @@ for (const seed of shareOfTier(seedsFromEnv(SEEDS))) {
   test(`whatever happens, all apply the same; SEED=${seed}`, () => {
     const world = new ReplicaSimulation(seed);
     for (let steps = 0; steps < STEPS; steps += 1) world.step();
-    const before = world.committedCount;
+    const committed = world.lastCommittedIndex;
+    assert.ok(committed > 0, "nothing was committed");
     const applied = world.heal();
     assert.equal(new Set(applied).size, 1, `members have applied ${applied.join(", ")}`);
-    assert.ok(before > 0 && world.committedCount >= before);
+    assert.ok(Math.min(...applied) >= committed, `members lack the committed entry ${committed}`);
     assert.ok(world.terms > 0);
   });
 }
