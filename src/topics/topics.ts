@@ -41,7 +41,7 @@ import type { TransactionTable } from "./transactions/table.ts";
 import type { PartitionUsage } from "./usage.ts";
 
 /**
- * Topics as the API sees them: the contract between `rpc/` and what lies below.
+ * Topics as the API sees them: the contract between `service/` and what lies below.
  * `cluster/topic-registry.ts` implements {@link Topics}, `partition-handle.ts` implements {@link Partition}.
  *
  * Offsets, ids, epochs, sequences and tokens are safe integers, 0 or more. Times
