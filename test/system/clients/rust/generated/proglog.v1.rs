@@ -242,12 +242,14 @@ pub struct OpenProducerRequest {
     pub producer_id: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenProducerResponse {
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
     #[prost(uint32, tag = "2")]
     pub max_in_flight: u32,
+    #[prost(string, tag = "3")]
+    pub producer_id: ::prost::alloc::string::String,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -272,6 +274,8 @@ pub struct ConsumeRequest {
     pub clean_offset: u64,
     #[prost(bool, tag = "14")]
     pub include_open_transactions: bool,
+    #[prost(bool, tag = "15")]
+    pub key_is_prefix: bool,
     #[prost(oneof = "consume_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_request::Start>,
 }
@@ -305,6 +309,8 @@ pub struct ConsumeResponse {
     pub clean_offset: u64,
     #[prost(uint32, optional, tag = "14")]
     pub partition: ::core::option::Option<u32>,
+    #[prost(bool, optional, tag = "15")]
+    pub filtered_by_prefix: ::core::option::Option<bool>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -327,6 +333,8 @@ pub struct ConsumeStreamRequest {
     pub clean_offset: u64,
     #[prost(bool, tag = "14")]
     pub include_open_transactions: bool,
+    #[prost(bool, tag = "15")]
+    pub key_is_prefix: bool,
     #[prost(oneof = "consume_stream_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_stream_request::Start>,
 }
@@ -362,6 +370,8 @@ pub struct ConsumeStreamResponse {
     pub clean_offset: u64,
     #[prost(uint32, optional, tag = "14")]
     pub partition: ::core::option::Option<u32>,
+    #[prost(bool, optional, tag = "15")]
+    pub filtered_by_prefix: ::core::option::Option<bool>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -396,6 +406,38 @@ pub struct GetLatestResponse {
 pub struct LatestRecord {
     #[prost(message, optional, tag = "1")]
     pub record: ::core::option::Option<ConsumedRecord>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListKeysRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub key_prefix: ::prost::alloc::vec::Vec<u8>,
+    #[prost(int32, tag = "3")]
+    pub page_size: i32,
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+    #[prost(enumeration = "ReadConsistency", tag = "5")]
+    pub consistency: i32,
+    #[prost(uint64, tag = "6")]
+    pub topic_id: u64,
+    #[prost(bool, tag = "7")]
+    pub omit_values: bool,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKeysResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<ConsumedRecord>,
+    #[prost(uint64, tag = "2")]
+    pub read_offset: u64,
+    #[prost(uint64, tag = "4")]
+    pub topic_id: u64,
+    #[prost(string, tag = "5")]
+    pub next_page_token: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "14")]
+    pub partition: ::core::option::Option<u32>,
 }
 /// Generated client implementations.
 pub mod log_service_client {
@@ -634,6 +676,7 @@ pub mod log_service_client {
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
         ///   returns this error, so a failover never causes it.
         /// - OUT_OF_RANGE (DELETIONS_MISSED)
+        /// - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW): only with `key_is_prefix`.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeRequest>,
@@ -701,8 +744,8 @@ pub mod log_service_client {
         ///
         /// Errors:
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): `read_offset` is below the earliest retained
-        ///   offset or above the next offset. Also returned if compaction has passed `read_offset`
-        ///   and may have removed the record of a key for which none was found.
+        ///   offset or above the next offset. Also returned if compaction or erasure has passed
+        ///   `read_offset` and may have removed the record of a key for which none was found.
         pub async fn get_latest(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLatestRequest>,
@@ -727,6 +770,42 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("proglog.v1.LogService", "GetLatest"));
             self.inner.unary(req, path, codec).await
         }
+        /// ListKeys returns the latest record of each key that begins with a prefix, most recent
+        /// first. Keys whose latest record is a tombstone are omitted. It lists one partition, so
+        /// the request must name one if the topic has several.
+        ///
+        /// All pages are read as of `read_offset`. A read of the same prefix from that offset
+        /// returns exactly the later changes. A page ends after about a second, and may then be
+        /// short or empty: continue until `next_page_token` is empty.
+        ///
+        /// Errors:
+        /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): compaction has passed `read_offset`. Start again
+        ///   with the first page.
+        /// - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW)
+        pub async fn list_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/proglog.v1.LogService/ListKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("proglog.v1.LogService", "ListKeys"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 #[allow(clippy::all)]
@@ -746,7 +825,7 @@ pub struct Topic {
     pub kafka_configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TopicSettings {
     #[prost(uint32, optional, tag = "1")]
     pub max_record_bytes: ::core::option::Option<u32>,
@@ -786,6 +865,10 @@ pub struct TopicSettings {
     pub transactions: ::core::option::Option<bool>,
     #[prost(enumeration = "KeyIndexMode", optional, tag = "24")]
     pub key_index: ::core::option::Option<i32>,
+    #[prost(string, optional, tag = "25")]
+    pub prefix_delimiter: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(bool, optional, tag = "26")]
+    pub erase_deleted_keys: ::core::option::Option<bool>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -822,6 +905,22 @@ pub struct TopicStatus {
     pub archive_verification: ::core::option::Option<ArchiveVerification>,
     #[prost(message, optional, tag = "11")]
     pub open_transactions: ::core::option::Option<TransactionSummary>,
+    #[prost(message, optional, tag = "12")]
+    pub key_erasure: ::core::option::Option<KeyErasureStatus>,
+}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyErasureStatus {
+    #[prost(uint64, tag = "1")]
+    pub erased_offset: u64,
+    #[prost(uint32, optional, tag = "2")]
+    pub waiting_tombstones: ::core::option::Option<u32>,
+    #[prost(enumeration = "KeyErasureWait", tag = "3")]
+    pub waiting_for: i32,
+    #[prost(int64, optional, tag = "4")]
+    pub due_time_unix_us: ::core::option::Option<i64>,
+    #[prost(string, repeated, tag = "5")]
+    pub rewriting_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1121,6 +1220,45 @@ impl Partitioning {
             "PARTITIONING_UNSPECIFIED" => Some(Self::Unspecified),
             "PARTITIONING_KEY" => Some(Self::Key),
             "PARTITIONING_CLIENT" => Some(Self::Client),
+            _ => None,
+        }
+    }
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyErasureWait {
+    Unspecified = 0,
+    Nothing = 1,
+    Index = 2,
+    DueTime = 3,
+    Transaction = 4,
+    Archive = 5,
+}
+impl KeyErasureWait {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "KEY_ERASURE_WAIT_UNSPECIFIED",
+            Self::Nothing => "KEY_ERASURE_WAIT_NOTHING",
+            Self::Index => "KEY_ERASURE_WAIT_INDEX",
+            Self::DueTime => "KEY_ERASURE_WAIT_DUE_TIME",
+            Self::Transaction => "KEY_ERASURE_WAIT_TRANSACTION",
+            Self::Archive => "KEY_ERASURE_WAIT_ARCHIVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KEY_ERASURE_WAIT_UNSPECIFIED" => Some(Self::Unspecified),
+            "KEY_ERASURE_WAIT_NOTHING" => Some(Self::Nothing),
+            "KEY_ERASURE_WAIT_INDEX" => Some(Self::Index),
+            "KEY_ERASURE_WAIT_DUE_TIME" => Some(Self::DueTime),
+            "KEY_ERASURE_WAIT_TRANSACTION" => Some(Self::Transaction),
+            "KEY_ERASURE_WAIT_ARCHIVE" => Some(Self::Archive),
             _ => None,
         }
     }
