@@ -29,8 +29,8 @@ export interface CallServerOptions
   readonly direct?: boolean | undefined;
 }
 
-/** Without this field nginx holds back the messages of a stream. */
-const STREAM_FIELDS = { "x-accel-buffering": "no" } as const;
+/** Without these fields, nginx and proxies that compress hold back the messages of a stream. */
+const STREAM_FIELDS = { "cache-control": "no-transform", "x-accel-buffering": "no" } as const;
 
 /**
  * Passes calls of all protocols to the services, on one of two paths. The direct path ({@link DirectCall}) serves

@@ -233,7 +233,7 @@ export class StreamServer {
     if (isResumed && stream.isClosed && offset === stream.tail) return call.respond(204, {});
     call.beginBody({
       "content-type": "text/event-stream",
-      "cache-control": isPublic(call) ? "no-cache" : "private, no-cache",
+      "cache-control": `${isPublic(call) ? "" : "private, "}no-cache, no-transform`,
       "x-accel-buffering": "no",
       ...(!isTextType(stream.type) && { "stream-sse-data-encoding": "base64" }),
     });
@@ -308,7 +308,10 @@ function fail(call: HttpCall, error: ProglogError): void {
   const isEventSource = call.entrance.isStreaming && call.origin.credentials.ticket !== undefined;
   if (isEventSource && (status === 429 || status >= 503) && call.stream.method === "GET") {
     // EventSource gives up after any status but 200. It reconnects when a stream of events ends.
-    const fields = { "content-type": "text/event-stream", "cache-control": "no-store" };
+    const fields = {
+      "content-type": "text/event-stream",
+      "cache-control": "no-store, no-transform",
+    };
     call.respond(200, fields, encodeText(`: ${reason}\nretry: 1000\n\n`));
     return;
   }

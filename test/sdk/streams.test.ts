@@ -29,6 +29,19 @@ function source<T = string>() {
   return { stream, controller, canceled: canceled.promise };
 }
 
+test("a resumed stream forbids transformation, and keeps the caller's directives", async () => {
+  const topic = await log.createTopic("untransformed");
+  await (await writeStream(topic, "k", new Blob(["text"]).stream())).finished;
+  const directivesOf = async (headers: Record<string, string>) => {
+    const response = await resumeStream(topic, "k", { headers });
+    await response.text();
+    return response.headers.get("cache-control");
+  };
+  assert.equal(await directivesOf({}), "no-store, no-transform");
+  assert.equal(await directivesOf({ "Cache-Control": "no-cache" }), "no-cache, no-transform");
+  assert.equal(await directivesOf({ "cache-control": "no-transform" }), "no-transform");
+});
+
 test("readers that join at any time get the whole stream", async () => {
   const topic = await log.createTopic("joined");
   const { stream, controller } = source();

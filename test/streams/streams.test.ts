@@ -450,3 +450,12 @@ test("shared caches may store data that was read without credentials", async (t)
     assert.equal(await cached("short?offset=-1&live=long-poll", headers), "private, no-cache");
   }
 });
+
+test("proxies may neither store nor compress server-sent events", async (t) => {
+  const { send } = await startStreams(t);
+  await send("default/s", { ...created("text/plain", { "stream-closed": "true" }), body: "x" });
+  const cached = async (headers = {}) =>
+    (await send("default/s?offset=-1&live=sse", { headers })).headers.get("cache-control");
+  assert.equal(await cached(), "no-cache, no-transform");
+  assert.equal(await cached({ cookie: "session=1" }), "private, no-cache, no-transform");
+});

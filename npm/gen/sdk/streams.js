@@ -165,6 +165,10 @@ export async function resumeStream(topic, key, options = {}) {
         if (!headers.has(name))
             headers.set(name, value);
     }
+    // A proxy or a framework that compresses the body holds it back.
+    if (!/\bno-transform\b/.test(headers.get("cache-control") ?? "")) {
+        headers.append("cache-control", "no-transform");
+    }
     const [last] = await topic.latest([key], signal && { signal });
     const part = last && headerOf(last, PART);
     if (last === undefined || last.isDeletion || (onlyActive && /^(end|abort)$/.test(part ?? ""))) {

@@ -102,6 +102,18 @@ for (const direct of [true, false]) {
       options.body,
     );
     for (const answer of [one, two]) assert.equal(answer.headers["x-accel-buffering"], "no");
+    for (const method of [path, "/proglog.v1.FollowService/Follow"]) {
+      for (const type of ["connect+proto", "connect+json", "grpc-web", "grpc-web-text", "grpc"]) {
+        const head = { ":method": "POST", ":path": method };
+        const answer = await request2(
+          session,
+          { ...head, "content-type": `application/${type}` },
+          options.body,
+        );
+        assert.equal(answer.headers["cache-control"], "no-transform", `${method} in ${type}`);
+      }
+    }
+    assert.equal(one.headers["cache-control"], "no-transform");
   });
 }
 
