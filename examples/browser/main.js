@@ -6,6 +6,7 @@ import { tail } from "./tail.js";
 const status = document.querySelector("#status");
 const list = document.querySelector("#records");
 const settings = document.querySelector("#tail");
+const encode = (text) => new TextEncoder().encode(text);
 
 /** For the Connect protocol, use createConnectTransport instead. Nothing else changes. */
 function connect() {
@@ -26,7 +27,8 @@ settings.addEventListener("submit", (event) => {
   tailing = new AbortController();
   list.replaceChildren();
   const topic = settings.topic.value;
-  void tail(connect(), topic, {
+  tail(connect(), topic, {
+    [settings.isPrefix.checked ? "keyPrefix" : "key"]: settings.key.value,
     signal: tailing.signal,
     onMessage(records, position) {
       for (const { offset, record } of records) show(offset, record.value);
@@ -35,13 +37,15 @@ settings.addEventListener("submit", (event) => {
     onError(error) {
       status.textContent = `${error.rawMessage}. Trying again.`;
     },
+  }).catch((error) => {
+    status.textContent = `${error.rawMessage}. The tail has stopped.`;
   });
 });
 
 document.querySelector("#produce").addEventListener("submit", async (event) => {
   event.preventDefault();
   const input = event.target.value;
-  const records = [{ value: new TextEncoder().encode(input.value) }];
+  const records = [{ key: encode(settings.key.value), value: encode(input.value) }];
   try {
     const { firstOffset } = await connect().produce({ topic: settings.topic.value, records });
     status.textContent = `Produced offset ${firstOffset}`;

@@ -4,10 +4,14 @@ const RETRY_MS = 1_000;
 const HEARTBEAT_SECONDS = 4;
 
 /**
- * Follows a topic until `signal` is aborted, and resumes after errors. It starts at `position`, or else with the last
- * ten records. `onMessage` gets the records of each message, and the position after them.
+ * Follows a topic, one `key` of it, or the keys with a `keyPrefix`. It starts at `position`, or else with the last
+ * `count` records. `onMessage` gets the records of each message, and the position after them. `onError` gets each
+ * error after which the tail resumes. The promise resolves after `signal` is aborted, and rejects with a final error.
  */
-export async function tail(log, topic, { position, signal, onMessage, onError }) {
+export async function tail(log, topic, options) {
+  const { key, keyPrefix, count = 10, signal, onMessage, onError } = options;
+  let { position } = options;
+  const filter = { key: new TextEncoder().encode(keyPrefix || key), keyIsPrefix: !!keyPrefix };
   const heartbeatInterval = { seconds: BigInt(HEARTBEAT_SECONDS) };
   while (!signal.aborted) {
     // A proxy can keep a stream open after the server has gone. Only the missing heartbeats show that.
@@ -20,14 +24,16 @@ export async function tail(log, topic, { position, signal, onMessage, onError })
     };
     const start = position
       ? { case: "offset", value: position.offset }
-      : { case: "lastRecords", value: 10n };
-    const request = { topic, topicId: position?.topicId, start, heartbeatInterval };
-    const options = { signal: AbortSignal.any([signal, silence.signal]) };
+      : { case: "lastRecords", value: BigInt(count) };
+    const request = { topic, topicId: position?.topicId, start, ...filter, heartbeatInterval };
+    const call = { signal: AbortSignal.any([signal, silence.signal]) };
+    let hasBegun = false;
     try {
       expectMessage();
-      for await (const { records, resumeOffset, topicId } of log.consumeStream(request, options)) {
+      for await (const { records, resumeOffset, topicId } of log.consumeStream(request, call)) {
         if (signal.aborted) return;
         expectMessage();
+        hasBegun = true;
         // Only the first message has the topic's ID.
         position = { topicId: topicId || position.topicId, offset: resumeOffset };
         onMessage(records, position);
@@ -36,11 +42,20 @@ export async function tail(log, topic, { position, signal, onMessage, onError })
       if (signal.aborted) return;
       const error = ConnectError.from(silence.signal.reason ?? thrown);
       // The topic was deleted, replaced or trimmed, so the position is no longer valid.
-      if (error.code === Code.NotFound || error.code === Code.OutOfRange) position = undefined;
+      if (position && [Code.NotFound, Code.OutOfRange].includes(error.code)) position = undefined;
+      // A stream that has begun is always opened again, because its token may only have expired.
+      else if (!hasBegun && isFinal(error)) throw error;
       onError(error);
     } finally {
       clearTimeout(timer);
     }
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
   }
+}
+
+/** Whether the server has refused the request, and would refuse it again. Errors of networks and proxies have no ErrorInfo. */
+function isFinal({ code, details }) {
+  const has = (name) => details.some(({ type }) => type === `google.rpc.${name}`);
+  const isTemporary = code === Code.Unavailable || code === Code.DeadlineExceeded;
+  return has("ErrorInfo") && !has("RetryInfo") && !isTemporary;
 }

@@ -125,7 +125,21 @@ async function tryExample(t: TestContext, browser: BrowserContext, file: string)
   await produce("after the restart");
   const seen = await page.getByRole("listitem").allTextContents();
   assert.deepEqual(seen, ["after the restart", "<b>text, not HTML</b>", "zürich 一"]);
+  await page.getByLabel("Key").fill("ann/1");
+  await produce("of a key");
+  for (const key of ["ann/1", "ann/"]) {
+    await page.getByLabel("Key").fill(key);
+    await page.getByLabel("prefix").setChecked(key === "ann/");
+    await page.getByRole("button", { name: "Tail" }).click();
+    await page.getByRole("listitem").waitFor();
+    assert.deepEqual(await page.getByRole("listitem").allTextContents(), ["of a key"]);
+  }
   await page.getByLabel("Topic").fill("not-there");
+  await page.getByRole("button", { name: "Tail" }).click();
+  await page.getByRole("status").filter({ hasText: "The tail has stopped" }).waitFor();
   await page.getByRole("button", { name: "Produce" }).click();
-  await page.getByRole("status").filter({ hasText: 'Cannot use topic "not-there"' }).waitFor();
+  await page
+    .getByRole("status")
+    .filter({ hasText: 'Cannot use topic "not-there"', hasNotText: "stopped" })
+    .waitFor();
 }

@@ -63,7 +63,7 @@ async function startWebServer(
   return assert.fail(`${args[0]} printed no address`);
 }
 
-test("the documented React page resumes behind Vite's proxy, and hidden tabs leave their connections", async (t) => {
+test("the documented React page survives failures behind Vite's proxy, and hidden tabs leave their connections", async (t) => {
   const data = makeFolder("react");
   const flags = await lastingAddress();
   let running = await ServerProcess.start(data, { flags });
@@ -100,8 +100,14 @@ test("the documented React page resumes behind Vite's proxy, and hidden tabs lea
     await first.goto(origin);
     await send(first, "before the restart");
     await running.kill();
+    await first.getByLabel("orders").fill("after the restart");
+    await first.getByLabel("orders").press("Enter");
+    await first.getByRole("alert").filter({ hasText: "Sending failed" }).waitFor();
+    assert.equal(await first.getByLabel("orders").inputValue(), "after the restart");
     running = await ServerProcess.start(data, { flags });
     await send(first, "after the restart");
+    await first.getByRole("alert").waitFor({ state: "detached" });
+    assert.equal(await first.getByLabel("orders").inputValue(), "");
 
     // Three tabs with two tails each would occupy all six connections.
     let visible = first;
@@ -113,6 +119,25 @@ test("the documented React page resumes behind Vite's proxy, and hidden tabs lea
     }
     await setHidden(first, false);
     await send(first, "back in the first tab");
+
+    const log = connect(`http://${running.address}`);
+    t.after(() => log.close());
+    const values = Array.from({ length: 120 }, (_, index) => `payment ${index}`);
+    const payments = log.topic("payments");
+    await payments.appendAll(values.map((value, index) => ({ key: `ann/${index}`, value })));
+    await payments.append({ key: "ben/1", value: "of another user" });
+    await first.reload();
+    await first.getByLabel("payments").fill("by card");
+    await first.getByLabel("payments").press("Enter");
+    await first.getByText("by card").waitFor();
+    const shown = await first.locator("form").last().locator("p").allTextContents();
+    assert.deepEqual(shown, [...values, "by card"].slice(-100));
+
+    await running.clients().topics.deleteTopic({ topic: "payments" });
+    await first
+      .getByRole("status")
+      .filter({ hasText: /^Stopped: .*payments/ })
+      .waitFor();
   });
 });
 
