@@ -6,7 +6,7 @@
 import { Connected } from "./connected.ts";
 import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
-import type { ConnectOptions, Log } from "./types.ts";
+import type { Client, ConnectOptions } from "./types.ts";
 
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
@@ -23,6 +23,7 @@ export type {
   BatchHandler,
   BatchOptions,
   Bytes,
+  Client,
   ConnectOptions,
   CreateTopicOptions,
   Decision,
@@ -53,6 +54,7 @@ export type {
   Schema,
   SchemaIssue,
   Topic,
+  TopicHandle,
   TopicOptions,
   Transaction,
   TransactionBatchHandler,
@@ -62,6 +64,7 @@ export type {
   TypedReadOptions,
   TypedRecord,
   TypedTopic,
+  TypedTopicHandle,
   Value,
   WithTransaction,
 } from "./types.ts";
@@ -74,7 +77,7 @@ export { SchemaError } from "./values/schema-error.ts";
  *   servers, and the client fails over to the next one when a server is unavailable.
  * @throws {TypeError} if a URL or `timeoutMs` is invalid
  */
-export function connect(url: string | readonly string[], options?: ConnectOptions): Log;
+export function connect(url: string | readonly string[], options?: ConnectOptions): Client;
 /**
  * @param platform what simulated clients have in place of `fetch`, the clock and randomness
  * @internal
@@ -83,12 +86,12 @@ export function connect(
   url: string | readonly string[],
   options: ConnectOptions,
   ...platform: Platform
-): Log;
+): Client;
 export function connect(
   url: string | readonly string[],
   options: ConnectOptions = {},
   ...platform: Platform
-): Log {
+): Client {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
   if (urls[1]) {

@@ -12,7 +12,7 @@ import { Http2Routes } from "./transport/http2-routes.ts";
 import { LeaderCalls } from "./transport/leader-calls.ts";
 import { isReachable } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
-import type { ConnectOptions, Log } from "./types.ts";
+import type { Client, ConnectOptions } from "./types.ts";
 
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
@@ -25,7 +25,7 @@ export function connect(
   url: string | readonly string[],
   options: ConnectOptions = {},
   ...[fetch, clock, random]: Platform
-): Log {
+): Client {
   const [urls, timeoutMs] = readOptions(url, options);
   const { direct = true, token } = options;
   if (typeof direct !== "boolean" && typeof direct !== "function") {

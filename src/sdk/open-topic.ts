@@ -23,7 +23,7 @@ import type {
   Resumable,
   RunOptions,
   Schema,
-  Topic,
+  TopicHandle,
   TopicOptions,
   TransactionBatchHandler,
   TransactionHandler,
@@ -35,7 +35,7 @@ import type {
 const TRIES_MAX = 10;
 
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
-export class OpenTopic implements Topic, TopicInternals {
+export class OpenTopic implements TopicHandle, TopicInternals {
   declare readonly name: string;
   readonly #log: Session;
   readonly #schema: Schema | undefined;
@@ -123,7 +123,7 @@ export class OpenTopic implements Topic, TopicInternals {
 
   async transact(
     keys: readonly (string | Uint8Array)[],
-    decide: Parameters<Topic["transact"]>[1],
+    decide: Parameters<TopicHandle["transact"]>[1],
     options: TransactOptions = {},
   ): Promise<AppendedAll> {
     const wanted = keys.map(toKey);

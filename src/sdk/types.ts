@@ -462,7 +462,10 @@ export interface TransactOptions {
   readonly signal?: AbortSignal;
 }
 
-/** A handle to a topic: an ordered, append-only sequence of records, or one such sequence for each partition. */
+/**
+ * A topic: an ordered, append-only sequence of records, or one such sequence for each partition. Programs implement this
+ * interface in fakes and wrappers, so new methods are added to {@link TopicHandle} instead.
+ */
 export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOptions> {
   readonly name: string;
   /**
@@ -495,22 +498,6 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
    *   after 10 consecutive retries.
    */
   read(options?: Reading): AsyncIterableIterator<Read & Resumable>;
-  /**
-   * Reads backwards: returns the newest records before a position, of the topic, a key or a key prefix. Partitions are
-   * merged by append time.
-   *
-   * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
-   */
-  readPage(options?: PageOptions): Promise<Page<Read>>;
-  /**
-   * Lists the keys of the topic, or those with a prefix, except for deleted ones. Each partition is listed as of one
-   * offset. In a topic that is partitioned by client, a key appears once for each partition that has it.
-   *
-   * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`. The iteration fails with
-   *   `OFFSET_OUT_OF_RANGE` if compaction has overtaken the list. List the keys again in that case.
-   */
-  listKeys(options?: ListKeysOptions & { readonly omitValues?: false }): Promise<KeyList<Read>>;
-  listKeys(options: ListKeysOptions): Promise<KeyList>;
   /**
    * Returns the latest record of each key, in the order of `keys`, from one consistent snapshot of the topic. The
    * result is undefined for a key that has no record.
@@ -545,6 +532,27 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
   ): Promise<AppendedAll>;
   /** Returns a handle to a consumer group of this topic. To create the group, use `log.createQueue`. */
   group(name: string): Group<Read>;
+}
+
+/** A handle to a topic with all methods of this version, as a {@link Client} returns it. */
+export interface TopicHandle<Written = AnyRecord, Read = LogRecord, Reading = ReadOptions>
+  extends Topic<Written, Read, Reading> {
+  /**
+   * Reads backwards: returns the newest records before a position, of the topic, a key or a key prefix. Partitions are
+   * merged by append time.
+   *
+   * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
+   */
+  readPage(options?: PageOptions): Promise<Page<Read>>;
+  /**
+   * Lists the keys of the topic, or those with a prefix, except for deleted ones. Each partition is listed as of one
+   * offset. In a topic that is partitioned by client, a key appears once for each partition that has it.
+   *
+   * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`. The iteration fails with
+   *   `OFFSET_OUT_OF_RANGE` if compaction has overtaken the list. List the keys again in that case.
+   */
+  listKeys(options?: ListKeysOptions & { readonly omitValues?: false }): Promise<KeyList<Read>>;
+  listKeys(options: ListKeysOptions): Promise<KeyList>;
 }
 
 /** A validator that implements [Standard Schema](https://standardschema.dev), as those of Zod and Valibot do. */
@@ -594,9 +602,18 @@ export interface InvalidRecord extends Error {
 
 export interface TypedReadOptions extends ReadOptions, InvalidOption {}
 
-/** A handle to a topic whose values are validated when they are appended and when they are read. */
+type TypedWritten<Input> = TypedNewRecord<Input> | DeletionMark<RecordHeaders> | LogRecord;
+
+/** A topic whose values are validated when they are appended and when they are read. */
 export type TypedTopic<Input, Output = Input> = Topic<
-  TypedNewRecord<Input> | DeletionMark<RecordHeaders> | LogRecord,
+  TypedWritten<Input>,
+  TypedRecord<Output>,
+  TypedReadOptions
+>;
+
+/** A {@link TypedTopic} with all methods of this version. */
+export type TypedTopicHandle<Input, Output = Input> = TopicHandle<
+  TypedWritten<Input>,
   TypedRecord<Output>,
   TypedReadOptions
 >;
@@ -751,7 +768,10 @@ export interface QueueOptions {
   readonly partitions?: number;
 }
 
-/** A client for a proglog server or cluster, as returned by `connect`. */
+/**
+ * A client for a proglog server or cluster. Programs implement this interface in fakes and wrappers, so new methods are
+ * added to {@link Client} instead.
+ */
 export interface Log {
   /** Returns a handle that validates the topic's values against a schema. @throws {TypeError} for any other option */
   topic<Input, Output>(
@@ -809,6 +829,34 @@ export interface Log {
   close(): Promise<void>;
 }
 
+/** The {@link Log} that `connect` returns. Its topics have all methods of this version. */
+export interface Client extends Log {
+  /** Returns a handle that validates the topic's values against a schema. See {@link Log.topic}. */
+  topic<Input, Output>(
+    name: string,
+    options: TopicOptions<Input, Output>,
+  ): TypedTopicHandle<Input, Output>;
+  /** Returns a handle to a topic without sending a request. See {@link Log.topic}. */
+  topic(name: string): TopicHandle;
+  /** Creates a topic unless it exists, and returns a handle that validates its values. See {@link Log.createTopic}. */
+  createTopic<Input, Output>(
+    name: string,
+    options: CreateTopicOptions & TopicOptions<Input, Output>,
+  ): Promise<TypedTopicHandle<Input, Output>>;
+  /** Creates a topic unless it exists, and returns a handle to it. See {@link Log.createTopic}. */
+  createTopic(name: string, options: CreateTopicOptions | undefined): Promise<TopicHandle>;
+  /** Creates a topic with the server's default settings, unless it exists. See {@link Log.createTopic}. */
+  createTopic(name: string): Promise<TopicHandle>;
+  /** Creates a job queue unless it exists, and returns a handle that validates its values. See {@link Log.createQueue}. */
+  createQueue<Input, Output>(
+    topic: string,
+    group: string,
+    options: QueueOptions & TopicOptions<Input, Output>,
+  ): Promise<TypedTopicHandle<Input, Output>>;
+  /** Creates a job queue unless it exists: a topic and a consumer group. See {@link Log.createQueue}. */
+  createQueue(topic: string, group: string, options?: QueueOptions): Promise<TopicHandle>;
+}
+
 /** The error reasons that applications most often handle. See docs/reference/errors.md for the full list. */
 export type KnownReason =
   | "OFFSET_MISMATCH"
@@ -818,7 +866,6 @@ export type KnownReason =
   | "TOPIC_EXISTS"
   | "TOPIC_REPLACED"
   | "PARTITION_REQUIRED"
-  | "PREFIX_NOT_INDEXED"
   | "KEYS_SPAN_PARTITIONS"
   | "WRONG_PARTITION"
   | "GROUP_NOT_FOUND"

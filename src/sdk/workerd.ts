@@ -19,7 +19,7 @@ import type { Host, Session, TopicInternals } from "./session.ts";
 import { run, type TransactionArguments } from "./transactions/run.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import { watchHealth } from "./transport/health-checks.ts";
-import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
+import type { Client, ConnectOptions, TopicHandle, TopicOptions } from "./types.ts";
 
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
@@ -38,7 +38,7 @@ export function connect(
   url: string | readonly string[],
   options: ConnectOptions = {},
   ...platform: Platform
-): Log {
+): Client {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
   return new WorkerdLog(watchHealth(calls, options.logger), timeoutMs, options);
@@ -85,7 +85,7 @@ class Scope implements Session {
   }
 }
 
-class WorkerdLog implements Log, Session {
+class WorkerdLog implements Client, Session {
   readonly host: Host;
   readonly calls: FetchCalls;
   readonly timeoutMs: number;
@@ -114,16 +114,17 @@ class WorkerdLog implements Log, Session {
     return followCalls(this, undefined);
   }
 
-  readonly topic = ((name: string, options?: TopicOptions): Topic => {
+  readonly topic = ((name: string, options?: TopicOptions): TopicHandle => {
     checkName(name, "topic");
     const schema = schemaOf(options);
     const open = (scope: Scope) => scope.topic.with(schema && { schema });
-    const during = <T>(scope: Scope, work: (topic: Topic) => Promise<T>) =>
+    const during = <T>(scope: Scope, work: (topic: TopicHandle) => Promise<T>) =>
       this.#during(scope, () => work(open(scope)));
-    const write = <T>(work: (topic: Topic) => Promise<T>) => during(this.#writer(name), work);
-    const alone = <T>(work: (topic: Topic) => Promise<T>) => during(new Scope(this, name), work);
+    const write = <T>(work: (topic: TopicHandle) => Promise<T>) => during(this.#writer(name), work);
+    const alone = <T>(work: (topic: TopicHandle) => Promise<T>) =>
+      during(new Scope(this, name), work);
     const log = this;
-    const handle: Topic & TopicInternals = {
+    const handle: TopicHandle & TopicInternals = {
       name,
       internals: () => [log, schema],
       append: (...args) => handled(write((topic) => topic.append(...args))),
@@ -160,16 +161,16 @@ class WorkerdLog implements Log, Session {
       },
     };
     return handle;
-  }) as Log["topic"];
+  }) as Client["topic"];
 
-  readonly createTopic = ((...args: TopicArguments): Promise<Topic> =>
-    ensureTopic(this, ...args)) as Log["createTopic"];
+  readonly createTopic = ((...args: TopicArguments): Promise<TopicHandle> =>
+    ensureTopic(this, ...args)) as Client["createTopic"];
 
-  readonly createQueue = ((...args: QueueArguments): Promise<Topic> =>
-    createQueue(this, ...args)) as Log["createQueue"];
+  readonly createQueue = ((...args: QueueArguments): Promise<TopicHandle> =>
+    createQueue(this, ...args)) as Client["createQueue"];
 
   readonly transaction = ((...args: TransactionArguments) =>
-    this.#during(new Scope(this, ""), (scope) => run(scope, ...args))) as Log["transaction"];
+    this.#during(new Scope(this, ""), (scope) => run(scope, ...args))) as Client["transaction"];
 
   /** Refuses all later calls, but stops and waits for only those of the current request. */
   async close(extra?: unknown): Promise<void> {

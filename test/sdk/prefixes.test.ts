@@ -5,12 +5,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
+  type Client,
   connect,
-  type Log,
   type LogRecord,
   type PageOptions,
   type ReadOptions,
-  type Topic,
+  type TopicHandle,
 } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { z } from "zod";
@@ -29,7 +29,7 @@ import { ServerForTests, textsOf, useServer, withFetch } from "./support.ts";
 // Goal: reads by prefix, lists of keys and backward pages return exactly their records, and positions from which a tail continues.
 // Method: a real server, and the appended records as the model. `fetch` loses responses, and imitates an older server.
 
-let log: Log;
+let log: Client;
 let server: ServerForTests;
 useServer((...given) => {
   [log, server] = given;
@@ -46,7 +46,7 @@ const keyOf = (record: LogRecord) => new TextDecoder().decode(record.key);
 const textOf = (record: LogRecord) => record.text();
 
 /** Appends the values "0", "1" and so on under the keys of two users. */
-async function fill(topic: Topic, count: number) {
+async function fill(topic: TopicHandle, count: number) {
   const random = new SeededRandom(count);
   const records = Array.from({ length: count }, async (_, at) => {
     const key = `${at % 4 === 3 ? "ben" : "ann"}/${random.safeInteger() % count}`;
@@ -62,7 +62,7 @@ async function all<T>(records: AsyncIterable<T>): Promise<T[]> {
 }
 
 /** The texts of all pages. Only the last one may be short, and it is empty only if it is the first. */
-async function scroll(topic: Topic, options: PageOptions): Promise<string[]> {
+async function scroll(topic: TopicHandle, options: PageOptions): Promise<string[]> {
   const texts: string[] = [];
   for (let { before } = options; ; ) {
     const { records, older } = await topic.readPage({ ...options, before });
@@ -75,7 +75,7 @@ async function scroll(topic: Topic, options: PageOptions): Promise<string[]> {
 }
 
 /** What a tail returns until it has caught up. */
-async function backlogOf(topic: Topic, options: ReadOptions): Promise<LogRecord[]> {
+async function backlogOf(topic: TopicHandle, options: ReadOptions): Promise<LogRecord[]> {
   const stop = new AbortController();
   const records: LogRecord[] = [];
   const tail = { ...options, follow: true, signal: stop.signal, onCaughtUp: () => stop.abort() };

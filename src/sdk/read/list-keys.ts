@@ -1,4 +1,4 @@
-/** `Topic.listKeys`. This code is loaded on first use. */
+/** `TopicHandle.listKeys`. This code is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { formatCursor } from "../../client-core/cursor.ts";

@@ -1,4 +1,4 @@
-/** `Topic.readPage`. This code is loaded on first use. */
+/** `TopicHandle.readPage`. This code is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";

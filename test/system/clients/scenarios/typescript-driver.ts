@@ -24,6 +24,7 @@ import { CronTimes } from "../../../../src/sdk/schedules/cron-times.ts";
 import type { Fetch } from "../../../../src/sdk/transport/fetch-calls.ts";
 import type {
   AnyRecord,
+  Client,
   Delivery,
   Group,
   Job,
@@ -39,7 +40,7 @@ import { performOthers, takeCensus } from "./typescript-leaks.ts";
 type Json = any;
 type Emit = (event: object) => void;
 
-const logs = new Map<string, Log>();
+const logs = new Map<string, Client>();
 /** A client forgets the producers of a topic to which nothing refers, so the driver keeps the one that each used last. */
 const lastTopics = new Map<string, Topic>();
 const tokens = new Map<string, string>();
@@ -256,7 +257,7 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     for (const entries of logged.values()) entries.length = 0;
     return { counts: await takeCensus() };
   }
-  const log = logs.get(client) as Log;
+  const log = logs.get(client) as Client;
   if (op === "close") return await log.close().finally(() => lastTopics.delete(client));
   const onEntry = ENTRY_REQUESTS[op];
   if (onEntry) return await onEntry(log, request.topic, signal, () => emit({}));

@@ -1,0 +1,113 @@
+// @tiers ci
+// @runtimes node
+// @needs git
+
+// Goal: fakes and wrappers that were written against the newest release's types pass the type check with this version.
+// Method: assign each type that the release exports to its current namesake, and compile one program with both versions.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { after, test } from "node:test";
+import { extractRevision } from "../system/released/extract.ts";
+import { RELEASES } from "../system/released/releases.ts";
+
+/** Only `simulate` implements it, and its `connect` must return what the real one does. */
+const NOT_IMPLEMENTED_BY_PROGRAMS = ["Simulation"];
+
+const PROGRAM = `
+import { addMiddleware, connect, type Log, type Schema, type Topic, type TypedTopic } from "proglog";
+import { createAdmin } from "proglog/admin";
+import { schedule } from "proglog/cron";
+import { resumeStream } from "proglog/streams";
+import type { Simulation } from "proglog/testing";
+
+function wrap<W, R, O>(topic: Topic<W, R, O>): Topic<W, R, O> {
+  const { name, append, appendAll, read, latest, transact, group } = topic;
+  return { name, append, appendAll, read, latest, transact, group };
+}
+declare const schema: Schema<{ at: string }, { at: Date }>;
+declare const simulation: Simulation;
+declare function outputOf<Input, Output>(topic: TypedTopic<Input, Output>): Output;
+
+const log = connect("http://localhost");
+const typed = log.topic("a", { schema });
+const fake = wrap(log.topic("a"));
+const fakeLog: Log = { ...log, topic: (): any => fake };
+export const logs: Log[] = [log, fakeLog, simulation.connect()];
+export const times: Date[] = [outputOf(typed).at, outputOf(wrap(typed)).at];
+createAdmin(addMiddleware(fakeLog));
+await resumeStream(fake, "key");
+await schedule(typed, { name: "a", cron: "* * * * *", timeZone: "UTC", value: { at: "" } });
+await log.transaction(async (transaction) => {
+  transaction.append(fake, "text");
+  transaction.append(typed, { value: { at: "" } });
+  // @ts-expect-error The value does not match the schema.
+  transaction.append(typed, { value: { at: 1 } });
+  const [latest] = await transaction.latest(typed, ["key"]);
+  latest?.data.at satisfies Date | undefined;
+});
+`;
+
+const NEW_CALLS = `
+(await typed.readPage()).records[0]?.data.at satisfies Date | undefined;
+await log.topic("a").listKeys();
+await (await log.createTopic("a")).listKeys();
+await (await log.createQueue("a", "b", { schema })).listKeys();
+await addMiddleware(log).topic("a").listKeys();
+await simulation.connect().topic("a").listKeys();
+`;
+
+const { version, revision } = RELEASES.at(-1) ?? assert.fail();
+mkdirSync("dist", { recursive: true });
+// Within the checkout, "proglog" is this package, except in the folder that has the release's package.json.
+const dir = mkdtempSync(resolve("dist/released-types-"));
+after(() => rmSync(dir, { recursive: true, force: true }));
+const released = join(dir, "released");
+mkdirSync(released);
+extractRevision(revision, released, ["package.json", "npm/gen"]);
+
+const read = (file: string) => readFileSync(file, "utf8");
+
+/** Returns the names that a declaration file exports as types. */
+function typesOf(file: string): string[] {
+  const exports = /^export (?:(?:interface|type) (\w+)|type \{(.*?)\}|type \* from "(.*?)\.js")/gm;
+  return [...read(file).matchAll(exports)].flatMap(
+    ([, name, list, all]) =>
+      name ?? list?.match(/\w+/g) ?? typesOf(join(dirname(file), `${all}.d.ts`)),
+  );
+}
+
+function assertCompiles(programs: Readonly<Record<string, string>>): void {
+  for (const [name, text] of Object.entries(programs)) writeFileSync(join(dir, name), text);
+  const compilerOptions = { typeRoots: [resolve("node_modules/@types")] };
+  const config = { extends: resolve("tsconfig.json"), include: Object.keys(programs), exclude: [] };
+  writeFileSync(join(dir, "tsconfig.json"), JSON.stringify({ ...config, compilerOptions }));
+  const tsc = resolve("node_modules/.bin/tsc");
+  const { status, stdout } = spawnSync(tsc, ["-p", dir], { encoding: "utf8" });
+  assert.equal(status, 0, stdout);
+}
+
+test(`no type of ${version} has gained a required member`, () => {
+  const declarations = globSync(join(released, "npm/gen/**/*.d.ts")).map(read).join("\n");
+  const { exports } = JSON.parse(read(join(released, "package.json")));
+  const lines = Object.entries<{ types?: string }>(exports).flatMap(([entry, { types }], index) => {
+    if (types === undefined) return [];
+    const file = join(released, types);
+    const names = typesOf(file).filter((name) => !NOT_IMPLEMENTED_BY_PROGRAMS.includes(name));
+    return names.map((name) => {
+      const parameters = new RegExp(`(?:interface|type) ${name}<(.*?)[=>]`).exec(declarations)?.[1];
+      const type = parameters ? `${name}<${parameters.split(",").fill("any")}>` : name;
+      const old = `import("${file.replace(".d.ts", ".js")}").${type}`;
+      const current = `import("${join("proglog", entry)}").${type}`;
+      return `export const as${name}${index} = (old: ${old}): ${current} => old;`;
+    });
+  });
+  assert.ok(lines.some((line) => line.endsWith('import("proglog").Log => old;')));
+  assertCompiles({ "types.ts": lines.join("\n") });
+});
+
+test(`a program with fakes compiles with ${version} and with this version, whose clients have the new methods`, () => {
+  assertCompiles({ "released/program.ts": PROGRAM, "program.ts": PROGRAM + NEW_CALLS });
+});
