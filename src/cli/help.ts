@@ -30,7 +30,7 @@ const TITLE = "proglog: a durable, replicated commit log (server and command-lin
 
 /** The first page shows how to use these commands. With the groups, it must fit 24 lines. */
 const EVERYDAY = Object.entries({
-  serve: "Run a server, with its data in ./data.",
+  serve: "Run a server and its web console. Data is in ./data.",
   "produce TOPIC [FILE]": "Append each line of the input as a record.",
   "consume TOPIC": "Print the records of a topic.",
   "topic create NAME": "Create a topic.",

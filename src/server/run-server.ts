@@ -28,7 +28,7 @@ export async function runServer(
   load: () => Promise<LoadedSettings>,
   stopping: AbortSignal,
   isTerminal: boolean,
-  announce: (address: string, logger: ProcessLogger) => void,
+  announce: (server: Pick<Server, "address" | "consoleUrl">, logger: ProcessLogger) => void,
 ): Promise<ServerFailure | undefined> {
   enforceQuotas();
   const { settings, warnings } = await load();
@@ -48,7 +48,7 @@ export async function runServer(
     const server = await openUnlessStopped(settings, logger, stopping, onFailure);
     if (server === undefined) return undefined;
     warnOfUse(settings, server.isGuarded, logger);
-    announce(server.address, logger);
+    announce(server, logger);
     const onHangUp = () => void reload(server, load, logger);
     if (CAN_SEND_SIGNALS) process.on("SIGHUP", onHangUp);
     try {

@@ -38,7 +38,7 @@ async function run(): Promise<void> {
     await load(); // what cannot be used is refused before the server is loaded
     const { runServer } = await import("./run-server.ts");
     const { findAdministratorToken } = await import("./access-files.ts");
-    const failure = await runServer(load, stopping.signal, IS_TERMINAL, (address) => {
+    const failure = await runServer(load, stopping.signal, IS_TERMINAL, ({ address }) => {
       findAdministratorToken(dataDir, () => true).then(
         (adminToken = "") =>
           tell({ kind: "listening", address: `${scheme}://${address}`, adminToken }),

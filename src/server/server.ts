@@ -45,6 +45,7 @@ import { tracingHook } from "../service/tracing.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import { ApiServer, isFromServer } from "./api-server.ts";
 import { BUDGET_METRICS, budgetMetrics } from "./budget-metrics.ts";
+import { consoleUrlOf } from "./console-url.ts";
 import {
   authoritiesInUse,
   certificateExpireMs,
@@ -246,6 +247,13 @@ export class Server {
   /** The same for the external listener; undefined if there is none. */
   get externalAddress(): string | undefined {
     return this.#externalAddress;
+  }
+
+  /** The URL of the web console, for a browser on this machine. */
+  get consoleUrl(): string {
+    const { listen, advertise } = this.#settings;
+    const bound = { ...listen, port: this.#port?.port ?? listen.port };
+    return consoleUrlOf(bound, advertise, this.#access.tls?.cert.toString());
   }
 
   /** What the memory budgets for requests and responses hold now. */

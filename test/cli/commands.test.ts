@@ -150,6 +150,7 @@ test("the first page of help fits a terminal, and leads to every command", () =>
   assert.doesNotMatch(first, /.{81}/);
   assert.match(first, /proglog help all$/m);
   assert.match(first, /proglog help api$/m);
+  assert.match(first, /web console/);
   assert.deepEqual(parse("help all"), { kind: "help", words: ["all"] });
   const all = helpText(["all"], COMMANDS);
   for (const { words } of COMMANDS) {

@@ -100,9 +100,10 @@ export const SETTING_FLAGS: readonly FlagSpec[] = [
 
 export const serveCommand: Command = {
   words: ["serve"],
-  summary: "Run a server.",
+  summary: "Run a server, which includes the web console.",
   examples: {
-    "proglog serve": "Listen on 127.0.0.1:8400 and store data in ./data.",
+    "proglog serve":
+      "Listen on 127.0.0.1:8400 and store data in ./data. The console is at http://127.0.0.1:8400/.",
     "proglog serve --listen 127.0.0.1:0 --data-dir /var/lib/proglog":
       "Listen on a free port, which is printed when the server is ready.",
     "proglog serve --listen 0.0.0.0:8400 --tls-cert s.pem --tls-key s.key --tls-client-ca ca.pem":
@@ -114,7 +115,7 @@ export const serveCommand: Command = {
     ...SETTING_FLAGS,
   ],
   details: [
-    "When the server is ready, it prints the line `listening on HOST:PORT` to standard error, where it also writes its log.",
+    "When the server is ready, it prints the line `listening on HOST:PORT` to standard error, where it also writes its log. On a terminal, it also prints the URL of the console.",
     "SIGTERM or SIGINT starts a graceful shutdown: the server finishes the requests in flight and saves its state. A second signal makes it exit immediately. SIGHUP reloads the log level and the files used for TLS and authentication.",
   ],
   async run(input, context) {
@@ -137,9 +138,14 @@ export const serveCommand: Command = {
     // Half of the program, which other commands do not need.
     const { runServer } = await import("../../server/run-server.ts");
     const { interrupted, isStderrTerminal } = context;
-    const failure = await runServer(load, interrupted, isStderrTerminal, (address, logger) => {
+    const { onListening } = context.observer;
+    const failure = await runServer(load, interrupted, isStderrTerminal, (server, logger) => {
+      const { address } = server;
       logger.print(`listening on ${address}`);
-      void logger.flush().then(() => context.observer.onListening?.(address, loaded.settings));
+      // An observer prints its own introduction.
+      if (isStderrTerminal && onListening === undefined)
+        logger.print(`The console is at ${server.consoleUrl}`);
+      void logger.flush().then(() => onListening?.(address, loaded.settings));
     });
     if (failure !== undefined) context.exitCode = endingOf(failure.error).exitCode;
   },

@@ -2,6 +2,7 @@
 // @needs script
 
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
@@ -106,4 +107,26 @@ test("long work says on one line how far it is, which is gone at the end", async
   await writeFile(pipe, "a\nb\n");
   assert.equal(await terminal.end(), 0);
   assert.ok(terminal.screen.includes("\r\u001b[Kproglog: Produced 2 records to long"));
+});
+
+/** Starts a server in a terminal, and passes the URL that it prints to `use`. */
+async function withConsole(flags: string, use: (url: string) => Promise<void>): Promise<void> {
+  const data = join(dir, randomUUID());
+  const terminal = new Terminal(`exec proglog serve --data-dir ${data} ${flags}`, env);
+  const announcement = /^listening on \S+\r\nThe console is at (\S+)\r\n/m;
+  await terminal.until(announcement);
+  try {
+    await use(announcement.exec(terminal.screen)?.[1] ?? "");
+  } finally {
+    terminal.type("\x03");
+    await terminal.end();
+  }
+}
+
+test("a server prints a URL that opens its console, also if it listens on all interfaces", async () => {
+  await withConsole("--listen 0.0.0.0:0 --access closed --allow-insecure-public", async (url) => {
+    assert.match(url, /^http:\/\/127\.0\.0\.1:[1-9]\d*\/$/);
+    const response = await fetch(url, { headers: { accept: "text/html" } });
+    assert.match(await response.text(), /<script/);
+  });
 });
