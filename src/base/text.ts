@@ -162,7 +162,7 @@ export function closestOf(word: string, candidates: readonly string[]): string |
 }
 
 /** Insertions, deletions, substitutions and swaps of neighbours that make `left` of `right`. */
-function editDistance(left: string, right: string): number {
+export function editDistance(left: string, right: string): number {
   let beforeLast: number[] = [];
   let last = Array.from({ length: right.length + 1 }, (_, column) => column);
   for (let row = 1; row <= left.length; row += 1) {

@@ -1,10 +1,18 @@
 import { parseArgs } from "node:util";
-import { didYouMean } from "../base/text.ts";
 import { DAY_MS } from "../base/units.ts";
 import { choice, duration, integer, type SettingType } from "../server/setting-types.ts";
 import type { CommandContext } from "./context.ts";
 import { UsageError } from "./errors.ts";
 import { commandHint, flagHint } from "./related-commands.ts";
+import {
+  argumentHint,
+  foreignCommandHint,
+  foreignFlagHint,
+  foreignNounHint,
+  foreignSubcommandHint,
+  type Syntax,
+  spellingHint,
+} from "./suggestions.ts";
 
 export interface FlagSpec {
   readonly name: string;
@@ -219,6 +227,13 @@ type OptionToken = Extract<
   { kind: "option" }
 >;
 
+/** A command line, and its words and flags. */
+interface Line {
+  readonly args: readonly string[];
+  readonly words: readonly string[];
+  readonly options: readonly OptionToken[];
+}
+
 /**
  * Finds the command and checks everything that was written against it. Flags may
  * stand anywhere, also before the command's words.
@@ -230,13 +245,18 @@ export function parseCommandLine(args: readonly string[], commands: readonly Com
   const { words, options } = tokensOf(args, every);
   const command = findCommand(words, commands);
   checkDashedName(args, options, words, command);
-  checkKnown(options, every, command);
+  const line = { args, words, options };
+  if (options.some((option) => !hasFlag(every, option)))
+    throw new UsageError(
+      command ? wrongFlags(line, command, commands) : unknownLine(line, commands),
+    );
   if (words[0] === "help") return { kind: "help", words: checkedTopic(words.slice(1), commands) };
   if (options.some((option) => option.name === "version")) return { kind: "version" };
   if (options.some((option) => option.name === "help") || words.length === 0) {
     return { kind: "help", words: command?.words ?? checkedTopic(words, commands) };
   }
-  if (command === undefined) throw new UsageError(unknownCommand(words, commands));
+  if (command === undefined) throw new UsageError(unknownLine(line, commands));
+  const flags = readFlags(line, command, commands);
   const values = readArguments(command, words.slice(command.words.length));
   const newNames = options
     .filter(({ name, rawName }) => rawName.startsWith("--") && rawName !== `--${name}`)
@@ -244,7 +264,7 @@ export function parseCommandLine(args: readonly string[], commands: readonly Com
   return {
     kind: "run",
     command,
-    input: commandInput(values, readFlags(command, options, commands), new Map(newNames)),
+    input: commandInput(values, flags, new Map(newNames)),
   };
 }
 
@@ -336,23 +356,81 @@ function checkDashedName(
   );
 }
 
-/** @param command whose flags are proposed; those of all when it is not known */
-function checkKnown(
-  options: readonly OptionToken[],
-  every: readonly FlagSpec[],
-  command: Command | undefined,
-): void {
-  const unknown = options.find((option) => !every.some(({ name }) => name === option.name));
-  if (unknown === undefined) return;
-  const own = command === undefined ? every : [...command.flags, ...GLOBAL_FLAGS];
-  throw new UsageError(`Unknown flag ${unknown.rawName}${similarFlag(unknown, own)}`);
+function hasFlag(flags: readonly FlagSpec[], option: OptionToken): boolean {
+  return flags.some(({ name }) => name === option.name);
 }
 
-function similarFlag({ rawName }: OptionToken, flags: readonly FlagSpec[]): string {
-  return didYouMean(
-    rawName,
-    currentFlags(flags).map((one) => `--${shownName(one)}`),
-  );
+function allFlags(commands: readonly Command[]): FlagSpec[] {
+  return [...GLOBAL_FLAGS, ...commands.flatMap(({ flags }) => flags)];
+}
+
+/** @param command undefined if it is not known: then the flags of all commands count */
+function syntaxOf(command: Command | undefined, commands: readonly Command[] = []): Syntax {
+  return {
+    words: command?.words ?? [],
+    arguments: command?.arguments.map(({ name }) => name) ?? [],
+    flags: currentFlags(allFlags(command ? [command] : commands)).map(
+      (one) => `--${shownName(one)}`,
+    ),
+  };
+}
+
+/** Has a line for each flag that the command lacks, because a line for another tool usually has several. */
+function wrongFlags(
+  { args, options }: Line,
+  command: Command | undefined,
+  commands: readonly Command[],
+): string {
+  const every = allFlags(commands);
+  const own = command ? allFlags([command]) : every;
+  const syntax = syntaxOf(command, commands);
+  const describe = (option: OptionToken) => {
+    const { name, rawName, index } = option;
+    // The parser reads `-listen` as the flags -l, -i and so on.
+    const long = `-${args[index]?.split("=")[0]}`;
+    const longHint = syntax.flags.includes(long) ? `. Use ${long}` : foreignFlagHint(long, syntax);
+    if (longHint !== undefined) return `Unknown flag ${long.slice(1)}${longHint}`;
+    const problem =
+      command && hasFlag(every, option)
+        ? `"proglog ${command.words.join(" ")}" has no flag`
+        : "Unknown flag";
+    const hint =
+      foreignFlagHint(rawName, syntax) ??
+      (command && flagHint(command, name, commands.filter(isCurrent))) ??
+      spellingHint(rawName, syntax.flags);
+    return `${problem} ${rawName}${hint ?? ""}`;
+  };
+  // In `-o -5`, the second word is the value of the first.
+  const wrong = options.filter((option) => !hasFlag(own, option) && !/^-\d/.test(option.rawName));
+  const named = wrong.length > 0 ? wrong : options.filter((option) => !hasFlag(own, option));
+  return named
+    .filter(({ index }, at) => index !== named[at - 1]?.index)
+    .map(describe)
+    .join("\n");
+}
+
+/** Explains a line whose words do not begin with a command. */
+function unknownLine(line: Line, commands: readonly Command[]): string {
+  const { args, words, options } = line;
+  const every = allFlags(commands);
+  if (args[0] === words[0] && words[0] !== "help") {
+    // Kafka's tools take the subcommand as a flag, as in `topic --create`.
+    for (const { name, rawName } of args[1]?.startsWith("-") ? options : []) {
+      const hint = foreignSubcommandHint([words[0] ?? "", name], namesOf(commands));
+      if (hint !== undefined) return `Unknown command "${words[0]} ${rawName}"${hint}`;
+    }
+    return unknownCommand(words, commands);
+  }
+  if (options.every((option) => hasFlag(every, option))) return unknownCommand(words, commands);
+  // The value of an unknown flag counts as a word, and may precede the command.
+  const command = words.map((_, at) => findCommand(words.slice(at), commands)).find(Boolean);
+  const mode = options.find(({ rawName }) => foreignCommandHint(rawName) !== undefined);
+  if (command !== undefined || mode === undefined) return wrongFlags(line, command, commands);
+  return `Unknown flag ${mode.rawName}${foreignCommandHint(mode.rawName)}`;
+}
+
+function namesOf(commands: readonly Command[]): string[] {
+  return commands.filter(isCurrent).map(({ words }) => words.join(" "));
 }
 
 /** Words of `help`: they must begin a command. */
@@ -372,13 +450,19 @@ function unknownCommand(words: readonly string[], commands: readonly Command[]):
   );
   if (siblings.length === 0) {
     const firsts = [...new Set(commands.map((command) => command.words[0] ?? ""))];
-    const suggestion = didYouMean(noun, [...firsts, "help"]);
-    return `Unknown command "${noun}"${suggestion === "" ? `: ${firsts.join(", ")}` : suggestion}`;
+    const hint =
+      foreignSubcommandHint(words, namesOf(commands)) ??
+      foreignCommandHint(noun) ??
+      foreignNounHint(noun) ??
+      spellingHint(noun, [...firsts, "help"]);
+    return `Unknown command "${noun}"${hint ?? `: ${firsts.join(", ")}`}`;
   }
   if (verb === undefined) return `"proglog ${noun}" needs a subcommand: ${verbs.join(", ")}`;
-  const suggestion = commandHint(words, commands.filter(isCurrent)) ?? didYouMean(verb, verbs);
-  const all = suggestion === "" ? `: ${verbs.join(", ")}` : suggestion;
-  return `Unknown command "${noun} ${verb}"${all}`;
+  const hint =
+    commandHint(words, commands.filter(isCurrent)) ??
+    foreignSubcommandHint(words, namesOf(commands)) ??
+    spellingHint(verb, verbs);
+  return `Unknown command "${noun} ${verb}"${hint ?? `: ${verbs.join(", ")}`}`;
 }
 
 function readArguments(command: Command, words: readonly string[]): Map<string, string[]> {
@@ -393,27 +477,22 @@ function readArguments(command: Command, words: readonly string[]): Map<string, 
   const extra = words[command.arguments.length];
   if (extra !== undefined && command.arguments.at(-1)?.isRepeatable !== true) {
     throw new UsageError(
-      `Unexpected argument "${extra}" after "proglog ${command.words.join(" ")}"`,
+      `Unexpected argument "${extra}" after "proglog ${command.words.join(" ")}"${argumentHint(extra, syntaxOf(command)) ?? ""}`,
     );
   }
   return values;
 }
 
 function readFlags(
+  line: Line,
   command: Command,
-  options: readonly OptionToken[],
   commands: readonly Command[],
 ): Map<string, string[]> {
   const flags = new Map<string, string[]>();
   const own = [...command.flags, ...GLOBAL_FLAGS];
-  for (const option of options) {
+  for (const option of line.options) {
     const flag = own.find(({ name }) => name === option.name);
-    if (flag === undefined) {
-      throw new UsageError(
-        `"proglog ${command.words.join(" ")}" has no flag ${option.rawName}` +
-          (flagHint(command, option.name, commands.filter(isCurrent)) ?? similarFlag(option, own)),
-      );
-    }
+    if (flag === undefined) throw new UsageError(wrongFlags(line, command, commands));
     const values = flags.get(flag.name) ?? [];
     const value = flagText(flag, option);
     if (value !== undefined) values.push(value);

@@ -27,7 +27,8 @@ import {
   readValue,
 } from "./command.ts";
 import type { CommandContext } from "./context.ts";
-import { CommandError, exitCodeOf, InterruptedError, UsageError } from "./errors.ts";
+import { CommandError, endingOf, exitCodeOf, InterruptedError, UsageError } from "./errors.ts";
+import { findMeantName } from "./misspelled-names.ts";
 import type { Flags } from "./shell-command.ts";
 
 const DEFAULT_SERVER = "127.0.0.1:8400";
@@ -322,7 +323,19 @@ export function serverCommand({ call, flags = [], ...command }: ServerCommand): 
     arguments: [],
     ...command,
     flags: [...flags, ...SERVER_FLAGS],
-    run: (input, context) => withServer(input, context, (server) => call(server, input, context)),
+    run: (input, context) =>
+      withServer(input, context, async (server) => {
+        try {
+          await call(server, input, context);
+        } catch (cause) {
+          const meant = await findMeantName(server, cause);
+          if (meant === undefined) throw cause;
+          const { exitCode, lines } = endingOf(cause, command.words, input);
+          const [problem, ...advice] = lines.join("\n").split("\n");
+          const message = [problem, `Did you mean "${meant}"?`, ...advice].join("\n");
+          throw new CommandError(message, { exitCode, cause });
+        }
+      }),
   };
 }
 

@@ -19,7 +19,12 @@ export async function checkInput(path: string | undefined): Promise<void> {
     await access(path, constants.R_OK);
     if (!(await stat(path)).isDirectory()) return;
   } catch (cause) {
-    throw new CommandError(`Cannot read ${path}: ${describeUnreadable(path, cause)}`, { cause });
+    // Other tools take the record itself in this place.
+    const isText = platformCode(cause) === "ENOENT" && !/^\S*[./\\]\S*$/.test(path);
+    const hint = isText ? "\nTo append the text itself, use --message TEXT." : "";
+    throw new CommandError(`Cannot read ${path}: ${describeUnreadable(path, cause)}${hint}`, {
+      cause,
+    });
   }
   throw new CommandError(`Cannot read ${path}: expected a file, got a directory`);
 }
