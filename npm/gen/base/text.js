@@ -148,7 +148,7 @@ export function closestOf(word, candidates) {
     return best;
 }
 /** Insertions, deletions, substitutions and swaps of neighbours that make `left` of `right`. */
-function editDistance(left, right) {
+export function editDistance(left, right) {
     let beforeLast = [];
     let last = Array.from({ length: right.length + 1 }, (_, column) => column);
     for (let row = 1; row <= left.length; row += 1) {
