@@ -7,6 +7,7 @@ import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
+import { tokenIn } from "./entered-token.ts";
 
 /** The visitor's token is kept until this tab is closed, and sent nowhere but to this server. */
 const TOKEN = "proglog-token";
@@ -39,9 +40,9 @@ export const visitor = signal<WhoAmIResponse | undefined>(undefined);
 /** Why credentials are needed. */
 export const refusal = signal<string | undefined>(undefined);
 
-/** Authenticates the visitor. @throws when the server cannot be reached */
+/** Authenticates the visitor. @throws when the text is not a token, or the server cannot be reached */
 export async function enter(token?: string): Promise<void> {
-  if (token !== undefined) sessionStorage.setItem(TOKEN, token.trim());
+  if (token !== undefined) sessionStorage.setItem(TOKEN, tokenIn(token));
   try {
     const found = await access.whoAmI({});
     visitor.value = found;
