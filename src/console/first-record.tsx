@@ -17,6 +17,8 @@ export function FirstRecord({ layout }: { readonly layout: Layout }) {
       <h2>Append your first record</h2>
       <p class="soft">
         Run this, and the record appears in the topic <code>{layout.name}</code>.
+        {way === "curl" &&
+          " The first command creates a JSON stream, whose type is stored in a record of its own."}
         {needsToken && " Set PROGLOG_TOKEN to an access token first."}
       </p>
       <div class="bar">
@@ -41,11 +43,15 @@ function codeOf(way: keyof typeof WAYS, layout: Layout, needsToken: boolean): st
   }
   if (way === "curl") {
     const name = partitionCount > 1 && !isByKey ? partitionName(topic, 0) : topic;
-    return [
-      `curl ${quoted(`${BASE_URL}/streams/${name}/greeting`)}`,
-      ...(needsToken ? ['-H "authorization: Bearer $PROGLOG_TOKEN"'] : []),
-      `-H 'content-type: application/json' -d '${VALUE}'`,
-    ].join(" \\\n  ");
+    const curl = (method: string, ...body: string[]) =>
+      [
+        `curl ${method}${quoted(`${BASE_URL}/streams/${name}/greeting`)}`,
+        ...(needsToken ? ['-H "authorization: Bearer $PROGLOG_TOKEN"'] : []),
+        "-H 'content-type: application/json'",
+        ...body,
+      ].join(" \\\n  ");
+    // Only a stream that was created as JSON is read back as an array. Others join their records without a separator.
+    return `${curl("-X PUT ")}\n\n${curl("", `-d '${VALUE}'`)}`;
   }
   const options = needsToken ? ", { token: process.env.PROGLOG_TOKEN }" : "";
   return [
