@@ -2,3 +2,7 @@
 export function maxBigInt(left: bigint, right: bigint): bigint {
   return left > right ? left : right;
 }
+
+export function minBigInt(left: bigint, right: bigint): bigint {
+  return left < right ? left : right;
+}

@@ -9,7 +9,6 @@ import { BlockedNotice } from "./blocked-notice.tsx";
 import { LAG_COLUMNS, LagCells } from "./group-cells.tsx";
 import { MoveDialog } from "./group-dialogs.tsx";
 import {
-  activityFigures,
   exactLagOf,
   figureOf,
   groupWarnings,
@@ -22,15 +21,24 @@ import {
   lagText,
   mayDiffer,
   oldestPendingText,
+  outcomeFigures,
+  waitingTimeText,
 } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
-import { BlockedKeys, DeadLetters, RetryingRecords, RunningJobs } from "./job-kinds.tsx";
+import {
+  BlockedKeys,
+  DeadLetters,
+  DelayedRecords,
+  RetryingRecords,
+  RunningJobs,
+} from "./job-kinds.tsx";
 import { jobPlace } from "./job-link.ts";
 import { workerOf } from "./jobs.ts";
 import { LagChart } from "./lag-chart.tsx";
 import { PartitionTable } from "./partition-table.tsx";
 import { Badge, Deletion, Failure, Figures, Heading, Table, Tabs } from "./parts.tsx";
 import { PauseButtons } from "./pause-buttons.tsx";
+import { QueuedJobs } from "./queued-part.tsx";
 import { retriesText } from "./retries.ts";
 import { SchedulesPart } from "./schedules-part.tsx";
 import { groups } from "./session.ts";
@@ -47,9 +55,12 @@ const MORE_COLUMNS = ["Position", "Oldest pending", ...LAG_COLUMNS];
 const PARTITION_COLUMNS = ["Lag", ...MORE_COLUMNS, "Dead letters"];
 
 const JOB_PARTS = new Map([
+  ["queued", QueuedJobs],
   ["running", RunningJobs],
   ["retries", RetriesPart],
   ["blocked", BlockedKeys],
+  ["delayed", DelayedPart],
+  ["dead-letters", DeadLetters],
 ]);
 
 export function GroupPage(props: {
@@ -71,9 +82,7 @@ export function GroupPage(props: {
   const found = value?.group;
   const tabs = {
     overview: "Overview",
-    running: "Running",
-    retries: "Awaiting retry",
-    blocked: "Blocked",
+    ...jobTabs(error === undefined ? found : undefined),
     schedules: "Schedules",
     ...(found && isPartitioned(found) && { partitions: "Partitions" }),
     settings: "Settings",
@@ -119,6 +128,27 @@ export function GroupPage(props: {
   );
 }
 
+/** The tabs that list jobs. They have no counts while the group is not known. */
+function jobTabs(found: Group | undefined) {
+  const label = ([title, text]: readonly [string, string], isBad = false) => (
+    <>
+      {title} {found && <Badge status={{ text, tone: isBad ? "bad" : "" }} />}
+    </>
+  );
+  const [queued, running, retrying, blocked] = lagParts(found ?? {});
+  return {
+    queued: label(queued),
+    running: label(running),
+    retries: label(retrying),
+    blocked: label(blocked),
+    delayed: label(["Delayed", found ? figureOf(found, "delayedRecords") : ""]),
+    "dead-letters": label(
+      ["Dead letters", found ? figureOf(found, "asideRecords") : ""],
+      Boolean(found?.status?.asideRecords),
+    ),
+  };
+}
+
 function Part(props: Parameters<typeof Overview>[0] & { readonly part: string }) {
   const { part, found } = props;
   if (part === "settings") return <SettingsPart {...props} />;
@@ -140,7 +170,7 @@ function Overview(props: {
   readonly isStale: boolean;
   readonly onChange: () => void;
 }) {
-  const { found, response, isStale, onChange } = props;
+  const { found, response, isStale } = props;
   const { topic, name: group } = found;
   const latest = useMemo(
     () => ({ value: isStale ? undefined : exactLagOf(found) }),
@@ -153,30 +183,42 @@ function Overview(props: {
       {jobCountOf(found, "blockedByDeadLetter") > 0 && <BlockedNotice found={found} />}
       {isHeldBack(found) && <TransactionWarning topic={topic} />}
       <div class="tiles">
-        <Figures all={[["Lag", lagText(found)], ...lagParts(found)]} isSum />
         <Figures
           all={[
-            ["Delayed", figureOf(found, "delayedRecords")],
-            ["Dead letters", figureOf(found, "asideRecords")],
+            ["Lag", lagText(found)],
+            ["Waiting time", waitingTimeText(found)],
             ["Oldest pending", oldestPendingText(found)],
           ]}
         />
       </div>
-      <section aria-label="Activity">
-        <Figures all={activityFigures(found)} />
-        {found.activity && (
-          <p class="soft note">
-            The leader began counting these outcomes {ago(found.activity.startTimeUnixUs)}.
-          </p>
-        )}
-      </section>
+      <LagChart latest={latest} readHistory={readHistory} />
       <div class="columns">
-        <LagChart latest={latest} readHistory={readHistory} />
         <Workers response={response} />
+        <Outcomes found={found} />
       </div>
       <p class="soft note">{retriesText(found.effectiveSettings)}</p>
-      <DeadLetters found={found} onChange={onChange} />
     </>
+  );
+}
+
+function Outcomes({ found }: { readonly found: Group }) {
+  return (
+    <section class="card outcomes" aria-label="Outcomes">
+      <header>
+        <h2>Outcomes</h2>
+        {found.activity && (
+          <span class="soft">Counting began {ago(found.activity.startTimeUnixUs)}</span>
+        )}
+      </header>
+      <dl class="facts">
+        {outcomeFigures(found).map(([title, text]) => (
+          <div key={title}>
+            <dt>{title}</dt>
+            <dd>{text}</dd>
+          </div>
+        ))}
+      </dl>
+    </section>
   );
 }
 
@@ -218,13 +260,14 @@ function RetriesPart({
 }) {
   return (
     <>
-      <p class="soft note">
-        {retriesText(found.effectiveSettings)} Records that were appended with a delay are among the
-        topic's <a href={placeOf("topics", found.topic, "delayed")}>delayed records</a>.
-      </p>
+      <p class="soft note">{retriesText(found.effectiveSettings)}</p>
       <RetryingRecords found={found} onChange={onChange} />
     </>
   );
+}
+
+function DelayedPart({ found }: { readonly found: Group }) {
+  return <DelayedRecords topic={found.topic} found={found} />;
 }
 
 function PartitionsPart({ found }: { readonly found: Group }) {

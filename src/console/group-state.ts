@@ -74,8 +74,10 @@ export function jobCountText(progress: Progress, ...names: JobCount[]): string {
   return !isPartial && counts.estimated && !names.includes("retrying") ? `about ${text}` : text;
 }
 
+type Figure = readonly [title: string, text: string];
+
 /** The disjoint parts of the lag. */
-export function lagParts(progress: Progress): (readonly [title: string, text: string])[] {
+export function lagParts(progress: Progress): readonly [Figure, Figure, Figure, Figure] {
   const { status, incomplete = false } = progress;
   return [
     ["Queued", jobCountText(progress, "queued")],
@@ -85,14 +87,17 @@ export function lagParts(progress: Progress): (readonly [title: string, text: st
   ];
 }
 
-export function activityFigures({ activity }: Group): (readonly [title: string, text: string])[] {
+export function outcomeFigures({ activity }: Group): readonly Figure[] {
   return [
     ["Done", orUnknown(activity?.doneRecords, count)],
     ["Failed attempts", orUnknown(activity?.failedAttempts, count)],
     ["Postponed attempts", orUnknown(activity?.postponedAttempts, count)],
     ["Expired leases", orUnknown(activity?.expiredAttempts, count)],
-    ["Waiting time", orUnknown(activity?.waitMs, (ms) => (ms > 0n ? age(Number(ms)) : "none"))],
   ];
+}
+
+export function waitingTimeText({ activity }: Group): string {
+  return orUnknown(activity?.waitMs, (ms) => (ms > 0n ? age(Number(ms)) : "none"));
 }
 
 /** The content of a badge. `accent` is green. */

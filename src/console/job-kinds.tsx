@@ -1,5 +1,4 @@
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
-import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
 import { cancellation } from "./cancel-job.ts";
 import { JobList } from "./job-list.tsx";
 import { groups } from "./session.ts";
@@ -150,7 +149,10 @@ export function BlockedKeys({ found, onChange }: OfGroup) {
 
 export function DelayedRecords(props: {
   readonly topic: string;
-  readonly found: GetTopicResponse;
+  /** The topic, or one of its groups. */
+  readonly found: {
+    readonly partitions: readonly { readonly partition: number; readonly status?: unknown }[];
+  };
 }) {
   const { partitions } = props.found;
   return (

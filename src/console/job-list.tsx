@@ -8,6 +8,7 @@ import {
   type JobBatch,
   type JobPage,
   nameOf,
+  pauseMsAfter,
   readBatch,
   searchJobs,
 } from "./jobs.ts";
@@ -15,10 +16,6 @@ import { Confirmation, Failure, SearchField } from "./parts.tsx";
 import { messageOf } from "./session.ts";
 import { count, countOf, visible } from "./text.ts";
 import { PAGE_MAX } from "./topic-state.ts";
-
-/** A long list is read less often, so that an open page costs the server at most 250 KB a second. */
-const PAUSE_MS_MIN = 2_000;
-const BYTES_PER_MS = 250;
 
 interface JobAction {
   readonly verb: string;
@@ -163,7 +160,7 @@ function useBatches({ list }: JobKind, topic: string | undefined) {
       }
       return batch;
     },
-    (last) => Math.max(PAUSE_MS_MIN, (last?.bytes ?? 0) / BYTES_PER_MS),
+    (last) => pauseMsAfter(last?.bytes ?? 0),
     `${topic} ${first} ${isSeeking}`,
   );
   const next = value?.nextPageToken ?? "";

@@ -156,6 +156,7 @@ function summaryOf(job: Job): string {
   const { state, member = "", attempts = 0, blockedRecords, blocksKey } = job;
   if (job.cancelRequested) return `stopping · ${visible(workerOf(member))}`;
   if (state === JobState.RUNNING) return `attempt ${attempts + 1} · ${visible(workerOf(member))}`;
+  if (state === JobState.QUEUED) return job.record ? ago(job.record.appendTimeUnixUs) : "";
   return [
     blockedRecords !== undefined && `blocks ${countOf(Number(blockedRecords), "job")}`,
     blocksKey && "blocks its key",

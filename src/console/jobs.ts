@@ -30,6 +30,14 @@ const BATCH_BYTES = 16 * 2 ** 20;
 /** The server's limit for one request. */
 const OFFSETS_MAX = 10_000;
 
+const PAUSE_MS_MIN = 2_000;
+const BYTES_PER_MS = 250;
+
+/** A long list is read less often, so that an open page costs the server at most 250 KB a second. */
+export function pauseMsAfter(bytes: number): number {
+  return Math.max(PAUSE_MS_MIN, bytes / BYTES_PER_MS);
+}
+
 export async function readBatch(
   list: (pageToken: string) => Promise<JobPage>,
   firstToken: string,

@@ -147,8 +147,10 @@ function Login({ why }: { readonly why: string }) {
       </Form>
       <p class="soft">
         An administrator can create a token with{" "}
-        <code>proglog token create NAME --may consume --topic 'orders*'</code>. The console keeps
-        your token until you close this tab.
+        <code>
+          proglog token create NAME --may consume <span class="unbroken">--topic 'orders*'</span>
+        </code>
+        . The console keeps your token until you close this tab.
       </p>
     </section>
   );

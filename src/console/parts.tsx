@@ -162,10 +162,10 @@ export function Heading(props: {
   );
 }
 
-/** Links to the parts of a page. @param props.all their titles by their names */
+/** Links to the parts of a page. @param props.all their labels by their names */
 export function Tabs(props: {
   readonly label: string;
-  readonly all: Readonly<Record<string, string>>;
+  readonly all: Readonly<Record<string, ComponentChildren>>;
   readonly chosen: string;
   readonly placeOf: (name: string) => string;
 }) {
@@ -297,16 +297,9 @@ export function PartitionField(props: {
 }
 
 /** Numbers of a moment, with their names. */
-export function Figures({
-  all,
-  isSum,
-}: {
-  readonly all: readonly (readonly [string, string])[];
-  /** The first is the sum of the others. */
-  readonly isSum?: boolean;
-}) {
+export function Figures({ all }: { readonly all: readonly (readonly [string, string])[] }) {
   return (
-    <dl class={isSum ? "figures sum" : "figures"}>
+    <dl class="figures">
       {all.map(([name, value]) => (
         <div key={name}>
           <dt>{name}</dt>

@@ -57,7 +57,8 @@ export function SettingsForm(props: {
           <ul>
             {changed.map(({ name, effective }) => (
               <li key={name}>
-                <code>{name}</code> from {effective} to {typed.get(name)?.trim() || "the default"}
+                <code>{name}</code> from <b>{effective}</b> to{" "}
+                <b>{typed.get(name)?.trim() || "the default"}</b>
               </li>
             ))}
           </ul>

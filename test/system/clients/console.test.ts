@@ -48,7 +48,7 @@ import { FakeRegistry, serialized } from "../../support/fake-registry.ts";
 import { withChromium } from "./browser/chromium.ts";
 
 // Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
-// server; the tests follow each other as a visit does. `SCREENSHOTS=docs/images` keeps the pictures of docs/guides/console.md.
+// server; the tests follow each other as a visit does. `SCREENSHOTS=DIR` saves pictures, among them those of docs/guides/console.md.
 
 // biome-ignore lint/performance/useDomNodeTextContent: the tests check the visible text and its line breaks.
 const renderedText = (locator: Locator) => locator.innerText();
@@ -317,7 +317,8 @@ describe("the console", () => {
     });
     await page.getByText("Failed attempts2").waitFor();
     await page.getByRole("figure").getByText("records 20,002").waitFor();
-    await page.getByText("Delayed0").waitFor();
+    await link("Delayed 0").waitFor();
+    await link("Dead letters 2").click();
     const letter = page.getByRole("article", { name: "Dead letter 1" });
     await letter.getByRole("button", { expanded: false }).click();
     await letter.getByRole("region").waitFor();
@@ -479,10 +480,14 @@ describe("the console", () => {
     const hint = page.getByRole("region", { name: "Append your first record" });
     const command = await renderedText(hint.locator("pre"));
     await examine("empty");
-    assert.ok(command.startsWith(`curl http://${server.address}/`), command);
-    execSync(`${command} --silent --fail --noproxy '*'`);
+    const stream = `http://${server.address}/streams/default/greeting`;
+    assert.ok(command.startsWith(`curl -X PUT ${stream} `), command);
+    // The second run finds the stream created.
+    const script = command.replaceAll("curl ", "curl --silent --fail --noproxy '*' ");
+    execSync(`set -e\n${script}\n${script}`);
+    assert.deepEqual(await (await fetch(stream)).json(), Array(2).fill({ hello: "world" }));
     await page.getByRole("link", { name: "default" }).click();
-    await option('{"hello":"world"}').waitFor();
+    await option('{"hello":"world"}').first().waitFor();
   });
 
   test("the cluster's servers are shown, and whether one may be restarted", async () => {
@@ -765,6 +770,7 @@ describe("the console", () => {
     }
     const letter = (partition: number) =>
       page.getByRole("article", { name: `Dead letter 0 of partition ${partition}` });
+    await link("Dead letters 2").click();
     await letter(37).getByRole("button", { expanded: false }).click();
     await examine("partitioned-group");
     await letter(37).getByRole("button", { name: "Cancel" }).click();
@@ -871,8 +877,10 @@ describe("the console", () => {
         await groups.receive({ ...MAILER, member: `web-1.4242.0123456789abcdef-${number}` });
       return await page.getByRole("row", { name: "web-1, process 4242 0" }).isVisible();
     });
-    await button(`4 ${TIMEOUT}`).click();
     await examine("group");
+    await link("Dead letters 6").click();
+    await button(`4 ${TIMEOUT}`).click();
+    await examine("dead-letters");
     await button(/user-1/).click();
     await article("Dead letter 1")
       .getByText(/Last failure20\d\d-.*Workerweb-1, process 4242/)
@@ -1007,18 +1015,26 @@ describe("the console", () => {
     await groups.receive({ ...SENDER, wait: { seconds: 30n } });
     await append(21, 22);
     await visit(QUEUE_PAGE);
-    await page.getByText("Lag9Queued2Running1Awaiting retry1Blocked5").waitFor();
+    await page.getByText("Lag9").waitFor();
+    await page
+      .getByRole("navigation")
+      .getByText("Queued 2Running 1Awaiting retry 1Blocked 5Delayed 0Dead letters 2")
+      .waitFor();
     await badge("blocked").waitFor();
     await page
       .getByText("Dead letters block 4 jobs, including those of user-17, user-18.")
       .waitFor();
-    await button("2 Order … not found").waitFor();
     await examine("queue");
-    await link("Running").click();
+    await link("Dead letters 2").click();
+    await button("2 Order … not found").waitFor();
+    await link("Queued 2").click();
+    await article("Queued job 10 of partition 1").getByText("user-22").waitFor();
+    assert.equal(await page.getByRole("article").count(), 2);
+    await link("Running 1").click();
     await article("Running job 8 of partition 1")
       .getByText("attempt 1 · web-2, process 77")
       .waitFor();
-    await link("Blocked").click();
+    await link("Blocked 5").click();
     await article("Blocking job 0 of partition 1")
       .getByText("blocks 3 jobs · dead letter")
       .waitFor();
@@ -1106,11 +1122,53 @@ describe("the console", () => {
       });
       count += offsets.length;
     }
-    await visit("#/topics/outage/groups/g");
+    await visit("#/topics/outage/groups/g/dead-letters");
     await button("Last part").click();
     await article("Dead letter 20000").getByText("late").waitFor();
     await button("Previous part").click();
     await article("Dead letter 10000").waitFor();
+  });
+
+  const BACKLOG = { topic: "shop.backlog", group: "sender" };
+  const BACKLOG_PAGE = "#/topics/shop.backlog/groups/sender";
+
+  test("queued jobs are paged across partitions, and stay text", async () => {
+    const { log, topics, groups } = server.clients();
+    const settings = { partitions: 3, partitioning: Partitioning.CLIENT };
+    await topics.createTopic({ topic: BACKLOG.topic, settings });
+    await groups.createGroup({ ...BACKLOG, includePartitions: true });
+    const hostile = { key: Buffer.from(HOSTILE), value: Buffer.from(HOSTILE) };
+    await log.produce({ topic: `${BACKLOG.topic}~0`, records: [hostile, mail(1)] });
+    const records = Array.from({ length: 12 }, (_, id) => mail(id));
+    await log.produce({ topic: `${BACKLOG.topic}~2`, records });
+    await visit(BACKLOG_PAGE);
+    await link("Queued 14").click();
+    await article("Queued job 7 of partition 2").waitFor();
+    await examine("queued");
+    await article("Queued job 0 of partition 0").getByRole("button", { name: HOSTILE }).click();
+    await link("State and actions").waitFor();
+    assert.equal(await page.locator("main img").count(), 0);
+    await button("Next").click();
+    await article("Queued job 11 of partition 2").waitFor();
+    assert.equal(await page.getByRole("article").count(), 4);
+    assert.ok(await button("Next").isDisabled());
+    await button("Previous").click();
+    await article("Queued job 1 of partition 0").waitFor();
+    await groups.receive({ ...BACKLOG, topic: `${BACKLOG.topic}~0`, member: "worker-1" });
+    await article("Queued job 1 of partition 0").waitFor({ state: "detached" });
+  });
+
+  test("the tabs and the queued jobs of a group that is not known do not read as empty", async () => {
+    const partitions = [{ status: { jobCounts: {} } }, { partition: 1 }];
+    await respond(GetGroupResponseSchema, {
+      group: { topic: BACKLOG.topic, name: "sender", status: {}, incomplete: true, partitions },
+    });
+    await visit(`${BACKLOG_PAGE}/queued`);
+    await page.getByText("There are none in the part of the topic that was searched.").waitFor();
+    assert.deepEqual(
+      await page.locator(".tabs .badge").allTextContents(),
+      Array(6).fill("unknown"),
+    );
   });
 
   test("a queue is paused and resumed", async () => {
@@ -1384,6 +1442,33 @@ describe("the console", () => {
       .getByRole("alert")
       .filter({ hasText: /consume|work/ })
       .waitFor();
+  });
+
+  test("the whole file admin-token signs in, and other text is refused with advice", async () => {
+    await page.evaluate("sessionStorage.clear()");
+    await visit("");
+    const field = page.getByLabel("Access token");
+    await field.fill("my tökən");
+    await button("Sign in").click();
+    await page.getByRole("alert").getByText("This is not an access token.").waitFor();
+    await examine("login-error");
+    await field.fill(readFileSync(join(dir, "admin-token"), "utf8"));
+    await button("Sign in").click();
+    await link("Access").waitFor();
+  });
+
+  test("a worker's token lists the queued jobs without their records", async () => {
+    const env = { PROGLOG_SERVER: server.address, PROGLOG_DATA_DIR: dir };
+    const flags = ["--may", "work", "--topic", BACKLOG.topic, "--group", BACKLOG.group];
+    const made = await runCommand(["token", "create", "sender", ...flags], { env });
+    assert.equal(made.code, 0, made.stderr);
+    await page.evaluate("sessionStorage.clear()");
+    await visit(`${BACKLOG_PAGE}/queued`);
+    await page.getByLabel("Access token").fill(made.stdout.toString().trim());
+    await button("Sign in").click();
+    await article("Queued job 0 of partition 2").waitFor();
+    assert.equal(await page.getByText("example.com").count(), 0);
+    assert.equal(await page.getByRole("alert").count(), 0);
   });
 
   test("who may read only some keys is led to them", async () => {

@@ -9,7 +9,12 @@ import { test } from "node:test";
 import { create } from "@bufbuild/protobuf";
 import { adviceFor, describeQueue, queueTable } from "../../../src/cli/status/queue-reports.ts";
 import { TopicMetrics } from "../../../src/cluster/status/metrics.ts";
-import { activityFigures, healthOf, lagParts } from "../../../src/console/group-state.ts";
+import {
+  healthOf,
+  lagParts,
+  outcomeFigures,
+  waitingTimeText,
+} from "../../../src/console/group-state.ts";
 import { type Group, GroupSchema } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { toMessage } from "../../../src/rpc/services/group-service.ts";
 import { sumGroup } from "../../../src/rpc/services/group-sums.ts";
@@ -277,9 +282,9 @@ class History {
     const shown = figuresOf(queue);
     assert.equal(shown["workers"], `${workers ?? "unknown"}`);
     assert.match(`${shown["attempts"]}`, new RegExp(` ${model.outcomes.postponed} postponed`));
-    const activities = new Map(activityFigures(queue));
+    const activities = new Map(outcomeFigures(queue));
     assert.equal(activities.get("Postponed attempts"), `${model.outcomes.postponed}`);
-    assert.equal(activities.get("Waiting time") === "none", startable.length === 0);
+    assert.equal(waitingTimeText(queue) === "none", startable.length === 0);
 
     assert.ok(jobCounts);
     // Only packed dead letters that were just retried or canceled make the counts of a small queue inexact.
@@ -408,7 +413,7 @@ test("what a server or a partition has not reported is shown as unknown", () => 
     const { workers, queued, attempts = "", "waiting time": wait } = figuresOf(queue);
     assert.deepEqual([workers, queued, wait], ["unknown", "unknown", "unknown"]);
     assert.match(attempts, /^unknown$|unknown postponed/);
-    assert.doesNotMatch(new Map(activityFigures(queue)).get("Postponed attempts") ?? "0", /0/);
+    assert.doesNotMatch(new Map(outcomeFigures(queue)).get("Postponed attempts") ?? "0", /0/);
     assert.deepEqual(adviceFor(queue), []);
   }
 });

@@ -1,0 +1,130 @@
+// @tiers ci
+// @runtimes node
+
+import assert from "node:assert/strict";
+import { after, before, describe, test } from "node:test";
+import { findQueued, OFFSETS_MAX, type QueuePlace } from "../../src/console/queued-search.ts";
+import { type Group, Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
+import { connect } from "../../src/sdk/node.ts";
+import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
+import { eventually } from "../support/eventually.ts";
+
+describe("the search for queued jobs", () => {
+  const dir = makeFolder("queued");
+  let server: ServerProcess;
+  before(async () => {
+    server = await ServerProcess.start(dir);
+  });
+  after(async () => {
+    await server.kill();
+    removeFolder(dir);
+  });
+
+  async function createQueue(topic: string) {
+    const clients = server.clients();
+    const { log, topics, groups } = clients;
+    const queue = { topic, group: "g" };
+    const member = { ...queue, member: "worker" };
+    await topics.createTopic({ topic });
+    await groups.createGroup({ ...queue, settings: { lease: { seconds: 600n } } });
+    const status = async () => (await groups.getGroup(queue)).group ?? assert.fail();
+    return {
+      queue,
+      groups,
+      status,
+      append: (...keys: string[]) =>
+        log.produce({ topic, records: keys.map((key) => ({ key: Buffer.from(key) })) }),
+      /** Receives jobs, which keep running without an outcome. */
+      async work(count: number, outcome?: Outcome, seconds = 0n) {
+        for (let left = count; left > 0; ) {
+          const request = { ...member, maxRecords: left, wait: { seconds: 30n } };
+          const { deliveryId, records } = await groups.receive(request);
+          const offsets = records.flatMap(({ record }) => record?.offset ?? []);
+          const settlement = { deliveryId, offsets, ...(seconds > 0 && { delay: { seconds } }) };
+          if (outcome)
+            await groups.settle({ ...member, settlements: [{ ...settlement, outcome }] });
+          left -= offsets.length;
+        }
+      },
+      async page(from?: QueuePlace, known?: Group) {
+        const page = await findQueued(
+          clients,
+          known ?? (await status()),
+          from,
+          new AbortController().signal,
+        );
+        const keys = page.jobs.map(({ record }) => `${Buffer.from(record?.record?.key ?? [])}`);
+        return { ...page, keys };
+      },
+    };
+  }
+
+  test("lists each queued job once, and no job in another state", async (t) => {
+    const { queue, groups, status, append, work, page } = await createQueue("states");
+    const log = connect(`http://${server.address}`);
+    t.after(() => log.close());
+    const delay = async (key: string) => {
+      const { offset } = await log.topic(queue.topic).append({ key, value: "v", delay: "1d" });
+      return { ...queue, offset: BigInt(offset) };
+    };
+    await append("retried", "dead", "done", "retrying", "dead", "running", "running");
+    await work(2, Outcome.SET_ASIDE);
+    await work(1, Outcome.DONE);
+    await work(1, Outcome.FAILED, 3_600n);
+    await work(1);
+    await groups.retryAside({ ...queue, offsets: [0n] });
+    await append("canceled", "new", "retrying");
+    await groups.cancelJob({ ...queue, offset: 7n });
+    await delay("delayed");
+    await groups.cancelJob(await delay("withdrawn"));
+    const due = await delay("due");
+    await append("before it is due");
+    await groups.rescheduleJob({ ...due, due: { case: "delay", value: {} } });
+    await eventually("the job is due", async () => (await status()).status?.delayedRecords === 1n);
+    const { keys, next, skipped } = await page();
+    assert.deepEqual(keys, ["retried", "running", "new", "before it is due", "due"]);
+    assert.deepEqual([next, skipped], [undefined, []]);
+  });
+
+  test("overtakes workers that have advanced since the group's status was read", async () => {
+    const { status, append, work, page } = await createQueue("busy");
+    await append(...Array.from({ length: 1_000 }, (_, at) => `job-${at}`));
+    const outdated = await status();
+    await work(300, Outcome.DONE);
+    const { jobs, skipped } = await page(undefined, outdated);
+    assert.equal(jobs.length, 10);
+    assert.ok(jobs.every(({ offset }) => offset >= 300n));
+    assert.equal(skipped[0]?.endOffset, jobs[0]?.offset);
+  });
+
+  test("passes many finished jobs in a bounded search, and names what it has skipped", async () => {
+    const { queue, groups, append, work, page } = await createQueue("gap");
+    const finish = async (count: number) => {
+      await append(...Array.from({ length: count }, (_, at) => `done-${at}`));
+      await work(count, Outcome.DONE);
+    };
+    await append("dead");
+    await work(1, Outcome.SET_ASIDE);
+    await finish(300);
+    await append("in the gap");
+    await work(1, Outcome.SET_ASIDE);
+    await finish(300);
+    await append("new");
+    const plain = await page();
+    assert.deepEqual([plain.keys, plain.skipped, plain.searchedCount], [["new"], [], 1]);
+
+    await groups.retryAside({ ...queue, offsets: [301n] });
+    const { keys, skipped } = await page();
+    assert.deepEqual(keys, ["new"]);
+    const gap = skipped[0] ?? assert.fail("nothing was skipped");
+    assert.ok(gap.offset <= 301n && gap.endOffset > 301n);
+    const found = [];
+    for (let from: QueuePlace | undefined = { ...gap, isThorough: true }; from; ) {
+      const { keys, next, searchedCount } = await page(from);
+      assert.ok(searchedCount < OFFSETS_MAX + 10);
+      found.push(...keys);
+      from = next;
+    }
+    assert.deepEqual(found, ["in the gap", "new"]);
+  });
+});
