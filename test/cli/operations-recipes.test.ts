@@ -4,44 +4,13 @@
 // @schedule real-timers
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { test } from "node:test";
-import { promisify } from "node:util";
-import { freePort } from "../support/free-port.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { recipe } from "../support/recipe.ts";
 import { fromTier } from "../support/tier.ts";
-import { writeProgram } from "./support/terminal.ts";
+import { follow } from "./support/follow.ts";
 
 // Goal: whoever follows the pages about operations gets what they say. Method: their blocks are run as they stand
 // there, one after the other by one shell, in an empty folder; only the ports are free ones.
-
-const RUN_MS_MAX = 300_000;
-
-/** Runs a script with `-e`, and ends the servers that it began. @returns what it printed, without logs */
-async function follow(script: string): Promise<string> {
-  const dir = makeFolder();
-  writeProgram(dir);
-  const ports = await Promise.all(Array.from({ length: 6 }, freePort));
-  const own = script
-    .replaceAll(/\b850(\d)\b/g, (_, digit) => `${ports[Number(digit)]}`)
-    .replaceAll("localhost:8400", `localhost:${ports[0]}`)
-    // To ask takes more processor time than what is waited for.
-    .replaceAll(/sleep 0\.\d/g, "sleep 0.5");
-  const env = {
-    PATH: `${dir}:${process.env["PATH"]}`,
-    HOME: dir,
-    PROGLOG_LISTEN: `127.0.0.1:${ports[0]}`,
-    PROGLOG_SERVER: `127.0.0.1:${ports[0]}`,
-  };
-  const whole = `set -em\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT\n${own}`;
-  const options = { cwd: dir, env, timeout: RUN_MS_MAX, maxBuffer: 2 ** 26 };
-  try {
-    return (await promisify(execFile)("bash", ["-c", whole], options)).stdout;
-  } finally {
-    removeFolder(dir);
-  }
-}
 
 test("compaction", async () => {
   const serve =
