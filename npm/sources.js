@@ -57,8 +57,14 @@ function stripTypes(stripSource) {
       if (IS_DENO && url.endsWith(".node")) return ADDON_LOADER;
       if (IS_DENO && url.endsWith(".json")) return { ...next(url, context), format: "json" };
       if (!url.startsWith(SOURCES) || !url.endsWith(".ts")) return next(url, context);
-      const source = stripSource(readFileSync(fileURLToPath(url), "utf8"));
-      return { format: "module", source, shortCircuit: true };
+      const path = fileURLToPath(url);
+      try {
+        const source = stripSource(readFileSync(path, "utf8"));
+        return { format: "module", source, shortCircuit: true };
+      } catch (cause) {
+        // A syntax error has only the number of its line.
+        throw new Error(`Cannot load ${path}`, { cause });
+      }
     },
   });
 }
