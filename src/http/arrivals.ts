@@ -27,7 +27,15 @@ export class Arrivals {
 
   /** Ensures that what `socket` has delivered is served before its other listeners learn of its end. */
   watch(socket: Socket): void {
-    for (const event of ["end", "error", "close"]) socket.prependListener(event, this.serveNow);
+    socket.prependListener("end", this.serveNow).prependListener("close", this.serveNow);
+    // Bun reports a reset in the same turn as the last request, by destroying the socket. That would discard the
+    // request's body and cancel its handler. A client's kernel sends a reset whenever it closes with unread responses.
+    const destroy = socket.destroy.bind(socket);
+    socket.destroy = (error) => {
+      if (!error || this.#waiting.length === 0) return destroy(error);
+      setImmediate(destroy, error);
+      return socket;
+    };
   }
 
   /** The next arrivals are served before any callback that is given to `setImmediate` from now on. */

@@ -12,7 +12,7 @@ import { SocketInput } from "../../../src/kafka/socket.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
 import { FOR_EVER_MS } from "../../support/for-ever.ts";
-import { answer, openPort, RawConnection } from "../../support/in-process/ports.ts";
+import { answer, bodyOf, openPort, RawConnection } from "../../support/in-process/ports.ts";
 import { FrameClient, request } from "../http2/raw-frames.ts";
 
 // The clients share the server's event loop, so what they write without waiting arrives in one turn of it.
@@ -159,6 +159,23 @@ test("every request that is served with the reset of its connection is closed", 
   for (const { socket } of [http1, http2]) socket.resetAndDestroy();
   await eventually("the connections to close", () => port.connectionCount, { is: 0 });
   await eventually("the requests to close", () => open.size, { is: 0 });
+});
+
+test("a whole request that arrives with a reset is read before its stream closes", async (t) => {
+  const bodies: string[] = [];
+  const port = await openPort(t, async (stream) => {
+    const body = await bodyOf(stream);
+    if (stream.isOpen) bodies.push(String(body));
+    answer(stream, "stored");
+  });
+  const connection = await RawConnection.open(t, port.port);
+  const post = (body: string) => `POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1\r\n\r\n${body}`;
+  connection.socket.write(post("a"));
+  await connection.receives("stored");
+  connection.socket.write(post("b"));
+  connection.socket.resetAndDestroy();
+  await eventually("the connection to close", () => port.connectionCount, { is: 0 });
+  assert.deepEqual(bodies, ["a", "b"]);
 });
 
 test("invalid bytes in a body do not prevent the response to the request before it", async (t) => {
