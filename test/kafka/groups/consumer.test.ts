@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ProglogError } from "../../../src/base/errors.ts";
 import { ASSIGNORS, type Subscriber } from "../../../src/service/kafka/groups/assignors.ts";
 import {
   AWAY_EPOCH,
@@ -243,4 +244,26 @@ test("a partition that two stored members name stays with the first of them", as
   assert.deepEqual((await beat("b", { epoch, owned: owning(0, 1, 2, 3) })).partitions, []);
   await beat("b", { epoch: LEAVE_EPOCH });
   await beat("a", { epoch: LEAVE_EPOCH });
+});
+
+test("a coordinator that was replaced without knowing it fences no member", async () => {
+  const cluster = new FakeCluster();
+  const { coordinator } = cluster;
+  const heartbeat = (memberId: string, epoch: number) =>
+    codeOf(() =>
+      coordinator.serveMember(() =>
+        coordinator.consumerHeartbeat("group", beatRequest(memberId, { epoch }), ANYONE),
+      ),
+    );
+  assert.equal(await heartbeat("a", 0), "NONE");
+  assert.deepEqual(
+    [await heartbeat("b", 7), await heartbeat("a", 7)],
+    ["UNKNOWN_MEMBER_ID", "FENCED_MEMBER_EPOCH"],
+  );
+  assert.equal(await heartbeat("a", 0), "NONE");
+  cluster.confirm = () => Promise.reject(new ProglogError("NOT_LEADER", "The term has ended"));
+  assert.deepEqual(
+    [await heartbeat("b", 7), await heartbeat("a", 7)],
+    ["NOT_LEADER", "NOT_LEADER"],
+  );
 });

@@ -129,6 +129,8 @@ export class FakeCluster {
   coordinator: Coordinator;
   /** Lets a test delay a write, or fail it before or after `apply`. */
   write = async (apply: () => void): Promise<void> => apply();
+  /** Lets a test replace the coordinator without its knowledge. */
+  confirm = async (): Promise<void> => {};
   readonly #random = new SeededRandom(1);
   readonly #memoryBytesMax: number;
   #ended = new AbortSource();
@@ -168,7 +170,7 @@ export class FakeCluster {
       term: {
         ...term,
         groups: () => this.stored.all,
-        confirm: async () => {},
+        confirm: () => this.confirm(),
         tolerate: rethrowBug,
       },
       offsets: this.offsets,

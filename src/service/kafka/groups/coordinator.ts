@@ -15,7 +15,7 @@ import {
   type Synced,
   type SyncRequest,
 } from "./classic-group.ts";
-import { groupNotFound, invalid, unknownMember } from "./errors.ts";
+import { groupNotFound, invalid, isFencing, unknownMember } from "./errors.ts";
 import type { GroupHost } from "./group.ts";
 import { GroupRecord, HEADER_KEY } from "./group-record.ts";
 import {
@@ -73,7 +73,7 @@ interface Entry {
  * Coordinates all of Kafka's groups for one term of the catalogue. A request of a member arrives through an
  * operation in `membership.ts`, and takes these steps:
  *
- * 1. {@link confirmRecently} checks that the term lasts.
+ * 1. {@link serveMember} checks that the term lasts.
  * 2. The group's state machine (`classic-group.ts`, `incremental-group.ts` for KIP-848, or `share-group.ts`) decides,
  *    synchronously, and changes the group's record. A JoinGroup or a SyncGroup may then wait for the other members.
  * 3. The record is stored in the catalogue, if it has changed.
@@ -130,8 +130,18 @@ export class Coordinator {
     this.#confirmedMs = Math.max(this.#confirmedMs, askedMs);
   }
 
-  async confirmRecently(): Promise<void> {
+  /**
+   * Serves a member's request if the term was confirmed recently. Before it fences the member, it confirms the term again:
+   * the member may have joined or advanced under a successor, and would give up its partitions.
+   */
+  async serveMember<T>(serve: () => T | Promise<T>): Promise<T> {
     if (this.#options.clock.monotonicMs() - this.#confirmedMs > CONFIRMED_MS) await this.confirm();
+    try {
+      return await serve();
+    } catch (thrown) {
+      if (isFencing(thrown)) await this.confirm();
+      throw thrown;
+    }
   }
 
   /** Undefined unless the group {@link isActive}. @throws NOT_LEADER */

@@ -26,6 +26,12 @@ export function fenced(code: KafkaCodeName, message: string): KafkaError {
   return new KafkaError(code, "FENCED", message);
 }
 
+/** Whether the error ends a membership. A rebalance is routine, and does not. */
+export function isFencing(thrown: unknown): boolean {
+  if (!(thrown instanceof KafkaError)) return false;
+  return thrown.reason === "FENCED" && thrown.code !== "REBALANCE_IN_PROGRESS";
+}
+
 export function unknownMember(): KafkaError {
   return fenced("UNKNOWN_MEMBER_ID", "The group has no member with this ID");
 }

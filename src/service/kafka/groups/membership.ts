@@ -9,31 +9,23 @@ import { GROUP_MEMBERS_MAX } from "./room.ts";
 /* The operations by which members join a group, stay in it and leave it. */
 
 export const JOIN_KAFKA_GROUP = groupOperation(
-  async (request: JoinRequest & GroupRequest, { context, coordinator, requester }) => {
-    await coordinator.confirmRecently();
-    return await coordinator.join(request.group, request, requester, context);
-  },
+  (request: JoinRequest & GroupRequest, { context, coordinator, requester }) =>
+    coordinator.serveMember(() => coordinator.join(request.group, request, requester, context)),
 );
 
 export const SYNC_KAFKA_GROUP = groupOperation(
-  async (request: SyncRequest & GroupRequest, { context, coordinator, requester }) => {
-    await coordinator.confirmRecently();
-    return await coordinator.sync(request.group, request, requester, context);
-  },
+  (request: SyncRequest & GroupRequest, { context, coordinator, requester }) =>
+    coordinator.serveMember(() => coordinator.sync(request.group, request, requester, context)),
 );
 
 export const KAFKA_HEARTBEAT = groupOperation(
-  async (request: GenerationRequest & GroupRequest, { coordinator, requester }) => {
-    await coordinator.confirmRecently();
-    coordinator.heartbeat(request.group, request, requester);
-  },
+  (request: GenerationRequest & GroupRequest, { coordinator, requester }) =>
+    coordinator.serveMember(() => coordinator.heartbeat(request.group, request, requester)),
 );
 
 export const CONSUMER_HEARTBEAT = groupOperation(
-  async (request: ConsumerHeartbeat & GroupRequest, { coordinator, requester }) => {
-    await coordinator.confirmRecently();
-    return await coordinator.consumerHeartbeat(request.group, request, requester);
-  },
+  (request: ConsumerHeartbeat & GroupRequest, { coordinator, requester }) =>
+    coordinator.serveMember(() => coordinator.consumerHeartbeat(request.group, request, requester)),
 );
 
 interface LeaveRequest extends GroupRequest {
@@ -45,7 +37,7 @@ export const LEAVE_KAFKA_GROUP = groupOperation(
   async ({ group: id, members }: LeaveRequest, { context, coordinator, requester }) => {
     if (members.length > GROUP_MEMBERS_MAX)
       throw invalid(`A request can remove at most ${GROUP_MEMBERS_MAX} members`);
-    await coordinator.confirmRecently();
+    await coordinator.confirm();
     return await coordinator.leave(id, (group) => {
       let isAudited = false;
       // The group's topics only become fewer, so they are authorized once.

@@ -53,14 +53,15 @@ export const SHARE_HEARTBEAT = groupOperation(async (request: HeartbeatRequest, 
   const { context, coordinator, requester, view } = call;
   const { clock } = context.server;
   const { group: id, memberId } = request;
-  await coordinator.confirmRecently();
-  if (request.epoch === JOIN_EPOCH) await checkMayCreate(id, call);
-  else if (coordinator.group(id) === undefined) throw unknownMember();
   const configs = view.kafka.groupConfigs(id);
   const { heartbeatMs, sessionMs } = timesOf(configs);
-  const wanted = await coordinator.changeShare(id, requester, (group) =>
-    group.heartbeat(request, requester, sessionMs),
-  );
+  const wanted = await coordinator.serveMember(async () => {
+    if (request.epoch === JOIN_EPOCH) await checkMayCreate(id, call);
+    else if (coordinator.group(id) === undefined) throw unknownMember();
+    return await coordinator.changeShare(id, requester, (group) =>
+      group.heartbeat(request, requester, sessionMs),
+    );
+  });
   if (request.epoch === LEAVE_EPOCH)
     return { epoch: LEAVE_EPOCH, heartbeatMs: 0, assigned: undefined };
 
