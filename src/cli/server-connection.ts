@@ -8,7 +8,7 @@ import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
 import { SystemClock } from "../platform/runtime.ts";
-import { findAdministratorToken, readSecretLines } from "../server/access-files.ts";
+import { findAdministratorToken, readSecretLines, secretLinesOf } from "../server/access-files.ts";
 import { isLoopback, loadSettings, SettingError } from "../server/load-settings.ts";
 import { choice } from "../server/setting-types.ts";
 import { type NamedFile, readCertificates, readKeyPair } from "../server/tls-files.ts";
@@ -130,7 +130,9 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
 export function tokenOf(input: CommandInput, context: CommandContext): TokenSource | undefined {
   const file = flagOrEnv("token-file", input, context);
   if (file !== undefined) return tokenInFile(file);
-  const token = context.env["PROGLOG_TOKEN"]?.trim() ?? "";
+  const text = context.env["PROGLOG_TOKEN"]?.trim() ?? "";
+  // The variable may hold a whole token file. One with only a comment must not count as unset.
+  const [token = text] = secretLinesOf(text);
   return token === "" ? undefined : async () => token;
 }
 

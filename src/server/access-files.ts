@@ -199,7 +199,11 @@ async function readSecrets(path: string): Promise<readonly string[]> {
 
 /** The lines of a file, without comments and empty ones. @throws {SettingError} */
 export async function readSecretLines(path: string, flag: string): Promise<readonly string[]> {
-  const lines = (await readText(path, flag)).split(/[\r\n]+/).map((line) => line.trim());
+  return secretLinesOf(await readText(path, flag));
+}
+
+export function secretLinesOf(text: string): readonly string[] {
+  const lines = text.split(/[\r\n]+/).map((line) => line.trim());
   return lines.filter((line) => line !== "" && !line.startsWith("#"));
 }
 

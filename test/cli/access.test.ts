@@ -72,6 +72,7 @@ test("the first token keeps others out, and never the one who has the data folde
   for (const shown of [
     { args: ["--token-file", tokenFile], env: stranger },
     { args: [], env: { ...stranger, PROGLOG_TOKEN: token } },
+    { args: [], env: { ...stranger, PROGLOG_TOKEN: `# For billing.\r\n${token}` } },
     { args: [], env: { ...stranger, PROGLOG_TOKEN_FILE: tokenFile } },
   ]) {
     assert.match(
