@@ -47,6 +47,7 @@ export const FOREIGN_FLAGS: readonly FlagRow[] = [
   ["--count", "--message", "Repeat --message, or pass one line for each record"],
   ["-J -j --json --output", "--format json"],
   ["-K --property --formatter", "--format '%k %v\\n'"],
+  ["--format", "--input FORMAT"],
   ["-J -j --json --format", "--output json"],
   ["-r --replicas", "--replication-factor N"],
   ["--max-age --ttl --retention-ms", "--retention-age DURATION"],

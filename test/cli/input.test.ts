@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync, zstdCompressSync } from "node:zlib";
+import { zipSync } from "fflate";
 import { InputEncodingError, withoutMark } from "../../src/cli/produce/input-encoding.ts";
 import { LineSplitter } from "../../src/cli/produce/line-splitter.ts";
 import { MultilineWatch } from "../../src/cli/produce/multiline-input.ts";
+import { describePacked } from "../../src/cli/produce/packed-input.ts";
 import fc from "../support/fast-check.ts";
 
 /** What the splitter makes of `bytes` when they come in pieces cut at `cuts`. */
@@ -223,6 +225,18 @@ test("compressed input is refused by the name of its format, however slowly it c
   for (const text of ["BZh9 is a code\n", "PK", "LZIP\n", "]\n", "Rar!\n"]) {
     assert.equal((await readByBytes(Buffer.from(text))).toString(), text);
   }
+});
+
+test("a workbook is told from other zip archives", () => {
+  const adviceFor = (entries: Record<string, string>) => {
+    const files = Object.entries(entries).map(([name, text]) => [name, Buffer.from(text)]);
+    return describePacked(Buffer.from(zipSync(Object.fromEntries(files), { level: 0 }))) ?? "";
+  };
+  const xlsx = { "[Content_Types].xml": "<Types/>", "xl/workbook.xml": "<workbook/>" };
+  const ods = { mimetype: "application/vnd.oasis.opendocument.spreadsheet" };
+  for (const entries of [xlsx, ods])
+    assert.match(adviceFor(entries), /Save the sheet as CSV first$/);
+  assert.match(adviceFor({ "xxl/orders.csv": "a,b" }), /unzip -p .*the same flags/);
 });
 
 test("values that span lines get one warning, and whole ones none", () => {

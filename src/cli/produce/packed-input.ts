@@ -28,6 +28,9 @@ const FORMATS: readonly PackedFormat[] = [
   { what: "a RAR archive", command: "unrar p -inul", signatures: ["Rar!\x1a\x07"] },
 ];
 
+/** A workbook is a zip archive. The 30-byte header of one of its entries precedes a name that shows it to be .xlsx or .ods. */
+const WORKBOOK_ENTRY = /PK.{28}(xl\/|mimetypeapplication\/vnd\.oasis\.opendocument\.spreadsheet)/s;
+
 const SIGNATURES = FORMATS.flatMap(({ signatures }) => signatures);
 const SIGNATURE_BYTES_MAX = Math.max(...SIGNATURES.map(({ length }) => length));
 
@@ -42,5 +45,7 @@ export function describePacked(begin: Buffer): string | undefined {
   const text = begin.toString("latin1", 0, SIGNATURE_BYTES_MAX);
   const found = FORMATS.find(({ signatures }) => signatures.some((one) => text.startsWith(one)));
   if (found === undefined) return undefined;
-  return `it is ${found.what}. Unpack it: ${found.command} FILE | proglog produce TOPIC`;
+  if (text.startsWith("PK") && WORKBOOK_ENTRY.test(begin.toString("latin1")))
+    return "it is a workbook. Save the sheet as CSV first";
+  return `it is ${found.what}. Unpack it: ${found.command} FILE | proglog produce TOPIC, with the same flags as now`;
 }

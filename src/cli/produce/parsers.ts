@@ -65,12 +65,18 @@ export type ParserFactory = (output: ParserOutput) => InputParser;
 
 /** @returns undefined for the formats `lines` and `json`, which are split only at line feeds @throws {UsageError} */
 export function readParser(input: CommandInput): ParserFactory | undefined {
-  const implied = input.has("key-column") ? "csv" : input.has("key-field") ? "ndjson" : "lines";
+  const keyFlag = ["key-column", "key-field"].find(input.has);
+  const implied = keyFlag === undefined ? "lines" : keyFlag === "key-column" ? "csv" : "ndjson";
   const format = input.value("input") ?? implied;
   for (const [name, formats] of Object.entries(FORMATS_OF_FLAG)) {
     if (!input.has(name) || formats.includes(format)) continue;
+    const scope = `it applies to --input ${formats.join(" or ")}`;
+    if (input.has("input"))
+      throw new UsageError(`Cannot use --${name} with --input ${format}: ${scope}`);
     throw new UsageError(
-      `Cannot use --${name} with --input ${format}: it applies to --input ${formats.join(" or ")}`,
+      keyFlag === undefined
+        ? `Cannot use --${name} alone: ${scope}. Add --input ${formats[0]}`
+        : `Cannot use --${name} with --${keyFlag}, which implies --input ${format}: ${scope}`,
     );
   }
   const both = EXCLUSIVE_FLAGS.find((names) => names.every(input.has));
