@@ -110,7 +110,8 @@ export function endingOf(
   }
   if (thrown instanceof ConnectError) {
     const failure = failureOf(thrown);
-    const remedy = input && queueRemedy(failure.reason, words, input);
+    const remedy =
+      (input && queueRemedy(failure.reason, words, input)) ?? removalRemedy(failure, words);
     const lines = remedy
       ? [failure.message, ...remedy]
       : withFix(failure.message, failure.reason, failure.metadata);
@@ -126,6 +127,24 @@ export function endingOf(
     exitCode: EXIT.bug,
     lines: ["Internal error. This is a bug in proglog; please report it:", stack],
   };
+}
+
+/** Advice for a port that is in use. Only a terminal gets it, because programs compare the whole output of this failure. */
+export function portAdvice(thrown: unknown): readonly string[] {
+  if (!(thrown instanceof ListenError) || platformCode(thrown.cause) !== "EADDRINUSE") return [];
+  return [
+    `Stop the program that uses it, or choose another port with --${thrown.setting} HOST:PORT.`,
+  ];
+}
+
+/** The general advice for a missing topic is to create it, which does not help a command that removes something. */
+function removalRemedy(
+  { reason, metadata }: Failure,
+  [, verb]: readonly string[],
+): string[] | undefined {
+  const isMissing = reason === "TOPIC_NOT_FOUND" && !isServerTopic(metadata["topic"] ?? "");
+  const isRemoval = verb === "delete" || verb === "trim";
+  return isMissing && isRemoval ? ["To list the topics, run: proglog topic list"] : undefined;
 }
 
 export function exitCodeOf(failure: Failure): number {

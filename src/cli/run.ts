@@ -13,7 +13,7 @@ import {
 import { commandsFor } from "./command-table.ts";
 import { versionCommand } from "./commands/version.ts";
 import { CommandContext, type CommandObserver, type StandardStreams } from "./context.ts";
-import { EXIT, endingOf, withoutConnectionStrings } from "./errors.ts";
+import { EXIT, endingOf, portAdvice, withoutConnectionStrings } from "./errors.ts";
 import { helpText } from "./help.ts";
 import { followLauncher, followTest } from "./launched.ts";
 
@@ -60,7 +60,8 @@ export async function main(
     // What was printed before the failure is valid. An error of this flush is less important.
     await context.stdout.flush().catch(() => {});
     const { exitCode, lines } = endingOf(thrown, wordsOf(args, commands), input);
-    if (lines.length > 0) context.say(withoutConnectionStrings(lines.join("\n"), args));
+    const told = context.isStderrTerminal ? [...lines, ...portAdvice(thrown)] : lines;
+    if (told.length > 0) context.say(withoutConnectionStrings(told.join("\n"), args));
     return exitCode;
   } finally {
     for (const signal of STOP_SIGNALS) process.off(signal, onSignal);

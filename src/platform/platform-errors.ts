@@ -133,10 +133,13 @@ const LISTEN_STATES: Readonly<Record<string, string>> = {
 /** The port could not be opened. Nothing was changed. */
 export class ListenError extends Error {
   override readonly name = "ListenError";
+  /** The name of the setting that has the address. */
+  readonly setting: string;
 
-  constructor(address: HostPort, cause: unknown) {
+  constructor(setting: string, address: HostPort, cause: unknown) {
     const code = platformCode(cause) ?? (cause instanceof Error ? cause.message : "unknown error");
     super(`Cannot listen on ${printHostPort(address)}: ${LISTEN_STATES[code] ?? code}`, { cause });
+    this.setting = setting;
   }
 }
 

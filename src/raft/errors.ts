@@ -57,7 +57,7 @@ export function transferFailed(
   { name, partitionId }: NamedPartition,
   replicaId: number,
 ): ProglogError {
-  const message = `Cannot transfer the leadership of ${name}: replica ${replicaId} did not take over in time`;
+  const message = `Cannot transfer the leadership of ${name}: replica ${replicaId} did not take over in time. It may be behind or unreachable`;
   return new ProglogError("NO_QUORUM", message, { metadata: { topicId: partitionId, replicaId } });
 }
 

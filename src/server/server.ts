@@ -269,7 +269,7 @@ export class Server {
     const { tls } = this.#access;
     this.#warnOfFewFiles();
     loadOptionalParts(this.#logger);
-    this.#port = await this.#listen(listen, this.#api.onStream, {
+    this.#port = await this.#listen("listen", listen, this.#api.onStream, {
       isFromServer,
       isAnonymous: this.#api.isAnonymous,
       onKafka: this.#api.onKafka,
@@ -289,7 +289,9 @@ export class Server {
       if (probeListen !== undefined) {
         // Without client certificates.
         const limits = { connectionsMax: PROBE_CONNECTIONS_MAX };
-        this.#probePort = await this.#listen(probeListen, this.#api.onProbe, { limits });
+        this.#probePort = await this.#listen("probe-listen", probeListen, this.#api.onProbe, {
+          limits,
+        });
       }
       const node = await this.#openNode();
       await this.#access.start(this.address, () => this.reloadFiles());
@@ -320,6 +322,7 @@ export class Server {
   }
 
   async #listen(
+    setting: keyof Settings,
     address: HostPort,
     onStream: StreamHandler,
     options: Partial<PortOptions>,
@@ -328,7 +331,7 @@ export class Server {
     try {
       return await openPort({ ...options, ...address, onStream, clock, logger });
     } catch (cause) {
-      throw new ListenError(address, cause);
+      throw new ListenError(setting, address, cause);
     }
   }
 
@@ -338,7 +341,7 @@ export class Server {
     try {
       this.#externalAddress = printHostPort({ ...address, port: await port.openExternal(address) });
     } catch (cause) {
-      throw new ListenError(address, cause);
+      throw new ListenError("external-listen", address, cause);
     }
   }
 

@@ -207,3 +207,17 @@ test("a flag or a subcommand of a related command leads to that command", async 
     assert.ok(stderr.includes(hint), stderr);
   }
 });
+
+test("deletions take the other queues of a topic into account", async () => {
+  await run("queue create shared first --partitions 2");
+  await run("queue create shared second");
+  const question = async () => (await run("topic delete shared", 2)).stderr;
+  assert.match(await question(), /2 partitions, and its consumer groups first, second\?/);
+  assert.doesNotMatch((await run("queue delete shared first --yes")).stderr, /topic delete/);
+  const { stderr } = await run("queue delete shared second --yes");
+  assert.match(await question(), /2 partitions\?/);
+  await follow(stderr);
+  const missing = await run("topic delete shared --yes", 3);
+  assert.doesNotMatch(missing.stderr, /create/);
+  await follow(missing.stderr);
+});

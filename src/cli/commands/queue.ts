@@ -3,6 +3,7 @@ import { AsideRecordSchema, DelayedRecordSchema } from "../../gen/proglog/v1/gro
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import { CommandError, EXIT, UsageError } from "../errors.ts";
+import { listGroups } from "../partitions.ts";
 import { plural } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";
 import { printCommand } from "../shell-command.ts";
@@ -183,10 +184,13 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     details: ["The topic stays, because other queues and readers may use it."],
     async call(server, input, context) {
       await deleteGroup(server, input, context);
-      const command = printCommand("topic delete", [input.argument("TOPIC")]);
-      context.say(
-        `The topic keeps its jobs, so a new queue would run all of them again. If nothing else uses the topic, run: ${command}`,
-      );
+      const topic = input.argument("TOPIC");
+      const others = await listGroups(server, topic).catch(() => undefined);
+      const advice =
+        others?.length === 0
+          ? `. If nothing else uses the topic, run: ${printCommand("topic delete", [topic])}`
+          : "";
+      context.say(`The topic keeps its jobs, so a new queue would run all of them again${advice}`);
     },
   }),
 ];

@@ -282,7 +282,8 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       }
       // With its id, a retry or a late answer cannot delete a newer topic of the same name.
       const { topicId, content } = await findContent(server, topic);
-      await context.confirm(`Delete topic ${topic} ${content}`, input.has("yes"));
+      const groups = input.has("yes") ? "" : await mentionGroups(server, topic);
+      await context.confirm(`Delete topic ${topic} ${content}${groups}`, input.has("yes"));
       const { unarchivedPartitions } = await server.topics.deleteTopic({ topic, topicId });
       context.say(`Deleted topic ${topic}, id ${topicId}`);
       if (unarchivedPartitions.length > 0) context.say(describeUnarchived(unarchivedPartitions));
@@ -291,6 +292,18 @@ export const TOPIC_COMMANDS: readonly Command[] = [
   trimCommand,
   addPartitionsCommand,
 ];
+
+/** The most consumer groups that a question names. */
+const NAMED_GROUPS_MAX = 5;
+
+/** The end of the question before a deletion. It is empty if the groups cannot be listed, which must not prevent the deletion. */
+async function mentionGroups(server: ServerConnection, topic: string): Promise<string> {
+  const groups = await listGroups(server, topic).catch(() => []);
+  if (groups.length === 0) return "";
+  const names = groups.slice(0, NAMED_GROUPS_MAX).map(({ name }) => name);
+  const more = groups.length > names.length ? ` and ${groups.length - names.length} more` : "";
+  return `, and its consumer ${groups.length === 1 ? "group" : "groups"} ${names.join(", ")}${more}`;
+}
 
 /** The name of the topic, or of the partition that the command selects. */
 function readAddress(server: ServerConnection, input: CommandInput): Promise<string> {

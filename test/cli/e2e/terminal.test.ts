@@ -109,6 +109,18 @@ test("long work says on one line how far it is, which is gone at the end", async
   assert.ok(terminal.screen.includes("\r\u001b[Kproglog: Produced 2 records to long"));
 });
 
+test("a port that is in use leads to the flag that selects it", async () => {
+  for (const [flag, others] of [
+    ["--listen", ""],
+    ["--probe-listen", "--listen 127.0.0.1:0"],
+  ]) {
+    const flags = `--data-dir ${join(dir, randomUUID())} ${flag} ${server.address} ${others}`;
+    const terminal = new Terminal(`proglog serve ${flags}`, env);
+    assert.equal(await terminal.end(), 1);
+    assert.match(terminal.screen, new RegExp(`already in use\\s+.*another port with ${flag} `));
+  }
+});
+
 /** Starts a server in a terminal, and passes the URL that it prints to `use`. */
 async function withConsole(flags: string, use: (url: string) => Promise<void>): Promise<void> {
   const data = join(dir, randomUUID());
