@@ -79,7 +79,7 @@ proglog produce default -m replaced && proglog consume default`;
 });
 
 test("streams over plain HTTP", async () => {
-  const withoutPut = `late=http://localhost:8400/streams/orders/late
+  const withoutPut = `late=http://localhost:8400/streams/activity/late
 for n in 17 42; do curl -H 'content-type: application/json' -d $n $late; done
 echo; echo "before $(curl $late)"
 curl -X PUT -H 'content-type: application/json' $late

@@ -132,6 +132,9 @@ test("the documented React page survives failures behind Vite's proxy, and hidde
     await first.getByText("by card").waitFor();
     const shown = await first.locator("form").last().locator("p").allTextContents();
     assert.deepEqual(shown, [...values, "by card"].slice(-100));
+    const tombstone = { key: Buffer.from("ann/card"), deletion: true };
+    await running.clients().log.produce({ topic: "payments", records: [tombstone] });
+    await first.getByText("ann/card was deleted").waitFor();
 
     await running.clients().topics.deleteTopic({ topic: "payments" });
     await first

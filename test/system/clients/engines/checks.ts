@@ -231,7 +231,7 @@ async function checkEventSource(t: TestContext, page: Session): Promise<void> {
   );
   const [follow = ""] = /^function follow.*?^}$/ms.exec(open) ?? [];
   const cases = [
-    { name: "open", script: open, path: "orders/chat-1", flags: [] },
+    { name: "open", script: open, path: "activity/chat-1", flags: [] },
     {
       name: "tickets",
       script: `${follow}\n${withTicket}`,
