@@ -59,6 +59,8 @@ const GROUPS: readonly Group[] = [
   },
 ];
 
+const SOLE_PEER_MARK = "†";
+
 /** The medians of the systems that ran the workload, fastest first. */
 function ratesOf(results: Results, workload: string, figure: string) {
   return results.run.systems
@@ -83,13 +85,13 @@ export function headlineTableOf(all: Comparisons): string {
       const [peer, ...slower] = rates.filter(({ title }) => !title.startsWith("proglog"));
       if (own === undefined || peer === undefined)
         throw new Error(`The results have no comparison for "${label}"`);
-      const peerName = slower.length === 0 ? `only ${peer.title}` : peer.title;
+      const mark = slower.length === 0 ? ` ${SOLE_PEER_MARK}` : "";
       const ratio = (own.value / peer.value).toFixed(2);
       return [
         name,
         label,
         cellOf(own.value, conditions[own.title]),
-        cellOf(peer.value, peerName, conditions[peer.title]),
+        cellOf(peer.value, peer.title, conditions[peer.title]) + mark,
         ratio,
       ];
     }),
@@ -101,7 +103,8 @@ export function headlineTableOf(all: Comparisons): string {
     "Fastest other system measured",
     "Ratio",
   ];
-  return [markdownTable(header, lines), originsOf(all)].join("\n\n");
+  const footnote = `${SOLE_PEER_MARK} This is the only other system that was measured in this workload.`;
+  return [markdownTable(header, lines), footnote, originsOf(all)].join("\n\n");
 }
 
 /** The version and the machine. While a version is in development, they can differ between the interfaces. */

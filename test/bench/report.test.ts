@@ -95,10 +95,11 @@ test("the README compares each workload with the fastest other system, and omits
 
 test("the README's cells say which systems do not sync, and where only one was compared", () => {
   const readme = generatedFiles().get("README.md") ?? "";
-  assert.match(readme, /\| [\d,]+ \(no sync\) \| [\d,]+ \(only connect-go, stores nothing\) \|/);
+  assert.match(readme, /\| [\d,]+ \(no sync\) \| [\d,]+ \(connect-go, stores nothing\) † \|/);
   assert.match(readme, /^\| Job queue \|.*\(BullMQ, no sync\) \|/m);
-  assert.match(readme, /^\| Kafka's protocol \|.*Kafka, no sync\) \|/m);
-  assert.match(readme, /^\| Own API \|.*three servers.*\(only JetStream, synced\) \|/m);
+  assert.match(readme, /^\| Kafka's protocol \|.*Kafka, no sync\) † \|/m);
+  assert.match(readme, /^\| Own API \|.*three servers.*\(JetStream, synced\) † \|/m);
+  assert.match(readme, /^† This is the only other system/m);
 });
 
 test("a call has a row for each runtime, and a ratio only where the other server was measured", () => {
