@@ -33,7 +33,7 @@ export function BlockedNotice({ found }: { readonly found: Group }) {
       {jobCountOf(found, "blockedByDeadLetter") === 1 ? "job" : "jobs"}
       {keys.map((key, at) => (
         <span key={at}>
-          {at === 0 ? ", including those of " : ", "}
+          {at === 0 ? `, including those with the ${keys.length === 1 ? "key" : "keys"} ` : ", "}
           <code>
             <DecodedPreview bytes={key} charactersMax={60} isNarrow />
           </code>

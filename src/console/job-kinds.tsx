@@ -122,7 +122,7 @@ export function BlockedKeys({ found, onChange }: OfGroup) {
         title: "Blocked keys",
         item: "Blocking job",
         none: "None of the jobs that the group has scanned waits for a dead letter or a retry.",
-        note: "Each row is the job for which the later jobs of its key wait. Retry or cancel it to let the key continue.",
+        note: "Each job below has failed or was postponed, and blocks the later jobs of its key. The tab counts those later jobs. Retry or cancel a job below to unblock its key.",
         late: "already delivered, canceled or removed",
         hasReasons: false,
         list: (request, options) => groups.listBlocking({ ...request, group }, options),

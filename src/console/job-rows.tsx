@@ -112,7 +112,7 @@ function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: 
             )}
           </code>
         </button>
-        <span class="soft">{summaryOf(job)}</span>
+        <span class={job.state === JobState.QUEUED ? "soft age" : "soft"}>{summaryOf(job)}</span>
         {buttonsOf([job], "", name)}
       </div>
       {isOpen && (

@@ -146,7 +146,11 @@ function Login({ why }: { readonly why: string }) {
         </label>
       </Form>
       <p class="soft">
-        An administrator can create a token with{" "}
+        To sign in as an administrator, paste the file <code class="unbroken">admin-token</code>{" "}
+        from the server's data directory.
+      </p>
+      <p class="soft">
+        An administrator can create a token with fewer permissions, for example with{" "}
         <code>
           proglog token create NAME --may consume <span class="unbroken">--topic 'orders*'</span>
         </code>

@@ -4,14 +4,11 @@ import { encodeText } from "../base/bytes.ts";
 import type { ConsumedRecord, Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
 import { schemaIdOf } from "../schemas/framing.ts";
 import { useDecoded } from "./decoding.ts";
+import { NOT_BEFORE, ORIGINAL_OFFSET } from "./headers.ts";
 import { placeOf } from "./hooks.ts";
 import { jsonTokens } from "./json-tokens.ts";
 import { queryOf } from "./search.ts";
 import { clockTime, dump, type Form, formOf, jsonOf, preview, textOf, visible } from "./text.ts";
-
-/** The record that a group gets for a delayed one is a copy, which readers skip. */
-const ORIGINAL_OFFSET = "proglog-original-offset";
-const NOT_BEFORE = "proglog-not-before";
 
 /** The headers that only the server sets, by their names. */
 const RESERVED_HEADERS: ReadonlyMap<string, string> = new Map([

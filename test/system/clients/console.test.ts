@@ -490,6 +490,24 @@ describe("the console", () => {
     await option('{"hello":"world"}').first().waitFor();
   });
 
+  test("the command for an empty queue appends only one job", async () => {
+    const { topics, groups } = server.clients();
+    const queue = { topic: "unused", group: "sender" };
+    await topics.createTopic({ topic: queue.topic });
+    await groups.createGroup(queue);
+    await visit("#/topics/unused");
+    const hint = page.getByRole("region", { name: "Append your first record" });
+    const command = await renderedText(hint.locator("pre"));
+    execSync(command.replaceAll("curl ", "curl --silent --fail --noproxy '*' "));
+    const { records } = await groups.receive({ ...queue, member: "worker-1" });
+    assert.deepEqual(
+      records.map(({ record }) => `${Buffer.from(record?.record?.key ?? [])}`),
+      ["greeting"],
+    );
+    await page.goto("about:blank");
+    await topics.deleteTopic({ topic: queue.topic });
+  });
+
   test("the cluster's servers are shown, and whether one may be restarted", async () => {
     await visit("#/cluster");
     const advice = "It is safe to restart one server. This is the only server";
@@ -1022,7 +1040,7 @@ describe("the console", () => {
       .waitFor();
     await badge("blocked").waitFor();
     await page
-      .getByText("Dead letters block 4 jobs, including those of user-17, user-18.")
+      .getByText("Dead letters block 4 jobs, including those with the keys user-17, user-18.")
       .waitFor();
     await examine("queue");
     await link("Dead letters 2").click();
@@ -1145,6 +1163,12 @@ describe("the console", () => {
     await link("Queued 14").click();
     await article("Queued job 7 of partition 2").waitFor();
     await examine("queued");
+    await page.setViewportSize({ width: 390, height: 800 });
+    const row = article("Queued job 7 of partition 2");
+    const job = (await row.getByRole("button").boundingBox()) ?? assert.fail();
+    const age = (await row.getByText(/ ago$|^just now$/).boundingBox()) ?? assert.fail();
+    assert.ok(age.y < job.y + job.height, "the age is below its job");
+    await page.setViewportSize({ width: 1280, height: 800 });
     await article("Queued job 0 of partition 0").getByRole("button", { name: HOSTILE }).click();
     await link("State and actions").waitFor();
     assert.equal(await page.locator("main img").count(), 0);
@@ -1158,13 +1182,38 @@ describe("the console", () => {
     await article("Queued job 1 of partition 0").waitFor({ state: "detached" });
   });
 
+  test("a long search for queued jobs is stopped and continued", async () => {
+    const { log, topics, groups } = server.clients();
+    const topic = "shop.later";
+    await topics.createTopic({ topic });
+    await groups.createGroup({ topic, group: "sender" });
+    const records = Array.from({ length: 1_503 }, (_, id) => mail(id));
+    const due = { case: "delay", value: { seconds: 3_600n } } as const;
+    const recordOptions = records.slice(3).map((_, index) => ({ index, due }));
+    await log.produce({ topic, records, recordOptions });
+    let reads = 0;
+    // The second read is never answered.
+    await page.route("**/Consume", (route) => (++reads === 2 ? undefined : route.continue()));
+    await visit(`#/topics/${topic}/groups/sender/queued`);
+    await page.getByText(/^Searching… Searched offsets 0 to 10\d\d\.$/).waitFor();
+    await button("Stop").click();
+    await page.getByText(/^The search was stopped\. Searched offsets 0 to 10\d\d\.$/).waitFor();
+    await examine("queued-stopped");
+    await button("Continue").click();
+    await article("Queued job 1502").waitFor();
+    assert.equal(await page.getByRole("article").count(), 3);
+    assert.equal(await button(/Stop|Next/).count(), 0);
+    await page.goto("about:blank");
+    await topics.deleteTopic({ topic });
+  });
+
   test("the tabs and the queued jobs of a group that is not known do not read as empty", async () => {
     const partitions = [{ status: { jobCounts: {} } }, { partition: 1 }];
     await respond(GetGroupResponseSchema, {
       group: { topic: BACKLOG.topic, name: "sender", status: {}, incomplete: true, partitions },
     });
     await visit(`${BACKLOG_PAGE}/queued`);
-    await page.getByText("There are none in the part of the topic that was searched.").waitFor();
+    await page.getByText("No queued jobs were found.").waitFor();
     assert.deepEqual(
       await page.locator(".tabs .badge").allTextContents(),
       Array(6).fill("unknown"),
@@ -1448,6 +1497,7 @@ describe("the console", () => {
     await page.evaluate("sessionStorage.clear()");
     await visit("");
     const field = page.getByLabel("Access token");
+    await page.getByText("paste the file admin-token").waitFor();
     await field.fill("my tökən");
     await button("Sign in").click();
     await page.getByRole("alert").getByText("This is not an access token.").waitFor();
@@ -1455,6 +1505,20 @@ describe("the console", () => {
     await field.fill(readFileSync(join(dir, "admin-token"), "utf8"));
     await button("Sign in").click();
     await link("Access").waitFor();
+  });
+
+  test("the command for an empty topic runs with the token that its text suggests", async () => {
+    const env = { PROGLOG_SERVER: server.address, PROGLOG_DATA_DIR: dir };
+    assert.equal((await runCommand(["topic", "create", "guarded"], { env })).code, 0);
+    await visit("#/topics/guarded");
+    const hint = page.getByRole("region", { name: "Append your first record" });
+    await examine("empty-guarded");
+    const setting = (await renderedText(hint.getByText(/^export /))).replace("DIR", dir);
+    const command = await renderedText(hint.locator("pre"));
+    execSync(
+      `set -e\n${setting}\n${command.replaceAll("curl ", "curl --silent --fail --noproxy '*' ")}`,
+    );
+    await option('{"hello":"world"}').waitFor();
   });
 
   test("a worker's token lists the queued jobs without their records", async () => {
