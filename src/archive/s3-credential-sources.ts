@@ -19,7 +19,7 @@ import {
 } from "@smithy/credential-provider-imds";
 import { platformCode } from "../base/errors.ts";
 import { stateOf } from "../platform/platform-errors.ts";
-import { readSettingsFile } from "../platform/settings-files.ts";
+import { readSettingsFile, statSettingsFile } from "../platform/settings-files.ts";
 import { CERTIFICATE, CONNECTIONS, type ServiceError, shown, variable } from "./s3-client.ts";
 
 export type ClientConfig = S3Client["config"];
@@ -63,7 +63,7 @@ const ADVICE =
   "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set AWS_PROFILE to a profile in ~/.aws/credentials";
 
 /**
- * Tries each source as a new process would: nothing that an earlier search has read is used.
+ * Tries each source as a new process would: nothing that an earlier search has read is used, unless a file is a pipe.
  * @param config gives requests to STS their region and CAs
  * @param bounded limits the time of a step
  */
@@ -75,9 +75,10 @@ export async function searchCredentials(
   const hasKeys = variable("AWS_ACCESS_KEY_ID") && variable("AWS_SECRET_ACCESS_KEY");
   if (hasKeys && variable("AWS_PROFILE") === undefined)
     return { found: { credentials: await fromEnv()(), source: ENVIRONMENT }, failures };
-  failures.push(...incompleteVariables(), ...(await bounded(unreadableFiles())));
+  const files = await bounded(inspectFiles());
+  failures.push(...incompleteVariables(), ...files.failures);
   // This also replaces the library's cached copies, which its providers then read.
-  const profiles: Profiles = await bounded(parseKnownFiles({ ignoreCache: true }));
+  const profiles: Profiles = await bounded(parseKnownFiles({ ignoreCache: !files.hasPipe }));
   const sources = [...profileSources(profiles, config), ...otherSources(config)];
   const isConfigured = failures.length > 0 || sources.some(({ name }) => name !== INSTANCE);
   for (const { name, load } of sources) {
@@ -105,9 +106,10 @@ function incompleteVariables(): string[] {
   );
 }
 
-/** The library treats a file that it cannot read as empty. */
-async function unreadableFiles(): Promise<string[]> {
+/** The library treats a file that it cannot read as empty. A pipe can be read only once, which is left to the library. */
+async function inspectFiles(): Promise<{ failures: string[]; hasPipe: boolean }> {
   const failures: string[] = [];
+  let hasPipe = false;
   for (const [name, file] of [
     ["AWS_SHARED_CREDENTIALS_FILE", "credentials"],
     ["AWS_CONFIG_FILE", "config"],
@@ -115,13 +117,15 @@ async function unreadableFiles(): Promise<string[]> {
     const given = variable(name) ?? `~/.aws/${file}`;
     const path = given.startsWith("~/") ? join(getHomeDir(), given.slice(2)) : given;
     try {
-      await readSettingsFile(path);
+      const stats = await statSettingsFile(path);
+      if (stats.isFIFO() || stats.isSocket()) hasPipe = true;
+      else await readSettingsFile(path);
     } catch (error) {
       if (variable(name) !== undefined || platformCode(error) !== "ENOENT")
         failures.push(`Cannot read ${path}: ${stateOf(error)}`);
     }
   }
-  return failures;
+  return { failures, hasPipe };
 }
 
 function profileSources(profiles: Profiles, config: ClientConfig): Source[] {

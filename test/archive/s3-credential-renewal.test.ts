@@ -2,7 +2,9 @@
 // @runtimes bun node
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
@@ -293,6 +295,19 @@ test("a source may appear later, and change its kind, whatever the service's cod
     await store.get("a");
     await world.clock.advance(RENEWAL_PAUSE_MS);
   }
+});
+
+test("credentials from a pipe are read once, and kept for later searches", async (t) => {
+  const world = await start(t);
+  execFileSync("mkfifo", [world.path("pipe")]);
+  const written = writeFile(world.path("pipe"), `[default]\n${keys("KEY1")}`);
+  const store = await world.open({ AWS_SHARED_CREDENTIALS_FILE: world.path("pipe") });
+  await Promise.all([store.get("a"), written]);
+  world.accepted = "KEY2";
+  await world.clock.advance(RENEWAL_PAUSE_MS);
+  await assertRefused(store.get("a"), /the profile "default"/);
+  world.accepted = "KEY1";
+  await store.get("a");
 });
 
 test("a failed source is followed by the next one, and named when that is refused", async (t) => {
