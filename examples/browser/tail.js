@@ -56,6 +56,7 @@ export async function tail(log, topic, options) {
 /** Whether the server has refused the request, and would refuse it again. Errors of networks and proxies have no ErrorInfo. */
 function isFinal({ code, details }) {
   const has = (name) => details.some(({ type }) => type === `google.rpc.${name}`);
-  const isTemporary = code === Code.Unavailable || code === Code.DeadlineExceeded;
+  // A topic that is missing may be created, or restored.
+  const isTemporary = [Code.Unavailable, Code.DeadlineExceeded, Code.NotFound].includes(code);
   return has("ErrorInfo") && !has("RetryInfo") && !isTemporary;
 }

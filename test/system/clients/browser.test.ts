@@ -134,9 +134,10 @@ async function tryExample(t: TestContext, browser: BrowserContext, file: string)
     await page.getByRole("listitem").waitFor();
     assert.deepEqual(await page.getByRole("listitem").allTextContents(), ["of a key"]);
   }
-  await page.getByLabel("Topic").fill("not-there");
+  await page.getByLabel("Topic").fill("not a name");
   await page.getByRole("button", { name: "Tail" }).click();
   await page.getByRole("status").filter({ hasText: "The tail has stopped" }).waitFor();
+  await page.getByLabel("Topic").fill("not-there");
   await page.getByRole("button", { name: "Produce" }).click();
   await page
     .getByRole("status")

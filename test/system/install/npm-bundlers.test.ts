@@ -139,6 +139,11 @@ test("the documented React page survives failures behind Vite's proxy, and hidde
     await running.clients().topics.deleteTopic({ topic: "payments" });
     await first
       .getByRole("status")
+      .filter({ hasText: /^Reconnecting: Cannot use topic "payments"/ })
+      .waitFor();
+    await running.clients().topics.createTopic({ topic: "payments", settings: { partitions: 2 } });
+    await first
+      .getByRole("status")
       .filter({ hasText: /^Stopped: .*payments/ })
       .waitFor();
   });
