@@ -53,7 +53,7 @@ export const FOREIGN_FLAGS: readonly FlagRow[] = [
   ["--max-age --ttl --retention-ms", "--retention-age DURATION"],
   ["--max-bytes", "--retention-bytes SIZE"],
   ["--max-msg-size --max-message-bytes", "--max-record-bytes SIZE"],
-  ["--compact --cleanup-policy", "--compaction on"],
+  ["--compact --compacted --cleanup-policy", "--compaction on"],
   ["--config", "--retention-age", "Each setting has its own flag, such as --retention-age 7d"],
   ["--subjects", "--retention-age", "Omit it, and give each record a key with produce --key"],
   ["--if-not-exists", "--retention-age", "Omit it: exit code 4 means that the topic exists"],
