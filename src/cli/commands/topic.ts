@@ -329,7 +329,7 @@ function refuseUnknown(topic: string, names: readonly string[]): void {
   if (names.length === 0) return;
   const what = names.map((name) => `--${name}`).join(", ");
   throw new CommandError(
-    `Cannot set ${what} on topic ${topic}: the server is too old. Upgrade all servers, then run proglog topic update`,
+    `Cannot set ${what} on topic ${topic}: the server is too old, or its upgrade is not finalized. Upgrade all servers, run proglog cluster upgrade, and then proglog topic update`,
   );
 }
 
