@@ -111,14 +111,15 @@ test("another server's messages do not wait for the requests of clients", async 
 });
 
 test("a request that has got 100 Continue does not wait for the others", async (t) => {
-  const { events, openHttp1, paths } = await openListing(t);
-  const connections = [await openHttp1(), await openHttp1()];
-  for (const { socket } of connections)
-    socket.write(
-      "POST /a HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 1\r\n\r\n",
-    );
-  await paths(2);
-  assert.deepEqual(events.slice(0, 3), ["/a", "later", "/a"]);
+  const { openHttp1, openHttp2, paths } = await openListing(t, {
+    isFromServer: ({ target }) => target === "/101",
+  });
+  const [before, peer, after] = [await openHttp1(), await openHttp2(101), await openHttp1()];
+  const post = "POST /a HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 1\r\n\r\n";
+  before.socket.write(post);
+  peer.send(request(103)); // it overtakes whatever waits
+  after.socket.write(post);
+  assert.equal((await paths(3))[0], "/a");
 });
 
 test("a client that ends its side after the request gets the response", async (t) => {
