@@ -2,8 +2,8 @@
  * Builds the programs that are compared. The programs on the libraries are the release's drivers of the scenarios, which
  * ../../clients/scenarios/README.md describes. They are combined unchanged with its libraries, and with the current ones.
  */
-import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
 import { EXECUTABLE } from "../../../support/child-process/server.ts";
 import { DriverProcess } from "../../clients/scenarios/driver-process.ts";
 import type { Language } from "../../clients/scenarios/scenario.ts";
@@ -21,6 +21,14 @@ const DRIVERS = {
   python: "clients/python/tests/driver.py",
   go: "clients/go/internal/driver",
 };
+
+/** Have what the drivers import beside the libraries. */
+const DRIVER_FOLDERS = [
+  "test/system/clients/scenarios",
+  "test/support",
+  "src",
+  "clients/python/tests",
+];
 
 export interface Programs {
   readonly executable: string;
@@ -44,11 +52,13 @@ export async function currentPrograms({ revision }: Release): Promise<Programs> 
 /** @param dir has the libraries */
 async function startDrivers(revision: string, dir: string): Promise<Programs["drivers"]> {
   rmSync(join(dir, DRIVERS.go), { recursive: true });
-  extractRevision(revision, dir, Object.values(DRIVERS));
+  extractRevision(revision, dir, [DRIVERS.go, ...DRIVER_FOLDERS]);
   const [typescript, python] = [join(dir, DRIVERS.typescript), join(dir, DRIVERS.python)];
   // Users have the compiled library, not its source.
-  const source = readFileSync(typescript, "utf8");
-  writeFileSync(typescript, source.replaceAll(/\/src\/(sdk\/.*)\.ts"/g, '/npm/gen/$1.js"'));
+  for (const file of globSync(join(dirname(typescript), "typescript-*.ts"))) {
+    const source = readFileSync(file, "utf8");
+    writeFileSync(file, source.replaceAll(/\/src\/(sdk\/.*)\.ts"/g, '/npm/gen/$1.js"'));
+  }
   const go = join(dir, "go-driver");
   const build = ["go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", go];
   await runBuildStep(build, { cwd: join(dir, DRIVERS.go) });
