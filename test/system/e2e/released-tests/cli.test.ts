@@ -13,9 +13,11 @@ import { RELEASES } from "../../released/releases.ts";
 import { ReleasedCheckout } from "./checkout.ts";
 
 const release = RELEASES.at(-1) ?? RELEASES[0];
+/** These implement internal interfaces of the source, which are not promised. */
+const FAKES = ["test/support/fake-cluster.ts", "test/support/fake-topic.ts"];
 
 test(`the CLI's tests of ${release.version} pass`, async (t) => {
-  const checkout = new ReleasedCheckout("cli", release, ["src", "proto", "package.json"]);
+  const checkout = new ReleasedCheckout("cli", release, ["src", "proto", "package.json", ...FAKES]);
   const pattern = new RegExp(process.env["ONLY"] ?? "");
   const all = globSync("test/cli/**/*.test.ts", { cwd: checkout.dir }).sort();
   const files = all.filter((file) => pattern.test(file));
