@@ -8,12 +8,12 @@ import { OpenTopic } from "./open-topic.ts";
 import type { Host, Session } from "./session.ts";
 import type { TransactionArguments } from "./transactions/run.ts";
 import type { FetchCalls } from "./transport/fetch-calls.ts";
-import type { Client, ConnectOptions, TopicHandle, TopicOptions } from "./types.ts";
+import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 /** After so many other topics were opened, those are forgotten that nobody uses any more. */
 const TOPICS_MIN = 1_000;
 
-export class Connected implements Client, Session {
+export class Connected implements Log, Session {
   declare readonly host: Host;
   declare readonly calls: FetchCalls;
   declare readonly timeoutMs: number;
@@ -39,8 +39,8 @@ export class Connected implements Client, Session {
     this.#worker = worker;
   }
 
-  readonly topic = ((name: string, options?: TopicOptions): TopicHandle =>
-    this.#open(name).with(options)) as Client["topic"];
+  readonly topic = ((name: string, options?: TopicOptions): Topic =>
+    this.#open(name).with(options)) as Log["topic"];
 
   #open(name: string): OpenTopic {
     checkName(name, "topic");
@@ -62,14 +62,14 @@ export class Connected implements Client, Session {
     return this.#following;
   }
 
-  readonly createTopic = (async (...args: TopicArguments): Promise<TopicHandle> =>
-    (await import("./create-topic.ts")).ensureTopic(this, ...args)) as Client["createTopic"];
+  readonly createTopic = (async (...args: TopicArguments): Promise<Topic> =>
+    (await import("./create-topic.ts")).ensureTopic(this, ...args)) as Log["createTopic"];
 
-  readonly createQueue = (async (...args: QueueArguments): Promise<TopicHandle> =>
-    (await import("./create-queue.ts")).createQueue(this, ...args)) as Client["createQueue"];
+  readonly createQueue = (async (...args: QueueArguments): Promise<Topic> =>
+    (await import("./create-queue.ts")).createQueue(this, ...args)) as Log["createQueue"];
 
   readonly transaction = (async (...args: TransactionArguments) =>
-    (await import("./transactions/run.ts")).run(this, ...args)) as Client["transaction"];
+    (await import("./transactions/run.ts")).run(this, ...args)) as Log["transaction"];
 
   async close(extra?: unknown): Promise<void> {
     warnExtra("close", extra);

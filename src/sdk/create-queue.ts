@@ -14,7 +14,7 @@ import { checkKnown, invalid, toChoice, toCount, toMs } from "./input.ts";
 import type { LogError } from "./log-error.ts";
 import { report } from "./logging.ts";
 import type { Session } from "./session.ts";
-import type { Log, QueueOptions, TopicHandle, TopicOptions } from "./types.ts";
+import type { Log, QueueOptions, Topic, TopicOptions } from "./types.ts";
 
 const OPTIONS = {
   afterDeadLetter: 1,
@@ -35,7 +35,7 @@ export type QueueArguments = [topic: string, group: string, QueueOptions & Parti
 export async function createQueue(
   log: Log & Session,
   ...[topic, group, options = {}]: QueueArguments
-): Promise<TopicHandle> {
+): Promise<Topic> {
   checkKnown(options, OPTIONS);
   const { schema } = options;
   const handle = schema === undefined ? log.topic(topic) : log.topic(topic, { schema });
@@ -104,7 +104,7 @@ export async function createQueue(
   if ((partitions ?? count) !== count) {
     warn(`the topic ${topic} exists, and its number of partitions is ${count}, not ${partitions}.`);
   }
-  return handle as TopicHandle;
+  return handle as Topic;
 }
 
 /** @throws {TypeError} */

@@ -6,7 +6,7 @@ import { TOPIC_FIELDS } from "./admin/json.ts";
 import type { Session } from "./session.ts";
 import { createTopic } from "./topic-calls.ts";
 import { withRetries } from "./transport/retry.ts";
-import type { CreateTopicOptions, Log, TopicHandle, TopicOptions } from "./types.ts";
+import type { CreateTopicOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
 
@@ -21,7 +21,7 @@ export type TopicArguments = [
 export async function ensureTopic(
   log: Log & Session,
   ...[name, options, list]: TopicArguments
-): Promise<TopicHandle> {
+): Promise<Topic> {
   const schema = options?.schema;
   const handle = schema === undefined ? log.topic(name) : log.topic(name, { schema });
   if (!Array.isArray(list))
@@ -36,7 +36,7 @@ export async function ensureTopic(
       ifExists: "keep",
       ...Object.fromEntries(given),
     });
-  return handle as TopicHandle;
+  return handle as Topic;
 }
 
 /** Without settings there is nothing to compare, so one call is enough. */

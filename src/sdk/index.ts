@@ -6,7 +6,7 @@
 import { Connected } from "./connected.ts";
 import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
-import type { Client, ConnectOptions } from "./types.ts";
+import type { ConnectOptions, Log } from "./types.ts";
 
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
@@ -14,6 +14,7 @@ export type * from "./jobs/types.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.ts";
+export { listKeys, readPage } from "./read/lists-and-pages.ts";
 export type {
   AnyRecord,
   Appended,
@@ -23,7 +24,6 @@ export type {
   BatchHandler,
   BatchOptions,
   Bytes,
-  Client,
   ConnectOptions,
   CreateTopicOptions,
   Decision,
@@ -54,7 +54,6 @@ export type {
   Schema,
   SchemaIssue,
   Topic,
-  TopicHandle,
   TopicOptions,
   Transaction,
   TransactionBatchHandler,
@@ -64,7 +63,6 @@ export type {
   TypedReadOptions,
   TypedRecord,
   TypedTopic,
-  TypedTopicHandle,
   Value,
   WithTransaction,
 } from "./types.ts";
@@ -77,7 +75,7 @@ export { SchemaError } from "./values/schema-error.ts";
  *   servers, and the client fails over to the next one when a server is unavailable.
  * @throws {TypeError} if a URL or `timeoutMs` is invalid
  */
-export function connect(url: string | readonly string[], options?: ConnectOptions): Client;
+export function connect(url: string | readonly string[], options?: ConnectOptions): Log;
 /**
  * @param platform what simulated clients have in place of `fetch`, the clock and randomness
  * @internal
@@ -86,12 +84,12 @@ export function connect(
   url: string | readonly string[],
   options: ConnectOptions,
   ...platform: Platform
-): Client;
+): Log;
 export function connect(
   url: string | readonly string[],
   options: ConnectOptions = {},
   ...platform: Platform
-): Client {
+): Log {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
   if (urls[1]) {

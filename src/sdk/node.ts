@@ -12,12 +12,13 @@ import { Http2Routes } from "./transport/http2-routes.ts";
 import { LeaderCalls } from "./transport/leader-calls.ts";
 import { isReachable } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
-import type { Client, ConnectOptions } from "./types.ts";
+import type { ConnectOptions, Log } from "./types.ts";
 
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
+export { listKeys, readPage } from "./read/lists-and-pages.ts";
 export { SchemaError } from "./values/schema-error.ts";
 
 /** See `index.ts`, which has the declarations. */
@@ -25,7 +26,7 @@ export function connect(
   url: string | readonly string[],
   options: ConnectOptions = {},
   ...[fetch, clock, random]: Platform
-): Client {
+): Log {
   const [urls, timeoutMs] = readOptions(url, options);
   const { direct = true, token } = options;
   if (typeof direct !== "boolean" && typeof direct !== "function") {

@@ -14,16 +14,12 @@ import type {
   AppendedAll,
   AppendOptions,
   Group,
-  KeyList,
-  ListKeysOptions,
   LogRecord,
-  Page,
-  PageOptions,
   ReadOptions,
   Resumable,
   RunOptions,
   Schema,
-  TopicHandle,
+  Topic,
   TopicOptions,
   TransactionBatchHandler,
   TransactionHandler,
@@ -35,7 +31,7 @@ import type {
 const TRIES_MAX = 10;
 
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
-export class OpenTopic implements TopicHandle, TopicInternals {
+export class OpenTopic implements Topic, TopicInternals {
   declare readonly name: string;
   readonly #log: Session;
   readonly #schema: Schema | undefined;
@@ -89,7 +85,7 @@ export class OpenTopic implements TopicHandle, TopicInternals {
     options: TransactOptions = {},
   ): Promise<AppendedAll> {
     return handled(
-      this.#later(
+      this.later(
         () => import("./append/bulk.ts"),
         options,
         (bulk, call) => bulk.appendAll(call, records),
@@ -102,32 +98,16 @@ export class OpenTopic implements TopicHandle, TopicInternals {
     options: TransactOptions = {},
   ): Promise<readonly (LogRecord | undefined)[]> {
     const wanted = keys.map(toKey);
-    return await this.#later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
-  }
-
-  listKeys(options: ListKeysOptions = {}): Promise<KeyList> {
-    return this.#later(
-      () => import("./read/list-keys.ts"),
-      options,
-      ({ listKeys }, call) => listKeys(call),
-    );
-  }
-
-  readPage(options: PageOptions = {}): Promise<Page> {
-    return this.#later(
-      () => import("./read/read-page.ts"),
-      options,
-      ({ readPage }, call) => readPage(call),
-    );
+    return await this.later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
   }
 
   async transact(
     keys: readonly (string | Uint8Array)[],
-    decide: Parameters<TopicHandle["transact"]>[1],
+    decide: Parameters<Topic["transact"]>[1],
     options: TransactOptions = {},
   ): Promise<AppendedAll> {
     const wanted = keys.map(toKey);
-    return await this.#later(loadKeys, options, ({ transact }, call) =>
+    return await this.later(loadKeys, options, ({ transact }, call) =>
       transact(call, wanted, decide),
     );
   }
@@ -211,7 +191,7 @@ export class OpenTopic implements TopicHandle, TopicInternals {
       (isBatch: boolean) =>
       (handle: TransactionHandler | TransactionBatchHandler, options: RunOptions = {}) =>
         this.#track(
-          this.#later(
+          this.later(
             () => import("./groups/group.ts"),
             options,
             (group, call) => group.run(call, name, handle, isBatch),
@@ -220,7 +200,7 @@ export class OpenTopic implements TopicHandle, TopicInternals {
     const control =
       <Name extends keyof typeof Control>(method: Name, job?: JobRef) =>
       (options = {}) =>
-        this.#later(
+        this.later(
           () => import("./jobs/control.ts"),
           options,
           (methods, call): Promise<unknown> => methods[method](call, name, job as JobRef),
@@ -240,7 +220,7 @@ export class OpenTopic implements TopicHandle, TopicInternals {
     };
   }
 
-  async #later<Module, Options extends TransactOptions, Result>(
+  async later<Module, Options extends TransactOptions, Result>(
     load: () => Promise<Module>,
     options: Options,
     work: (module: Module, call: TopicCall<Options>) => Promise<Result>,

@@ -21,9 +21,15 @@ export interface Host {
   aroundHandler?: (call: HandlerCall, work: () => unknown) => unknown;
 }
 
-/** What the other entries of the package need from a topic's handle. */
+/** What the package's functions need from a topic's handle. */
 export interface TopicInternals {
   internals(): [client: Session, schema: Schema | undefined];
+  /** Performs a call whose code is loaded on first use. */
+  later<Module, Options extends TransactOptions, Result>(
+    load: () => Promise<Module>,
+    options: Options,
+    work: (module: Module, call: TopicCall<Options>) => Promise<Result>,
+  ): Promise<Result>;
 }
 
 export interface Session {

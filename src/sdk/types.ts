@@ -463,8 +463,8 @@ export interface TransactOptions {
 }
 
 /**
- * A topic: an ordered, append-only sequence of records, or one such sequence for each partition. Programs implement this
- * interface in fakes and wrappers, so new methods are added to {@link TopicHandle} instead.
+ * A handle to a topic: an ordered, append-only sequence of records, or one such sequence for each partition. Programs
+ * implement this interface in fakes and wrappers, so further calls are functions, such as `listKeys` and `readPage`.
  */
 export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOptions> {
   readonly name: string;
@@ -534,27 +534,6 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
   group(name: string): Group<Read>;
 }
 
-/** A handle to a topic with all methods of this version, as a {@link Client} returns it. */
-export interface TopicHandle<Written = AnyRecord, Read = LogRecord, Reading = ReadOptions>
-  extends Topic<Written, Read, Reading> {
-  /**
-   * Reads backwards: returns the newest records before a position, of the topic, a key or a key prefix. Partitions are
-   * merged by append time.
-   *
-   * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
-   */
-  readPage(options?: PageOptions): Promise<Page<Read>>;
-  /**
-   * Lists the keys of the topic, or those with a prefix, except for deleted ones. Each partition is listed as of one
-   * offset. In a topic that is partitioned by client, a key appears once for each partition that has it.
-   *
-   * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`. The iteration fails with
-   *   `OFFSET_OUT_OF_RANGE` if compaction has overtaken the list. List the keys again in that case.
-   */
-  listKeys(options?: ListKeysOptions & { readonly omitValues?: false }): Promise<KeyList<Read>>;
-  listKeys(options: ListKeysOptions): Promise<KeyList>;
-}
-
 /** A validator that implements [Standard Schema](https://standardschema.dev), as those of Zod and Valibot do. */
 export interface Schema<Input = unknown, Output = Input> {
   readonly "~standard": {
@@ -602,18 +581,9 @@ export interface InvalidRecord extends Error {
 
 export interface TypedReadOptions extends ReadOptions, InvalidOption {}
 
-type TypedWritten<Input> = TypedNewRecord<Input> | DeletionMark<RecordHeaders> | LogRecord;
-
-/** A topic whose values are validated when they are appended and when they are read. */
+/** A handle to a topic whose values are validated when they are appended and when they are read. */
 export type TypedTopic<Input, Output = Input> = Topic<
-  TypedWritten<Input>,
-  TypedRecord<Output>,
-  TypedReadOptions
->;
-
-/** A {@link TypedTopic} with all methods of this version. */
-export type TypedTopicHandle<Input, Output = Input> = TopicHandle<
-  TypedWritten<Input>,
+  TypedNewRecord<Input> | DeletionMark<RecordHeaders> | LogRecord,
   TypedRecord<Output>,
   TypedReadOptions
 >;
@@ -768,10 +738,7 @@ export interface QueueOptions {
   readonly partitions?: number;
 }
 
-/**
- * A client for a proglog server or cluster. Programs implement this interface in fakes and wrappers, so new methods are
- * added to {@link Client} instead.
- */
+/** A client for a proglog server or cluster, as returned by `connect`. */
 export interface Log {
   /** Returns a handle that validates the topic's values against a schema. @throws {TypeError} for any other option */
   topic<Input, Output>(
@@ -827,34 +794,6 @@ export interface Log {
    * error. Do not await `close` inside a handler, because it waits for that handler.
    */
   close(): Promise<void>;
-}
-
-/** The {@link Log} that `connect` returns. Its topics have all methods of this version. */
-export interface Client extends Log {
-  /** Returns a handle that validates the topic's values against a schema. See {@link Log.topic}. */
-  topic<Input, Output>(
-    name: string,
-    options: TopicOptions<Input, Output>,
-  ): TypedTopicHandle<Input, Output>;
-  /** Returns a handle to a topic without sending a request. See {@link Log.topic}. */
-  topic(name: string): TopicHandle;
-  /** Creates a topic unless it exists, and returns a handle that validates its values. See {@link Log.createTopic}. */
-  createTopic<Input, Output>(
-    name: string,
-    options: CreateTopicOptions & TopicOptions<Input, Output>,
-  ): Promise<TypedTopicHandle<Input, Output>>;
-  /** Creates a topic unless it exists, and returns a handle to it. See {@link Log.createTopic}. */
-  createTopic(name: string, options: CreateTopicOptions | undefined): Promise<TopicHandle>;
-  /** Creates a topic with the server's default settings, unless it exists. See {@link Log.createTopic}. */
-  createTopic(name: string): Promise<TopicHandle>;
-  /** Creates a job queue unless it exists, and returns a handle that validates its values. See {@link Log.createQueue}. */
-  createQueue<Input, Output>(
-    topic: string,
-    group: string,
-    options: QueueOptions & TopicOptions<Input, Output>,
-  ): Promise<TypedTopicHandle<Input, Output>>;
-  /** Creates a job queue unless it exists: a topic and a consumer group. See {@link Log.createQueue}. */
-  createQueue(topic: string, group: string, options?: QueueOptions): Promise<TopicHandle>;
 }
 
 /** The error reasons that applications most often handle. See docs/reference/errors.md for the full list. */

@@ -19,12 +19,13 @@ import type { Host, Session, TopicInternals } from "./session.ts";
 import { run, type TransactionArguments } from "./transactions/run.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import { watchHealth } from "./transport/health-checks.ts";
-import type { Client, ConnectOptions, TopicHandle, TopicOptions } from "./types.ts";
+import type { ConnectOptions, Log, Topic, TopicOptions } from "./types.ts";
 
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.ts";
 export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
+export { listKeys, readPage } from "./read/lists-and-pages.ts";
 export { SchemaError } from "./values/schema-error.ts";
 
 declare const WebSocketPair: new () => { readonly 0: { readonly readyState: number } };
@@ -38,7 +39,7 @@ export function connect(
   url: string | readonly string[],
   options: ConnectOptions = {},
   ...platform: Platform
-): Client {
+): Log {
   const [urls, timeoutMs] = readOptions(url, options);
   const calls = new FetchCalls(urls, options.token, ...platform);
   return new WorkerdLog(watchHealth(calls, options.logger), timeoutMs, options);
@@ -85,7 +86,7 @@ class Scope implements Session {
   }
 }
 
-class WorkerdLog implements Client, Session {
+class WorkerdLog implements Log, Session {
   readonly host: Host;
   readonly calls: FetchCalls;
   readonly timeoutMs: number;
@@ -114,25 +115,24 @@ class WorkerdLog implements Client, Session {
     return followCalls(this, undefined);
   }
 
-  readonly topic = ((name: string, options?: TopicOptions): TopicHandle => {
+  readonly topic = ((name: string, options?: TopicOptions): Topic => {
     checkName(name, "topic");
     const schema = schemaOf(options);
     const open = (scope: Scope) => scope.topic.with(schema && { schema });
-    const during = <T>(scope: Scope, work: (topic: TopicHandle) => Promise<T>) =>
+    const during = <T>(scope: Scope, work: (topic: OpenTopic) => Promise<T>) =>
       this.#during(scope, () => work(open(scope)));
-    const write = <T>(work: (topic: TopicHandle) => Promise<T>) => during(this.#writer(name), work);
-    const alone = <T>(work: (topic: TopicHandle) => Promise<T>) =>
+    const write = <T>(work: (topic: OpenTopic) => Promise<T>) => during(this.#writer(name), work);
+    const alone = <T>(work: (topic: OpenTopic) => Promise<T>) =>
       during(new Scope(this, name), work);
     const log = this;
-    const handle: TopicHandle & TopicInternals = {
+    const handle: Topic & TopicInternals = {
       name,
       internals: () => [log, schema],
       append: (...args) => handled(write((topic) => topic.append(...args))),
       appendAll: (...args) => handled(write((topic) => topic.appendAll(...args))),
       transact: (...args) => write((topic) => topic.transact(...args)),
       latest: (...args) => alone((topic) => topic.latest(...args)),
-      listKeys: (options = {}) => alone((topic) => topic.listKeys(options)),
-      readPage: (...args) => alone((topic) => topic.readPage(...args)),
+      later: (...args) => alone((topic) => topic.later(...args)),
       async *read(...args) {
         const scope = new Scope(log, name);
         log.#enter(scope);
@@ -161,16 +161,16 @@ class WorkerdLog implements Client, Session {
       },
     };
     return handle;
-  }) as Client["topic"];
+  }) as Log["topic"];
 
-  readonly createTopic = ((...args: TopicArguments): Promise<TopicHandle> =>
-    ensureTopic(this, ...args)) as Client["createTopic"];
+  readonly createTopic = ((...args: TopicArguments): Promise<Topic> =>
+    ensureTopic(this, ...args)) as Log["createTopic"];
 
-  readonly createQueue = ((...args: QueueArguments): Promise<TopicHandle> =>
-    createQueue(this, ...args)) as Client["createQueue"];
+  readonly createQueue = ((...args: QueueArguments): Promise<Topic> =>
+    createQueue(this, ...args)) as Log["createQueue"];
 
   readonly transaction = ((...args: TransactionArguments) =>
-    this.#during(new Scope(this, ""), (scope) => run(scope, ...args))) as Client["transaction"];
+    this.#during(new Scope(this, ""), (scope) => run(scope, ...args))) as Log["transaction"];
 
   /** Refuses all later calls, but stops and waits for only those of the current request. */
   async close(extra?: unknown): Promise<void> {

@@ -15,7 +15,7 @@ import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
 import type { Platform } from "../sdk/transport/fetch-calls.ts";
-import type { Client, ConnectOptions } from "../sdk/types.ts";
+import type { ConnectOptions, Log } from "../sdk/types.ts";
 import { lagOf } from "../topics/groups/lag.ts";
 import { openSimulatedServer, seededCore } from "./open-server.ts";
 import { PassingCore } from "./passing-core.ts";
@@ -90,7 +90,7 @@ const connectBy = connect as (
   url: readonly string[],
   options: ConnectOptions,
   ...platform: Platform
-) => Client;
+) => Log;
 
 /** The client loads parts of itself when they are used. That takes real time, in which the clock would go on. */
 async function loadClient(): Promise<void> {
@@ -259,7 +259,7 @@ class SimulatedCluster implements Simulation {
     this.#testClock.skip(isBusy ? 0 : dueInMs);
   }
 
-  connect(options: Parameters<Simulation["connect"]>[0] = {}): Client & SimulatedLog {
+  connect(options: Parameters<Simulation["connect"]>[0] = {}): SimulatedLog {
     const { timeoutMs = TIMEOUT_MS, logger } = options;
     warnUnknown("simulation.connect", options, { timeoutMs: 1, logger: 1 });
     const name = `client-${this.#clients.length + 1}`;

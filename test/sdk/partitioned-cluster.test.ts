@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { connect } from "proglog";
+import { connect, listKeys, readPage } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
@@ -89,14 +89,14 @@ test("appends go straight to the leader of each partition, and others work while
   const [chats, keyPrefix] = [reader.topic("r3"), "ann/"];
   const texts = Array.from({ length: 300 }, (_, at) => `${at}`).sort();
   await chats.appendAll(texts.map((value) => ({ key: keyPrefix + value, value })));
-  const list = await chats.listKeys({ keyPrefix });
-  const newest = await chats.readPage({ keyPrefix, limit: 10 });
+  const list = await listKeys(chats, { keyPrefix });
+  const newest = await readPage(chats, { keyPrefix, limit: 10 });
 
   await servers[2]?.kill();
   const [listed, rest, again] = await Promise.all([
     textsOf(list),
-    chats.readPage({ keyPrefix, before: newest.older, limit: 1_000 }),
-    chats.listKeys({ keyPrefix }).then(textsOf),
+    readPage(chats, { keyPrefix, before: newest.older, limit: 1_000 }),
+    listKeys(chats, { keyPrefix }).then(textsOf),
   ]);
   const paged = [...newest.records, ...rest.records].map((record) => record.text());
   assert.deepEqual([listed.toSorted(), paged, again], [texts, listed, listed]);

@@ -5,12 +5,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import {
-  type Client,
   connect,
+  type Log,
   type LogRecord,
+  listKeys,
   type PageOptions,
   type ReadOptions,
-  type TopicHandle,
+  readPage,
+  type Topic,
 } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { z } from "zod";
@@ -29,7 +31,7 @@ import { ServerForTests, textsOf, useServer, withFetch } from "./support.ts";
 // Goal: reads by prefix, lists of keys and backward pages return exactly their records, and positions from which a tail continues.
 // Method: a real server, and the appended records as the model. `fetch` loses responses, and imitates an older server.
 
-let log: Client;
+let log: Log;
 let server: ServerForTests;
 useServer((...given) => {
   [log, server] = given;
@@ -46,7 +48,7 @@ const keyOf = (record: LogRecord) => new TextDecoder().decode(record.key);
 const textOf = (record: LogRecord) => record.text();
 
 /** Appends the values "0", "1" and so on under the keys of two users. */
-async function fill(topic: TopicHandle, count: number) {
+async function fill(topic: Topic, count: number) {
   const random = new SeededRandom(count);
   const records = Array.from({ length: count }, async (_, at) => {
     const key = `${at % 4 === 3 ? "ben" : "ann"}/${random.safeInteger() % count}`;
@@ -62,10 +64,10 @@ async function all<T>(records: AsyncIterable<T>): Promise<T[]> {
 }
 
 /** The texts of all pages. Only the last one may be short, and it is empty only if it is the first. */
-async function scroll(topic: TopicHandle, options: PageOptions): Promise<string[]> {
+async function scroll(topic: Topic, options: PageOptions): Promise<string[]> {
   const texts: string[] = [];
   for (let { before } = options; ; ) {
-    const { records, older } = await topic.readPage({ ...options, before });
+    const { records, older } = await readPage(topic, { ...options, before });
     assert.ok(records.length > 0 || texts.length === 0);
     texts.push(...records.map(textOf));
     if (older === undefined) return texts;
@@ -75,7 +77,7 @@ async function scroll(topic: TopicHandle, options: PageOptions): Promise<string[
 }
 
 /** What a tail returns until it has caught up. */
-async function backlogOf(topic: TopicHandle, options: ReadOptions): Promise<LogRecord[]> {
+async function backlogOf(topic: Topic, options: ReadOptions): Promise<LogRecord[]> {
   const stop = new AbortController();
   const records: LogRecord[] = [];
   const tail = { ...options, follow: true, signal: stop.signal, onCaughtUp: () => stop.abort() };
@@ -95,7 +97,7 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
   test(`a ${layout} topic is read by prefix in both directions`, async (t) => {
     ignoreStalls(t);
     const topic = await open("read");
-    const empty = await topic.readPage({ keyPrefix });
+    const empty = await readPage(topic, { keyPrefix });
     assert.deepEqual([empty.records, empty.older], [[], undefined]);
     assert.deepEqual(await backlogOf(topic, { keyPrefix }), []);
     const appended = await fill(topic, 80);
@@ -139,7 +141,7 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
       inFirst.map(textOf).reverse(),
     );
 
-    const { cursor } = await topic.readPage({ keyPrefix, limit: 1 });
+    const { cursor } = await readPage(topic, { keyPrefix, limit: 1 });
     await topic.appendAll(["ann", "ann/new", "ben/new"].map((key) => ({ key, value: key })));
     assert.deepEqual(await textsOf(topic.read({ keyPrefix, from: cursor })), ["ann/new"]);
   });
@@ -156,7 +158,7 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
         !record.isDeletion &&
         newestFirst.findIndex((other) => keyOf(other) === keyOf(record)) === at,
     );
-    const list = await topic.listKeys({ keyPrefix });
+    const list = await listKeys(topic, { keyPrefix });
     const oldest = expected.at(-1) ?? assert.fail();
     await topic.append({ key: oldest.key, value: "changed" });
     const texts: string[] = [];
@@ -167,10 +169,10 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
       "changed",
     ]);
 
-    const bare = await all(await topic.listKeys({ omitValues: true, partition: 0 }));
+    const bare = await all(await listKeys(topic, { omitValues: true, partition: 0 }));
     assert.ok(bare.some((record) => keyOf(record).startsWith("ben/")));
     assert.ok(bare.every(({ value, partition = 0 }) => value.length === 0 && partition === 0));
-    const none = await topic.listKeys({ keyPrefix: "cem/" });
+    const none = await listKeys(topic, { keyPrefix: "cem/" });
     assert.deepEqual(await all(none), []);
     await topic.append({ key: "cem/1", value: "first" });
     assert.deepEqual(await textsOf(topic.read({ keyPrefix: "cem/", from: none.cursor })), [
@@ -181,20 +183,20 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
   test(`positions in a ${layout} topic are refused after it was created again`, async () => {
     const topic = await open("again");
     await fill(topic, 400);
-    const list = await topic.listKeys();
-    const { older: before } = await topic.readPage({ limit: 1 });
+    const list = await listKeys(topic);
+    const { older: before } = await readPage(topic, { limit: 1 });
     await createAdmin(log).deleteTopic(topic.name);
     await fill(await open("again"), 400);
     const replaced = { reason: "TOPIC_REPLACED" };
     await assert.rejects(all(list), replaced);
-    await assert.rejects(topic.readPage({ before }), replaced);
+    await assert.rejects(readPage(topic, { before }), replaced);
     await assert.rejects(all(topic.read({ keyPrefix, from: list.cursor })), replaced);
   });
 
   test(`an older server causes an error in a ${layout} topic, and never a short result`, async () => {
     const topic = await open("older");
     await topic.appendAll(["ann/", "ann/1"].map((key) => ({ key, value: "" })));
-    const { cursor } = await topic.readPage();
+    const { cursor } = await readPage(topic);
     const asOlder: Parameters<typeof withFetch>[0] = async (real, url, init) => {
       let body = init.body as Uint8Array;
       if (url.endsWith("/ListKeys"))
@@ -217,12 +219,12 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
       if (layout !== "chosen")
         await assert.rejects(topic.read({ keyPrefix, follow: true }).next(), tooOld);
       for (const before of [undefined, cursor])
-        await assert.rejects(topic.readPage({ keyPrefix, before }), tooOld);
+        await assert.rejects(readPage(topic, { keyPrefix, before }), tooOld);
       for (const partition of layout === "plain" ? [] : [0, 1]) {
         await assert.rejects(topic.read({ keyPrefix, partition }).next(), tooOld);
-        await assert.rejects(topic.readPage({ keyPrefix, partition }), tooOld);
+        await assert.rejects(readPage(topic, { keyPrefix, partition }), tooOld);
       }
-      await assert.rejects(topic.listKeys(), { message: /too old to list keys/ });
+      await assert.rejects(listKeys(topic), { message: /too old to list keys/ });
     });
   });
 }
@@ -231,7 +233,7 @@ test("lost responses and empty pages change no result", async () => {
   const topic = await log.createTopic("lossy", { partitions: 2 });
   await fill(topic, 200);
   const read = async () => [
-    await textsOf(await topic.listKeys({ keyPrefix })),
+    await textsOf(await listKeys(topic, { keyPrefix })),
     await scroll(topic, { keyPrefix, limit: 100 }),
   ];
   const expected = await read();
@@ -292,10 +294,10 @@ for (const partitions of [1, 2]) {
       partitions > 1 ? { partitions, partitioning: "client" } : {},
     );
     await fill(topic, 400);
-    const keys = await textsOf(await topic.listKeys());
+    const keys = await textsOf(await listKeys(topic));
     const texts = await scroll(topic, { limit: 1_000 });
-    const list = await topic.listKeys();
-    const { older: before, cursor } = await topic.readPage({ limit: 10 });
+    const list = await listKeys(topic);
+    const { older: before, cursor } = await readPage(topic, { limit: 10 });
     await createAdmin(log).addPartitions(topic.name, 4, { partitioning: "client" });
     await log.topic(`${topic.name}~3`).append({ key: "ann/new", value: "new" });
     assert.deepEqual(await textsOf(list), keys);
@@ -309,12 +311,12 @@ test("pages end at trimmed records, and a deleted key has only its tombstone", a
   const admin = createAdmin(log);
   const topic = await log.createTopic("erased", { eraseDeletedKeys: true });
   await topic.appendAll(["a", "b", "a", "b", "a", "b"].map((key, at) => ({ key, value: `${at}` })));
-  const { older: before } = await topic.readPage({ limit: 5 });
+  const { older: before } = await readPage(topic, { limit: 5 });
   await admin.trimTopic("erased", 2);
   assert.deepEqual(await scroll(topic, { before }), []);
   assert.deepEqual(await scroll(topic, { limit: 2 }), ["5", "4", "3", "2"]);
   await topic.append({ key: "a", isDeletion: true });
-  const { records, older } = await topic.readPage({ key: "a", limit: 1 });
+  const { records, older } = await readPage(topic, { key: "a", limit: 1 });
   assert.deepEqual([records.map(({ isDeletion }) => isDeletion), older], [[true], undefined]);
   assert.deepEqual(await scroll(topic, { key: "a", before: 5 }), []);
   assert.deepEqual(await scroll(topic, { key: "b", limit: 1 }), ["5", "3"]);
@@ -342,18 +344,18 @@ test("prefixes are bytes, and a schema applies to lists and pages", async () => 
     .topic("typed")
     .appendAll(keys.map((key, at) => ({ key, value: at === 1 ? "wrong" : at })));
   const options = { keyPrefix: Uint8Array.of(0xff, 0) };
-  await assert.rejects(topic.readPage(options), { name: "SchemaError" });
-  await assert.rejects(all(await topic.listKeys(options)), { name: "SchemaError" });
+  await assert.rejects(readPage(topic, options), { name: "SchemaError" });
+  await assert.rejects(all(await listKeys(topic, options)), { name: "SchemaError" });
   const skipping = { ...options, onInvalid() {} };
   assert.deepEqual(
-    (await topic.readPage({ ...skipping, limit: 1 })).records.map(({ data }) => data),
+    (await readPage(topic, { ...skipping, limit: 1 })).records.map(({ data }) => data),
     [0],
   );
   assert.deepEqual(
-    (await all(await topic.listKeys(skipping))).map(({ data }) => data),
+    (await all(await listKeys(topic, skipping))).map(({ data }) => data),
     [0],
   );
-  const bare = await all(await topic.listKeys({ ...options, omitValues: true }));
+  const bare = await all(await listKeys(topic, { ...options, omitValues: true }));
   assert.deepEqual(
     bare.map(({ key }) => [...key]),
     [
@@ -378,35 +380,38 @@ test("wrong options are refused, and a signal or `close` cancels", async () => {
     { before: "end" },
     { before: "czzzzzzzzzzz-1" },
   ])
-    await assert.rejects(topic.readPage(options), TypeError);
-  await assert.rejects(topic.listKeys({ keyPrefix: "" }), TypeError);
+    await assert.rejects(readPage(topic, options), TypeError);
+  await assert.rejects(listKeys(topic, { keyPrefix: "" }), TypeError);
+  const notATopic = { name: "TypeError", message: /the result of createTopic or topic/ };
+  await assert.rejects(listKeys("refusals" as never), notATopic);
+  await assert.rejects(readPage(undefined as never), notATopic);
   // These must not select every key.
   for (const options of [keyPrefix, [keyPrefix], { prefix: keyPrefix }] as never[]) {
-    await assert.rejects(topic.listKeys(options), TypeError);
-    await assert.rejects(topic.readPage(options), TypeError);
+    await assert.rejects(listKeys(topic, options), TypeError);
+    await assert.rejects(readPage(topic, options), TypeError);
   }
-  await assert.rejects(topic.listKeys({ key: keyPrefix } as never), /Did you mean "keyPrefix"/);
-  await assert.rejects(topic.readPage({ before: 1 }), { reason: "PARTITION_REQUIRED" });
-  await assert.rejects(topic.readPage({ before: 99, partition: 1 }), {
+  await assert.rejects(listKeys(topic, { key: keyPrefix } as never), /Did you mean "keyPrefix"/);
+  await assert.rejects(readPage(topic, { before: 1 }), { reason: "PARTITION_REQUIRED" });
+  await assert.rejects(readPage(topic, { before: 99, partition: 1 }), {
     reason: "OFFSET_OUT_OF_RANGE",
   });
-  const { cursor } = await topic.listKeys({ partition: 1 });
-  await assert.rejects(topic.readPage({ before: cursor }), /pass { partition: 1 }/);
-  await assert.rejects(topic.listKeys({ partition: 2 }), { reason: "TOPIC_NOT_FOUND" });
+  const { cursor } = await listKeys(topic, { partition: 1 });
+  await assert.rejects(readPage(topic, { before: cursor }), /pass { partition: 1 }/);
+  await assert.rejects(listKeys(topic, { partition: 2 }), { reason: "TOPIC_NOT_FOUND" });
 
   const reason = new Error("stopped");
-  for (const method of ["listKeys", "readPage"] as const) {
+  for (const call of [listKeys, readPage]) {
     const stop = new AbortController();
     const aborting: Parameters<typeof withFetch>[0] = (real, url, init) => {
       if (Buffer.from(init.body as Uint8Array).includes("refusals~1")) stop.abort(reason);
       return real(url, init);
     };
     await assert.rejects(
-      withFetch<unknown>(aborting, () => topic[method]({ signal: stop.signal })),
+      withFetch<unknown>(aborting, () => call(topic, { signal: stop.signal })),
       reason,
     );
   }
-  const list = await topic.listKeys();
+  const list = await listKeys(topic);
   await own.close();
   await assert.rejects(all(list), { code: "canceled" });
 });
@@ -423,16 +428,16 @@ test("a grant on keys allows only its prefix, and a list continues with new cred
   const topic = user.topic("chats");
   for (const options of [{}, { keyPrefix: "ann" }, { keyPrefix: "ben/" }]) {
     for (const call of [
-      () => topic.listKeys(options),
-      () => topic.readPage(options),
+      () => listKeys(topic, options),
+      () => readPage(topic, options),
       () => topic.read({ ...options, follow: true }).next(),
     ])
       await assert.rejects(call(), { reason: "ACCESS_DENIED" });
   }
   assert.equal((await scroll(topic, { keyPrefix, limit: 200 })).length, 300);
   assert.equal((await backlogOf(topic, { keyPrefix })).length, 300);
-  const expected = await textsOf(await topic.listKeys({ keyPrefix }));
-  const list = await topic.listKeys({ keyPrefix });
+  const expected = await textsOf(await listKeys(topic, { keyPrefix }));
+  const list = await listKeys(topic, { keyPrefix });
   await admin.revokeToken("first");
   const texts: string[] = [];
   const resume = async () => {

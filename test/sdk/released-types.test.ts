@@ -13,9 +13,6 @@ import { after, test } from "node:test";
 import { extractRevision } from "../system/released/extract.ts";
 import { RELEASES } from "../system/released/releases.ts";
 
-/** Only `simulate` implements it, and its `connect` must return what the real one does. */
-const NOT_IMPLEMENTED_BY_PROGRAMS = ["Simulation"];
-
 const PROGRAM = `
 import { addMiddleware, connect, type Log, type Schema, type Topic, type TypedTopic } from "proglog";
 import { createAdmin } from "proglog/admin";
@@ -36,6 +33,9 @@ const typed = log.topic("a", { schema });
 const fake = wrap(log.topic("a"));
 const fakeLog: Log = { ...log, topic: (): any => fake };
 export const logs: Log[] = [log, fakeLog, simulation.connect()];
+export const inferred: [ReturnType<typeof connect>, typeof typed] = [fakeLog, wrap(typed)];
+export let [replacedLog, replacedTopic] = [connect("http://localhost"), await log.createTopic("a")];
+[replacedLog, replacedTopic] = [fakeLog, fake];
 export const times: Date[] = [outputOf(typed).at, outputOf(wrap(typed)).at];
 createAdmin(addMiddleware(fakeLog));
 await resumeStream(fake, "key");
@@ -51,12 +51,12 @@ await log.transaction(async (transaction) => {
 `;
 
 const NEW_CALLS = `
-(await typed.readPage()).records[0]?.data.at satisfies Date | undefined;
-await log.topic("a").listKeys();
-await (await log.createTopic("a")).listKeys();
-await (await log.createQueue("a", "b", { schema })).listKeys();
-await addMiddleware(log).topic("a").listKeys();
-await simulation.connect().topic("a").listKeys();
+import { listKeys, readPage } from "proglog";
+(await readPage(typed)).records[0]?.data.at satisfies Date | undefined;
+for await (const { data } of await listKeys(typed)) data.at satisfies Date;
+// @ts-expect-error A list without values has no data.
+for await (const { data } of await listKeys(typed, { omitValues: true }));
+await listKeys(log.topic("a"));
 `;
 
 const { version, revision } = RELEASES.at(-1) ?? assert.fail();
@@ -95,8 +95,7 @@ test(`no type of ${version} has gained a required member`, () => {
   const lines = Object.entries<{ types?: string }>(exports).flatMap(([entry, { types }], index) => {
     if (types === undefined) return [];
     const file = join(released, types);
-    const names = typesOf(file).filter((name) => !NOT_IMPLEMENTED_BY_PROGRAMS.includes(name));
-    return names.map((name) => {
+    return typesOf(file).map((name) => {
       const parameters = new RegExp(`(?:interface|type) ${name}<(.*?)[=>]`).exec(declarations)?.[1];
       const type = parameters ? `${name}<${parameters.split(",").fill("any")}>` : name;
       const old = `import("${file.replace(".d.ts", ".js")}").${type}`;
@@ -108,6 +107,6 @@ test(`no type of ${version} has gained a required member`, () => {
   assertCompiles({ "types.ts": lines.join("\n") });
 });
 
-test(`a program with fakes compiles with ${version} and with this version, whose clients have the new methods`, () => {
+test(`a program with fakes compiles with ${version} and with this version, where it can also call the new functions`, () => {
   assertCompiles({ "released/program.ts": PROGRAM, "program.ts": PROGRAM + NEW_CALLS });
 });

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before } from "node:test";
-import { type Client, connect, type LogRecord } from "proglog";
+import { connect, type Log, type LogRecord } from "proglog";
 import { findAdministratorToken } from "../../src/server/access-files.ts";
 import { LocalServer } from "../support/in-process/server.ts";
 
@@ -38,11 +38,11 @@ export class ServerForTests {
 
 /** Has a server and a client for the tests of a file; `take` gets them before the first one. */
 export function useServer(
-  take: (log: Client, server: ServerForTests) => void,
+  take: (log: Log, server: ServerForTests) => void,
   settings: Settings = {},
 ): void {
   let server: ServerForTests;
-  let log: Client;
+  let log: Log;
   before(async () => {
     server = await ServerForTests.start(settings);
     log = connect(server.address);

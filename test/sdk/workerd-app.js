@@ -1,5 +1,5 @@
 // The application that workerd.test.ts runs. Its client and topics are created at module scope.
-import { connect } from "proglog";
+import { connect, listKeys, readPage } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { resumeStream, writeStream } from "proglog/streams";
 
@@ -46,8 +46,8 @@ const ROUTES = {
   count: (key) => topic.transact([key], ([last]) => [{ key, value: (last?.json() ?? 0) + 1 }]),
   latest: async (key) => (await topic.latest([key]))[0]?.json(),
   async newest(key) {
-    const { records } = await topic.readPage({ key, limit: 1 });
-    for await (const listed of await topic.listKeys({ keyPrefix: key }))
+    const { records } = await readPage(topic, { key, limit: 1 });
+    for await (const listed of await listKeys(topic, { keyPrefix: key }))
       return [records[0].json(), listed.json()];
     return undefined;
   },

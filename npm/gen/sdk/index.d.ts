@@ -3,14 +3,15 @@
  * The proglog client for Node.js, Bun, Deno and browsers. See docs/guides/typescript.md for examples. Outside browsers, the
  * package loads `node.ts`, which has the same exports.
  */
-import type { Client, ConnectOptions } from "./types.js";
+import type { ConnectOptions, Log } from "./types.js";
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.js";
 export { jobId, jobIdentity } from "./jobs/job-id.js";
 export type * from "./jobs/types.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.js";
-export type { AnyRecord, Appended, AppendedAll, AppendedToPartition, AppendOptions, BatchHandler, BatchOptions, Bytes, Client, ConnectOptions, CreateTopicOptions, Decision, DeletionMark, Delivery, Duration, Group, Handler, InvalidRecord, Job, KeyList, KnownReason, ListKeysOptions, Log, LogDetails, Logger, LogRecord, NewRecord, Page, PageOptions, PartitionOption, QueueOptions, ReadOptions, RecordHeaders, RecordOptions, Resumable, RunOptions, Schema, SchemaIssue, Topic, TopicHandle, TopicOptions, Transaction, TransactionBatchHandler, TransactionHandler, TransactOptions, TypedNewRecord, TypedReadOptions, TypedRecord, TypedTopic, TypedTopicHandle, Value, WithTransaction, } from "./types.js";
+export { listKeys, readPage } from "./read/lists-and-pages.js";
+export type { AnyRecord, Appended, AppendedAll, AppendedToPartition, AppendOptions, BatchHandler, BatchOptions, Bytes, ConnectOptions, CreateTopicOptions, Decision, DeletionMark, Delivery, Duration, Group, Handler, InvalidRecord, Job, KeyList, KnownReason, ListKeysOptions, Log, LogDetails, Logger, LogRecord, NewRecord, Page, PageOptions, PartitionOption, QueueOptions, ReadOptions, RecordHeaders, RecordOptions, Resumable, RunOptions, Schema, SchemaIssue, Topic, TopicOptions, Transaction, TransactionBatchHandler, TransactionHandler, TransactOptions, TypedNewRecord, TypedReadOptions, TypedRecord, TypedTopic, Value, WithTransaction, } from "./types.js";
 export { SchemaError } from "./values/schema-error.js";
 /**
  * Creates a client. No request is sent until you use it.
@@ -19,4 +20,4 @@ export { SchemaError } from "./values/schema-error.js";
  *   servers, and the client fails over to the next one when a server is unavailable.
  * @throws {TypeError} if a URL or `timeoutMs` is invalid
  */
-export declare function connect(url: string | readonly string[], options?: ConnectOptions): Client;
+export declare function connect(url: string | readonly string[], options?: ConnectOptions): Log;

@@ -50,21 +50,15 @@ export class OpenTopic {
         return running.finally(() => this.#runs.delete(running));
     }
     appendAll(records, options = {}) {
-        return handled(this.#later(() => import("./append/bulk.js"), options, (bulk, call) => bulk.appendAll(call, records)));
+        return handled(this.later(() => import("./append/bulk.js"), options, (bulk, call) => bulk.appendAll(call, records)));
     }
     async latest(keys, options = {}) {
         const wanted = keys.map(toKey);
-        return await this.#later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
-    }
-    listKeys(options = {}) {
-        return this.#later(() => import("./read/list-keys.js"), options, ({ listKeys }, call) => listKeys(call));
-    }
-    readPage(options = {}) {
-        return this.#later(() => import("./read/read-page.js"), options, ({ readPage }, call) => readPage(call));
+        return await this.later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
     }
     async transact(keys, decide, options = {}) {
         const wanted = keys.map(toKey);
-        return await this.#later(loadKeys, options, ({ transact }, call) => transact(call, wanted, decide));
+        return await this.later(loadKeys, options, ({ transact }, call) => transact(call, wanted, decide));
     }
     read(options = {}) {
         warnUnknown("read", options, READ_OPTIONS);
@@ -135,8 +129,8 @@ export class OpenTopic {
     }
     group(name, extra) {
         checkGroup(name, extra);
-        const runner = (isBatch) => (handle, options = {}) => this.#track(this.#later(() => import("./groups/group.js"), options, (group, call) => group.run(call, name, handle, isBatch)));
-        const control = (method, job) => (options = {}) => this.#later(() => import("./jobs/control.js"), options, (methods, call) => methods[method](call, name, job));
+        const runner = (isBatch) => (handle, options = {}) => this.#track(this.later(() => import("./groups/group.js"), options, (group, call) => group.run(call, name, handle, isBatch)));
+        const control = (method, job) => (options = {}) => this.later(() => import("./jobs/control.js"), options, (methods, call) => methods[method](call, name, job));
         return {
             name,
             run: runner(false),
@@ -151,7 +145,7 @@ export class OpenTopic {
             }),
         };
     }
-    async #later(load, options, work) {
+    async later(load, options, work) {
         const log = this.#log;
         log.closing.throwIfAborted();
         const [appender, signal] = [this.#appender, this.#orClosing(options.signal)];

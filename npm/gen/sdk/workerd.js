@@ -21,6 +21,7 @@ export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/hand
 export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
+export { listKeys, readPage } from "./read/lists-and-pages.js";
 export { SchemaError } from "./values/schema-error.js";
 /** Nothing tells when a request has ended, so the client forgets the oldest scopes beyond this number. */
 const SCOPES_MAX = 1_000;
@@ -109,8 +110,7 @@ class WorkerdLog {
             appendAll: (...args) => handled(write((topic) => topic.appendAll(...args))),
             transact: (...args) => write((topic) => topic.transact(...args)),
             latest: (...args) => alone((topic) => topic.latest(...args)),
-            listKeys: (options = {}) => alone((topic) => topic.listKeys(options)),
-            readPage: (...args) => alone((topic) => topic.readPage(...args)),
+            later: (...args) => alone((topic) => topic.later(...args)),
             async *read(...args) {
                 const scope = new Scope(log, name);
                 log.#enter(scope);

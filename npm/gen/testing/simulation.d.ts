@@ -1,5 +1,5 @@
 // Generated from src/testing/simulation.ts by "npm run generate". Do not edit.
-import type { Client, ConnectOptions, Log } from "../sdk/types.js";
+import type { ConnectOptions, Log } from "../sdk/types.js";
 export interface SimulationOptions {
     /** The seed for all randomness in the simulation. The same seed produces the same run. Defaults to 1. */
     readonly seed?: number;
@@ -29,7 +29,7 @@ export interface Simulation {
     readonly seed: number;
     readonly servers: readonly SimulatedServer[];
     /** Creates a client, like `connect` from `proglog`. `timeoutMs` defaults to 10 minutes of simulated time. */
-    connect(options?: Pick<ConnectOptions, "timeoutMs" | "logger">): Client & SimulatedLog;
+    connect(options?: Pick<ConnectOptions, "timeoutMs" | "logger">): SimulatedLog;
     /** Returns the leader of a topic. If the topic has no leader, waits until one is elected. */
     leader(topic: string): Promise<SimulatedServer>;
     /** Returns the simulated time, which is also used for the append times of records. */

@@ -1,4 +1,4 @@
-/** `TopicHandle.listKeys`. This code is loaded on first use. */
+/** The code of `listKeys`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { formatCursor } from "../../client-core/cursor.ts";

@@ -1,4 +1,4 @@
-/** `TopicHandle.readPage`. This code is loaded on first use. */
+/** The code of `readPage`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";

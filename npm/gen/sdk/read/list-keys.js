@@ -1,5 +1,5 @@
 // Generated from src/sdk/read/list-keys.ts by "npm run generate". Do not edit.
-/** `TopicHandle.listKeys`. This code is loaded on first use. */
+/** The code of `listKeys`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
 import { allPartitions, partitionName } from "../../base/partitions.js";
 import { formatCursor } from "../../client-core/cursor.js";

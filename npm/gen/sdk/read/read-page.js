@@ -1,5 +1,5 @@
 // Generated from src/sdk/read/read-page.ts by "npm run generate". Do not edit.
-/** `TopicHandle.readPage`. This code is loaded on first use. */
+/** The code of `readPage`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
 import { allPartitions, partitionName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";

@@ -17,14 +17,15 @@ import {
   jobId,
   jobIdentity,
   LogError,
+  listKeys,
   PermanentError,
+  readPage,
   UnknownJobError,
 } from "../../../../src/sdk/node.ts";
 import { CronTimes } from "../../../../src/sdk/schedules/cron-times.ts";
 import type { Fetch } from "../../../../src/sdk/transport/fetch-calls.ts";
 import type {
   AnyRecord,
-  Client,
   Delivery,
   Group,
   Job,
@@ -40,7 +41,7 @@ import { performOthers, takeCensus } from "./typescript-leaks.ts";
 type Json = any;
 type Emit = (event: object) => void;
 
-const logs = new Map<string, Client>();
+const logs = new Map<string, Log>();
 /** A client forgets the producers of a topic to which nothing refers, so the driver keeps the one that each used last. */
 const lastTopics = new Map<string, Topic>();
 const tokens = new Map<string, string>();
@@ -257,7 +258,7 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     for (const entries of logged.values()) entries.length = 0;
     return { counts: await takeCensus() };
   }
-  const log = logs.get(client) as Client;
+  const log = logs.get(client) as Log;
   if (op === "close") return await log.close().finally(() => lastTopics.delete(client));
   const onEntry = ENTRY_REQUESTS[op];
   if (onEntry) return await onEntry(log, request.topic, signal, () => emit({}));
@@ -296,12 +297,12 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     }
     case "readPage": {
       const { before, limit } = request;
-      const { records, ...positions } = await topic.readPage({ ...selection, before, limit });
+      const { records, ...positions } = await readPage(topic, { ...selection, before, limit });
       for (const record of records) emit({ record: fromRecord(record) });
       return positions;
     }
     case "listKeys": {
-      const list = await topic.listKeys({ ...selection, omitValues: request.omitValues });
+      const list = await listKeys(topic, { ...selection, omitValues: request.omitValues });
       const { cursor } = list;
       if (request.pauses) await ask(emit, { cursor });
       return { count: await emitRecords(list, request, emit), cursor };

@@ -1,0 +1,20 @@
+// Generated from src/sdk/read/lists-and-pages.ts by "npm run generate". Do not edit.
+import type { KeyList, ListKeysOptions, Page, PageOptions, Topic } from "../types.js";
+/**
+ * Lists the keys of a topic, or those with a prefix, except for deleted ones. Each partition is listed as of one offset.
+ * In a topic that is partitioned by client, a key appears once for each partition that has it.
+ *
+ * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`. The iteration fails with
+ *   `OFFSET_OUT_OF_RANGE` if compaction has overtaken the list. List the keys again in that case.
+ */
+export declare function listKeys<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options?: ListKeysOptions & {
+    readonly omitValues?: false;
+}): Promise<KeyList<Read>>;
+export declare function listKeys<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options: ListKeysOptions): Promise<KeyList>;
+/**
+ * Reads backwards: returns the newest records before a position, of a topic, a key or a key prefix. Partitions are merged
+ * by append time.
+ *
+ * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
+ */
+export declare function readPage<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options?: PageOptions): Promise<Page<Read>>;

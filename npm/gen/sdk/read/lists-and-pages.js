@@ -1,0 +1,18 @@
+// Generated from src/sdk/read/lists-and-pages.ts by "npm run generate". Do not edit.
+/**
+ * The entries of `listKeys` and `readPage`, whose code is loaded on first use. They are functions and not methods, because
+ * programs implement `Topic`.
+ */
+import { invalid } from "../input.js";
+export async function listKeys(topic, options = {}) {
+    return await internalsOf(topic).later(() => import("./list-keys.js"), options, (module, call) => module.listKeys(call));
+}
+export async function readPage(topic, options = {}) {
+    return await internalsOf(topic).later(() => import("./read-page.js"), options, (module, call) => module.readPage(call));
+}
+function internalsOf(topic) {
+    if (topic?.later === undefined) {
+        throw invalid(topic, "a topic", "the result of createTopic or topic");
+    }
+    return topic;
+}
