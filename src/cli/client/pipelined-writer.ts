@@ -106,7 +106,7 @@ export class WriteError extends Error {
   readonly refused: RecordSpan | undefined;
   /** Records sent and neither acknowledged nor refused: each may have been appended, or not. */
   readonly unknown: RecordSpan | undefined;
-  /** Records that were sent and are certainly not appended, beside those of `refused`. */
+  /** The first records that were sent and are certainly not appended, beside those of `refused`. */
   readonly missing: RecordSpan | undefined;
 
   constructor(
@@ -438,8 +438,11 @@ export class PipelinedWriter {
   }
 }
 
+/** The records of these batches, up to the first gap between them. */
 function spanOf(batches: readonly Pending[]): RecordSpan | undefined {
-  const [first] = batches;
-  const count = batches.reduce((sum, batch) => sum + batch.recordCount, 0);
-  return first === undefined ? undefined : { first: first.first, count };
+  const first = batches[0]?.first;
+  if (first === undefined) return undefined;
+  let count = 0;
+  for (const batch of batches) if (batch.first === first + count) count += batch.recordCount;
+  return { first, count };
 }

@@ -104,13 +104,21 @@ test("who has nothing to send waits for nobody", async () => {
   assert.equal(writer.summary.records, 4);
 });
 
-/** Takes one batch and ends with an error. If there are several, it has a producer, and retries. */
-function failing(errors: readonly unknown[], clock = new SimClock()): PipelinedWriter {
+/**
+ * Each stream ends with the next error. If there are several, the writer has a producer, and retries.
+ * @param batchCounts how many batches each stream takes first; by default one
+ */
+function failing(
+  errors: readonly unknown[],
+  clock = new SimClock(),
+  batchCounts: readonly number[] = [],
+): PipelinedWriter {
   const left = [...errors];
   const transport = {
     async stream(...args: readonly unknown[]) {
       const input = args[4] as AsyncIterable<unknown>;
-      for await (const _ of input) throw left.shift();
+      let count = batchCounts[errors.length - left.length] ?? 1;
+      for await (const _ of input) if (--count === 0) throw left.shift();
     },
   };
   return new PipelinedWriter({
@@ -156,6 +164,19 @@ test("what a failed stream says of its batches is known: refused, not appended, 
     const { refused, missing, unknown } = await failureWith(error);
     assert.deepEqual({ refused, missing, unknown }, { ...none, ...expected }, error.message);
   }
+});
+
+test("a batch that may have been appended is never among those that were not", async () => {
+  const clock = new SimClock();
+  const refused = refusal("DRAINING", "", { batchNumber: "0" });
+  const final = refusal("REQUEST_TOO_LARGE", "", { requestBytesMax: "1" });
+  const writer = failing([refused, final], clock, [2, 4]);
+  for (let count = 0; count < 4; count += 1) await writer.send(BATCH);
+  const failed = writer.finish().catch((thrown: WriteError) => thrown);
+  await clock.advance(5_000);
+  const { missing, unknown } = (await failed) as WriteError;
+  assert.deepEqual(unknown, { first: 2, count: 2 });
+  assert.deepEqual(missing, { first: 0, count: 2 });
 });
 
 test("a batch whose response was lost stays unknown when its topic is gone at the retry", async () => {
