@@ -6,6 +6,7 @@ import { type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import tls from "node:tls";
 import { ARRIVALS_MAX, ARRIVED_BYTES_MAX, Arrivals } from "../../../src/http/arrivals.ts";
+import { FrameWriter } from "../../../src/http/http2/frame-writer.ts";
 import type { PortOptions } from "../../../src/http/port.ts";
 import type { HttpStream } from "../../../src/http/stream.ts";
 import { SocketInput } from "../../../src/kafka/socket.ts";
@@ -83,6 +84,21 @@ test("the requests of separate connections are served together, in HTTP/1.1 and 
   d.send(request(5));
   assert.deepEqual((await paths(4)).sort(), ["/3", "/5", "/a", "/c"]);
   assert.equal(events.indexOf("later"), 4);
+});
+
+test("the opening of an HTTP/2 connection is answered with one write", async (t) => {
+  // A second write would fail, and lose the request, if the client has sent one and closed the connection meanwhile.
+  const { port } = await openListing(t);
+  const { socket } = await RawConnection.open(t, port.port);
+  const flush = t.mock.method(FrameWriter.prototype, "flush");
+  const acknowledge = FrameWriter.prototype.settingsAck;
+  const earlierFlushes = Promise.withResolvers<number>();
+  t.mock.method(FrameWriter.prototype, "settingsAck", function (this: FrameWriter) {
+    earlierFlushes.resolve(flush.mock.calls.filter((call) => call.this === this).length);
+    acknowledge.call(this);
+  });
+  socket.write(FrameClient.opening);
+  assert.equal(await earlierFlushes.promise, 0);
 });
 
 test("what Kafka's connections deliver is read together", async (t) => {
