@@ -12,7 +12,7 @@ import { fromHttp } from "@aws-sdk/credential-provider-http";
 import { fromIni } from "@aws-sdk/credential-provider-ini";
 import { fromProcess } from "@aws-sdk/credential-provider-process";
 import { fromTokenFile } from "@aws-sdk/credential-provider-web-identity";
-import { getHomeDir, parseKnownFiles } from "@smithy/core/config";
+import { getHomeDir, loadSharedConfigFiles, parseKnownFiles } from "@smithy/core/config";
 import {
   fromContainerMetadata,
   fromInstanceMetadataSource,
@@ -63,7 +63,7 @@ const ADVICE =
   "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set AWS_PROFILE to a profile in ~/.aws/credentials";
 
 /**
- * Tries each source as a new process would: nothing that an earlier search has read is used, unless a file is a pipe.
+ * Tries each source as a new process would: nothing that an earlier search has read is used, unless it cannot be read again.
  * @param config gives requests to STS their region and CAs
  * @param bounded limits the time of a step
  */
@@ -75,10 +75,8 @@ export async function searchCredentials(
   const hasKeys = variable("AWS_ACCESS_KEY_ID") && variable("AWS_SECRET_ACCESS_KEY");
   if (hasKeys && variable("AWS_PROFILE") === undefined)
     return { found: { credentials: await fromEnv()(), source: ENVIRONMENT }, failures };
-  const files = await bounded(inspectFiles());
-  failures.push(...incompleteVariables(), ...files.failures);
-  // This also replaces the library's cached copies, which its providers then read.
-  const profiles: Profiles = await bounded(parseKnownFiles({ ignoreCache: !files.hasPipe }));
+  failures.push(...incompleteVariables(), ...(await bounded(reloadFiles())));
+  const profiles: Profiles = await bounded(parseKnownFiles({}));
   const sources = [...profileSources(profiles, config), ...otherSources(config)];
   const isConfigured = failures.length > 0 || sources.some(({ name }) => name !== INSTANCE);
   for (const { name, load } of sources) {
@@ -106,10 +104,13 @@ function incompleteVariables(): string[] {
   );
 }
 
-/** The library treats a file that it cannot read as empty. A pipe can be read only once, which is left to the library. */
-async function inspectFiles(): Promise<{ failures: string[]; hasPipe: boolean }> {
+/**
+ * Replaces the library's cached copies of the two files, which its providers read. The copy of a pipe or of a file that has been
+ * removed stays, because both are ways to keep secrets off the disk.
+ * @returns the failures, which the library would hide by treating the file as empty
+ */
+async function reloadFiles(): Promise<string[]> {
   const failures: string[] = [];
-  let hasPipe = false;
   for (const [name, file] of [
     ["AWS_SHARED_CREDENTIALS_FILE", "credentials"],
     ["AWS_CONFIG_FILE", "config"],
@@ -118,14 +119,15 @@ async function inspectFiles(): Promise<{ failures: string[]; hasPipe: boolean }>
     const path = given.startsWith("~/") ? join(getHomeDir(), given.slice(2)) : given;
     try {
       const stats = await statSettingsFile(path);
-      if (stats.isFIFO() || stats.isSocket()) hasPipe = true;
-      else await readSettingsFile(path);
+      if (stats.isFIFO() || stats.isSocket()) continue;
+      await readSettingsFile(path);
+      await loadSharedConfigFiles({ filepath: path, configFilepath: path, ignoreCache: true });
     } catch (error) {
       if (variable(name) !== undefined || platformCode(error) !== "ENOENT")
         failures.push(`Cannot read ${path}: ${stateOf(error)}`);
     }
   }
-  return { failures, hasPipe };
+  return failures;
 }
 
 function profileSources(profiles: Profiles, config: ClientConfig): Source[] {

@@ -310,6 +310,18 @@ test("credentials from a pipe are read once, and kept for later searches", async
   await store.get("a");
 });
 
+test("a removed file keeps its contents, while the other can still be replaced", async (t) => {
+  const world = await start(t);
+  writeProfile(world, `role_arn = ${ROLE}\nsource_profile = base`);
+  world.write("credentials", `[base]\n${keys("KEY1")}`);
+  const store = await world.open();
+  await store.get("a");
+  rmSync(world.path("config"));
+  world.write("credentials", `[base]\n${keys("KEY2")}`);
+  world.accepted = "KEY2";
+  await store.get("a");
+});
+
 test("a failed source is followed by the next one, and named when that is refused", async (t) => {
   const world = await start(t);
   writeProfile(world, "credential_process = exit 1");
