@@ -154,12 +154,14 @@ export class Relays {
 
 const BATCH_HEADER_BYTES = 61;
 
-/** Finds the batch by its length and its magic byte, so that the check does not depend on the server's codec. */
+/** Finds the batch by its base offset, its length and its magic byte, so that the check does not depend on the server's codec. */
 function lastBatchOf({ version, bytes }: SeenRequest): SeenBatch {
   // From version 9, the partition, the topic and the request each end with an empty list of tagged fields.
   const end = bytes.length - (version >= 9 ? 3 : 0);
   for (let start = 0; start + BATCH_HEADER_BYTES <= end; start += 1) {
     if (bytes[start + 16] !== 2 || start + 12 + bytes.readInt32BE(start + 8) !== end) continue;
+    // A topic's ID, with the count of partitions after it, can look like the length and the magic byte.
+    if (bytes.readBigInt64BE(start) !== 0n) continue;
     return {
       codec: bytes.readInt16BE(start + 21) & 7,
       producerId: bytes.readBigInt64BE(start + 43),
