@@ -63,6 +63,7 @@ export const SPRING_SUITE = recipeSuite("spring", async (run) => {
     await page.goto(`http://${proglog}/`);
     await page.getByRole("link", { name: "Groups" }).click();
     await page.getByRole("link", { name: "mailer" }).click();
+    await page.getByRole("link", { name: "Dead letters 1" }).click();
     await page.getByRole("article").getByText(FAILING.customer).first().waitFor();
     await checkSent(false);
     await page.screenshot({ path: join(dir, "dead-letter.png"), fullPage: true });
