@@ -7,6 +7,7 @@ import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import type { ServerReport } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";
+import { PartitionLeaders } from "../partition-leaders.ts";
 
 /** Placements that are changed in one round: moving their replicas takes longer than a round. */
 const CHANGES_PER_ROUND = 8;
@@ -24,6 +25,7 @@ const FREE_SPACE_MIN = 0.1;
 export class Placer {
   readonly #node: LocalNode;
   readonly #view: NodeView;
+  readonly #leaders: PartitionLeaders;
   /** The partitions whose placement must be checked. */
   readonly #unplaced = new Set<number>();
   #downSinceMs = new Map<string, number>();
@@ -36,6 +38,7 @@ export class Placer {
   constructor(node: LocalNode, view: NodeView) {
     this.#node = node;
     this.#view = view;
+    this.#leaders = new PartitionLeaders(node);
   }
 
   changed(partitionId: number): void {
@@ -50,10 +53,40 @@ export class Placer {
   async place(): Promise<void> {
     for (let changeCount = 0; changeCount < CHANGES_PER_ROUND; changeCount += 1) {
       this.#observeMembers();
-      const change = this.#nextChange();
-      if (change === undefined) return;
-      await this.#node.catalogue.propose({ kind: "place", ...change });
+      const planned = this.#nextChange();
+      if (planned === undefined) return;
+      const change = this.#isShrinking(planned) ? await this.#keepingLeader(planned) : planned;
+      if (change !== undefined) await this.#node.catalogue.propose({ kind: "place", ...change });
+      // It moves to the end of the line, so that it holds up no other partition.
+      else if (this.#unplaced.delete(planned.partitionId)) this.#unplaced.add(planned.partitionId);
     }
+  }
+
+  /** Whether a change drops a topic's replica on an active server, as a lower replication factor does. */
+  #isShrinking({ partitionId, places }: PlaceProposal): boolean {
+    const { state } = this.#node.catalogue;
+    const entry = state.byId(partitionId);
+    if (entry === undefined || entry.name === TRANSACTIONS_TOPIC_NAME) return false;
+    return entry.replicas.some(
+      ({ nodeId }) =>
+        state.member(nodeId)?.state === "active" && !places.some((one) => one.nodeId === nodeId),
+    );
+  }
+
+  /**
+   * Plans again with the partition's leader, which this node does not know unless it has a replica. Operators choose
+   * between replicas that differ by making one of them the leader.
+   * @returns undefined while there is no leader, which would have to carry out the change
+   */
+  async #keepingLeader({ partitionId }: PlaceProposal): Promise<PlaceProposal | undefined> {
+    const entry = this.#node.catalogue.state.byId(partitionId);
+    if (entry === undefined) return undefined;
+    await this.#leaders.refresh([entry]);
+    const leader = this.#leaders.of(entry);
+    if (leader === undefined) return undefined;
+    const layout = this.#view.layout({ isUp: this.#isUp, leaderOf: () => leader });
+    const partition = layout.partition(partitionId);
+    return partition && planChange(layout, partition);
   }
 
   /** Begins to move apart a few of the replicas that share a zone or a machine. */

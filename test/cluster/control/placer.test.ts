@@ -82,6 +82,43 @@ test("a replication factor takes effect although its update did not reach the ca
   await cluster.until(() => cluster.isReplicated("orders"));
 });
 
+test("a lower replication factor keeps the leader's replica, although the catalogue's leader has none", async (t) => {
+  const { cluster, voters } = await begin(t, ["", "", "", "", ""]);
+  const names = Array.from({ length: 10 }, (_, index) => `orders-${index}`);
+  for (const name of names) await cluster.create(name);
+  const elsewhere = names.filter((name) => !voters(name).includes("a"));
+  assert.ok(elsewhere.length >= 3);
+  for (const [index, name] of elsewhere.entries()) {
+    const chosen = voters(name).charAt(index % 3);
+    const { node } = await cluster.leads(name);
+    await cluster.run(node.cluster.transferLeadership(name, cluster.server(chosen).id, {}));
+    await cluster.run(
+      (await cluster.leads(name)).node.topics.update(name, { replicationFactor: 1 }, []),
+    );
+    await cluster.until(() => cluster.isReplicated(name, 1));
+    assert.equal(voters(name), chosen);
+  }
+});
+
+test("a topic keeps its replicas while it has no leader, and does not hold up others", async (t) => {
+  const { cluster, voters } = await begin(t, ["", "", "", "", ""]);
+  const names = Array.from({ length: 10 }, (_, index) => `orders-${index}`);
+  for (const name of names) await cluster.create(name);
+  const lost = names.find((name) => !voters(name).includes("a")) ?? assert.fail();
+  const stopped = [...voters(lost)].slice(1);
+  const { catalogue } = cluster.node("a").work;
+  const topicId = cluster.topicId(lost);
+  for (const name of stopped) await cluster.stop(name);
+  await cluster.clock.advance(10_000);
+  await cluster.run(catalogue.submit({ kind: "target", topicId, replicationFactor: 1 }));
+  await cluster.create("other");
+  await cluster.run(
+    (await cluster.leads("other")).node.topics.update("other", { replicationFactor: 1 }, []),
+  );
+  await cluster.until(() => cluster.isReplicated("other", 1));
+  assert.equal(catalogue.state.byId(topicId)?.replicas.length, 3);
+});
+
 const ZONES = ["east", "east", "west", "north"];
 
 test("a topic that is created while a zone is down is reported, and repaired when the zone returns", async (t) => {
