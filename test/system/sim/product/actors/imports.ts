@@ -114,16 +114,17 @@ function findImportDifference(
   const isState = ({ key }: Entry) => key.startsWith(STATE_PREFIX);
   const matched = originals.filter(isState);
   for (const partition of imported.siblings) {
-    let offset = earliestOffset;
-    for (const entry of partition.between(0, partition.now.nextOffset)) {
+    // All tombstones of a stream look alike. Compaction removes the earlier ones first, so match from the end.
+    let end = endOffset;
+    for (const entry of partition.between(0, partition.now.nextOffset).toReversed()) {
       if (isState(entry)) continue;
-      const original = originals.find(
-        (one) => one.offset >= offset && one.content === entry.content && one.key === entry.key,
+      const original = originals.findLast(
+        (one) => one.offset < end && one.content === entry.content && one.key === entry.key,
       );
       if (original === undefined)
-        return `the source does not have ${describe(entry)} from offset ${offset} on`;
+        return `the source does not have ${describe(entry)} before offset ${end}`;
       matched.push({ ...entry, offset: original.offset, timeUs: original.timeUs });
-      offset = original.offset + 1;
+      end = original.offset;
     }
   }
   const kept = matched.filter(({ offset }) => offset >= firstOffset);
