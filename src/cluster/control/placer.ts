@@ -76,14 +76,15 @@ export class Placer {
   /**
    * Plans again with the partition's leader, which this node does not know unless it has a replica. Operators choose
    * between replicas that differ by making one of them the leader.
-   * @returns undefined while there is no leader, which would have to carry out the change
+   * @returns undefined while no leader is up, because it would have to carry out the change
    */
   async #keepingLeader({ partitionId }: PlaceProposal): Promise<PlaceProposal | undefined> {
     const entry = this.#node.catalogue.state.byId(partitionId);
     if (entry === undefined) return undefined;
     await this.#leaders.refresh([entry]);
     const leader = this.#leaders.of(entry);
-    if (leader === undefined) return undefined;
+    // The followers of a leader that has died name it until they hold an election.
+    if (leader === undefined || !this.#isUp(leader)) return undefined;
     const layout = this.#view.layout({ isUp: this.#isUp, leaderOf: () => leader });
     const partition = layout.partition(partitionId);
     return partition && planChange(layout, partition);

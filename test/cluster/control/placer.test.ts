@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { DEAD_AFTER_MS } from "../../../src/cluster/control/placer.ts";
+import { DEAD_AFTER_MS, Placer } from "../../../src/cluster/control/placer.ts";
 import { restartBlockers } from "../../../src/cluster/status/restart-gate.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 
@@ -117,6 +117,25 @@ test("a topic keeps its replicas while it has no leader, and does not hold up ot
   );
   await cluster.until(() => cluster.isReplicated("other", 1));
   assert.equal(catalogue.state.byId(topicId)?.replicas.length, 3);
+});
+
+test("a lower replication factor does not keep the replica of a leader that has just died", async (t) => {
+  const { cluster, view, voters } = await begin(t, ["", "", "", "", ""]);
+  const names = Array.from({ length: 10 }, (_, index) => `orders-${index}`);
+  for (const name of names) await cluster.create(name);
+  const led = names.filter((name) => voters(name).includes("e"));
+  assert.ok(led.length >= 3);
+  for (const name of led) await cluster.lead(name, "e");
+  const { id } = cluster.server("e");
+  const { topics } = cluster.node("e");
+  const waiting = t.mock.method(Placer.prototype, "place", async () => {});
+  for (const name of led) await cluster.run(topics.update(name, { replicationFactor: 1 }, []));
+  await cluster.clock.advance(1_000);
+  cluster.kill("e");
+  // A real connection is reset at once, before the followers notice that their leader is gone.
+  t.mock.method(view, "isDown", (nodeId: string) => nodeId === id);
+  waiting.mock.restore();
+  await cluster.until(() => led.every((name) => cluster.isReplicated(name, 1)));
 });
 
 const ZONES = ["east", "east", "west", "north"];
