@@ -83,9 +83,7 @@ async function fill({ bench }: Plan, { system, count }: Case): Promise<Filled> {
 export async function measurePrefixes(plan: Plan, cases: readonly Case[]): Promise<Measurement[]> {
   const all: Filled[] = [];
   for (const one of cases) if (one.system.name !== BASELINE) all.push(await fill(plan, one));
-  // This postpones the check for corruption.
-  for (const { deployment } of all.filter(isProglog))
-    await deployment.restart((address) => whenServing(deployment.system, address));
+  for (const filled of all) await postponeCheck(filled);
   const samples = new Samples();
   await measureReads(plan, all, samples);
   await measureAppends(
@@ -94,10 +92,19 @@ export async function measurePrefixes(plan: Plan, cases: readonly Case[]): Promi
     samples,
   );
   for (const filled of all) {
+    await postponeCheck(filled);
     samples.add(`erase-${filled.count}`, filled.deployment.system.name, await erase(filled));
     await filled.deployment.discard();
   }
   return samples.measurements;
+}
+
+/** A restart postpones proglog's check for corruption, whose reads would count as those of a workload. */
+async function postponeCheck(filled: Filled): Promise<void> {
+  if (!isProglog(filled)) return;
+  const { deployment } = filled;
+  await deployment.restart((address) => whenServing(deployment.system, address));
+  await whenIdle(deployment);
 }
 
 async function measureReads({ rounds, seconds }: Plan, all: Filled[], samples: Samples) {
