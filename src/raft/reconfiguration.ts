@@ -4,7 +4,7 @@ import type { Applier } from "./applier.ts";
 import type { ConfChange, ConfState, CorePartition } from "./core.ts";
 import type { CoreSlot } from "./core-slot.ts";
 import { confChangePending, type NamedPartition, notAVoter, transferFailed } from "./errors.ts";
-import { Eviction } from "./leadership.ts";
+import { Eviction } from "./eviction.ts";
 import type { Lifecycle } from "./lifecycle.ts";
 import type { RaftLog } from "./raft-log.ts";
 import type { RaftLogWriter } from "./raft-log-writer.ts";
@@ -184,7 +184,7 @@ export class Reconfiguration {
     const best = this.#replica.successor;
     // Elections among full disks would use up the journals' reserves, and then leave the partition without a leader.
     const canTransfer = best !== undefined && !this.#node.isFull(this.#replica.partitionId, best);
-    // No follower counts as active just after a check of the quorum. A pause would end at the same point of a later check.
+    // No attempt is counted, so no pause delays the transfer when a follower becomes able to lead.
     if (!canTransfer && !isHung) return;
     if (this.#eviction.attempt(tick, isHung, limits.electionTicks) === "step-down") {
       this.#replica.stepDown();

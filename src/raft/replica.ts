@@ -49,7 +49,6 @@ import {
   partitionFailed,
   quorumSilent,
 } from "./errors.ts";
-import { bestFollower } from "./leadership.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import { holdReceived } from "./payloads.ts";
 import { type Batch, type ProposalOwner, ProposalQueue } from "./proposals.ts";
@@ -69,6 +68,7 @@ import { SentSnapshots } from "./snapshots.ts";
 import { SoleCore } from "./sole-core.ts";
 import { type NodeSpace, SpaceGuard } from "./space-guard.ts";
 import type { ProposeOptions, RaftEnvelope, SnapshotStore, StateMachine } from "./state-machine.ts";
+import { Succession } from "./succession.ts";
 
 const ROLE_NAMES = {
   [CoreRole.follower]: "follower",
@@ -178,6 +178,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   /** Undefined when it is not known here. */
   leaderReplicaId: number | undefined;
   readonly #quiescence = new Quiescence();
+  readonly #succession: Succession;
   #leaderlessTicks = 0;
   /** The node's tick of the leader's last message; undefined after {@link #hastenElection}. */
   #leaderHeardTick: number | undefined;
@@ -269,6 +270,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
         },
       },
     });
+    this.#succession = new Succession(node, this.partitionId);
     this.#reconfiguration = new Reconfiguration({
       ...parts,
       slot: this.#slot,
@@ -442,7 +444,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
   #receive(fromNode: string, envelope: RaftEnvelope): void {
     const { fromReplica, message, isQuiesce = false } = envelope;
     const type = messageType(message);
-    if (!this.#isLeader) {
+    if (this.#isLeader) this.#succession.received(type, fromReplica);
+    else {
       const isFromLeader = fromReplica === this.leaderReplicaId;
       if (isFromLeader) this.#leaderHeardTick = this.#node.tick;
       this.#quiescence.heard(isFromLeader, !isFromLeader && !this.#node.isAwake(this));
@@ -901,6 +904,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       this.#writer.retry();
     this.#reads.tick();
     this.#installer.tick();
+    this.#succession.tick();
     if (this.#isOnlyVoter) this.freshness.confirm();
     else this.freshness.tick();
     for (const replicaId of this.sentSnapshots.takeSilent()) {
@@ -1135,11 +1139,10 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     return this.#reconfiguration.secureConf();
   }
 
-  /** The most up-to-date voter beside this one; undefined when none is active, or this one does not lead. */
+  /** The most up-to-date voter beside this one; undefined when none answers, or this one does not lead. */
   get successor(): number | undefined {
-    return bestFollower(this.status(), this.replicaId, (id) =>
-      this.#node.fitnessOf(this.partitionId, id),
-    );
+    const status = this.status();
+    return status && this.#succession.best(status);
   }
 
   /** See {@link Reconfiguration.transferLeadership}. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Eviction } from "../../src/raft/leadership.ts";
+import { Eviction } from "../../src/raft/eviction.ts";
 
 test("a leader with a full disk repeats a failed transfer soon, and then less often", () => {
   const eviction = new Eviction();

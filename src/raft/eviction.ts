@@ -1,5 +1,3 @@
-import type { CoreStatus } from "./core.ts";
-
 /**
  * Election time-outs between two attempts to transfer the leadership away from a full disk. The pause doubles, so that an
  * attempt whose target has just failed is soon repeated with another one.
@@ -40,19 +38,4 @@ export class Eviction {
     this.#fullPause = Math.min(2 * this.#fullPause, FULL_PAUSE_MAX);
     return "transfer";
   }
-}
-
-/** Of the active voters on the fittest nodes, the one with most of the log, without that replica. */
-export function bestFollower(
-  status: CoreStatus | undefined,
-  leaderReplicaId: number,
-  fitnessOf: (replicaId: number) => number,
-): number | undefined {
-  const candidates = status?.progress.filter(({ replicaId, isActive }) => {
-    return replicaId !== leaderReplicaId && isActive && status.conf.voters.includes(replicaId);
-  });
-  return candidates?.sort(
-    (left, right) =>
-      fitnessOf(left.replicaId) - fitnessOf(right.replicaId) || right.match - left.match,
-  )[0]?.replicaId;
 }
