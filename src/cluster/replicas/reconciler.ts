@@ -384,9 +384,12 @@ export class Reconciler {
    */
   #elect({ partitionId, raft }: PartitionCheckpointer): void {
     if (raft.leaderReplicaId !== undefined) return;
+    const { appliedTerm } = raft;
     const cancels = FIRST_ELECTIONS_MS.map((delayMs) =>
       this.#context.clock.schedule(delayMs, () => {
-        if (raft.leaderReplicaId === undefined) raft.campaign();
+        // During a transfer, the first leader knows no leader again, and must not compete with its successor.
+        const hadLeader = raft.leaderReplicaId !== undefined || raft.appliedTerm > appliedTerm;
+        if (!hadLeader) raft.campaign();
       }),
     );
     this.#elections.set(partitionId, () => {

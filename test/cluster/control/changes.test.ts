@@ -50,6 +50,17 @@ test("A leadership is handed to the server that is named", async () => {
   }
 });
 
+test("The first leader of a new topic does not campaign again, which would disturb a transfer", async () => {
+  const cluster = await Several.three();
+  await cluster.create("events");
+  const { node } = await cluster.leads("events");
+  const { raft } = node.work.replicas.checkpointer(cluster.topicId("events")) ?? assert.fail();
+  // As during its successor's election, it knows no leader.
+  raft.stepDown();
+  await cluster.clock.advance(500);
+  assert.equal(raft.role, "follower");
+});
+
 test("A server that is about to stop hands over what it leads, and what others give it meanwhile", async () => {
   const cluster = await three();
   const leaving = await cluster.leads("events");
