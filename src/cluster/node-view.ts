@@ -370,8 +370,9 @@ export class NodeView implements ClusterView {
       targetNodeId === ""
         ? partition.raft.successor
         : placement?.replicas.find(({ nodeId }) => nodeId === targetNodeId)?.replicaId;
-    const isVoter = target !== undefined && partition.raft.conf.voters.includes(target);
-    if (!isVoter) throw notAVoter(topic, targetNodeId);
+    const { voters } = partition.raft.conf;
+    const refusal = () => notAVoter(topic, targetNodeId, voters.length);
+    if (target === undefined || !voters.includes(target)) throw refusal();
     const { directory, pins, shareDeliveries } = this.#node;
     const chosen = directory.nodeOf(partition.partitionId, target) ?? targetNodeId;
     const pin = (term: number) => pins.setOn(chosen, { partitionId: partition.partitionId, term });
@@ -381,7 +382,7 @@ export class NodeView implements ClusterView {
     await Promise.all([pin(term), shareDeliveries.pauseFor(partition.partitionId, transfer)]);
     if (partition.raft.term !== term) await pin(partition.raft.term);
     const leader = this.#node.directory.leaderOf(partition);
-    if (leader === undefined) throw notAVoter(topic, targetNodeId);
+    if (leader === undefined) throw refusal();
     return leader;
   }
 
@@ -523,10 +524,11 @@ function unreachable(address: string, state: string, cause?: unknown): ProglogEr
   );
 }
 
-function notAVoter(topic: string, serverId: string): ProglogError {
+function notAVoter(topic: string, serverId: string, voterCount: number): ProglogError {
+  const noSuccessor = voterCount > 1 ? "no other voter is up" : "it has no other voter";
   return new ProglogError(
     "NOT_A_VOTER",
-    `Cannot transfer the leadership of topic "${topic}": ${serverId === "" ? "no other voter is up" : `server ${serverId} is not one of its voters`}`,
+    `Cannot transfer the leadership of topic "${topic}": ${serverId === "" ? noSuccessor : `server ${serverId} is not one of its voters`}`,
     { metadata: { topic, serverId } },
   );
 }

@@ -61,6 +61,25 @@ test("The first leader of a new topic does not campaign again, which would distu
   assert.equal(raft.role, "follower");
 });
 
+test("A transfer that no voter can take names the cause", async () => {
+  const cluster = await Several.three();
+  await cluster.create("alone", { replicationFactor: 2 });
+  const { node } = await cluster.leads("alone");
+  await assert.rejects(cluster.run(node.cluster.transferLeadership("alone", "", {})), {
+    reason: "NOT_A_VOTER",
+    message: /it has no other voter/,
+  });
+  const leader = await cluster.leads("_cluster");
+  for (const { name } of cluster.running()) if (name !== leader.name) cluster.kill(name);
+  await cluster.until(
+    () => leader.node.work.replicas.checkpointer(0)?.raft.successor === undefined,
+  );
+  await assert.rejects(cluster.run(leader.node.cluster.transferLeadership("_cluster", "", {})), {
+    reason: "NOT_A_VOTER",
+    message: /no other voter is up/,
+  });
+});
+
 test("A server that is about to stop hands over what it leads, and what others give it meanwhile", async () => {
   const cluster = await three();
   const leaving = await cluster.leads("events");
