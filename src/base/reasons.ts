@@ -561,7 +561,7 @@ const TABLE = {
   NOT_A_VOTER: {
     code: "failed_precondition",
     when: "The server chosen as the new leader is not a voter for the topic, or has not caught up.",
-    fix: "Choose another server, or wait until it has caught up. ListReplicas shows the role of each replica.",
+    fix: "A topic needs three replicas to have a second voter. If it has them, choose another server, or wait until that one has caught up. ListReplicas shows the role of each replica.",
     metadata: ["topic", "serverId"],
   },
   REPLICA_EXISTS: {
