@@ -28,7 +28,10 @@ export const DELAYS: Feature = {
       if (original?.content !== copy.content) fault(`in place of offset ${originalOffset}`);
       const mayBeCanceled = cancellations.get(copy.content);
       if (copy.isCancellation) {
-        if (original !== undefined && topic.mayBeHidden(original)) world.count(DELETED_DELAY);
+        // A topic that is restored to a time before the setting was on also lacks the records that were erased later.
+        const mayBeDeleted =
+          original !== undefined && (topic.mayBeHidden(original) || topic.mayBeErased(original));
+        if (mayBeDeleted) world.count(DELETED_DELAY);
         else if (mayBeCanceled === undefined) fault("as canceled, which nobody has asked for");
       } else if (mayBeCanceled?.has(topic.id)) fault("after it was canceled");
       else if (world.nowUs < (dueUs.get(copy.content) ?? Number.POSITIVE_INFINITY)) fault("early");
