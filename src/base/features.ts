@@ -10,7 +10,7 @@ import type { Codec } from "./codec.ts";
 import { ProglogError } from "./errors.ts";
 
 /** The highest level that this version supports. A released level never gets another feature. */
-export const FEATURE_LEVEL = 24;
+export const FEATURE_LEVEL = 25;
 
 /** The level of each feature, and its description in `docs/reference/earlier-releases.md`. */
 export const FEATURES = {
@@ -124,6 +124,7 @@ export const FEATURES = {
   shortenedLeases: [23, "A renewal shortens a running lease if `lease` was lowered."],
   prefixes: [24, "Reads by key prefix, lists of keys, and the topic setting `prefix-delimiter`."],
   keyErasure: [24, "The topic setting `erase-deleted-keys`."],
+  keptJobs: [25, "Moving a consumer group back keeps its unfinished jobs."],
 } as const;
 
 type Feature = keyof typeof FEATURES;
