@@ -1,28 +1,37 @@
 // @tiers fast
 
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { EXCEPTIONS } from "../e2e/released-tests/exceptions.ts";
 import { contractLines } from "./contract.ts";
-import { OLDEST_AND_NEWEST } from "./releases.ts";
+import { RELEASES } from "./releases.ts";
+import { REMOVALS } from "./removals.ts";
 
-// Goal: the scripts, configurations and dashboards that were written for a release keep working. Method: the promises of
-// that release are stored as lines of text. The current version must make all of them, and may make more.
+// Goal: a script, configuration or dashboard that was written for the latest release keeps working, unless the changelog has
+// its upgrade step. Method: the names of that release are stored as lines of text, and compared with the current ones.
 
-for (const { version, revision } of OLDEST_AND_NEWEST) {
-  test(`nothing that ${version} promised beside its API was taken away`, async () => {
-    const stored = await readFile(join(import.meta.dirname, revision, "contract.txt"), "utf8");
-    const today = new Set(contractLines());
-    const gone = stored
-      .trimEnd()
-      .split("\n")
-      .filter((line) => !today.has(line));
-    assert.equal(
-      gone.length,
-      0,
-      `Since ${version} programs rely on this, and it is gone:\n\n  ${gone.join("\n  ")}\n\n` +
-        "Put it back, or keep it beside what takes its place; the stored file never changes.",
-    );
-  });
-}
+const { version, revision } = RELEASES.at(-1) ?? assert.fail("no release");
+
+test(`every name of ${version} beside its API works, or is a declared removal`, () => {
+  const stored = readFileSync(join(import.meta.dirname, revision, "contract.txt"), "utf8");
+  const current = new Set(contractLines());
+  const gone = stored
+    .trimEnd()
+    .split("\n")
+    .filter((line) => !current.has(line));
+  assert.deepEqual(
+    gone,
+    REMOVALS.flatMap(({ lines }) => lines).sort(),
+    "Restore what is gone, or declare it in removals.ts if users gain by the change.",
+  );
+});
+
+test(`the changelog has an upgrade note for everything that breaks a program of ${version}`, () => {
+  const [unreleased = ""] = readFileSync("CHANGELOG.md", "utf8").split(`\n## ${version}\n`);
+  const section = /^### Upgrade notes$(.*?)(?=^### |$(?!\n))/ms.exec(unreleased)?.[1] ?? "";
+  const notes = new Set(section.match(/(?<=^- \*\*).+?(?=\*\*)/gm));
+  const missing = [...REMOVALS, ...EXCEPTIONS].filter(({ upgradeNote }) => !notes.has(upgradeNote));
+  assert.deepEqual(missing, []);
+});

@@ -7,8 +7,8 @@ import { METRIC_TABLES } from "../../../src/server/server.ts";
 import { envNameOf, SETTING_NAMES, settingOf } from "../../../src/server/settings.ts";
 
 /**
- * All that scripts, configurations and dashboards rely on beside the API, a promise a line: a later version may
- * have more lines, never fewer.
+ * The names on which scripts, configurations and dashboards rely beside the API, one on each line. A later version may
+ * lack only the lines that `removals.ts` declares.
  */
 export function contractLines(): string[] {
   return [

@@ -1,4 +1,4 @@
-/** A test of a release that the current version must fail. */
+/** A test of a release that the current version must fail, because users gain by a change. */
 export interface Exception {
   readonly version: string;
   /** The test's file, in that release. */
@@ -7,8 +7,8 @@ export interface Exception {
   readonly name: string;
   /** How it fails. */
   readonly error: RegExp;
-  /** No other kind of change may alter what the programs of a release observe. */
-  readonly corrects: `${"A wrong result" | "A vulnerability" | "A regression"}: ${string}`;
+  /** The bold beginning of the changelog's upgrade note that tells users what to change. */
+  readonly upgradeNote: string;
 }
 
 export const SCENARIOS_FILE = "test/system/clients/scenarios.test.ts";

@@ -1,0 +1,9 @@
+/** Names of the latest release that the current version no longer has, because users gain by the change. */
+export interface Removal {
+  /** The lines of that release's `contract.txt`. */
+  readonly lines: readonly string[];
+  /** The bold beginning of the changelog's upgrade note that tells users what to change. */
+  readonly upgradeNote: string;
+}
+
+export const REMOVALS: readonly Removal[] = [];
