@@ -1,10 +1,8 @@
 /*
- * Settings that are valid, but rarely do what their user expects. Their defaults are promised, so the CLI, the console and
- * the server's log report them. The arguments are the parts of `proglog.v1.Topic` and `proglog.v1.Group` that decide.
+ * Settings that are valid, but rarely do what their user expects, so the CLI and the console report them. The arguments are
+ * the parts of `proglog.v1.Topic` that decide.
  */
 import { hasKafkaSchedule } from "./kafka-schedule.ts";
-import { retriesLastMs } from "./retries.ts";
-import { GROUP_SETTINGS } from "./setting-definitions.ts";
 import { printDuration, printSize } from "./units.ts";
 
 interface Duration {
@@ -27,16 +25,6 @@ type Topic = Configured<{
   readonly conflictWindowRecords?: number | undefined;
 }> & { readonly kafkaConfigs: readonly string[] };
 
-type Group = Configured<{
-  readonly maxAttempts?: number | undefined;
-  readonly retryDelay?: Duration | undefined;
-}>;
-
-const DEFAULT_RETRIES_MS = retriesLastMs(
-  GROUP_SETTINGS.retryDelayMs.fallback,
-  GROUP_SETTINGS.attemptsMax.fallback,
-);
-
 function msOf(duration: Duration | undefined): number {
   return duration === undefined ? 0 : Number(duration.seconds) * 1_000 + duration.nanos / 1e6;
 }
@@ -47,22 +35,6 @@ export function retentionOf({ settings, effectiveSettings = settings }: Topic): 
   const bytes = Number(effectiveSettings?.retentionBytes ?? 0n);
   const limits = [ageMs > 0 && printDuration(ageMs), bytes > 0 && printSize(bytes)];
   return limits.filter(Boolean).join(" or ") || undefined;
-}
-
-/** True if retention does not wait for the group, and nobody has chosen that by turning `holds-retention` off. */
-export function isExposedToRetention({
-  settings,
-}: Configured<{ readonly holdsRetention?: unknown }>): boolean {
-  return settings?.holdsRetention === undefined;
-}
-
-/** How long the group's retries last, if that is no longer than by default, and nobody has chosen its `max-attempts`. */
-export function briefRetriesOf({ settings, effectiveSettings }: Group): string | undefined {
-  const { maxAttempts, retryDelay } = effectiveSettings ?? {};
-  if (settings?.maxAttempts !== undefined || maxAttempts === undefined) return undefined;
-  const lastMs = retriesLastMs(msOf(retryDelay), maxAttempts);
-  if (lastMs > DEFAULT_RETRIES_MS) return undefined;
-  return lastMs === 0 ? "0s" : printDuration(lastMs);
 }
 
 /** What turning these settings on does to the records that a topic already has, as clauses. */

@@ -42,7 +42,6 @@ import { QueuedJobs } from "./queued-part.tsx";
 import { retriesText } from "./retries.ts";
 import { SchedulesPart } from "./schedules-part.tsx";
 import { groups } from "./session.ts";
-import { GroupRisks } from "./setting-risks.tsx";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { ago, count } from "./text.ts";
@@ -241,7 +240,6 @@ function Warnings({ found }: { readonly found: Group }) {
           . Start their program, or delete them.
         </p>
       )}
-      <GroupRisks found={found} />
       {groupWarnings(found, Date.now()).map((warning) => (
         <p key={warning} class="warning">
           {warning}
@@ -339,7 +337,6 @@ function SettingsPart(props: { readonly found: Group; readonly onChange: () => v
   return (
     <>
       <p class="soft note">{retriesText(effectiveSettings)}</p>
-      <GroupRisks found={props.found} />
       <SettingsForm
         all={settingsOf(GroupSettingsSchema, settings, effectiveSettings)}
         onSave={async (edits) => {

@@ -4,14 +4,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { create } from "@bufbuild/protobuf";
-import { commandInput } from "../../src/cli/command.ts";
-import type { CommandContext } from "../../src/cli/context.ts";
 import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { examineAccess } from "../../src/cli/status/access-checks.ts";
 import type { Diagnosis } from "../../src/cli/status/diagnosis.ts";
-import { warnOfExposedGroups } from "../../src/cli/status/setting-risks.ts";
-import { TopicSchema } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { pasted } from "./support/shell.ts";
@@ -57,56 +52,6 @@ async function startSite(t: TestContext, settings: Parameters<typeof LocalServer
     },
   };
 }
-
-const EXPOSED = /Warning: the retention of topic \S+ \(.*\) also removes records/;
-
-test("every command that exposes a queue to retention warns of it", async (t) => {
-  const { say, follow, warnings } = await startSite(t);
-  for (const lines of [
-    ["topic create a --retention-age 30d", "queue create a g"],
-    ["topic create b --retention-bytes 1GiB --partitions 2", "group create b g --retry-for 1h"],
-    ["queue create c g --partitions 2", "topic update c --retention-age 1d"],
-    ["queue create d g", "queue create d other", "queue update d other --retention 1d"],
-    ["queue create e g --retention 1d", "queue update e g --reset holds-retention"],
-    ["topic create --retention-age 1d -- -f", "queue create -- -f g"],
-  ]) {
-    for (const line of lines.slice(0, -1)) assert.doesNotMatch(await say(line), /Warning/);
-    const message = await say(lines.at(-1) ?? "");
-    assert.match(message, EXPOSED);
-    const found = await warnings();
-    assert.deepEqual(
-      found.map(({ check }) => check),
-      ["retention"],
-    );
-    assert.ok(message.includes(`${found[0]?.what}.\n  ${found[0]?.fix}`), message);
-    await follow(message);
-    assert.deepEqual(await warnings(), []);
-  }
-  assert.doesNotMatch(await say("queue update a g --holds-retention off"), /Warning/);
-  assert.deepEqual(await warnings(), []);
-});
-
-test("a server's default retention counts too", async (t) => {
-  const { say } = await startSite(t, { "topic-retention-age": "7d" });
-  assert.match(await say("queue create a g"), EXPOSED);
-  assert.doesNotMatch(await say("topic update a --retention-age 0"), /Warning/);
-  assert.match(await say("topic update a --reset retention-age"), EXPOSED);
-});
-
-test("retries that nobody has chosen are reported until somebody does", async (t) => {
-  const { say, command, follow, warnings } = await startSite(t);
-  const brief = /Warning: consumer group g of topic default retries a record for only 15s/;
-  assert.match(await say("group create default g"), brief);
-  assert.match(await say("queue get default g"), brief);
-  const shown = await command("group get default g -o json");
-  assert.match(shown.stderr, brief);
-  assert.equal(JSON.parse(shown.stdout).name, "g");
-  assert.match(await follow((await warnings())[0]?.fix), /Retries last 1d|Retries last 24h/);
-  assert.match(await say("group update default g --reset max-attempts"), brief);
-  await follow(await say("group update default g --retry-delay 0"));
-  assert.doesNotMatch(await say("group create default chosen --max-attempts 5"), /Warning/);
-  assert.deepEqual(await warnings(), []);
-});
 
 test("a deadline for compaction that the conflict window defeats is reported", async (t) => {
   const { server, say, follow, warnings } = await startSite(t);
@@ -191,31 +136,12 @@ test("doctor warns of a public address that it cannot reach, as through a forwar
   );
 });
 
-test("doctor lists a paused group after the risky settings of all groups", async (t) => {
+test("doctor lists a paused group after the risky settings of all topics", async (t) => {
   const { say, warnings } = await startSite(t);
-  for (const line of ["group create default a", "group create default b", "queue pause default a"])
-    await say(line);
+  await say("topic create z --compaction on --compaction-max-lag 1s");
+  for (const line of ["group create default a", "queue pause default a"]) await say(line);
   assert.deepEqual(
     (await warnings()).map(({ check }) => check),
-    ["retries", "retries", "pauses"],
+    ["compaction", "pauses"],
   );
-});
-
-test("a check that fails after a change is reported, and does not fail the command", async () => {
-  const said: string[] = [];
-  const context = {
-    interrupted: new AbortController().signal,
-    say: (text: string) => said.push(text),
-  };
-  const server = {
-    callOptions: {},
-    groups: { listGroups: () => Promise.reject(new Error("no leader")) },
-  };
-  await warnOfExposedGroups(
-    server as unknown as ServerConnection,
-    create(TopicSchema, { name: "a", effectiveSettings: { retentionBytes: 1n } }),
-    commandInput(new Map(), new Map()),
-    context as unknown as CommandContext,
-  );
-  assert.match(`${said}`, /^Cannot check whether retention .* of topic a: .*no leader/);
 });

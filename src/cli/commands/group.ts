@@ -47,7 +47,6 @@ import {
 } from "../status/group-reports.ts";
 import { ASIDE_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
-import { retryRisks, warnIfExposed, warnOf } from "../status/setting-risks.ts";
 import { printOldestTransaction } from "../status/transaction-reports.ts";
 import { printTime } from "../time.ts";
 import { groupCommand } from "./kafka-group.ts";
@@ -113,8 +112,6 @@ export const GROUP_COMMANDS: readonly Command[] = [
       if (place.at === "last" || place.at === "time")
         await warnIfHeldBack(server, { topic, partitionCount }, () => context.say(HELD_UP));
       context.print(protoJson(GroupSchema, answer.group));
-      if (answer.group !== undefined) warnOf(retryRisks(answer.group, input), context);
-      await warnIfExposed(server, answer.group, input, context);
     },
   }),
   serverCommand({
@@ -183,7 +180,6 @@ export const GROUP_COMMANDS: readonly Command[] = [
         !context.isJson,
       );
       for (const warning of warningsOf(group)) context.say(warning);
-      warnOf(retryRisks(group, input), context);
       context.print(protoJson(GroupSchema, group), describeGroup(group));
       const busy = members.filter(({ inFlightRecords }) => inFlightRecords > 0);
       if (busy.length > 0) context.print("", `\n${memberTable(busy)}`);
@@ -402,13 +398,9 @@ export async function updateGroup(
   context.say(
     `Updated consumer group ${group} of topic ${topic}: ${changed.map(titleOf).join(", ")}`,
   );
-  if (isDelayChanged || changed.includes("max-attempts")) {
+  if (isDelayChanged || changed.includes("max-attempts"))
     context.say(describeRetries(answer.group));
-    if (answer.group !== undefined) warnOf(retryRisks(answer.group, input), context);
-  }
   context.print(protoJson(GroupSchema, answer.group));
-  if (changed.includes("holds-retention"))
-    await warnIfExposed(server, answer.group, input, context);
 }
 
 export async function retryDeadLetters(

@@ -32,7 +32,6 @@ import {
 } from "../retries.ts";
 import { serverCommand } from "../server-connection.ts";
 import { GROUP_SETTINGS, TOPIC_SETTINGS } from "../settings.ts";
-import { warnIfExposed } from "../status/setting-risks.ts";
 import { getGroup } from "./group.ts";
 
 const POLICY = choice(...AFTER_DEAD_LETTER);
@@ -125,8 +124,6 @@ export const QUEUE_CREATE: Command = serverCommand({
     if (count !== (topicSettings.partitions ?? count))
       warn(`the topic has ${plural(count, "partition")}, which this command does not change`);
     context.print(protoJson(GroupSchema, group));
-    // Workers repeat the command at every start, and may not be allowed to see the topic.
-    if (isCreated) await warnIfExposed(server, group, input, context);
   },
 });
 

@@ -7,7 +7,6 @@ import { type Command, flag, OUTPUT_FLAG, resetFlag, withFlags } from "../comman
 import { UsageError } from "../errors.ts";
 import { RETRY_FOR_FLAG } from "../retries.ts";
 import { serverCommand } from "../server-connection.ts";
-import { warnOfExposedGroups } from "../status/setting-risks.ts";
 import { CHANGEABLE_FLAGS, updateGroup } from "./group.ts";
 import { QUEUE_ARGUMENTS } from "./queue-arguments.ts";
 
@@ -63,8 +62,7 @@ export const QUEUE_UPDATE: Command = serverCommand({
       settings: { retentionAge: durationFromMs(retentionMs) },
       updateMask: { paths: ["retention_age"] },
     };
-    const answer = await server.topics.updateTopic(request);
+    await server.topics.updateTopic(request);
     context.say(`Updated the retention of topic ${topic}`);
-    await warnOfExposedGroups(server, answer.topic, input, context);
   },
 });

@@ -54,12 +54,7 @@ import {
   statusesOf,
   sumOf,
 } from "../status/partition-reports.ts";
-import {
-  compactionRisks,
-  historyRisks,
-  warnOf,
-  warnOfExposedGroups,
-} from "../status/setting-risks.ts";
+import { compactionRisks, historyRisks, warnOf } from "../status/setting-risks.ts";
 import { describeTransactions, printOldestTransaction } from "../status/transaction-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printLeader, printRole } from "./cluster.ts";
@@ -259,8 +254,6 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       if (topic !== undefined) warnOf(historyRisks(before, topic, paths, input), context);
       if (topic !== undefined && paths.some((path) => DEADLINE_FIELDS.includes(path)))
         warnOf(compactionRisks(topic, input), context);
-      if (paths.some((path) => path.startsWith("retention_")))
-        await warnOfExposedGroups(server, topic, input, context);
     },
   }),
   serverCommand({

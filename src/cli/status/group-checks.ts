@@ -13,7 +13,7 @@ import type { ServerConnection } from "../server-connection.ts";
 import { type Diagnosis, warning } from "./diagnosis.ts";
 import { preview } from "./job-reports.ts";
 import { listVisibleTopics } from "./partition-checks.ts";
-import { compactionRisks, retentionRisks, retryRisks } from "./setting-risks.ts";
+import { compactionRisks } from "./setting-risks.ts";
 
 const CHECK = "dead letters";
 /** Workers may be absent for this long, for example during a deployment. */
@@ -47,11 +47,7 @@ export async function examineGroups(
           ),
         );
       }
-      risks.push(...retentionRisks(current, groups, input));
-      for (const group of groups) {
-        risks.push(...retryRisks(group, input));
-        found.push(...(await examineGroup(server, group, hasRetention)));
-      }
+      for (const group of groups) found.push(...(await examineGroup(server, group, hasRetention)));
     } catch (thrown) {
       const { reason } = failureOf(thrown);
       // After another error, such as a timeout, each further topic could take as long.
@@ -62,7 +58,7 @@ export async function examineGroups(
     const what = `some topics were not checked: ${failureOf(thrown).message}`;
     found.push(warning(CHECK, what, "Run doctor again when all topics are available."));
   });
-  // Every group may have a risky setting, and a paused or blocked one must not be lost among them.
+  // Many topics may have a risky setting, and a paused or blocked group must not be lost among them.
   return [risks, found].flatMap((list) =>
     list.sort((left, right) => left.what.localeCompare(right.what)),
   );
@@ -86,6 +82,11 @@ async function examineGroup(
   const list = `proglog queue dead-letters ${topic} ${name}`;
   const resolve = `List the dead letters with ${list}, and retry or cancel them.`;
   const found: Diagnosis[] = [];
+  // Only a group from before 0.22.0 lacks the setting.
+  if (hasRetention && group.settings?.holdsRetention === undefined) {
+    const fix = `Run proglog queue update ${topic} ${name} --holds-retention on, or off to accept that.`;
+    found.push(warning("retention", `retention also removes unfinished jobs of ${subject}`, fix));
+  }
   if (effectiveSettings?.paused) {
     const resume = `To deliver its records again, run proglog queue resume ${topic} ${name}.`;
     found.push(warning("pauses", `${subject} is paused`, resume));

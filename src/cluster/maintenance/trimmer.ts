@@ -1,8 +1,5 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
 import { LEVELS } from "../../base/features.ts";
-import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
-import { isExposedToRetention } from "../../base/setting-risks.ts";
-import { printFirst } from "../../base/text.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
 import type { TrimCause } from "../../topics/partition-handle.ts";
 import {
@@ -17,8 +14,6 @@ import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
 
-const GROUPS_NAMED_MAX = 20;
-
 export class Trimmer {
   readonly #node: LocalNode;
   readonly #archiver: Archiver;
@@ -26,8 +21,6 @@ export class Trimmer {
   readonly #running = new Map<number, Promise<boolean>>();
   /** The IDs of the topics whose proposed sizes have not been applied yet. */
   readonly #recording = new Set<number>();
-  /** The consumer groups that {@link #reportExposedGroups} has logged. */
-  readonly #exposedGroups = new WeakMap<LocalReplica, ReadonlySet<string>>();
 
   constructor(node: LocalNode, archiver: Archiver) {
     this.#node = node;
@@ -41,34 +34,11 @@ export class Trimmer {
   async trim(topic: LocalReplica, reports: ReplicaReports): Promise<boolean> {
     const { entry, raft } = topic;
     if (!raft.isLeaderReady) return true;
-    this.#reportExposedGroups(topic);
     const running =
       this.#running.get(entry.id) ??
       this.#trimByBoth(topic, reports).finally(() => this.#running.delete(entry.id));
     this.#running.set(entry.id, running);
     return await running;
-  }
-
-  /** A server's default retention, or a library's call, exposes a group without a command that could warn of it. */
-  #reportExposedGroups(replica: LocalReplica): void {
-    const { entry, machine } = replica;
-    if ((parsePartitionName(entry.name)?.partition ?? 0) > 0) return;
-    const limits = ["retentionAgeMs", "retentionBytes"] as const;
-    const hasRetention = limits.some((name) => this.#limitOf(replica, name) > 0);
-    const groups = hasRetention ? [...machine.state.groups.all()] : [];
-    const exposed = groups.filter(isExposedToRetention).map(({ name }) => name);
-    const reported = this.#exposedGroups.get(replica);
-    if (exposed.length === 0) return void this.#exposedGroups.delete(replica);
-    this.#exposedGroups.set(replica, new Set(exposed));
-    const added = exposed.filter((name) => !reported?.has(name));
-    if (added.length === 0) return;
-    this.#node.logger.warn(
-      "Retention can remove records that a consumer group has not processed: set its holds-retention to on, or to off to accept that",
-      {
-        topic: topicOfName(entry.name),
-        groups: printFirst(added.slice(0, GROUPS_NAMED_MAX), added.length),
-      },
-    );
   }
 
   async #trimByBoth(topic: LocalReplica, reports: ReplicaReports): Promise<boolean> {

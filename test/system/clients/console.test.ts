@@ -357,15 +357,10 @@ describe("the console", () => {
       [settings?.maxRecordBytes, settings?.retentionAge?.seconds],
       [2 ** 21, 129_600n],
     );
-    await page
-      .getByText("retention (36h) also removes records that consumer group billing")
-      .waitFor();
     await examine("settings");
     await visit("#/topics/orders/groups/billing/settings");
     await save("max-attempts", "");
     await page.getByText("The settings were saved.").waitFor();
-    await page.getByText("This group retries a record for only 15s").waitFor();
-    await page.getByText("retention (36h) also removes records").waitFor();
     const { group } = await groups.getGroup({ topic: "orders", group: "billing" });
     assert.deepEqual(
       [group?.settings?.maxAttempts, group?.settings?.maxAsideRecords],
