@@ -43,7 +43,7 @@ export class ProglogCluster {
     });
     const cluster = new ProglogCluster(testbed, program);
     await testbed.retry(() => cluster.#assertHealthy());
-    cluster.#token = cluster.run("token", "create", "bench", "--may", "produce,consume").trim();
+    cluster.#token = cluster.run("token", "create", "bench", "--may", "produce:*,consume:*").trim();
     return cluster;
   }
 

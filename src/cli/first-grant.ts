@@ -41,6 +41,7 @@ export async function withLockoutWarning(
   const isAdministrator = kind === CallerKind.ADMINISTRATOR;
   const command = printCommand("access grant", ["anonymous"], {
     may: "produce,consume,manage",
+    topic: "*",
     ...serverFlagsOf(input),
     ...(!isAdministrator && { "token-file": undefined }),
   });

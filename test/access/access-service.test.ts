@@ -114,6 +114,33 @@ test("the command line does not widen a grant whose --topic is empty or cannot a
   assert.equal((await access.whoAmI({}, admin)).unguarded, true, "something was granted");
 });
 
+test("a grant covers all topics only if it says so, and can then be revoked without a topic", async (t) => {
+  const { server, access, admin } = await start(t);
+  for (const command of ["token create ann", "access grant anonymous"]) {
+    for (const may of [
+      "consume",
+      "monitor,read",
+      "read:a,produce",
+      "read --key a",
+      "work --group g",
+    ]) {
+      const { code, stderr } = await server.run(`${command} --may ${may}`.split(" "));
+      assert.match(stderr, /Cannot grant \w+ without a topic: add --topic NAME, or --topic '\*'/);
+      assert.equal(code, USAGE);
+    }
+  }
+  const grants = [{ ...GRANT, topic: "" }];
+  await failsWith(access.createToken({ name: "ann", grants }, admin), "FIELD_INVALID");
+  await failsWith(access.grantAccess({ name: "ann", grants }, admin), "FIELD_INVALID");
+  assert.equal((await access.whoAmI({}, admin)).unguarded, true, "something was granted");
+
+  const run = async (line: string) => (await server.run(line.split(" "))).stderr;
+  assert.match(await run("token create ops --may admin"), /Created token ops: admin\n/);
+  assert.match(await run("token create mon --may monitor,read:a"), /mon: monitor; read on a\n/);
+  assert.match(await run("access grant bob --may consume --topic *"), /consume on all topics\n/);
+  assert.match(await run("access revoke bob --may consume"), /bob may: nothing\n/);
+});
+
 test("a replaced token keeps its grants, its limits and its expiry, unless it gets a new one", async (t) => {
   const { access, admin } = await start(t);
   const request = {

@@ -64,7 +64,7 @@ test("the CLI refuses a key or a group that would not limit the grant", async (t
     [["--may", "read:"], /empty topic/],
     [["--may", "admin:a"], /whole cluster/],
     [["--may", "read:a", "--topic", "b"], /already names its topic/],
-    [["--may", "read", "--key", "{sub}/*"], /a token has no claims/],
+    [["--may", "read:a", "--key", "{sub}/*"], /a token has no claims/],
   ] as const) {
     const { code, stderr } = await create(...flags);
     assert.equal(code, 2, stderr);
@@ -83,7 +83,7 @@ test("the token of a transactional worker has each action on its own topic", asy
 
 test("a caller that can only append learns that a transaction needs produce", async (t) => {
   const { server, url } = await startServer(t);
-  const { stdout } = await server.run(["token", "create", "t", "--may", "append"]);
+  const { stdout } = await server.run(["token", "create", "t", "--may", "append:default"]);
   const log = connect(url, { token: stdout.toString().trim() });
   t.after(() => log.close());
   const committing = log.transaction((one) => one.append(log.topic("default"), "a"));

@@ -49,7 +49,15 @@ test("a token counts on every server, its end too, and only servers speak as suc
   );
   assert.ok(second && third);
 
-  const token = await run(third, ["token", "create", "t", "--may", "produce,consume"]);
+  const token = await run(third, [
+    "token",
+    "create",
+    "t",
+    "--may",
+    "produce,consume",
+    "--topic",
+    "*",
+  ]);
   const env = { PROGLOG_TOKEN: token };
   for (const server of [first, second, third]) {
     assert.match(await run(server, ["whoami"], env), /^name +t$/m);
@@ -127,7 +135,9 @@ test("a server that is cut off refuses tokens until it is back, also when it sta
     /administrator/.test(await kindOf()),
   );
   // The last entry of the log: a server that starts does not know by itself that it is committed.
-  const token = (await run(first, ["token", "create", "t", "--may", "produce,consume"])).trim();
+  const token = (
+    await run(first, ["token", "create", "t", "--may", "produce,consume", "--topic", "*"])
+  ).trim();
   await eventually("the token to be accepted", () => refusalOf(third, token), { is: "" });
 
   // They run on, and neither hear nor say anything.
@@ -161,7 +171,7 @@ test("a server that is cut off refuses tokens until it is back, also when it sta
 test("without a secret of the cluster nobody is told that it is guarded", async () => {
   const first = await LocalServer.start(join(dir, "open1"));
   const second = await LocalServer.start(join(dir, "open2"), { join: first.address });
-  const refused = await first.run(["token", "create", "t", "--may", "produce"]);
+  const refused = await first.run(["token", "create", "t", "--may", "produce", "--topic", "*"]);
   assert.equal(refused.code, REFUSED);
   assert.match(refused.stderr, /set --cluster-secret-file on all servers first/);
   for (const server of [second, first]) await server.stop();
@@ -169,7 +179,7 @@ test("without a secret of the cluster nobody is told that it is guarded", async 
 
 test("a guarded server that is alone takes nobody in who cannot show a secret", async () => {
   const first = await LocalServer.start(join(dir, "alone"));
-  await run(first, ["token", "create", "t", "--may", "produce"]);
+  await run(first, ["token", "create", "t", "--may", "produce", "--topic", "*"]);
   const stranger = new CliProcess([
     ...["serve", "--listen", "127.0.0.1:0", "--data-dir", join(dir, "stranger")],
     ...["--join", first.address],

@@ -72,7 +72,7 @@ test("the survivor of three killed servers is restored with offsets, settings, g
   await run(first, "topic trim orders --before 90 --yes");
   await run(first, "group create orders billing --offset 95");
   await run(first, "consume orders --group billing -n 2");
-  const token = (await run(first, "token create reader --may consume")).trim();
+  const token = (await run(first, "token create reader --may consume --topic *")).trim();
   await run(first, "produce orders -m last");
   const expected = (await first.run(["consume", "orders", ...RECORDS])).stdout.toString();
   assert.match(expected, /^90 .*\n100 \S+ last\n$/s);

@@ -114,7 +114,7 @@ test("a running cluster gets a secret server by server, and serves all the time"
   }
   const [first, second] = servers;
   assert.ok(first && second);
-  await run(first, ["token", "create", "t", "--may", "consume"]);
+  await run(first, ["token", "create", "t", "--may", "consume", "--topic", "*"]);
   assert.equal(await run(second, ["consume", "default"]), "x\n".repeat(records));
   for (const server of servers) await server.stop();
 });

@@ -31,7 +31,9 @@ before(async () => {
   const start = (name: string) =>
     LocalServer.start(join(dir, name), { ...proof, join: first.address });
   servers = [first, ...(await Promise.all(["2", "3"].map(start)))];
-  const created = await first.run("token create ann --may produce,consume,manage".split(" "));
+  const created = await first.run(
+    "token create ann --may produce,consume,manage --topic *".split(" "),
+  );
   token = created.stdout.toString().trim();
   for (const server of servers) {
     await eventually("the server to know the token", async () =>

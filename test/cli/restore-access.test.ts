@@ -77,7 +77,16 @@ for (const kind of ["named topics", "named topics after an older list", "a consu
     const { source, target, archive } = await start(t);
     const path = kind.includes("older") ? archive : `${archive}-new`;
     if (kind === "a consumer") {
-      const token = await run(source, "token", "create", "reader", "--may", "consume");
+      const token = await run(
+        source,
+        "token",
+        "create",
+        "reader",
+        "--may",
+        "consume",
+        "--topic",
+        "*",
+      );
       const env = { PROGLOG_SERVER: source.address, PROGLOG_TOKEN: token.trim() };
       assert.match((await runCli(["backup", path], { env })).stderr, /requires the admin/);
     } else await run(source, "backup", path, "salaries");

@@ -53,11 +53,8 @@ const GRANT_FLAGS = [
   ),
   flag(
     "--topic NAME,...",
-    "Topics that the permissions apply to. Each is a name, or a prefix followed by `*`.",
-    {
-      fallback: "all",
-      isRepeatable: true,
-    },
+    "Topics that the permissions apply to. Each is a name, or a prefix followed by `*`, and `*` alone means all topics. Required to grant any action except `monitor` and `admin`.",
+    { isRepeatable: true },
   ),
   flag(
     "--key KEY",
@@ -115,9 +112,7 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     ],
     async call(server, input, context) {
       const name = input.argument("NAME");
-      const grants = readGrants(input);
-      if (grants.length === 0)
-        throw new UsageError("Cannot create a token without permissions: add --may");
+      const grants = readNewGrants(input, "token");
       const ttlMs = input.read("expires", LIFETIME);
       const request = {
         name,
@@ -218,9 +213,7 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     ],
     async call(server, input, context) {
       const name = input.argument("NAME");
-      const grants = readGrants(input);
-      if (grants.length === 0)
-        throw new UsageError("Cannot create a grant without permissions: add --may");
+      const grants = readNewGrants(input, "grant");
       const limits = readLimits(input);
       const request = { name, grants, ...(limits !== undefined && { limits }) };
       const grant = async () =>
@@ -253,6 +246,7 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     },
     arguments: [CALLER_ARGUMENT],
     flags: [...GRANT_FLAGS, OUTPUT_FLAG],
+    details: ["An action without a topic revokes the grant for `*`, and no other."],
     async call({ access: service }, input, context) {
       const name = input.argument("NAME");
       const grants = readGrants(input);
@@ -299,6 +293,22 @@ const KINDS: Readonly<Record<CallerKind, string>> = {
   [CallerKind.CERTIFICATE]: "by a client certificate",
   [CallerKind.ADMINISTRATOR]: "by the administrator token in a server's data directory",
 };
+
+/** Reads what a new token or grant permits, which is never a topic that was not named. @throws {UsageError} */
+function readNewGrants(input: CommandInput, what: "token" | "grant"): GrantFields[] {
+  const grants = readGrants(input);
+  if (grants.length === 0)
+    throw new UsageError(`Cannot create a ${what} without permissions: add --may`);
+  const permissions = readList(input, "may").map(toPermission);
+  const isAdmin = permissions.some(({ action }) => action === Action.ADMIN);
+  const unlimited = permissions
+    .filter(({ action, topic }) => topic === undefined && !SERVER_ACTIONS.includes(action))
+    .map(({ action }) => nameOf(action));
+  if (unlimited.length === 0 || isAdmin || input.has("topic")) return grants;
+  throw new UsageError(
+    `Cannot grant ${unlimited.join(", ")} without a topic: add --topic NAME, or --topic '*' for all topics, including future ones`,
+  );
+}
 
 /** Grants each action on the topics; actions on the whole server have none. @throws {UsageError} */
 function readGrants(input: CommandInput): GrantFields[] {
@@ -396,7 +406,7 @@ function nameOf(action: Action | undefined): string {
   return Object.entries(ACTIONS).find(([, known]) => known === action)?.[0] ?? `action ${action}`;
 }
 
-/** An empty value, as an unset shell variable gives, must not mean the default: that is everything. @throws {UsageError} */
+/** An empty value, as an unset shell variable gives, must not count as an omitted flag. @throws {UsageError} */
 function readList(input: CommandInput, name: string): string[] {
   return input.values(name).flatMap((value) => {
     const items = splitList(value);

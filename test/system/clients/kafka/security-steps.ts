@@ -100,8 +100,16 @@ export async function withSecureServer(
       ...["--token-file", file("data/admin-token")],
     ];
     const command = (...words: string[]) => outputOf(...words, ...connection);
-    await command("access", "grant", "billing", "--may", "produce,consume");
-    const token = await command("token", "create", "shipping", "--may", "produce,consume");
+    await command("access", "grant", "billing", "--may", "produce,consume", "--topic", "*");
+    const token = await command(
+      "token",
+      "create",
+      "shipping",
+      "--may",
+      "produce,consume",
+      "--topic",
+      "*",
+    );
     await use({
       address: server.address,
       ca: file("ca.pem"),
