@@ -1,13 +1,13 @@
 # Generates a TypeScript client in gen/. Run these commands in your project,
 # where DIR is the directory of this file:
 #
-#   npm install @bufbuild/protobuf@2.17.0 @connectrpc/connect@2.2.0
+#   npm install @bufbuild/protobuf@2.17.0 @connectrpc/connect@2.4.2
 #   npm install --save-dev @bufbuild/buf@1.75.0 @bufbuild/protoc-gen-es@2.17.0
 #   npx buf generate DIR --template DIR/buf.gen.typescript.yaml
 #
 # A web page also needs a transport, and a bundler such as esbuild:
 #
-#   npm install @connectrpc/connect-web@2.2.0 esbuild@0.28.2
+#   npm install @connectrpc/connect-web@2.4.2 esbuild@0.28.2
 version: v2
 plugins:
   - local: protoc-gen-es

@@ -75,7 +75,7 @@ type Stream = Awaited<ReturnType<Request>>;
 
 /**
  * Adds four things to the library's connection: the connection's own window, for which there is no setting, the reason
- * for which a server has refused it, an end to calls that it would wait on for ever, and a probe that every proxy answers.
+ * for which a server has refused it, the right code for calls that get no response, and a probe that every proxy answers.
  */
 class WideSessionManager extends Http2SessionManager {
   /** The open streams of each connection. */
@@ -93,8 +93,7 @@ class WideSessionManager extends Http2SessionManager {
     const { session } = stream;
     const streams = session && (this.#streams.get(session) ?? this.#adopt(session));
     streams?.add(stream);
-    // A stream that closes without an error and without an answer (the server ended the
-    // connection in good order) is no event to the library.
+    // The library would report an internal error if the server ends the connection in good order before it responds.
     let isAnswered = false;
     stream.once("response", () => {
       isAnswered = true;
