@@ -11,7 +11,7 @@ const ReasonTopicNameInvalid Reason = "TOPIC_NAME_INVALID"
 // ReasonFieldInvalid: A request field is missing or has an invalid value.
 const ReasonFieldInvalid Reason = "FIELD_INVALID"
 
-// ReasonFieldUnknown: A request that modifies data, or that lists keys, has a field that this server does not recognize. The server rejects the request because the field could be a condition.
+// ReasonFieldUnknown: A request has a field that this server does not recognize. The server rejects the request because the field could be a condition or a filter.
 const ReasonFieldUnknown Reason = "FIELD_UNKNOWN"
 
 // ReasonMessageInvalid: The request body cannot be decoded as the method's request message.

@@ -28,7 +28,7 @@ const INTRODUCTION = `The unary methods of proglog in the Connect protocol, with
 
 Bytes are base64, 64-bit integers are strings, and durations are seconds such as "1.5s". Descriptions name fields as the proto files do: \`next_offset\` is \`nextOffset\` in JSON. They omit the prefix of enum values: DONE is "OUTCOME_DONE".
 
-Later versions add fields and enum values to responses. Except for ListKeys, a method that only reads ignores unknown fields, and names them in the response header \`proglog-ignored-fields\`.
+Later versions add fields and enum values to responses. A request with an unknown field or enum value is refused.
 
 The examples use the topic \`example\`. Begin with those of CreateTopic, Produce and CreateGroup.
 

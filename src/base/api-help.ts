@@ -13,9 +13,8 @@ ${post("LogService/Consume", '{"topic":"greetings","offset":"0"}')}
 
 Keys and values are base64: "aGVsbG8=" is "hello". Always encode them, because
 some words are valid base64 too. To continue reading, set "offset" to the
-resumeOffset of the response, and add "wait":"30s" to wait for records. Reads
-ignore unknown fields, and name them in the response header
-proglog-ignored-fields, which curl shows with -i. With access control, add:
+resumeOffset of the response, and add "wait":"30s" to wait for records. With
+access control, add:
 
   -H 'authorization: Bearer TOKEN'
 

@@ -51,7 +51,7 @@ const TABLE = {
   },
   FIELD_UNKNOWN: {
     code: "invalid_argument",
-    when: "A request that modifies data, or that lists keys, has a field that this server does not recognize. The server rejects the request because the field could be a condition.",
+    when: "A request has a field that this server does not recognize. The server rejects the request because the field could be a condition or a filter.",
     fix: "Check the field name. Remove the field, or upgrade the server to a version that supports it.",
     metadata: ["field"],
   },

@@ -94,7 +94,8 @@ export class CallServer {
     if (route === undefined) return false;
     const fields = route.isStreaming && !route.isPeer ? { ...added, ...STREAM_FIELDS } : added;
     // Calls of other servers are binary, and are served on the direct path only.
-    const isDirect = route.isPeer ? !isJson(stream) : this.#isDirect;
+    // Only the library's path checks a query.
+    const isDirect = route.isPeer ? !isJson(stream) : this.#isDirect && stream.target === path;
     const framing = isDirect ? framingOf(stream, route.method.kind) : undefined;
     if (framing === undefined) {
       const call = new Call(route, protocolOf(stream), stream, this.context, fields);

@@ -24,7 +24,7 @@ const ALLOWED_METHODS: readonly string[] = [...cors.allowedMethods, "HEAD", "PUT
 const EXPOSED_HEADERS = [
   ...[...cors.exposedHeaders, "Stream-Closed", "Stream-Expires-At", "Stream-TTL"],
   ...["Producer-Epoch", "Producer-Seq", "ETag", "Idempotent-Replayed", "Location"],
-  ...["Proglog-Cluster-Id", "Proglog-Ignored-Fields", "Proglog-Partition"],
+  ...["Proglog-Cluster-Id", "Proglog-Partition"],
   ...["Producer-Expected-Seq", "Producer-Received-Seq"],
   ...["Stream-Cursor", "Stream-Next-Offset", "Stream-SSE-Data-Encoding", "Stream-Up-To-Date"],
 ].join(", ");

@@ -31,7 +31,7 @@ export function unknownFieldError(field: string, known?: string): ProglogError {
   const advice = known ? `; expected one of ${known}` : "";
   return new ProglogError(
     "FIELD_UNKNOWN",
-    `Cannot accept the request: this server does not recognize the field "${field}", and ignoring it could skip a condition${advice}`,
+    `Cannot accept the request: this server does not recognize the field "${field}", and ignoring it could skip a condition or a filter${advice}`,
     { metadata: { field } },
   );
 }

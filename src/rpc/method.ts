@@ -118,7 +118,7 @@ export type ServedMethod = ServedUnary | ServedServerStreaming | ServedBidiStrea
 
 interface Served<Kind, Input, Output> {
   readonly kind: Kind;
-  /** False: it accepts requests with unknown fields. */
+  /** False: it accepts binary requests with unknown fields. */
   readonly isWrite: boolean;
   serve(input: Input, call: Call): Promise<Output>;
 }

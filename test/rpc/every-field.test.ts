@@ -189,6 +189,11 @@ async function tryCase(
     ),
   );
   const found = Object.fromEntries(usable.map(({ name }, index) => [name, verdicts[index]]));
+  if (tried.name === "an unknown field") {
+    // JSON always refuses it. A binary read does not, so only the binary ways are compared.
+    for (const [at, { isJson }] of [...usable.entries()].reverse())
+      if (isJson) assert.deepEqual(verdicts.splice(at, 1), ["FIELD_UNKNOWN"], where);
+  }
   // JSON may be larger than binary, so one encoding may be refused for its size and the other for its field.
   const precise = new Set(verdicts.filter((verdict) => verdict !== "REQUEST_TOO_LARGE"));
   const isAlike = precise.size <= 1 && (!precise.has("taken") || new Set(verdicts).size === 1);

@@ -19,7 +19,6 @@ async function start(t: TestContext) {
       headers: { "content-type": "application/json" },
       body: JSON.stringify(request),
     });
-    assert.equal(response.headers.get("proglog-ignored-fields"), null, method);
     const body = (await response.json()) as JsonObject;
     return { body, error: response.ok ? undefined : `${body["message"]}` };
   };

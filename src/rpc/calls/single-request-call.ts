@@ -92,7 +92,7 @@ export class SingleRequestCall
   async #receiveJson(json: Uint8Array): Promise<void> {
     const waiting = this.items.reserve(decodingBytesOf(this, json));
     if (waiting !== undefined) await waiting;
-    const message = jsonCodecOf(this.route).decode(json, this);
+    const message = jsonCodecOf(this.route).decode(json);
     this.items.release();
     this.#large?.claim(json)?.buffer.release();
     this.#dispatch(message);

@@ -66,8 +66,7 @@ export class ConnectHandlers {
     };
     // The library takes the decoder for the text of each request from these options.
     const jsonOptions = { ...codec.options, textDecoder: { decode } };
-    const served = { ...route.desc, input: codec.input };
-    return add(router, served, this.#implement(route, codec), { jsonOptions });
+    return add(router, route.desc, this.#implement(route, codec), { jsonOptions });
   }
 
   /** For binary calls: to a message without fields, all fields are unknown ones, which keep their bytes. */
@@ -207,7 +206,7 @@ const RAW: Codec = {
 
 /** Encodes a request for its method, and empties the message, which the library keeps for the whole call. */
 function takeBytes(message: Message, codec: Codec, call: Call): Uint8Array {
-  const bytes = codec.toRequest(message, call);
+  const bytes = codec.toRequest(message);
   for (const name of Object.keys(message)) Reflect.set(message, name, undefined);
   call.items.release();
   countAllocation(GARBAGE_COPIES * bytes.length);

@@ -1,3 +1,4 @@
+import type { DescMethod } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { ProglogError } from "../../base/errors.ts";
 import { closestOf, isBase64 } from "../../base/text.ts";
@@ -29,10 +30,34 @@ export function grpcNeedsHttp2(stream: HttpStream): ProglogError | undefined {
 const GET_ADVICE =
   "a GET has no content-type and no body, and its query has the request: curl -G -d encoding=json --data-urlencode 'message={...}' URL";
 
-/** Checks the message of a GET: the library takes invalid base64 for a defect, or skips characters. */
+/** The names by which methods select keys. */
+const FILTERS = ["key", "keys", "keyprefix", "prefix"];
+
+/**
+ * Returns a query parameter that is meant as a field of the request, such as `?key=`, which would be ignored. Other
+ * parameters are allowed, because they may be for a cache or a proxy.
+ */
+function misplacedField(query: URLSearchParams, { input }: DescMethod): string | undefined {
+  const plain = (name: string) => name.toLowerCase().replace(/[-_]/g, "");
+  const fields = input.fields.map(({ name }) => plain(name));
+  if (fields.some((name) => FILTERS.includes(name))) fields.push(...FILTERS);
+  return [...query.keys()].find(
+    (name) => !GET_PARAMETERS.has(name) && fields.includes(plain(name)),
+  );
+}
+
+const GET_PARAMETERS = new Set(["message", "encoding", "base64", "compression", "connect"]);
+
+/** Checks the query, and the message of a GET: the library takes invalid base64 for a defect, or skips characters. */
 export function queryError(stream: HttpStream, { desc }: Route): ProglogError | undefined {
-  if (stream.method !== "GET") return undefined;
+  if (stream.method !== "GET" && !stream.target.includes("?")) return undefined;
   const query = queryOf(stream);
+  const field = misplacedField(query, desc);
+  if (field !== undefined) {
+    const advice = stream.method === "GET" ? GET_ADVICE : "the body of a POST has the request";
+    return unreadableError(`the query parameter "${field}" belongs in the message; ${advice}`);
+  }
+  if (stream.method !== "GET") return undefined;
   const text = query.get("message") ?? "";
   if (query.get("base64") === "1") {
     if (isBase64(text)) return undefined;

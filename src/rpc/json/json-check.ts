@@ -12,7 +12,6 @@ import { isBase64 } from "../../base/text.ts";
 import { parseDuration } from "../../base/units.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { unknownFieldError, unreadableError } from "../fields.ts";
-import type { IgnoredFields } from "./ignored-fields.ts";
 
 /*
  * People write JSON by hand, and protobuf-es misreads some mistakes: it skips invalid base64, drops unknown names of
@@ -32,24 +31,17 @@ export interface CheckedJson {
 
 /** The state of the check of one message. */
 interface Walk {
-  /** Collects unknown fields. Without it, they are refused. */
-  readonly ignored: IgnoredFields | undefined;
   keyCount: number;
 }
 
 /**
- * Parses and checks a request.
- * @param ignored collects unknown fields, as for methods that only read. Without it, they are refused
+ * Parses and checks a request. An unknown field is refused, because it could be a misspelled condition or filter.
  * @throws FIELD_INVALID, FIELD_UNKNOWN, MESSAGE_INVALID
  */
-export function checkedJson(
-  desc: DescMessage,
-  bytes: Uint8Array,
-  ignored: IgnoredFields | undefined,
-): CheckedJson {
+export function checkedJson(desc: DescMessage, bytes: Uint8Array): CheckedJson {
   const text = toText(bytes);
   const value = parse(text);
-  const walk = { ignored, keyCount: 0 };
+  const walk = { keyCount: 0 };
   checkJson(desc, value, "", walk);
   // A colon follows each key of the text, and the value has a repeated key only once.
   return { text, value, mayRepeatKeys: hasMoreColons(text, walk.keyCount) };
@@ -101,11 +93,9 @@ function checkJson(desc: DescMessage, value: JsonValue, path: string, walk: Walk
     const content = value[key] ?? null;
     walk.keyCount += 1;
     const field = fields.get(key);
-    const place = prefix + (field?.name ?? key);
-    if (field === undefined) {
-      if (walk.ignored === undefined) throw unknownFieldError(place, namesOf(desc));
-      walk.ignored.add(prefix, key);
-    } else if (field.fieldKind !== "list") {
+    const place = prefix + (field?.name ?? shortened(key));
+    if (field === undefined) throw unknownFieldError(place, namesOf(desc));
+    if (field.fieldKind !== "list") {
       checkValue(field, content, place, walk);
     } else if (Array.isArray(content)) {
       for (const [index, item] of content.entries()) {
@@ -203,8 +193,12 @@ function quote(value: JsonValue): string {
   if (Array.isArray(value)) return "a list";
   if (typeof value === "object" && value !== null) return "an object";
   if (typeof value !== "string") return `${value}`;
-  const isLong = value.length > QUOTED_CHARACTERS_MAX;
-  return JSON.stringify(isLong ? `${value.slice(0, QUOTED_CHARACTERS_MAX)}...` : value);
+  return JSON.stringify(shortened(value));
+}
+
+function shortened(text: string): string {
+  const isLong = text.length > QUOTED_CHARACTERS_MAX;
+  return (isLong ? `${text.slice(0, QUOTED_CHARACTERS_MAX)}...` : text).toWellFormed();
 }
 
 const knownFields = new WeakMap<DescMessage, ReadonlyMap<string, DescField>>();

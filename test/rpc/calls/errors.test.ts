@@ -196,7 +196,7 @@ for (const way of WAYS) {
   });
 }
 
-test("JSON that is none, or has unknown fields, is refused where that matters", async (t) => {
+test("JSON that is none, or has unknown fields, is refused", async (t) => {
   const { port } = await startApi(t);
   const send = async (path: string, body: string) => {
     const headers = { "content-type": "application/json" };
@@ -221,7 +221,7 @@ test("JSON that is none, or has unknown fields, is refused where that matters", 
     assert.equal(unknown.info?.metadata?.["field"], place);
   }
   const read = await send("/proglog.v1.LogService/Consume", '{"topic":"default","new":1}');
-  assert.equal(read.status, 200);
+  assert.deepEqual([read.status, read.info?.reason], [400, "FIELD_UNKNOWN"]);
 });
 
 test("a request that is cut off by its client harms nobody", async (t) => {

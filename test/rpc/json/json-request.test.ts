@@ -110,14 +110,16 @@ for (const entrance of UNARY) {
     assert.equal(api.topics.topic("default").nextOffset, 0);
   });
 
-  test(`reading methods pass over fields of newer clients (${entrance.name})`, async (t) => {
+  test(`methods that only read refuse unknown fields too (${entrance.name})`, async (t) => {
     const api = await startApi(t);
     for (const [path, json] of [
+      ["/log.v1.Log/Consume", '{"new":null}'],
       [`${LOG}/Consume`, '{"topic":"default","new":{"a":[1]}}'],
       [`${TOPICS}/GetTopic`, '{"topic":"default","new":1}'],
       ["/grpc.health.v1.Health/Check", '{"new":1}'],
     ] as const) {
-      assert.equal((await send(t, api, path, json, entrance)).error, undefined, path);
+      const answer = await send(t, api, path, json, entrance);
+      assert.equal(assertReason(answer, "FIELD_UNKNOWN", Code.InvalidArgument)["field"], "new");
     }
   });
 }

@@ -19,11 +19,9 @@
 //   Lists have up to 1,000 items, and int32 values must not be negative. A value
 //   outside these limits, or an enum value that the server does not know, fails with
 //   INVALID_ARGUMENT (FIELD_INVALID). The google.rpc.BadRequest detail names the field.
-// - A request that modifies state fails with INVALID_ARGUMENT (FIELD_UNKNOWN) if it
-//   contains a field that the server does not know, because that field could be a
-//   precondition. Read-only requests may contain unknown fields. If such a request is in
-//   JSON, the response header `proglog-ignored-fields` names them. ListKeys is the
-//   exception, and refuses them in every encoding.
+// - A request fails with INVALID_ARGUMENT (FIELD_UNKNOWN) if it contains a field that the
+//   server does not know, because that field could be a precondition or a filter. In the
+//   binary encoding, read-only requests other than ListKeys may contain unknown fields.
 // - Every error carries exactly one google.rpc.ErrorInfo with the domain `proglog`. Its reason
 //   never changes. A method lists the codes and, in parentheses, the reasons of its errors.
 //   Any method can also fail with the common errors of LogService.
