@@ -141,12 +141,6 @@ groups:
         annotations:
           summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has stopped delivering because it has reached its limit of dead-lettered records ({{ $value }})."
           description: "List the records and their failure reasons with `proglog queue dead-letters {{ $labels.topic }} {{ $labels.group }}`. Redeliver them with `proglog queue retry {{ $labels.topic }} {{ $labels.group }}`, or cancel single ones with `proglog job cancel`. In a partitioned topic, the limit applies to each partition."
-      - alert: ProglogGroupDiscards
-        expr: increase(proglog_group_discarded_aside_records_total[1h]) > 0
-        labels: { severity: critical }
-        annotations:
-          summary: "Consumer group {{ $labels.group }} of topic {{ $labels.topic }} has discarded its oldest dead letters for lack of memory."
-          description: "Find out why so many records fail with `proglog queue dead-letters {{ $labels.topic }} {{ $labels.group }}`, and retry or cancel them. To keep more, raise `--memory-limit`."
       - alert: ProglogGroupFailing
         expr: sum by (job, topic, group) (rate(proglog_group_failed_attempts_total[15m]) + rate(proglog_group_expired_attempts_total[15m])) > sum by (job, topic, group) (rate(proglog_group_done_records_total[15m]))
         for: 20m

@@ -95,7 +95,7 @@ async function examineGroup(
     const fix = `Start a worker, or check its log. For details, run proglog queue get ${topic} ${name}.`;
     found.push(warning("workers", `${subject} has waiting jobs and no worker`, fix));
   }
-  const { asideRecords, blockingAsideRecords, discardedAsideRecords, jobCounts } = status;
+  const { asideRecords, blockingAsideRecords, jobCounts } = status;
   if (blockingAsideRecords) {
     const partition = group.partitions.find((one) => one.status?.blockingAsideRecords)?.partition;
     const letter = await findBlocking(server, group, partition);
@@ -129,10 +129,6 @@ async function examineGroup(
         resolve,
       ),
     );
-  }
-  if (asideRecords > 0 && discardedAsideRecords > 0n) {
-    const what = `${subject} has discarded ${plural(discardedAsideRecords, "dead letter")} for lack of memory`;
-    found.push(warning(CHECK, what, `${resolve} To keep more, raise --memory-limit.`));
   }
   return found;
 }

@@ -460,12 +460,10 @@ export class Dispatcher implements WaitingReader {
   /** Packs or unpacks dead letters, which leaves the index of all other lanes valid. */
   async #pack(command: GroupCommand, group: Group): Promise<void> {
     const { state } = group;
-    const { discardedCount } = state.packed;
     this.#reporter.changed(group);
     this.#pruneIndex(state);
     this.polls.settleAll();
     await this.#groups.propose(command, "group-changed");
-    this.#reporter.discarded(group, state.packed.discardedCount - discardedCount);
     this.#pruneIndex(state);
     if (this.#indexed?.state === state)
       this.#indexed = { state, revision: this.#indexed.revision + 1 };

@@ -157,21 +157,9 @@ test("a trim counts and logs the dead letters that it removes, and frees their k
   assert.deepEqual(sorted(await queue.work(OUTCOME_DONE)), range(300, 100));
 });
 
-test("without memory, a group that continues discards its oldest dead letters, and says so", async (t) => {
-  const queue = await start(t, { continuesPastAside: 1 }, 0);
-  await queue.fail(11_000);
-  await queue.restart();
-  const { asideRecords, discardedAsideRecords, oldestOpenOffset } = await queue.status();
-  assert.ok(discardedAsideRecords > 0);
-  assert.deepEqual(
-    [asideRecords + discardedAsideRecords, oldestOpenOffset],
-    [11_000, discardedAsideRecords],
-  );
-  assert.equal(queue.logged(/^Discarding/).length, 1);
-});
-
 for (const [name, settings, count] of [
   ["blocks", {}, 3_000],
+  ["continues", { continuesPastAside: 1 }, 12_000],
   ["has a limit", { continuesPastAside: 1, asideMax: 50_000 }, 12_000],
 ] as const) {
   test(`without memory, a group that ${name} stops instead of discarding dead letters`, async (t) => {

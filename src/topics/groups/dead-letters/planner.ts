@@ -42,11 +42,11 @@ interface Leader {
 
 /**
  * Returns the command that must precede the next delivery, if there is one. With "full", the consumer group must stop: its
- * dead letters do not fit into memory, and may not be discarded.
+ * dead letters do not fit into memory.
  */
 export function planPacking(
   leader: Leader,
-  { name: group, settings, state }: Group,
+  { name: group, state }: Group,
 ): GroupCommand | "full" | undefined {
   if (!state.hasQueueRules || state.isMoving) return undefined;
   const count = countToUnpack(state);
@@ -68,12 +68,11 @@ export function planPacking(
   if (packable.length < countMin && !freesLanes && !makesRoom) return undefined;
 
   const limits = limitsOf(leader, state);
-  const mayDiscard = !blocks && settings.asideMax === undefined;
-  if (!mayDiscard && !freesLanes && packed.bytes.rowBytes >= limits.rowBytes) {
+  if (!freesLanes && packed.bytes.rowBytes >= limits.rowBytes) {
     return packable.length < countMin ? undefined : "full";
   }
-  const rowBytes = mayDiscard ? limits.rowBytes : Number.MAX_SAFE_INTEGER;
-  return { kind: "pack-dead-letters", group, ...limits, rowBytes };
+  // With a lower `rowBytes`, which leaders before 0.22.0 proposed, the command discards the oldest dead letters.
+  return { kind: "pack-dead-letters", group, ...limits, rowBytes: Number.MAX_SAFE_INTEGER };
 }
 
 /** As `GroupState.halt`, but it includes a lack of memory, which only the leader knows. */
@@ -82,7 +81,7 @@ export function haltOf(leader: Leader, group: Group): Halt | undefined {
   return halt !== "paused" && planPacking(leader, group) === "full" ? "aside" : halt;
 }
 
-/** They are never below the present size, so that a new leader with less memory does not discard the excess at once. */
+/** They are never below the present size, so that a new leader with less memory does not drop many reasons at once. */
 function limitsOf({ table, deadLetterMemory }: Leader, { packed }: GroupState): PackedBytes {
   const [free, used] = [deadLetterMemory.free(), packedBytesOf(table)];
   const bytesMin = PARTITION_BYTES_MIN / [...table.all()].length;

@@ -13,7 +13,7 @@ import { countBlocking } from "./listing.ts";
 const PAUSE_MS = 60_000;
 const KEY_BYTES_MAX = 64;
 
-type Subject = "blocked" | "full" | "discarded";
+type Subject = "blocked" | "full";
 
 /** What has been logged about one consumer group. */
 interface Reported {
@@ -62,13 +62,6 @@ export class DeadLetterReporter {
       "A consumer group has stopped because its dead letters fill their memory",
       fields,
     );
-  }
-
-  discarded({ name, state }: Group, count: number): void {
-    if (count === 0 || !this.#takeTurn(state, "discarded")) return;
-    const { discardedCount: totalCount, discardedEnd: belowOffset } = state.packed;
-    const fields = { topic: this.#led.topic, group: name, totalCount, belowOffset };
-    this.#logger.error("Discarding the oldest dead letters for lack of memory", fields);
   }
 
   /** Must be called right after a trim was applied. */

@@ -77,8 +77,6 @@ tests:
         values: 1x180
       - series: 'proglog_group_lag_seconds{instance="a", topic="t", group="paused"}'
         values: 0+60x180
-      - series: 'proglog_group_discarded_aside_records_total{instance="a", topic="t", group="g"}'
-        values: 0+1x180
       - series: 'proglog_group_aside_records{instance="a", topic="t", group="one worker hangs"}'
         values: 0x180
       - series: 'proglog_group_lag_seconds{instance="a", topic="t", group="one worker hangs"}'
@@ -171,8 +169,6 @@ tests:
             value: 1
           - labels: '{alertname="ProglogGroupBehind"}'
             value: 2
-          - labels: '{alertname="ProglogGroupDiscards"}'
-            value: 1
           - labels: '{alertname="ProglogGroupFailing"}'
             value: 1
           - labels: '{alertname="ProglogGroupNoWorkers"}'
@@ -363,8 +359,6 @@ tests:
       - series: 'proglog_group_oldest_open_age_seconds{instance="a", topic="t", group="g"}'
         values: 30x180
       - series: 'proglog_group_overtaken_records_total{instance="a", topic="t", group="g"}'
-        values: 7x180
-      - series: 'proglog_group_discarded_aside_records_total{instance="a", topic="t", group="g"}'
         values: 7x180
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
