@@ -15,7 +15,6 @@ const (
 	postponeTimeMin    = time.Second
 	postponeTimeMax    = 20 * time.Second
 	unknownLogInterval = time.Minute
-	loggedKeyBytesMax  = 200
 	// Without a grace, an unknown job gets this many attempts, because released programs wait for its dead letter.
 	unknownAttemptsMax = 5
 )
@@ -76,16 +75,12 @@ func (m *member) identityOf(received *pb.ReceivedRecord) JobID {
 
 // blockageArgs describes what a dead letter blocks, and the remedy.
 func (m *member) blockageArgs(l *lease, received *pb.ReceivedRecord) []any {
-	key := keyOf(received)
-	if !l.asideBlocksKey || len(key) == 0 && !l.isTotal {
+	if !l.asideBlocksKey || len(keyOf(received)) == 0 && !l.isTotal {
 		return nil
 	}
-	// Quoting keeps a key from forging a line of the log or controlling a terminal.
-	blocked := fmt.Sprintf("the key %q", key[:min(len(key), loggedKeyBytesMax)])
+	blocked := "its key"
 	if l.isTotal {
 		blocked = "all later records"
-	} else if len(key) > loggedKeyBytesMax {
-		blocked += "..."
 	}
 	names, place := m.worker.topic.name+" "+m.worker.name, m.identityOf(received)
 	return []any{"blocks", blocked, "remedy", fmt.Sprintf("Run `proglog job retry %s %s`, or the same with `cancel`. "+

@@ -243,7 +243,7 @@ for (const partitions of [1, 2]) {
     await worker.until(() => worker.stderr.includes("is paused"));
     await run(suggested(/queue resume .*/));
     await worker.until(() => worker.stderr.includes("Waiting until the group continues"));
-    assert.match(worker.stderr, /blocks? the key "a\\nb"/);
+    assert.match(worker.stderr, /blocks? its key until/);
     await run(`${suggested(/job cancel .*/)} --yes`);
     await worker.ended;
     assert.equal(requests.map(({ body }) => body).join(), "bad,good");

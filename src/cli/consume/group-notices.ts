@@ -1,4 +1,3 @@
-import { isUtf8 } from "node:buffer";
 import type { Clock } from "../../base/environment.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { partitionName } from "../../base/partitions.ts";
@@ -11,7 +10,6 @@ import type { Job } from "./handler.ts";
 /** Many failures share one request for the settings. */
 const CACHED_MS = 2_000;
 const TIMEOUT_MS = 5_000;
-const SHOWN_KEY_LENGTH = 100;
 
 type Settings = GroupSettings | undefined;
 
@@ -57,7 +55,7 @@ export function deadLetterNotice(
   const isTotal = settings?.order === GroupOrder.TOTAL;
   const isOrdered = isTotal || (settings?.order !== GroupOrder.NONE && record.key.length > 0);
   if (!isOrdered || settings?.continuePastAside) return notice;
-  const blocked = isTotal ? "all later records" : `the key ${printKey(record.key)}`;
+  const blocked = isTotal ? "all later records" : "its key";
   const job = [topic, group, printJobId(partition, record.offset, record.headers())];
   return [
     `${notice}, and ${settings ? "blocks" : "may block"} ${blocked} until you run one of:`,
@@ -65,11 +63,4 @@ export function deadLetterNotice(
     printCommand("job cancel", job),
     printCommand("queue update", [topic, group], { "after-dead-letter": "continue" }),
   ].join("\n  ");
-}
-
-function printKey(key: Uint8Array): string {
-  const isText = isUtf8(key);
-  const text = Buffer.from(key).toString(isText ? "utf8" : "hex");
-  const shown = text.length > SHOWN_KEY_LENGTH ? `${text.slice(0, SHOWN_KEY_LENGTH)}…` : text;
-  return isText ? JSON.stringify(shown) : `0x${shown}`;
 }

@@ -14,7 +14,6 @@ const POSTPONE_MS_MAX = 20_000;
 /** Without a grace, an unknown job gets this many attempts, because released programs wait for its dead letter. */
 const UNKNOWN_ATTEMPTS_MAX = 5;
 const UNKNOWN_LOG_INTERVAL_MS = 60_000;
-const KEY_BYTES_MAX = 200;
 
 export class Failures {
   readonly #call: TopicCall;
@@ -79,23 +78,12 @@ export class Failures {
   /** Describes what a dead letter blocks, and the remedy. */
   #blockage(one: GroupRecord): string {
     if (!one.rules.asideBlocksKey || laneOf(one) === "") return "";
-    const { key } = one.received;
     const names = `${this.#call.sender.topic.name} ${this.#group}`;
-    const blocked = one.rules.hasTotalOrder ? "all later records" : `the key ${quoted(key)}`;
+    const blocked = one.rules.hasTotalOrder ? "all later records" : "its key";
     return `. It blocks ${blocked} until you run \`proglog job retry ${names} ${jobIdentity(one.received)}\`, or the same with \`cancel\`. To continue after dead letters, run \`proglog queue update ${names} --after-dead-letter continue\``;
   }
 }
 
 function firstLine(text: string): string {
   return text.split("\n", 1)[0] ?? "";
-}
-
-/** A key must not forge a line of the log or control a terminal. */
-function quoted(key: Uint8Array): string {
-  const text = JSON.stringify(new TextDecoder().decode(key.subarray(0, KEY_BYTES_MAX)));
-  const escaped = text.replace(
-    /[\p{C}\p{Zl}\p{Zp}]/gu,
-    (one) => `\\u{${one.codePointAt(0)?.toString(16)}}`,
-  );
-  return key.length > KEY_BYTES_MAX ? `${escaped}...` : escaped;
 }

@@ -172,12 +172,13 @@ for (const [name, settings, count] of [
   });
 }
 
-test("the log names the start of a blocked key and the remedy, but not for every dead letter", async (t) => {
+test("the log names a blocking job and the remedy, but neither its key nor every dead letter", async (t) => {
   const queue = await start(t, {});
-  await queue.fail(1, "語".repeat(30));
+  await queue.fail(1, "ann@example.com");
   await queue.fail(200);
   const [entry, ...others] = queue.logged(/blocks the later records/);
-  assert.deepEqual([entry?.["key"], others], [`${"語".repeat(21)}...`, []]);
+  assert.deepEqual(others, []);
+  assert.doesNotMatch(JSON.stringify(entry), /ann@/);
   assert.match(`${entry?.["remedy"]}`, /proglog job retry t g 0-0,/);
   assert.equal(entry?.["job"], "0-0");
 });

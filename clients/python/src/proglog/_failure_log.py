@@ -21,7 +21,6 @@ from ._transport import Transport
 _POSTPONE_SECONDS_MIN = 1
 _POSTPONE_SECONDS_MAX = 20
 _UNKNOWN_LOG_SECONDS = 60
-_KEY_BYTES_MAX = 200
 # Without a grace, an unknown job gets this many attempts, because released programs wait for its
 # dead letter.
 _UNKNOWN_ATTEMPTS_MAX = 5
@@ -95,10 +94,7 @@ def _blockage(lease: Lease, record: Delivery) -> str:
     """Describe what a dead letter blocks, and the remedy."""
     if not lease.aside_blocks_key or not (record.key or lease.has_total_order):
         return ""
-    # repr keeps a key from forging a line of the log or controlling a terminal.
-    key = repr(record.key[:_KEY_BYTES_MAX].decode(errors="replace"))
-    more = "..." if len(record.key) > _KEY_BYTES_MAX else ""
-    blocked = "all later records" if lease.has_total_order else f"the key {key}{more}"
+    blocked = "all later records" if lease.has_total_order else "its key"
     names = f"{record.topic} {record.group}"
     return (
         f". It blocks {blocked} until you run `proglog job retry {names} "

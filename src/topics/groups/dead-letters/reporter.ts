@@ -1,17 +1,13 @@
 import type { Logger } from "../../../base/environment.ts";
 import { topicOfName } from "../../../base/partitions.ts";
 import { identityAt } from "../../jobs/locator.ts";
-import { findKey } from "../../key-hash.ts";
-import { ORDER_TOTAL } from "../../settings.ts";
 import type { LedGroups } from "../led-groups.ts";
-import { readRecord } from "../received.ts";
 import type { GroupState } from "../state.ts";
 import type { Group } from "../table.ts";
 import { countBlocking } from "./listing.ts";
 
 /** Each message is logged at most once in this time for a consumer group. */
 const PAUSE_MS = 60_000;
-const KEY_BYTES_MAX = 64;
 
 type Subject = "blocked" | "full";
 
@@ -21,7 +17,7 @@ interface Reported {
   blockingOffset: number;
 }
 
-/** Writes the leader's log entries about the dead letters of one partition. */
+/** Writes the leader's log entries about the dead letters of one partition. They quote no key, because no erasure reaches a log. */
 export class DeadLetterReporter {
   readonly #led: LedGroups;
   readonly #logger: Logger;
@@ -42,14 +38,13 @@ export class DeadLetterReporter {
     const { topic } = this.#led;
     const fields = { topic, group: name, offset, blockedKeyCount: countBlocking(state) };
     const naming = identityAt(this.#led, offset).catch((error) => this.#led.attemptFailed(error));
-    void Promise.all([naming, this.#keyAt(offset, state)]).then(([job, key]) => {
+    void naming.then((job) => {
       const target =
         job === undefined ? `${topic} ${name} ${offset}` : `${topicOfName(topic)} ${name} ${job}`;
       const remedy = `Run proglog job retry ${target}, or job cancel. To let keys continue, run queue update with --after-dead-letter continue`;
       this.#logger.warn("A dead letter blocks the later records of its key", {
         ...fields,
         ...(job !== undefined && { job }),
-        ...key,
         remedy,
       });
     });
@@ -78,16 +73,6 @@ export class DeadLetterReporter {
     }
   }
 
-  /** Never rejects. With total order, the dead letter blocks every key. */
-  async #keyAt(offset: number, state: GroupState): Promise<{ key?: string }> {
-    if (state.settings.order === ORDER_TOTAL) return {};
-    const reading = readRecord(this.#led.reader, offset);
-    const { bytes } = (await reading.catch((error) => this.#led.attemptFailed(error))) ?? {};
-    const place = { start: 0, end: 0, isDeletion: false };
-    if (bytes === undefined || !findKey(bytes, 0, bytes.length, place)) return {};
-    return { key: printKey(bytes.subarray(place.start, place.end)) };
-  }
-
   #takeTurn(state: GroupState, subject: Subject): boolean {
     const { atMs } = this.#of(state);
     const nowMs = this.#led.clock.monotonicMs();
@@ -101,13 +86,4 @@ export class DeadLetterReporter {
     this.#reported.set(state, reported);
     return reported;
   }
-}
-
-/** Returns the start of a key, in hexadecimal unless it is UTF-8. The logger escapes control characters. */
-function printKey(key: Uint8Array): string {
-  const start = key.subarray(0, KEY_BYTES_MAX);
-  const isCut = start.length < key.length;
-  const text = new TextDecoder().decode(start, { stream: isCut });
-  const shown = text.includes("\ufffd") ? `0x${Buffer.from(start).toString("hex")}` : text;
-  return isCut ? `${shown}...` : shown;
 }

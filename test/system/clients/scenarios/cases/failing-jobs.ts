@@ -149,11 +149,11 @@ export const FAILING_JOBS: readonly Scenario[] = [
     ],
   },
   {
-    name: "failing jobs: the log names the key that a dead letter blocks, and the remedy",
+    name: "failing jobs: the log names a dead letter that blocks its key and the remedy, but not the key",
     topic: { partitions: 2, partitioning: "client" },
     group: {},
     steps: [
-      { op: "append", record: { key: "ann\nlee", value: "bad" }, partition: 1 },
+      { op: "append", record: { key: "ann@example.com", value: "bad" }, partition: 1 },
       { op: "work", start: "worker" },
       { next: "worker" },
       { reply: "worker", with: PERMANENT },
@@ -163,7 +163,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
       { next: "other" },
       { reply: "other", with: PERMANENT },
       logged(
-        "blocks.*ann\\\\+nlee.*proglog job retry \\S+ workers 1-0.*--after-dead-letter continue",
+        "^(?!.*ann@).*blocks.*its key.*proglog job retry \\S+ workers 1-0.*--after-dead-letter continue",
         "^(?!.*blocks).*dead letter",
       ),
     ],
