@@ -335,7 +335,8 @@ const UNFILTERED_READERS = {
   "cluster/replicas/repair.ts": "It replaces damaged frames.",
   "cluster/maintenance/scrubber.ts": "It verifies checksums.",
   "cluster/peer-requests.ts": "It copies the log to other replicas.",
-  "service/kafka/read.ts": "It serves read_uncommitted.",
+  "service/kafka/fetch.ts": "It serves read_uncommitted.",
+  "service/kafka/read.ts": "It finds offsets for read_uncommitted, and returns no record.",
   "service/log/positions.ts": "It finds the offset of a time, and returns no record.",
   "service/log/selection.ts": "It finds the offset of a time, and returns no record.",
   "service/log/stable-offset.ts": "It finds the keys for which a read must wait.",
@@ -357,7 +358,7 @@ const UNFILTERED_READERS = {
 };
 
 test("only the listed files read a topic without the filter of transactions", async () => {
-  const view = /\buncommitted\b(?! [a-z])/;
+  const view = /\b(uncommitted|withKafkaOpen)\b(?! [a-z])/;
   const files =
     /\b(log|recent)\.read(Run|Frames|Batches|Entry|One)\(|\b(log|machine)\.stored\(|\breadPiece\(this\.#topic/;
   const found = [...(await sources())]

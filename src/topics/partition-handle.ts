@@ -147,6 +147,7 @@ export class PartitionHandle implements Partition {
   #held: Promise<unknown> | undefined;
   #archivedBatches: ArchivedKafkaBatches | undefined;
   #gone: ProglogError | undefined;
+  #withKafkaOpen: PartitionView | undefined;
   #uncommitted: PartitionView | undefined;
   /** Proposed updates that turn on `stampWriter`. The appends that follow them are stamped already. */
   #stampingUpdates = 0;
@@ -651,9 +652,18 @@ export class PartitionHandle implements Partition {
     return this.#reading(undefined, () => this.#replica.conflicts.findRecord(key, range, caller));
   }
 
+  get withKafkaOpen(): PartitionView {
+    this.#withKafkaOpen ??= this.#viewOf(this.#replica.withKafkaOpen);
+    return this.#withKafkaOpen;
+  }
+
   get uncommitted(): PartitionView {
-    const { uncommitted: reader } = this.#replica;
-    this.#uncommitted ??= {
+    this.#uncommitted ??= this.#viewOf(this.#replica.uncommitted);
+    return this.#uncommitted;
+  }
+
+  #viewOf(reader: PartitionReader): PartitionView {
+    const view: PartitionView = {
       usage: this.usage,
       status: () => ({ ...this.status(), nextOffset: reader.endOffset }),
       confirm: (options) => this.confirm(options),
@@ -669,10 +679,10 @@ export class PartitionHandle implements Partition {
       whenAppended: (offset, waiting) => reader.waiting.whenAppended(offset, waiting),
       ofKey: (key) => {
         checkKeyBelongs(this.partition, key);
-        return new PartitionKeyedRecords(this.uncommitted, this.#searched(reader), { key });
+        return new PartitionKeyedRecords(view, this.#searched(reader), { key });
       },
     };
-    return this.#uncommitted;
+    return view;
   }
 
   /** Reports that this server may have gained or lost the topic's leadership, or that a restore has ended. */
@@ -691,6 +701,7 @@ export class PartitionHandle implements Partition {
     this.jobs.endPolls();
     this.delays.close();
     this.#replica.reader.waiting.close(this.#gone);
+    this.#replica.withKafkaOpen.waiting.close(this.#gone);
     this.#replica.uncommitted.waiting.close(this.#gone);
     this.#replica.indexes.failWaiters(this.#gone);
   }

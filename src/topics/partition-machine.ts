@@ -131,6 +131,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   /** Called after each entry. It must not propose anything. */
   onApplied: (() => void) | undefined;
   readonly reader: PartitionReader;
+  /** See `Partition.withKafkaOpen`. */
+  readonly withKafkaOpen: PartitionReader;
   /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
   readonly uncommitted: PartitionReader;
   /** Also reads erased records while the files have them. It is only for the indexes and the conflict window. */
@@ -177,6 +179,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#received = new ReceivedCopy(log, options.unfinishedCopy, options.onCutOff);
     this.erased = new ErasedFilter(log, state, () => this.tombstones);
     this.reader = new PartitionReader(options, this.erased);
+    this.withKafkaOpen = new PartitionReader(options, this.erased, "with-kafka-open");
     this.uncommitted = new PartitionReader(options, this.erased, "uncommitted");
     this.unfiltered = new PartitionReader(options, undefined, "uncommitted");
     this.indexes = new PartitionIndexes({
@@ -331,6 +334,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   #wakeReaders(): void {
     this.changes.note();
     this.reader.waiting.advance(this.reader.endOffset);
+    this.withKafkaOpen.waiting.advance(this.withKafkaOpen.endOffset);
     this.uncommitted.waiting.advance(this.uncommitted.endOffset);
   }
 

@@ -61,6 +61,9 @@ export interface ErasedRecords {
   ): Promise<RecordRun>;
 }
 
+/** Which records of transactions a reader returns besides the committed ones: those of Kafka's open transactions, or all. */
+type Isolation = "with-kafka-open" | "uncommitted";
+
 /** The records of one replica of a topic, and its state. */
 export interface StoredPartition {
   /** For errors. */
@@ -76,7 +79,7 @@ export interface StoredPartition {
 /**
  * Reads one topic's records: from memory if they are still there, else from its log.
  *
- * It returns committed records only. The topic ends at its stable offset, and aborted records are gaps. A read between the
+ * By default, it returns committed records only. The topic ends at its stable offset, and aborted records are gaps. A read between the
  * stable offset and the end of the log finds nothing, and resumes where it began.
  */
 export class PartitionReader {
@@ -84,24 +87,26 @@ export class PartitionReader {
   readonly waiting: WaitingReaders;
   readonly #topic: StoredPartition;
   readonly #state: PartitionState;
+  readonly #isolation: Isolation | undefined;
   readonly #isFiltered: boolean;
   readonly #erased: ErasedRecords | undefined;
 
-  /**
-   * @param erased without it, the reader also returns erased records while the files have them
-   * @param isolation see `PartitionMachine.uncommitted`
-   */
-  constructor(topic: StoredPartition, erased?: ErasedRecords, isolation?: "uncommitted") {
+  /** @param erased without it, the reader also returns erased records while the files have them */
+  constructor(topic: StoredPartition, erased?: ErasedRecords, isolation?: Isolation) {
     this.#topic = topic;
     this.#erased = erased;
     this.#state = topic.state;
-    this.#isFiltered = isolation === undefined;
+    this.#isolation = isolation;
+    this.#isFiltered = isolation !== "uncommitted";
     this.waiting = new WaitingReaders(this.endOffset);
   }
 
   /** No record from this offset on can be read yet. It never falls. */
   get endOffset(): number {
-    return this.#isFiltered ? this.#state.stableOffset : this.#state.nextOffset;
+    if (this.#isolation === undefined) return this.#state.stableOffset;
+    const { startOffset, nextOffset, transactions } = this.#state;
+    if (!this.#isFiltered) return nextOffset;
+    return Math.max(startOffset, Math.min(nextOffset, transactions.firstNativeOffset));
   }
 
   get #aborted() {

@@ -520,6 +520,11 @@ export interface Partition extends PartitionView {
    * aborted transactions, and ends where the log does. `test/architecture.test.ts` lists its users.
    */
   readonly uncommitted: PartitionView;
+  /**
+   * What Kafka's `read_uncommitted` returns: also the records of Kafka's open transactions. It omits aborted records, and ends at
+   * the first open native transaction, for which an abort is the routine result of a conflict.
+   */
+  readonly withKafkaOpen: PartitionView;
   /** What is known about the records from the stable offset on. */
   readonly outcomes: Pick<
     TransactionTable,

@@ -123,6 +123,10 @@ export class FakeTopic implements Partition {
     return this;
   }
 
+  get withKafkaOpen(): this {
+    return this;
+  }
+
   status(): PartitionStatus {
     this.#checkThere();
     return {
@@ -371,6 +375,10 @@ class FakeKeyedRecords implements KeyedRecords {
   readonly outcomes = new TransactionTable();
 
   get uncommitted(): this {
+    return this;
+  }
+
+  get withKafkaOpen(): this {
     return this;
   }
 

@@ -19,7 +19,7 @@ import { type Measure, type RecordSlice, type SliceLimits, sliceOf } from "../lo
 import { type Operation, withUse } from "../operation.ts";
 import { LINKS_MAX, traceDelivery } from "../tracing.ts";
 import { AT_LEADER_OR_IN_ZONE, isInRange, type PlacedRequest, placeFetch } from "./fetch-place.ts";
-import { type IsolatedRequest, isolatedView } from "./read.ts";
+import { type IsolatedRequest, READ_UNCOMMITTED } from "./read.ts";
 
 interface FetchRequest extends IsolatedRequest, PlacedRequest, Pick<SliceLimits, "onRepair"> {
   /** 0 reads no records. Otherwise one record is returned whatever its size, if the caller's quota allows it. */
@@ -70,14 +70,14 @@ class PartitionRead {
   constructor(topic: Partition, status: PartitionStatus, request: FetchRequest, revision: number) {
     this.revision = revision;
     this.changes = topic.changes;
-    this.#topic = isolatedView(topic, request);
+    this.#topic = request.isolationLevel === READ_UNCOMMITTED ? topic.withKafkaOpen : topic;
     this.status = status;
     this.#request = request;
     const { effectiveSettings } = topic.info;
     this.recordBytesMax = effectiveSettings.maxRecordBytes;
     this.isZstdTopic = effectiveSettings["compression.type"] === "zstd";
     this.showsAppendTime = showsAppendTime(effectiveSettings);
-    this.endOffset = this.#topic === topic ? status.nextOffset : status.logEndOffset;
+    this.endOffset = this.#topic.status().nextOffset;
     this.resumeOffset = request.offset;
   }
 

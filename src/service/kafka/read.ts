@@ -4,7 +4,7 @@ import { KIB } from "../../base/units.ts";
 import { appendTimeMsOf } from "../../storage/batches/to-kafka.ts";
 import { ClientTimeIndex, type TimedOffset } from "../../topics/client-times.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { Partition, PartitionStatus, PartitionView, StartPlace } from "../../topics/topics.ts";
+import type { PartitionStatus, PartitionView, StartPlace } from "../../topics/topics.ts";
 import { ANY_PART, WHOLE_TOPIC } from "../access/topic-use.ts";
 import { preferCommitted } from "../log/stable-offset.ts";
 import { AT_LEADER_ONLY, operation, type TopicRequest, withUse } from "../operation.ts";
@@ -17,11 +17,7 @@ export interface IsolatedRequest extends TopicRequest {
   readonly isolationLevel?: number;
 }
 
-const READ_UNCOMMITTED = 0;
-
-export function isolatedView(topic: Partition, { isolationLevel }: IsolatedRequest): PartitionView {
-  return isolationLevel === READ_UNCOMMITTED ? topic.uncommitted : topic;
-}
+export const READ_UNCOMMITTED = 0;
 
 interface OffsetRequest extends IsolatedRequest {
   readonly query: OffsetQuery;
@@ -39,7 +35,8 @@ export const FIND_KAFKA_OFFSET = operation(
   async (node, request: OffsetRequest, context): Promise<Partial<TimedOffset> | undefined> => {
     const { query } = request;
     const topic = node.topicOf(request);
-    const view = isolatedView(topic, request);
+    // This only finds an offset. A Fetch from there decides which records the consumer gets.
+    const view = request.isolationLevel === READ_UNCOMMITTED ? topic.uncommitted : topic;
     const { firstOffset } = await confirmedStatus(view, context);
     if (query === "none") return undefined;
     if (query === "start") return { offset: firstOffset };

@@ -89,6 +89,7 @@ export class TransactionTable {
   #ended: number[] = [];
   readonly #holds = new RecentHolds();
   #firstOpenOffset = Number.POSITIVE_INFINITY;
+  #firstNativeOffset = Number.POSITIVE_INFINITY;
   #openRangeCount = 0;
   #openRangeBytes = 0;
   /** The sums of {@link bytesOfOpen} for the transactions with records and for the others. */
@@ -120,6 +121,11 @@ export class TransactionTable {
     for (const { producer, records } of this.#writing)
       if (producer !== undefined) return records.nextFrom(0);
     return Number.POSITIVE_INFINITY;
+  }
+
+  /** As {@link firstOpenOffset}, for native transactions. */
+  get firstNativeOffset(): number {
+    return this.#firstNativeOffset;
   }
 
   /** The lowest {@link firstOpenOffset} since this time, as far as this replica remembers. Only reads may use it. */
@@ -257,6 +263,8 @@ export class TransactionTable {
     open.records.push(firstOffset, endOffset);
     this.#count(open, 1);
     this.#firstOpenOffset = Math.min(this.#firstOpenOffset, firstOffset);
+    if (open.producer === undefined)
+      this.#firstNativeOffset = Math.min(this.#firstNativeOffset, firstOffset);
     this.#checkTotals();
   }
 
@@ -295,7 +303,8 @@ export class TransactionTable {
     const firstOffset = records.nextFrom(0);
     if (records.rangeCount > 0)
       this.#holds.add({ firstOffset, beginUs: open.beginUs, endUs: clockUs });
-    if (firstOffset === this.#firstOpenOffset) this.#findFirstOpen();
+    if (firstOffset === this.#firstOpenOffset || firstOffset === this.#firstNativeOffset)
+      this.#findFirstOpen();
     this.#checkTotals();
     if (isCommitted) return offsets;
     this.#aborted.addAll(records);
@@ -406,7 +415,9 @@ export class TransactionTable {
 
   #findFirstOpen(): void {
     const [first] = this.#writing;
+    const native = [...this.#writing].find(({ producer }) => producer === undefined);
     this.#firstOpenOffset = first?.records.nextFrom(0) ?? Number.POSITIVE_INFINITY;
+    this.#firstNativeOffset = native?.records.nextFrom(0) ?? Number.POSITIVE_INFINITY;
   }
 }
 

@@ -86,6 +86,22 @@ test("the filter of transactions", async (t) => {
     );
   });
 
+  await t.test(
+    "read_uncommitted waits for a native transaction, and omits a refused one",
+    async (t) => {
+      const { abort, append, commit, handle, topic } = await create("refused");
+      await Promise.all([append("a", 1), append("b", 2, "native"), append("c", 3, "native")]);
+      assert.deepEqual(offsetsOf(await fetchFrom(kafka, topic, 0)), [0]);
+      await commit(3);
+      const waits = t.mock.method(handle.changes, "watch");
+      const [fetched] = await Promise.all([
+        fetchFrom(kafka, topic, 1, { maxWaitMs: 60_000 }),
+        eventually("the Fetch waits", () => waits.mock.callCount() > 0).then(() => abort(2)),
+      ]);
+      assert.deepEqual(offsetsOf(fetched), [2]);
+    },
+  );
+
   await t.test("a group above the stable offset gets no early delivery", async (t) => {
     const { abort, append, handle, topic } = await create("above");
     await append("a", 1);

@@ -32,6 +32,9 @@ const READ = { topic, consistency: ReadConsistency.COMMITTED };
 const GROUP = { topic, group: "workers" };
 const ROUNDS = 5;
 
+/** Transactions take turns among three slots, of which the second has native ones. */
+const isNative = (transaction: number) => transaction % 3 === 2;
+
 const at = (offset: number) => ({ case: "offset", value: BigInt(offset) }) as const;
 
 class Model {
@@ -44,6 +47,16 @@ class Model {
       this.records.find(({ transaction }) => !this.isCommitted.has(transaction))?.offset ??
       this.records.length
     );
+  }
+
+  /** What Kafka's `read_uncommitted` returns, and where it ends. */
+  get withKafkaOpen(): [number[], number] {
+    const { isCommitted, records } = this;
+    const end =
+      records.find(({ transaction }) => isNative(transaction) && !isCommitted.has(transaction))
+        ?.offset ?? records.length;
+    const shown = records.slice(0, end).filter((one) => isCommitted.get(one.transaction) !== false);
+    return [offsetsOf({ records: shown }), end];
   }
 
   committed(key = ""): number[] {
@@ -128,7 +141,7 @@ async function checkKafka({ kafka }: Served, model: Model, below: Below) {
   const { stableOffset, records } = model;
   for (const isolationLevel of [0, 1]) {
     const [wanted, end] =
-      isolationLevel === 0 ? [offsetsOf(model), records.length] : [model.visible(), stableOffset];
+      isolationLevel === 0 ? model.withKafkaOpen : [model.visible(), stableOffset];
     let position = below(records.length + 1);
     do {
       const partitionMaxBytes = 1 + below(4) ** 8;
@@ -155,7 +168,7 @@ async function checkKafka({ kafka }: Served, model: Model, below: Below) {
     const listed = await kafka.call(LIST_OFFSETS, { isolationLevel, topics });
     assert.deepEqual(
       listed.topics[0]?.partitions.map(({ offset }) => offset),
-      [end, wanted[0] ?? -1],
+      isolationLevel === 0 ? [records.length, 0] : [end, wanted[0] ?? -1],
     );
   }
 }
@@ -249,7 +262,11 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 6 : [3])) {
         : encodeRecords(
             added.map(({ key, value }) => ({ key: encodeText(key), value: encodeText(value) })),
           );
-      const { appendTimeUs: timeUs } = await append(records, transaction);
+      const { appendTimeUs: timeUs } = await append(
+        records,
+        transaction,
+        isNative(transaction) ? "native" : "kafka",
+      );
       model.records.push(...added.map((one) => ({ ...one, transaction, timeUs })));
     };
 
@@ -258,6 +275,9 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 6 : [3])) {
         if (below(3) === 0) await end(below(open.length));
         else await appendSome(open[below(open.length + 1)] ?? 0);
       }
+      await checkKafka(served, model, below);
+      // The other readers would wait for the native transaction.
+      await end(open.findIndex(isNative));
       if (round === ROUNDS) for (const slot of open.keys()) await end(slot);
       await checkNative(served, model, below);
       await checkKafka(served, model, below);

@@ -116,6 +116,8 @@ export class TopicHistory {
   /** The records of open transactions, by offset. One that is trimmed or deleted before its outcome stays here. */
   readonly undecided = new Map<number, Entry>();
   readonly aborted = new Map<number, Entry>();
+  /** The offsets of the records that were seen while their native transaction was open. */
+  readonly nativeOffsets = new Set<number>();
   /** The delayed records as consumer groups get them, by the offsets of their copies. Readers see none of these. */
   copies = new Entries<Entry>();
   readonly moments: Moment[] = [];

@@ -211,16 +211,18 @@ export class Witness {
   }
 }
 
-type Hidden = ReadonlyMap<number, "open" | "aborted">;
+type Concealment = "open native" | "open Kafka" | "aborted";
+type Hidden = ReadonlyMap<number, Concealment>;
 
 /** The offsets from `from` on whose records are not committed. */
 function hiddenOf({ transactions }: PartitionState, from: number): Hidden {
-  const hidden = new Map<number, "open" | "aborted">();
-  const add = (ranges: typeof transactions.aborted, why: "open" | "aborted") => {
+  const hidden = new Map<number, Concealment>();
+  const add = (ranges: typeof transactions.aborted, why: Concealment) => {
     for (const [first, end] of ranges.between(from))
       for (let offset = first; offset < end; offset += 1) hidden.set(offset, why);
   };
-  for (const { records } of transactions.open()) add(records, "open");
+  for (const { producer, records } of transactions.open())
+    add(records, producer === undefined ? "open native" : "open Kafka");
   add(transactions.aborted, "aborted");
   return hidden;
 }
@@ -235,7 +237,8 @@ function decide(
   const committed: Entry[] = [];
   for (const entry of written) topic.undecided.set(entry.offset, entry);
   for (const [offset, entry] of topic.undecided) {
-    if (offset < firstOffset || hidden.get(offset) === "open") continue;
+    if (hidden.get(offset) === "open native") topic.nativeOffsets.add(offset);
+    if (offset < firstOffset || hidden.get(offset)?.startsWith("open")) continue;
     topic.undecided.delete(offset);
     if (hidden.has(offset)) topic.aborted.set(offset, entry);
     else

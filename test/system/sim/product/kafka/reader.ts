@@ -220,6 +220,9 @@ export class Reader {
     const isUncommitted = (one: Entry) =>
       topic.entries.get(one.offset) === undefined &&
       topic.writtenAt(one.offset)?.content === one.content;
+    const native = read.find((one) => isUncommitted(one) && topic.nativeOffsets.has(one.offset));
+    if (native !== undefined)
+      return `has offset ${native.offset}, whose native transaction is not committed`;
     return findDifference(
       topic,
       read.filter((one) => !isUncommitted(one)),
