@@ -29,13 +29,13 @@ export function parseJobId(text: string, topic: string): JobId | undefined {
 
 /** The `due` of a request. A time in the past is refused, because a typing error would run the job at once. @throws {RangeError} */
 export function parseDue(text: string, now = new Date()) {
-  const ms = parseClockTime(text, now);
-  if (ms !== undefined) {
-    if (ms < now.getTime())
+  const timeUs = parseClockTime(text, now);
+  if (timeUs !== undefined) {
+    if (timeUs < now.getTime() * 1_000)
       throw new RangeError("That time has passed. Enter a later one, or now.");
-    return { case: "notBeforeUnixUs", value: BigInt(ms) * 1_000n } as const;
+    return { case: "notBeforeUnixUs", value: BigInt(timeUs) } as const;
   }
-  const delay = text.trim().toLowerCase().replace(/^in /, "");
-  const delayMs = delay === "now" ? 0 : named("the time", () => atMost(parseDuration(delay)));
+  const delay = text.trim().replace(/^in /i, "");
+  const delayMs = /^now$/i.test(delay) ? 0 : named("the time", () => atMost(parseDuration(delay)));
   return { case: "delay", value: durationFromMs(delayMs) } as const;
 }

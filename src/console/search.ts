@@ -1,4 +1,5 @@
 import { partitionOfKey } from "../base/partitions.ts";
+import { parseCalendarTime, parseTime } from "../base/times.ts";
 import { type Cursor, formatCursor, parseCursor } from "../client-core/cursor.ts";
 import { escapeBytes, plainTextOf, unescapeBytes } from "./notations.ts";
 import { clockTime } from "./text.ts";
@@ -25,10 +26,9 @@ export interface Search {
   readonly place: Place;
 }
 
-const UNITS_MS: Readonly<Record<string, number>> = { s: 1e3, m: 6e4, h: 36e5, d: 864e5 };
-const DAY =
-  /^(\d{4}-\d{2}-\d{2})(?:[ T](\d{1,2}:\d{2}(?::\d{2}(?:\.\d{1,6})?)?))?(Z|[+-]\d{2}:?\d{2})?$/i;
-const TIME = /^\d{1,2}:\d{2}(?::\d{2}(?:\.\d{1,6})?)?$/;
+const OFFSET = /^(?:\d+|\d{1,3}(?:[,_]\d{3})+)$/;
+/** A number and a unit, with or without `ago`. */
+const AGE = /^-?(\d[\d.,]*\s*[a-z].*?)(?:\s+ago)?$/i;
 
 /**
  * Reads a place in a topic: an offset, a time, how long ago, or a cursor.
@@ -41,32 +41,28 @@ export function parsePlace(text: string, now = new Date()): Place {
   if (given === "start") return "start";
   const cursor = parseCursor(given);
   if (cursor !== undefined) return { cursor };
-  if (/^\d[\d,_]*$/.test(given)) {
+  if (OFFSET.test(given)) {
     const offset = BigInt(given.replaceAll(/[,_]/g, ""));
     if (offset <= 2n ** 53n) return { offset };
   }
-  const [, amount, unit = ""] = /^(\d+(?:\.\d+)?) ?([smhd])[a-z]*(?: ago)?$/.exec(given) ?? [];
-  const unitMs = UNITS_MS[unit];
-  if (unitMs !== undefined) return atMs(now.getTime() - Number(amount) * unitMs);
-  const ms = parseClockTime(text, now);
-  if (ms !== undefined) return atMs(ms);
+  const age = AGE.exec(text.trim())?.[1];
+  const timeUs =
+    parseClockTime(text, now) ?? (age && parseTime(`${age} ago`, now.getTime(), "local"));
+  if (typeof timeUs === "number") return { timeUs: BigInt(timeUs) };
   throw new RangeError(
     `Cannot go to "${text}": enter an offset, a time such as 14:30 or 2026-12-24 14:30, or 10m for ten minutes ago`,
   );
 }
 
-/** Reads a date, or a time of today, as milliseconds since 1970. */
+/**
+ * Reads a date, or a time of today, as microseconds since 1970.
+ * @returns undefined if the text has another form
+ * @throws {RangeError} if there is no such time, or it could mean two
+ */
 export function parseClockTime(text: string, now: Date): number | undefined {
   const given = text.trim();
-  const [, day, time = "00:00", zone = ""] = DAY.exec(given) ?? [];
-  const today = [now.getFullYear(), now.getMonth() + 1, now.getDate()]
-    .map((part) => `${part}`.padStart(2, "0"))
-    .join("-");
-  const whole = TIME.test(given)
-    ? `${today}T${twoDigits(given)}`
-    : `${day}T${twoDigits(time)}${zone}`;
-  const ms = Date.parse(whole.toUpperCase());
-  return Number.isNaN(ms) || (day === undefined && !TIME.test(given)) ? undefined : ms;
+  const today = clockTime(BigInt(now.getTime()) * 1_000n).slice(0, "2026-12-24".length);
+  return parseCalendarTime(/^\d\d?:/.test(given) ? `${today} ${given}` : given, "local");
 }
 
 /** As {@link parsePlace} reads it; times are those of the visitor's clock. */
@@ -109,14 +105,6 @@ export function searchOfKey(key: Uint8Array): Search {
   const named =
     text === undefined ? ({ key: escapeBytes(key, ""), match: "escaped" } as const) : { key: text };
   return { ...named, text: "", partition: "", place: "end" };
-}
-
-function atMs(ms: number): Place {
-  return { timeUs: BigInt(Math.round(ms)) * 1_000n };
-}
-
-function twoDigits(time: string): string {
-  return time.replace(/^\d:/, "0$&");
 }
 
 export function placeInPartition(place: Place, partition: number): PartitionPlace {

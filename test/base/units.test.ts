@@ -84,7 +84,8 @@ test("a duration is read with its units, from the largest to the smallest", () =
     assert.equal(parseDuration(text), ms, text);
   }
   assert.throws(() => parseDuration("30"), new RangeError('"30" has no unit; use 30s or 30ms'));
-  for (const text of ["", "h", "5M", "30m1h", "1h1h", "1.5h", "-1h", "1h30", "5 parsecs", "5mo"]) {
+  for (const text of ["5M", "5mo"]) assert.throws(() => parseDuration(text), /no fixed length/);
+  for (const text of ["", "h", "30m1h", "1h1h", "1.5h", "-1h", "1h30", "5 parsecs"]) {
     assert.throws(
       () => parseDuration(text),
       /is not a duration; use a value such as 500ms, 30s, /,

@@ -7,7 +7,6 @@ import { parseStartPlace } from "../../src/cli/consume/selection.ts";
 import type { Output } from "../../src/cli/output.ts";
 import { LineError } from "../../src/cli/produce/line-splitter.ts";
 import { parseFormat, parseJsonRecord } from "../../src/cli/record-formats.ts";
-import { parseTime, printTime } from "../../src/cli/time.ts";
 import { ConsumedRecord } from "../../src/client-core/consumed-record.ts";
 import { ConsumedRecordSchema, RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import fc, { anyText } from "../support/fast-check.ts";
@@ -190,88 +189,6 @@ test("a pattern that is none is refused with what there is", () => {
   );
 });
 
-const NOON_US = 1_764_072_000_000_000;
-
-test("a time is read in every form that can mean only one", () => {
-  const nowMs = NOON_US / 1_000;
-  for (const [text, us] of [
-    ["2025-11-25T12:00:00Z", NOON_US],
-    ["2025-11-25T13:30:00.5+01:30", NOON_US + 500_000],
-    ["2025-11-25t12:00:00.1234567z", NOON_US + 123_456],
-    ["2025-11-25 07:00:00 -0500", NOON_US],
-    ["2025-11-25 12:00:00", NOON_US],
-    ["2025-11-25T12:00Z", NOON_US],
-    ["20251125T120000Z", NOON_US],
-    ["2025-11-25", NOON_US - 12 * 3_600_000_000],
-    ["20251125", NOON_US - 12 * 3_600_000_000],
-    ["2025-11-24T24:00:00Z", NOON_US - 12 * 3_600_000_000],
-    ["2024-02-29", 1_709_164_800_000_000],
-    ["1764072000", NOON_US],
-    ["1764072000.000001", NOON_US + 1],
-    ["1764072000000", NOON_US],
-    ["1764072000000001", NOON_US + 1],
-    ["0", 0],
-    ["-1h30m", NOON_US - 5_400_000_000],
-    [" -2 days\r", NOON_US - 2 * 86_400_000_000],
-  ] as const) {
-    assert.equal(parseTime(text, nowMs), us, text);
-  }
-  assert.equal(printTime(NOON_US + 1), "2025-11-25T12:00:00.000001Z");
-});
-
-test("a time that there is not is refused with the cause", () => {
-  for (const [text, message] of [
-    ["2026-11-31", '"2026-11-31" is not a time: 2026-11 has 30 days'],
-    ["20261131", '"20261131" is not a time: 2026-11 has 30 days'],
-    ["2026-02-30T00:00:00Z", '"2026-02-30T00:00:00Z" is not a time: 2026-02 has 28 days'],
-    ["2025-02-29", '"2025-02-29" is not a time: 2025-02 has 28 days'],
-    ["2025-13-01", '"2025-13-01" is not a time: a year has 12 months'],
-    ["2025-11-00", '"2025-11-00" is not a time: 2025-11 has 30 days'],
-    ["2025-11-25T24:00:01Z", '"2025-11-25T24:00:01Z" is not a time: a day has 24 hours'],
-    ["2025-11-25T12:60Z", '"2025-11-25T12:60Z" is not a time: an hour has 60 minutes'],
-    ["2025-11-25T12:00:60Z", '"2025-11-25T12:00:60Z" is not a time: a minute has 60 seconds'],
-    ["1969-12-31", '"1969-12-31" is before 1970'],
-    ["1970-01-01T00:00:00+01:00", '"1970-01-01T00:00:00+01:00" is before 1970'],
-  ] as const) {
-    assert.throws(() => parseTime(text, 0), new RangeError(message));
-  }
-  for (const text of [
-    "",
-    "yesterday",
-    "12:00",
-    "-5",
-    "1h",
-    "25.11.2025",
-    "2025-1125",
-    "176407200000",
-  ]) {
-    assert.throws(
-      () => parseTime(text, 0),
-      /is not a time, expected a value such as 2026-11-25, /,
-      text,
-    );
-  }
-});
-
-test("digits that may be a date or seconds are refused with both readings", () => {
-  for (const [text, date, seconds] of [
-    ["2026122312", "2026-12-23T12:00Z", "2034-03-16T11:45:12Z"],
-    ["2026122312.5", "2026-12-23T12:00Z", "2034-03-16T11:45:12Z"],
-    ["2026", "2026-01-01T00:00Z", "1970-01-01T00:33:46Z"],
-    ["2026.12", "2026-01-01T00:00Z", "1970-01-01T00:33:46Z"],
-    ["202612", "2026-12-01T00:00Z", "1970-01-03T08:16:52Z"],
-    ["261223", "2026-11-25", "1970-01-04T00:33:43Z"],
-  ] as const) {
-    const message = `"${text}" could be a date or seconds since 1970. Write ${date} or ${seconds}`;
-    assert.throws(() => parseTime(text, 0), new RangeError(message));
-    assert.ok(parseTime(date, 0) > 0 && parseTime(seconds, 0) > 0);
-  }
-  // No date: November has 30 days, a day 24 hours, and nothing was appended before 1970.
-  for (const text of ["2026113112", "2026112524", "1764072000", "1912122312"]) {
-    assert.equal(parseTime(text, 0), Number(text) * 1_000_000);
-  }
-});
-
 test("a trim before a time in the future removes nothing", async () => {
   // Nobody listens there: it is refused before a server is asked.
   const env = { PROGLOG_SERVER: "127.0.0.1:1" };
@@ -297,7 +214,7 @@ test("places to begin are told apart", () => {
   assert.deepEqual(parseStartPlace(" END\r", "--offset"), { at: "last", count: 0 });
   assert.throws(
     () => parseStartPlace("@2026-11-31", "--before"),
-    /^UsageError: Cannot read --before: "2026-11-31" is not a time: 2026-11 has 30 days$/,
+    /^UsageError: Cannot read --before: "2026-11-31" is not a time: the calendar has no day 2026-11-31$/,
   );
   assert.throws(() => parseStartPlace('"5"', "--offset"), /write 5 without quotes \(jq -r /);
   for (const text of ["", "x", "1.5", "--1", "9007199254740993", "@", "@x"]) {

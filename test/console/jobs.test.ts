@@ -77,7 +77,7 @@ test("a job's new time is a delay or lies in the future", () => {
     delays.map((due) => due.case === "delay" && due.value.seconds),
     [0n, 600n, 3_600n],
   );
-  for (const text of ["11:00", "10m ago", "17", " "])
+  for (const text of ["11:00", "10m ago", "17", " ", "in 1M", "2099-02-31"])
     assert.throws(() => parseDue(text, now), RangeError, text);
 });
 

@@ -139,9 +139,22 @@ test("a place is an offset, a time or how long ago", () => {
     ["2026-12-01T08:00:00Z", { timeUs: BigInt(Date.UTC(2026, 11, 1, 8)) * 1_000n }],
     ["10m", at(2026, 11, 24, 14, 50)],
     ["2 hours ago", at(2026, 11, 24, 13, 0)],
+    ["1h30m", at(2026, 11, 24, 13, 30)],
+    ["1w ago", at(2026, 11, 17, 15, 0)],
+    ["500ms", { timeUs: BigInt(now.getTime() - 500) * 1_000n }],
   ] as const;
   for (const [text, place] of cases) assert.deepEqual(parsePlace(text, now), place, text);
-  for (const text of ["yesterday", "25:00", "2026-13-01", "-5", "99999999999999999999"]) {
+  for (const [text, cause] of [
+    ["6 months ago", /no fixed length/],
+    ["6M", /no fixed length/],
+    ["3 decades", /is not a duration/],
+    ["1.5h", /is not a duration/],
+    ["2027-02-31", /no day 2027-02-31/],
+    ["25:00", /no time 25:00/],
+  ] as const) {
+    assert.throws(() => parsePlace(text, now), cause, text);
+  }
+  for (const text of ["yesterday", "1,5", "-5", "99999999999999999999"]) {
     assert.throws(() => parsePlace(text, now), /^RangeError: Cannot go to .*: enter an offset/);
   }
 });
