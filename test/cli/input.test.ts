@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync, zstdCompressSync } from "node:zlib";
 import { zipSync } from "fflate";
+import { FormatWatch } from "../../src/cli/produce/format-watch.ts";
 import { InputEncodingError, withoutMark } from "../../src/cli/produce/input-encoding.ts";
 import { LineSplitter } from "../../src/cli/produce/line-splitter.ts";
-import { MultilineWatch } from "../../src/cli/produce/multiline-input.ts";
 import { describePacked } from "../../src/cli/produce/packed-input.ts";
 import fc from "../support/fast-check.ts";
 
@@ -239,24 +239,41 @@ test("a workbook is told from other zip archives", () => {
   assert.match(adviceFor({ "xxl/orders.csv": "a,b" }), /unzip -p .*the same flags/);
 });
 
-test("values that span lines get one warning, and whole ones none", () => {
-  const warningsOf = (text: string) => {
-    const warnings: string[] = [];
-    const watch = new MultilineWatch("input", (warning) => warnings.push(warning));
-    for (const line of text.split("\n")) watch.add(Buffer.from(line), 0, line.length);
-    return warnings.map((warning) => /JSON,|lines \d+-\d+/.exec(warning)?.[0]);
+test("JSON that spans lines and CSV are recognized, and other text is not", async () => {
+  const formatOf = async (text: string, name = "input") => {
+    const watch = new FormatWatch(name, true);
+    const watched = watch.push(Buffer.from(text)).then(() => watch.end());
+    return await watched.catch(({ message }) => /looks like (.*)/.exec(message)?.[1] ?? message);
   };
-  for (const json of ['{\n  "a": {\n    "b": 1\n  }\n}', "[\r\n1\r\n]", '[{"a":1},\n{"a":2}]']) {
-    assert.deepEqual(warningsOf(json), ["JSON,"], json);
+  for (const json of [
+    '{\n  "a": {\n    "b": 1\n  }\n}',
+    "\r\n[\r\n1\r\n]",
+    '[{"a":1},\n{"a":2}]',
+    "[1, 2,\n3]",
+  ]) {
+    assert.equal(await formatOf(json), "JSON that spans several lines", json);
   }
-  assert.deepEqual(warningsOf('id,note\n1,"a ""b""\n\nc",x\n2,"d\ne"'), ["lines 2-4"]);
-  assert.deepEqual(warningsOf('"a";"b\r\nc"\r\n'), ["lines 1-2"]);
-  for (const whole of [
+  assert.match(await formatOf('id,note\n1,"a ""b""\n\nc",x\n2,"d\ne"'), /field in lines 2-4/);
+  assert.match(await formatOf('"a";"b\r\nc"\r\n'), /field in lines 1-2/);
+  for (const table of [
+    "customer,total\nann,12.50\n",
+    'Orders;;\r\n\r\n"Customer name";Total (EUR);\r\nann;12,50;\r\nbob;;\r\n',
+    "day\tcity\r2026-03-01\tKöln",
+  ]) {
+    assert.equal(await formatOf(table), "CSV", table);
+  }
+  assert.equal(await formatOf("name\tcity\nann\tRome\n", "PEOPLE.TSV"), "TSV");
+  for (const text of [
     '{"a":"\\"","b":"\\","}\n{"a":","}',
     '1,"a,""b"""\n2,"c"',
     '[info] a 5" disk\n[info] a 3" disk',
     'a,"cut off\nsaid "hello" there',
+    "Hello, world\nGoodbye, world\n",
+    "ann,1\nbob,2\n",
+    "Dear Ann, hello\nwe meet at, 10\nin the usual place\n",
+    '"It was the best of times,\nit was the worst of times"\n"Come\nhere", he said\n',
+    "name,total\n",
   ]) {
-    assert.deepEqual(warningsOf(whole), [], whole);
+    assert.equal(await formatOf(text), undefined, text);
   }
 });

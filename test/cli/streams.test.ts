@@ -505,13 +505,13 @@ function record(text: string): LogRecord {
   return create(RecordSchema, { value: Buffer.from(text) });
 }
 
-test("compressed input appends nothing, and pretty-printed JSON gets a warning", async () => {
+test("compressed input and pretty-printed JSON append nothing", async () => {
   const packed = await runCli(["produce", "orders"], { env, input: gzipSync("a\nb\n") });
   assert.deepEqual([packed.code, values()], [1, []]);
   assert.match(packed.stderr, /standard input: it is compressed with gzip. Unpack it: zcat /);
   const pretty = await runCli(["produce", "orders"], { env, input: '{\n  "a": 1\n}\n' });
-  assert.deepEqual([pretty.code, values().length], [0, 3]);
-  assert.match(pretty.stderr, /standard input looks like pretty-printed JSON/);
+  assert.deepEqual([pretty.code, values()], [1, []]);
+  assert.match(pretty.stderr, /standard input: it looks like JSON that spans several lines/);
 });
 
 test("a producer that the topic has forgotten is opened again, also for a file", async (t) => {

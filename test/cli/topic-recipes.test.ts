@@ -78,21 +78,6 @@ proglog topic list -o json | jq -r '"topic " + .name'
   assert.deepEqual(linesOf("topic", printed).slice(-2), ["default", "payments"]);
 });
 
-test("a load continues after a record that is too large", async () => {
-  const printed = await follow(String.raw`${CLUSTER}
-proglog topic create orders --max-record-bytes 1KiB
-seq -f '{"customer":{"id":%g}}' 3000 > orders.ndjson
-printf '{"customer":{"id":3001},"note":"%2000s"}\n' '' >> orders.ndjson
-proglog produce orders orders.ndjson --key-field customer.id 2>&1 || true
-proglog topic update orders --max-record-bytes 1MiB
-${recipe("guides/files", "rest")}
-proglog consume orders --format 'key %k\n'
-`);
-  assert.match(printed, /Cannot append line 3001 of/);
-  const keys = Array.from({ length: 3001 }, (_, index) => String(index + 1));
-  assert.deepEqual(linesOf("key", printed), keys);
-});
-
 test("files are loaded as spreadsheets and Windows save them", async () => {
   const printed = await follow(String.raw`${CLUSTER}
 printf '\xef\xbb\xbfcustomer,city,total\r\nann,K\xc3\xb6ln,12.50\r\n' > orders.csv

@@ -38,9 +38,9 @@ const SIZE_UNITS = [
 const DURATION_UNITS = [
     { ms: 7 * DAY_MS, names: ["w", "week", "weeks"] },
     { ms: DAY_MS, names: ["d", "day", "days"] },
-    { ms: HOUR_MS, names: ["h", "hr", "hour", "hours"] },
-    { ms: 60_000, names: ["m", "min", "minute", "minutes"] },
-    { ms: 1_000, names: ["s", "sec", "second", "seconds"] },
+    { ms: HOUR_MS, names: ["h", "hr", "hrs", "hour", "hours"] },
+    { ms: 60_000, names: ["m", "min", "mins", "minute", "minutes"] },
+    { ms: 1_000, names: ["s", "sec", "secs", "second", "seconds"] },
     { ms: 1, names: ["ms", "millisecond", "milliseconds"] },
 ];
 /** Weeks are read and not printed: `7d` is clear to everybody. */
@@ -81,6 +81,9 @@ export function parseDuration(text) {
     }
     const isWhole = /^(?:\d+\s*[a-z]+\s*)+$/i.test(trimmed);
     const parts = isWhole ? [...trimmed.matchAll(/(\d+)\s*([a-z]+)/gi)] : [];
+    if (parts.some(([, , name = ""]) => name === "M" || CALENDAR_UNIT.test(name))) {
+        throw new RangeError(`"${text}" is not a duration: months and years have no fixed length; use days, as in 30d, or m for minutes`);
+    }
     const unitsMs = parts.map(([, , name = ""]) => durationUnitMs(name));
     // From the largest unit to the smallest: another order, or one twice, is a slip.
     const isOrdered = unitsMs.every((unitMs, at) => unitMs < (unitsMs[at - 1] ?? UNKNOWN_UNIT));
@@ -90,10 +93,9 @@ export function parseDuration(text) {
     return parts.reduce((sum, [, digits], at) => sum + Number(digits) * (unitsMs[at] ?? 0), 0);
 }
 const UNKNOWN_UNIT = Number.POSITIVE_INFINITY;
-/** `M` is unknown: it could be minutes or months. */
+const CALENDAR_UNIT = /^(?:mo|mon|month|y|yr|year)s?$/i;
 function durationUnitMs(name) {
-    const known = name === "M" ? "" : name.toLowerCase();
-    return DURATION_UNITS.find(({ names }) => names.includes(known))?.ms ?? UNKNOWN_UNIT;
+    return DURATION_UNITS.find(({ names }) => names.includes(name.toLowerCase()))?.ms ?? UNKNOWN_UNIT;
 }
 /** `67108864` becomes `64MiB`; what is no whole number of a unit stays in bytes. */
 export function printSize(bytes) {

@@ -2,31 +2,28 @@ import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { KIB, MIB, printSize } from "../../base/units.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
-import { encodedBytes, encodeFrame, type RecordFrame } from "../../client-core/records.ts";
+import { encodedBytes } from "../../client-core/records.ts";
 import { duration, integer, size } from "../../server/setting-types.ts";
-import { idOfRecord, RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
+import { RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import { clientTimeBytesOf } from "../../topics/record.ts";
 import { RECORD_IDS_MAX } from "../../topics/record-ids.ts";
 import type { Failure } from "../client/failure.ts";
 import { RETRY_MS, WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type CommandInput, DURATION, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, exitCodeOf, InterruptedError, UsageError, withFix } from "../errors.ts";
+import { CommandError, exitCodeOf, InterruptedError, UsageError } from "../errors.ts";
 import { readPartition } from "../partitions.ts";
 import type { OptionFields } from "../produce/batch-options.ts";
-import { CopiedHeaders } from "../produce/copied-headers.ts";
 import { SAMPLE_LINES } from "../produce/csv.ts";
-import { checkContent, checkInput, Input } from "../produce/input.ts";
-import { LineNumbers } from "../produce/line-numbers.ts";
-import { LineError, LineSplitter } from "../produce/line-splitter.ts";
-import { MultilineWatch } from "../produce/multiline-input.ts";
-import type { ParsedRecord } from "../produce/parsed-record.ts";
+import { checkFile } from "../produce/file-check.ts";
+import { checkInput, Input } from "../produce/input.ts";
+import { LineError, recordTooLarge } from "../produce/line-splitter.ts";
 import { INPUT_FLAGS, readEncoding, readParser } from "../produce/parsers.ts";
-import { explainFailure, explainPartitions } from "../produce/reports.ts";
+import { RecordReader } from "../produce/record-reader.ts";
+import { explainFailure, explainLine, explainPartitions } from "../produce/reports.ts";
 import { openTarget } from "../produce/targets.ts";
 import { type InputRecord, PartitionsError, WrongPartitionError } from "../produce/topic-writer.ts";
-import { parseJsonRecord } from "../record-formats.ts";
-import { countRecords, progressOf } from "../results.ts";
+import { progressOf } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { warnIfHistoryStays } from "../status/setting-risks.ts";
 import { time } from "../time.ts";
@@ -36,12 +33,6 @@ const BATCH_RECORDS_MAX = 10_000;
 const BATCH_BYTES = size({ min: KIB, max: 64 * MIB });
 const BATCH_BYTES_MAX = 256 * KIB;
 const DELAY = duration({ min: 0, max: TOPIC_SETTINGS.maxDelayMs.max });
-
-const CARRIAGE_RETURN = 13;
-/** The largest byte that is white space in JSON. */
-const SPACE = 32;
-/** Other control characters may be data, which must not be skipped. */
-const BLANK_LINE = /^[ \t\r]*$/;
 
 export const produceCommand = serverCommand({
   words: ["produce"],
@@ -132,7 +123,8 @@ export const produceCommand = serverCommand({
   ],
   details: [
     "With --input lines, the input is treated as bytes, and only the line feed is removed from each line. A carriage return is kept, an empty line becomes an empty record, and the last line does not need a line feed. A leading byte-order mark is dropped; if it indicates UTF-16, the records are converted to UTF-8.",
-    "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. The command warns if the first MiB looks like pretty-printed JSON, or like CSV with line breaks in quoted fields.",
+    "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. Without --input, the command also rejects JSON that spans several lines, and CSV, which it recognizes by the extension .csv or .tsv, by a header above figures, or by a quoted field that spans lines.",
+    "FILE is checked completely before anything is appended, including the sizes of its records. Standard input is appended up to the first invalid line.",
     "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Blank lines are skipped. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",
     "A tombstone marks its key as deleted. The earlier records of the key stay readable unless the topic has erase-deleted-keys, which removes only those, or compaction, which removes the history of every key. Standard error says so if they stay.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
@@ -141,7 +133,7 @@ export const produceCommand = serverCommand({
     `With --input csv, each row becomes a JSON object that maps the names of the columns to the cells. All cells remain strings. A key is taken without surrounding spaces, and an empty cell means no key. The separator and the header are detected in the first ${SAMPLE_LINES} lines, and the command waits for those. The header is the first row that has several cells. If a later row has more cells and names the key column, that row is the header instead. Titles above it and repeated headers are skipped with a notice. A row with missing or additional cells is an error.`,
     "--input tsv is the same with tabs as separators, and with quotes and backslashes as ordinary characters. In CSV, two stray quotes can join several rows into one. Unless you specify --quoting, a row that may have been joined causes a warning.",
     "With --input kcat, keys, values, headers and timestamps are kept, even if they are binary. A null payload becomes a tombstone. The fields topic, partition and offset are ignored.",
-    "The formats ndjson, csv, tsv and kcat accept any line ends and skip blank lines. CSV, TSV and NDJSON need --encoding unless they are UTF-8 or have a byte-order mark. In these four formats, FILE is parsed completely before anything is appended. Standard input is appended up to the first invalid line.",
+    "The formats ndjson, csv, tsv and kcat accept any line ends and skip blank lines. CSV, TSV and NDJSON need --encoding unless they are UTF-8 or have a byte-order mark.",
     "With --id, the first record gets the ID TEXT, and further records get `TEXT 1`, `TEXT 2` and so on, so you can run the command again with the same input. The topic remembers IDs for its deduplication-window, but at most 100,000 per partition, so a longer input is appended again. A duplicate is not an error.",
     "In --input json and kcat, the headers proglog-id and proglog-writer are dropped, because only a server can set them. The header proglog-not-before keeps its effect.",
     "A record with --delay or --not-before is in the topic at once, and readers see it at once. Only consumer groups wait for it. The topic's max-delay limits how far ahead it can be due.",
@@ -156,7 +148,6 @@ export const produceCommand = serverCommand({
   async call(server, input, context) {
     const flags = readFlags(input);
     if (flags.messages.length === 0) await checkInput(flags.path);
-    if (flags.newParser !== undefined) await checkContent(flags, flags.newParser, context);
     context.say((await produce(server, context, flags, input)).describe());
     if (context.interrupted.aborted) throw new InterruptedError();
   },
@@ -225,14 +216,13 @@ function readFlags(input: CommandInput) {
     key,
     // A file belongs in one topic as a whole, and a condition is about the offsets of one.
     followsReplacement: isStdin && unchanged === undefined,
-    /** Records given on the command line: then nothing is read. */
     messages,
+    hasFormat: input.has("input"),
     isJson,
     isDeletion,
     newParser: readParser(input),
     encoding: readEncoding(input),
     hasKeyField: input.has("key-field") || input.has("key-column"),
-    /** Ends the key at the beginning of each line; undefined: lines are values. */
     keySeparator: keySeparator === undefined ? undefined : toBytes(keySeparator, "--key-separator"),
     limits: {
       recordsMax: input.read("batch-records", BATCH_RECORDS) ?? BATCH_RECORDS_MAX,
@@ -245,8 +235,6 @@ function readFlags(input: CommandInput) {
     id,
     due: readDue(input),
     headers,
-    /** Key and headers of every record, when lines are values. */
-    frame: encodeFrame({ key, headers, isDeletion }),
   };
 }
 
@@ -293,11 +281,6 @@ function toBytes(text: string, flag: string): Uint8Array {
 
 const TOO_MANY_IDS = `A partition remembers only ${RECORD_IDS_MAX} record IDs, and the input has more. Running this command again may append duplicates`;
 
-/** A record that the server would refuse. Nothing of it or after it was sent. */
-class RecordTooLargeError extends LineError {
-  override readonly name = "RecordTooLargeError";
-}
-
 /**
  * Appends what the flags say, in batches.
  * @throws {CommandError}
@@ -308,130 +291,46 @@ async function produce(
   flags: ProduceFlags,
   command: CommandInput,
 ) {
-  const { topic, path, messages, isJson, keySeparator, headers, unchanged } = flags;
+  const { topic, path, messages, unchanged } = flags;
   let input: Input | undefined;
   const target = await openTarget(server, context, flags, () => input?.close());
+  await checkFile(flags, target, server, context);
   const { writer } = target;
   let { recordBytesMax } = target;
   if (messages.length === 0) input = new Input(path, context, flags.encoding);
   const source = input?.name ?? "--message";
   /** Under a condition all is appended or nothing. */
   const isOneBatch = unchanged !== undefined;
-  const lines = new LineNumbers();
-  const copied = new CopiedHeaders();
   const recordCount = () => writer.recordCount;
 
-  /** The options of the next record: those of the flags, unless its line has its own. */
-  const optionsOf = (own: OptionFields | undefined): OptionFields | undefined => {
-    const { id, due } = flags;
-    if (id === undefined && due === undefined) return own;
-    return { ...(id && { id: idOfRecord(id, recordCount()) }), ...(due && { due }), ...own };
-  };
   let idCount = 0;
-  const add = (
-    frame: RecordFrame,
-    key: Uint8Array,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    own?: OptionFields,
-  ) => {
-    const recordBytes = encodedBytes(frame, end - start);
-    const record = { frame, key, bytes, start, end, options: optionsOf(own) };
+  const add = (record: InputRecord) => {
+    const recordBytes = encodedBytes(record.frame, record.end - record.start);
     if (record.options?.id && ++idCount === RECORD_IDS_MAX + 1) context.say(TOO_MANY_IDS);
     return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : writer.add(record);
   };
   const addLarge = async (record: InputRecord, recordBytes: number) => {
     recordBytesMax = await target.refresh();
     const countedBytes = recordBytes - clientTimeBytesOf(record.frame.after);
-    if (countedBytes <= recordBytesMax) return await writer.add(record);
-    throw new RecordTooLargeError(
-      `the record is ${recordBytes} bytes including key and headers, but the topic accepts at most ${recordBytesMax}`,
-    );
+    if (countedBytes > recordBytesMax) throw recordTooLarge(recordBytes, recordBytesMax);
+    await writer.add(record);
   };
-  /** Carriage returns in the first line, which explain input from other systems. */
-  let carriageReturns = { isAtEnd: false, isWithin: false };
-  const multiline = input && new MultilineWatch(source, (warning) => context.say(warning));
-  const addLine = (bytes: Uint8Array, start: number, end: number) => {
-    if (!isJson) {
-      multiline?.add(bytes, start, end);
-      if (recordCount() === 0) {
-        const first = bytes.subarray(start, end).indexOf(CARRIAGE_RETURN);
-        const isWithin = first >= 0 && first < end - start - 1;
-        carriageReturns = { isAtEnd: bytes[end - 1] === CARRIAGE_RETURN, isWithin };
-      }
-      if (keySeparator === undefined) return add(flags.frame, flags.key, bytes, start, end);
-      const line = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
-      const keyEnd = line.indexOf(keySeparator);
-      if (keyEnd < 0 && input !== undefined && BLANK_LINE.test(line.toString("latin1"))) {
-        lines.skipBefore(recordCount());
-        return undefined;
-      }
-      if (keyEnd < 0)
-        throw new LineError("it has no key, because it does not contain --key-separator");
-      const key = line.subarray(0, keyEnd);
-      return add(
-        encodeFrame({ key, headers }),
-        key,
-        line,
-        keyEnd + keySeparator.length,
-        line.length,
-      );
-    }
-    if (isBlank(bytes, start, end)) {
-      lines.skipBefore(recordCount());
-      return undefined;
-    }
-    return addParsed(parseJsonRecord(bytes.subarray(start, end)));
-  };
-  let keylessCount = 0;
-  let hasTombstone = flags.isDeletion;
-  const addParsed = (record: ParsedRecord) => {
-    const { id, key = flags.key, value } = record;
-    if (flags.hasKeyField && key.length === 0) keylessCount += 1;
-    if (record.isDeletion) hasTombstone = true;
-    const own = record.headers && copied.split(record.headers);
-    const frame = encodeFrame({ ...record, key, headers: own?.headers ?? headers });
-    const options = id === undefined ? own?.options : { ...own?.options, id };
-    return add(frame, key, value, 0, value.length, options);
-  };
-  const parser = flags.newParser?.({
-    source,
-    say: (notice) => context.say(notice),
-    add(record, line) {
-      lines.set(recordCount(), line);
-      return addParsed(record);
-    },
-  });
-  const sayCarriageReturns = () => {
-    if (carriageReturns.isWithin && recordCount() === 1) {
-      context.say(
-        `${source} is a single line that contains carriage returns, so it became one record. If they are line endings, convert them: tr '\\r' '\\n'`,
-      );
-    } else if (carriageReturns.isAtEnd) {
-      context.say(
-        `The first line of ${source} ends with a carriage return (a Windows line ending), which was kept as part of the record`,
-      );
-    }
-  };
+  const say = (notice: string) => context.say(notice);
+  const reader = new RecordReader(flags, source, { recordCount, add, say });
+  const { lines } = reader;
 
   const pump = async () => {
-    const splitter = parser ?? new LineSplitter(addLine);
-    for (const message of messages) {
-      if (parser === undefined) await addLine(message, 0, message.length);
-      else await parser.push(Buffer.concat([message, Buffer.from("\n")]));
-    }
+    for (const message of messages) await reader.pushMessage(message);
     for await (const chunk of input?.chunks() ?? []) {
       writer.resume();
-      await splitter.push(chunk);
+      await reader.push(chunk);
       writer.pause();
     }
     writer.resume();
     // After an interrupt or a failed append, the last line may be half a line.
     if (context.interrupted.aborted && isOneBatch) return;
-    if (!input?.isClosed) await splitter.end();
+    if (!input?.isClosed) await reader.end();
     await writer.finish();
-    sayCarriageReturns();
   };
   /** Appends the lines before a bad one, or before the input broke off, so that the user can go on from there. */
   const endBefore = async (error: unknown) => {
@@ -444,13 +343,10 @@ async function produce(
           )
         : error;
     if (!(thrown instanceof LineError || thrown instanceof CommandError)) throw thrown;
-    let message: readonly string[] = [thrown.message];
-    if (thrown instanceof LineError) {
-      const isTooLarge = thrown instanceof RecordTooLargeError;
-      const verb = isTooLarge || thrown instanceof WrongPartitionError ? "append" : "read";
-      const what = `Cannot ${verb} line ${lines.of(recordCount())} of ${source}: ${thrown.message}`;
-      message = withFix(what, isTooLarge ? "RECORD_TOO_LARGE" : undefined);
-    }
+    const message =
+      thrown instanceof LineError
+        ? explainLine(thrown, lines.of(recordCount()), source)
+        : [thrown.message];
     if (!isOneBatch) await writer.finish();
     const end = isOneBatch ? "Nothing was appended" : target.describe();
     const exit = thrown instanceof CommandError && { exitCode: thrown.exitCode };
@@ -486,15 +382,9 @@ async function produce(
   } finally {
     endProgress();
     input?.close();
-    if (hasTombstone && writer.acknowledgedCount > 0)
+    if (reader.hasTombstone && writer.acknowledgedCount > 0)
       warnIfHistoryStays(topic, target.found, command, context);
   }
-  if (keylessCount > 0) context.say(`The key was empty in ${countRecords(keylessCount)}`);
-  if (copied.notice !== undefined) context.say(copied.notice);
+  for (const notice of reader.notices) say(notice);
   return target;
-}
-
-function isBlank(bytes: Uint8Array, start: number, end: number): boolean {
-  for (let at = start; at < end; at += 1) if ((bytes[at] ?? 0) > SPACE) return false;
-  return true;
 }

@@ -90,6 +90,36 @@ export function findLayout(lines: readonly string[], options: CsvOptions): CsvLa
   throw new LineError(`the separator could be ${both}. Specify it with --separator`);
 }
 
+/** Up to four words, which may have a unit in parentheses. */
+const COLUMN_NAME = /^[\p{L}_#][\p{L}\p{N}_.#/()%$€£-]*(?: [\p{L}\p{N}_.#/()%$€£-]+){0,3}$/u;
+/** A number, an amount or a date. */
+const FIGURE = /^[-+($€£]*\d[\d\s.,:/'TZ+-]*[)%€]?$/u;
+
+/**
+ * Whether the first lines of an input are evidently a table: a row of distinct names is followed only by rows of the same
+ * width, and a column has figures in all of them. Sentences with commas are not.
+ */
+export function hasHeader(lines: readonly string[]): boolean {
+  const options = { hasQuoting: true, isQuotingExplicit: false };
+  const text = lines.join("");
+  return SEPARATORS.some((separator) => {
+    const [header, ...rows] = findTable(rowsOf(text, separator, 1, options), options);
+    const names = header?.cells.slice(0, widthOf(header.cells)).map((cell) => cell.trim()) ?? [];
+    // The input may have been cut within its last row.
+    if (rows.length > 1 && !/[\r\n]$/.test(text)) rows.pop();
+    const hasFigures = (_: string, at: number) => {
+      const cells = rows.map((row) => row.cells[at]?.trim()).filter(Boolean);
+      return cells.length > 0 && cells.every((cell) => FIGURE.test(cell ?? ""));
+    };
+    return (
+      new Set(names).size === names.length &&
+      names.every((name, at) => COLUMN_NAME.test(name) || (at === 0 && name === "")) &&
+      rows.every(({ cells }) => cells.length >= names.length && widthOf(cells) <= names.length) &&
+      names.some(hasFigures)
+    );
+  });
+}
+
 function hasKeyColumn({ cells }: Row, { keyColumn }: CsvOptions): boolean {
   return keyColumn !== undefined && findColumn(cells, keyColumn) >= 0;
 }

@@ -6,8 +6,6 @@ import { describeUnreadable, stateOf } from "../../platform/platform-errors.ts";
 import type { CommandContext } from "../context.ts";
 import { CommandError } from "../errors.ts";
 import { InputEncodingError, withoutMark } from "./input-encoding.ts";
-import { LineError } from "./line-splitter.ts";
-import type { ParserFactory } from "./parsers.ts";
 
 /** Bytes read at once from a file. A pipe gives at most 64 KiB. */
 const CHUNK_BYTES = 1024 * 1024;
@@ -29,32 +27,9 @@ export async function checkInput(path: string | undefined): Promise<void> {
   throw new CommandError(`Cannot read ${path}: expected a file, got a directory`);
 }
 
-/**
- * Parses a regular file without appending it, so that the user can correct an error and repeat the whole command. A pipe
- * can be read only once, and is not checked.
- *
- * @throws {CommandError}
- */
-export async function checkContent(
-  { path, encoding }: { readonly path: string | undefined; readonly encoding: string | undefined },
-  newParser: ParserFactory,
-  context: CommandContext,
-): Promise<void> {
-  if (path === undefined || path === "-" || sizeOf(path) === undefined) return;
-  const input = new Input(path, context, encoding);
-  const parser = newParser({ source: path, add: () => undefined, say() {} });
-  const percent = () => Math.min(100, Math.floor((input.share ?? 0) * 100));
-  const endProgress = context.showProgress("none", () => `${percent()}% checked`);
-  try {
-    for await (const chunk of input.chunks()) await parser.push(chunk);
-    if (!input.isClosed) await parser.end();
-  } catch (cause) {
-    if (!(cause instanceof CommandError || cause instanceof LineError)) throw cause;
-    throw new CommandError(`${cause.message}\nNothing was appended`, { cause });
-  } finally {
-    endProgress();
-    input.close();
-  }
+/** Whether the input can be read twice, and has any content. */
+export function isRegularFile(path: string | undefined): path is string {
+  return path !== undefined && path !== "-" && sizeOf(path) !== undefined;
 }
 
 /** The bytes of a file or of standard input. Reading can be ended at any time. */

@@ -1,3 +1,5 @@
+import type { Reason } from "../../base/reasons.ts";
+
 const LINE_FEED = 10;
 
 /** A line longer than this is not gathered: a record can never be so large. */
@@ -9,6 +11,25 @@ type LineSink = (bytes: Uint8Array, start: number, end: number) => Promise<void>
 /** A line that is not a record, or cannot be appended. The message does not say which line. */
 export class LineError extends Error {
   override readonly name: string = "LineError";
+}
+
+/** A valid line whose record the server would refuse. Nothing of it or after it was sent. */
+export class RecordRefusedError extends LineError {
+  override readonly name: string = "RecordRefusedError";
+  /** The server's reason, if there is advice for it. */
+  readonly reason: Reason | undefined;
+
+  constructor(message: string, reason?: Reason) {
+    super(message);
+    this.reason = reason;
+  }
+}
+
+export function recordTooLarge(bytes: number, bytesMax: number): RecordRefusedError {
+  return new RecordRefusedError(
+    `the record is ${bytes} bytes including key and headers, but the topic accepts at most ${bytesMax}`,
+    "RECORD_TOO_LARGE",
+  );
 }
 
 /**

@@ -6,6 +6,7 @@ import { printKey } from "../consume/selection.ts";
 import { withFix } from "../errors.ts";
 import { countRecords } from "../results.ts";
 import type { LineNumbers } from "./line-numbers.ts";
+import { type LineError, RecordRefusedError } from "./line-splitter.ts";
 import type { FailedPartition } from "./topic-writer.ts";
 
 /* What `produce` says about the records that it has, and has not, appended. */
@@ -43,6 +44,14 @@ export function explainFailure(
     if (!hasProducer) told.push("Set --producer-id to retry safely, without duplicates");
   }
   return [...told, ...batchAdvice(failure)];
+}
+
+/** @returns the lines of the report */
+export function explainLine(error: LineError, line: number, source: string): readonly string[] {
+  const where = `line ${line} of ${source}: ${error.message}`;
+  return error instanceof RecordRefusedError
+    ? withFix(`Cannot append ${where}`, error.reason)
+    : [`Cannot read ${where}`];
 }
 
 const UNKNOWN = "may or may not have been appended: the server did not respond";

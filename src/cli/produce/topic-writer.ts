@@ -16,7 +16,7 @@ import {
 import { printKey } from "../consume/selection.ts";
 import { CommandError } from "../errors.ts";
 import { BatchOptions, type OptionFields } from "./batch-options.ts";
-import { LineError } from "./line-splitter.ts";
+import { RecordRefusedError } from "./line-splitter.ts";
 
 /** What all partitions together may gather, and again what they may have in flight. */
 const BYTES_MAX = 32 * MIB;
@@ -95,8 +95,8 @@ export class PartitionsError extends Error {
   }
 }
 
-/** The key of a record belongs to another partition than the selected one. Nothing of it or after it was sent. */
-export class WrongPartitionError extends LineError {
+/** The key of a record belongs to another partition than the selected one. */
+export class WrongPartitionError extends RecordRefusedError {
   override readonly name = "WrongPartitionError";
 }
 
@@ -220,17 +220,24 @@ export class TopicWriter {
     );
   }
 
+  /** @throws {WrongPartitionError} if the key does not belong to the partition of all records */
+  checkKey(key: Uint8Array): void {
+    const { layout, partition, isOneBatch } = this.#options;
+    if (this.#isPlain || partition === undefined || !layout.isByKey || key.length === 0) return;
+    const ofKey = partitionOfKey(key, layout.partitionCount);
+    if (ofKey === partition) return;
+    const why = isOneBatch ? ", in which the condition applies" : "";
+    throw new WrongPartitionError(
+      `its key ${printKey(key)} belongs to partition ${ofKey}, not to partition ${partition}${why}`,
+    );
+  }
+
   /** @throws {WrongPartitionError} */
   #partitionOf({ key, options }: InputRecord): number {
     const { clock, layout, partition, spread } = this.#options;
+    this.checkKey(key);
+    if (partition !== undefined) return partition;
     const ofKey = key.length === 0 ? undefined : partitionOfKey(key, layout.partitionCount);
-    if (partition !== undefined) {
-      if (!layout.isByKey || (ofKey ?? partition) === partition) return partition;
-      const why = this.#options.isOneBatch ? ", in which the condition applies" : "";
-      throw new WrongPartitionError(
-        `its key ${printKey(key)} belongs to partition ${ofKey}, not to partition ${partition}${why}`,
-      );
-    }
     if (ofKey !== undefined) return ofKey;
     if (options?.id) return partitionOfId(options.id, layout.partitionCount);
     if (this.#turnLength.isOver) {
