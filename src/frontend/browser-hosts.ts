@@ -6,23 +6,35 @@ const SHOWN_CHARACTERS_MAX = 200;
 /** An IPv4 or a bracketed IPv6 address, as `URL` normalizes them. */
 const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[.*\])$/;
 
+/** Names that nobody can register in the public DNS, such as those of containers and of Kubernetes's services. */
+const PRIVATE_NAME = /^[\w-]+$|\.(?:internal|local|svc)$/;
+
 export interface AllowedHosts {
   /** Accepted in addition to `localhost` and IP addresses; `*` accepts all. */
   readonly names: readonly string[];
-  /** Whether the requests of each listener are checked. */
-  readonly checksMain: boolean;
-  readonly checksExternal: boolean;
+  /** Whether each listener is meant for other machines too. */
+  readonly isMainShared: boolean;
+  readonly isExternalShared: boolean;
+}
+
+export interface HostRequest {
+  readonly headers: HttpHeaders;
+  readonly connection: { readonly isExternal?: boolean };
+  readonly isHttp2Post: boolean;
+  readonly isForMetrics: boolean;
 }
 
 /**
- * Protects an open server on loopback from DNS rebinding. A web page can make its own host name resolve to 127.0.0.1,
- * and the browser then treats the server as the page's origin. The request still names that host, so requests of
- * browsers are accepted only for names that a stranger cannot control.
+ * Protects an open server without TLS from DNS rebinding. A web page can make its own host name resolve to the server's
+ * address, and the browser then treats the server as the page's origin. The request still names that host, so requests
+ * are accepted only for names that a stranger cannot control.
  */
 export class BrowserHosts {
   readonly #allowed: AllowedHosts;
   readonly #names: ReadonlySet<string>;
   readonly #allowsOrigin: (origin: string) => boolean;
+  /** The last authority with a known name, which saves parsing it for every request. */
+  #lastKnown: string | undefined;
 
   /** @param allowsOrigin whether pages of an origin may call the server anyway */
   constructor(allowed: AllowedHosts, allowsOrigin: (origin: string) => boolean) {
@@ -31,18 +43,32 @@ export class BrowserHosts {
     this.#allowsOrigin = allowsOrigin;
   }
 
-  /** The error for a browser's request that names an unknown host; undefined for every other request. */
-  refusalOf(headers: HttpHeaders, isExternal = false): ProglogError | undefined {
-    const isChecked = isExternal ? this.#allowed.checksExternal : this.#allowed.checksMain;
-    if (!isChecked || !isFromBrowser(headers)) return undefined;
-    if (headers.origin !== undefined && this.#allowsOrigin(headers.origin)) return undefined;
-    const authority = fieldText(headers, ":authority") ?? headers.host ?? "";
+  /** The error for a request that names an unknown host; undefined for every other request. */
+  refusalOf(request: HostRequest): ProglogError | undefined {
+    const { headers } = request;
+    const { isMainShared, isExternalShared } = this.#allowed;
+    const isShared = request.connection.isExternal ? isExternalShared : isMainShared;
+    if (headers.origin !== undefined) {
+      if (this.#allowsOrigin(headers.origin)) return undefined;
+    } else {
+      // This is gRPC or another server. A browser has no HTTP/2 without TLS, and its POST through a proxy has an origin.
+      if (request.isHttp2Post) return undefined;
+      if (isShared && request.isForMetrics) return undefined;
+    }
+    const authority = fieldText(headers, ":authority") ?? headers.host;
+    // A browser always names the host.
+    if (authority === undefined || authority === this.#lastKnown) return undefined;
     const name = normalized(URL.parse(`http://${authority}`)?.hostname ?? authority);
-    if (this.#isKnown(name)) return undefined;
+    if (this.#isKnown(name)) {
+      this.#lastKnown = authority;
+      return undefined;
+    }
+    // Whoever controls such a name is in the local network, and can reach a shared listener anyway.
+    if (isShared && PRIVATE_NAME.test(name)) return undefined;
     const host = shortened(name, SHOWN_CHARACTERS_MAX);
     return new ProglogError(
       "ACCESS_DENIED",
-      `Cannot serve a browser request for host ${JSON.stringify(host)}: while access control is off, browsers may use only localhost or an IP address. If you control this host name, for example because it belongs to your proxy, add it to --allowed-hosts`,
+      `Cannot serve a request for host ${JSON.stringify(host)}: while access control is off, the server accepts only the names that it knows. If you control this host name, for example because it belongs to your proxy, add it to --allowed-hosts`,
       { metadata: { caller: "a web page", host } },
     );
   }
@@ -55,15 +81,4 @@ export class BrowserHosts {
 
 function normalized(name: string): string {
   return name.toLowerCase().replace(/\.$/, "");
-}
-
-function isFromBrowser(headers: HttpHeaders): boolean {
-  if (headers.origin !== undefined) return true;
-  if (headers["sec-fetch-site"] !== undefined || headers["sec-fetch-dest"] !== undefined)
-    return true;
-  // The `fetch` of Node.js sends this one field, with the value "cors".
-  if ((headers["sec-fetch-mode"] ?? "cors") !== "cors") return true;
-  const agent = headers["user-agent"] ?? "";
-  // PowerShell begins its name as browsers do.
-  return agent.startsWith("Mozilla/") && !agent.includes("PowerShell/");
 }

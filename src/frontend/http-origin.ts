@@ -48,7 +48,7 @@ export const SERVER_HEADERS: ReadonlySet<string> = new Set([
 
 /** What a server allows web pages to do. */
 export interface BrowserRules {
-  /** Without it, browsers may use any host name. */
+  /** Without it, requests may name any host. */
   readonly hosts?: BrowserHosts | undefined;
   /** Whether pages of another origin may use the browser's client certificate. */
   allowsCredentials(origin: string): boolean;
@@ -56,26 +56,33 @@ export interface BrowserRules {
 
 /** The objects that all HTTP requests of a server share. */
 export interface HttpServerContext extends ServerContext {
-  /** Without it, browsers may use any host name, and only the server's own pages may use a client certificate. */
+  /** Without it, requests may name any host, and only the server's own pages may use a client certificate. */
   readonly browsers?: BrowserRules | undefined;
 }
+
+type HttpRequest = Pick<HttpStream, "headers" | "connection"> &
+  Partial<Pick<HttpStream, "isHttp2" | "method" | "target">>;
 
 /** Reads the origin of a request from its HTTP header, each part only when the service asks for it. */
 export class HttpOrigin implements Origin {
   readonly headers: HttpHeaders;
   readonly connection: HttpConnection;
+  readonly isHttp2Post: boolean;
+  readonly isForMetrics: boolean;
   /** Only a read of a stream can have one. */
   ticket: string | undefined;
   readonly #protocol: Protocol;
   readonly #browsers: BrowserRules | undefined;
 
   constructor(
-    { headers, connection }: Pick<HttpStream, "headers" | "connection">,
+    { headers, connection, isHttp2, method, target }: HttpRequest,
     protocol: Protocol,
     browsers: BrowserRules | undefined,
   ) {
     this.headers = headers;
     this.connection = connection;
+    this.isHttp2Post = isHttp2 === true && method === "POST";
+    this.isForMetrics = target === "/metrics";
     this.#protocol = protocol;
     this.#browsers = browsers;
   }
@@ -153,12 +160,14 @@ export class HttpOrigin implements Origin {
   }
 
   refusalWhileOpen(): ProglogError | undefined {
-    return this.#browsers?.hosts?.refusalOf(this.headers, this.connection.isExternal);
+    return this.#browsers?.hosts?.refusalOf(this);
   }
 
   withToken(token: string): Origin {
     const headers = { ...this.headers, authorization: `Bearer ${token}` };
-    return new HttpOrigin({ headers, connection: this.connection }, this.#protocol, this.#browsers);
+    const { connection, isHttp2Post } = this;
+    const request = { headers, connection, ...(isHttp2Post && { isHttp2: true, method: "POST" }) };
+    return new HttpOrigin(request, this.#protocol, this.#browsers);
   }
 }
 

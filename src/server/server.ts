@@ -520,7 +520,7 @@ function memoryLimitOf(settings: Settings, logger: Logger): number {
   return bytes;
 }
 
-/** DNS rebinding is no concern if TLS checks the name, or for a listener that other machines can reach anyway. */
+/** DNS rebinding is no concern if TLS checks the name. */
 function allowedHostsOf(settings: Settings): AllowedHosts | undefined {
   if (settings["tls-cert"] !== "") return undefined;
   const { advertise, listen } = settings;
@@ -528,10 +528,10 @@ function allowedHostsOf(settings: Settings): AllowedHosts | undefined {
     (address) => address?.host ?? [],
   );
   return {
-    names: [...settings["allowed-hosts"], (advertise ?? listen).host, ...external],
-    checksMain: isLoopback(listen.host),
+    names: [...settings["allowed-hosts"], listen.host, (advertise ?? listen).host, ...external],
+    isMainShared: !isLoopback(listen.host),
     // A container listens on all interfaces even if its port is published only on the host's loopback address.
-    checksExternal: external.some(isLoopback),
+    isExternalShared: !external.some(isLoopback),
   };
 }
 

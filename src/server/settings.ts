@@ -242,8 +242,8 @@ const SETTINGS = {
     "`*` allows all origins, but only those listed by name may use the browser's cookies and client certificate.",
   ]),
   "allowed-hosts": setting("Security", HOST_NAMES, NONE, [
-    "Host names that browsers may use to reach a loopback server without access control, such as the name of a proxy.",
-    "`*` allows all names. `localhost` and IP addresses are always allowed. Other names are refused because a web page could point its own name at this machine (DNS rebinding).",
+    "Further host names by which clients may reach a server that has neither access control nor TLS, such as the name of a proxy.",
+    "`*` allows all names. `localhost`, IP addresses and the server's advertised names are always allowed. Other names are refused because a web page could point its own name at this machine (DNS rebinding).",
   ]),
 
   "log-level": setting("Logging", choice("debug", "info", "warn", "error"), "info", [

@@ -1,44 +1,35 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code } from "@connectrpc/connect";
-import { BrowserHosts } from "../../src/frontend/browser-hosts.ts";
+import { BrowserHosts, type HostRequest } from "../../src/frontend/browser-hosts.ts";
+import type { HttpHeaders } from "../../src/http/stream.ts";
 import { connect2, request } from "../support/in-process/ports.ts";
 import { startServer } from "../support/in-process/start-server.ts";
 import { assertReason, callOn, produceRequest } from "../support/raw-calls.ts";
 
-const CHROME = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 Chrome/156.0.0.0 Safari/537.36";
+const LOCAL = { names: [], isMainShared: false, isExternalShared: false };
 
-const CHECKED = { checksMain: true, checksExternal: false };
+function isRefused(hosts: BrowserHosts, headers: HttpHeaders, more: Partial<HostRequest> = {}) {
+  const request = { headers, connection: {}, isHttp2Post: false, isForMetrics: false, ...more };
+  return hosts.refusalOf(request) !== undefined;
+}
 
-test("browsers are recognized by any one of their header fields, and programs are not taken for them", () => {
-  const hosts = new BrowserHosts({ ...CHECKED, names: [] }, () => false);
-  const isRefused = (headers: object) =>
-    hosts.refusalOf({ host: "other.test", ...headers }) !== undefined;
-  const browsers = [
-    ...[{ origin: "http://other.test" }, { origin: "null" }, { "user-agent": CHROME }],
-    ...[
-      { "sec-fetch-site": "same-origin" },
-      { "sec-fetch-dest": "empty" },
-      { "sec-fetch-mode": "navigate" },
-    ],
-  ];
-  assert.deepEqual(
-    browsers.filter((headers) => !isRefused(headers)),
-    [],
-  );
-  const programs = [
-    ...[{}, { "user-agent": "curl/8.5.0" }, { "user-agent": "node", "sec-fetch-mode": "cors" }],
-    { "user-agent": "Mozilla/5.0 (Windows NT 10.0; en-US) WindowsPowerShell/5.1.22621.4391" },
-  ];
-  assert.deepEqual(programs.filter(isRefused), []);
+test("an unknown host is refused, except in a call that no page can have sent", () => {
+  const hosts = new BrowserHosts(LOCAL, () => false);
+  const host = "other.test";
+  assert.equal(isRefused(hosts, { host, "user-agent": "curl/8.5.0" }), true);
+  assert.equal(isRefused(hosts, { host }, { isForMetrics: true }), true);
+  assert.equal(isRefused(hosts, { host, origin: "null" }, { isHttp2Post: true }), true);
+  assert.equal(isRefused(hosts, { host }, { isHttp2Post: true }), false);
+  assert.equal(isRefused(hosts, {}), false);
 });
 
-test("browsers may use localhost, IP addresses, configured names, and origins that CORS allows", () => {
+test("requests may use localhost, IP addresses, configured names, and origins that CORS allows", () => {
   const hosts = new BrowserHosts(
-    { ...CHECKED, names: ["Log.Example.com"] },
+    { ...LOCAL, names: ["Log.Example.com"] },
     (origin) => origin === "https://app.test",
   );
-  const isRefused = (host: string) => hosts.refusalOf({ host, "user-agent": CHROME }) !== undefined;
+  const isUnknown = (host: string) => isRefused(hosts, { host });
   const known = [
     "localhost:8400",
     "LOCALHOST.",
@@ -47,7 +38,7 @@ test("browsers may use localhost, IP addresses, configured names, and origins th
     "[::1]:8400",
     "log.example.com:443",
   ];
-  assert.deepEqual(known.filter(isRefused), []);
+  assert.deepEqual(known.filter(isUnknown), []);
   const unknown = [
     "other.test",
     "localhost.other.test",
@@ -57,15 +48,10 @@ test("browsers may use localhost, IP addresses, configured names, and origins th
     "[",
     "",
   ];
-  assert.deepEqual(unknown.filter(isRefused), unknown);
-  assert.equal(hosts.refusalOf({ host: "proxy.test", origin: "https://app.test" }), undefined);
-  assert.equal(
-    new BrowserHosts({ ...CHECKED, names: ["*"] }, () => false).refusalOf({
-      host: "a.test",
-      origin: "null",
-    }),
-    undefined,
-  );
+  assert.deepEqual(unknown.filter(isUnknown), unknown);
+  assert.equal(isRefused(hosts, { host: "proxy.test", origin: "https://app.test" }), false);
+  const all = new BrowserHosts({ ...LOCAL, names: ["*"] }, () => false);
+  assert.equal(isRefused(all, { host: "a.test", origin: "null" }), false);
 });
 
 test("an open server on loopback refuses a rebound page at every entrance, and logs it", async (t) => {
@@ -74,7 +60,7 @@ test("an open server on loopback refuses a rebound page at every entrance, and l
   }));
   const json = { "content-type": "application/json" };
   const statusesFor = async (host: string, more: object = {}) => {
-    const headers = { host, origin: `http://${host}`, ...more };
+    const headers = { host, ...more };
     const responses = [
       await request(port, "/streams/default/k", { method: "POST", body: "x", headers }),
       await request(port, "/streams/default/k", { headers }),
@@ -88,6 +74,9 @@ test("an open server on loopback refuses a rebound page at every entrance, and l
     return responses.map(({ status }) => status);
   };
   assert.deepEqual(await statusesFor("other.test"), [403, 403, 403, 403]);
+  for (const path of ["/livez", "/readyz"]) {
+    assert.equal((await request(port, path, { headers: { host: "other.test" } })).status, 200);
+  }
   const session = await connect2(t, port);
   const headers = { ":authority": "other.test", origin: "http://other.test" };
   for (const path of [
@@ -108,20 +97,30 @@ test("an open server on loopback refuses a rebound page at every entrance, and l
   }
   assert.equal(await server.nextOffset("default"), 0);
   assert.equal(lines.filter(({ host }) => host === "other.test").length, 6);
+  const fromProgram = await callOn(session, {
+    path: "/proglog.v1.LogService/Produce",
+    type: "application/proto",
+    body: produceRequest(1),
+    headers: { ":authority": "other.test" },
+  });
+  assert.equal(fromProgram.error, undefined);
 
   assert.deepEqual(await statusesFor("proxy.test"), [204, 200, 200, 200]);
   // A page has no credentials of the user, so a server that needs them accepts every name.
   assert.deepEqual(await statusesFor("other.test", await token("page")), [204, 200, 200, 200]);
 });
 
-test("each listener is checked by its own rule", () => {
-  for (const checksMain of [true, false]) {
-    const hosts = new BrowserHosts(
-      { names: [], checksMain, checksExternal: !checksMain },
-      () => false,
-    );
-    const isRefused = (isExternal: boolean) =>
-      hosts.refusalOf({ host: "a.test", origin: "null" }, isExternal) !== undefined;
-    assert.deepEqual([false, true].map(isRefused), [checksMain, !checksMain]);
+test("only a listener for other machines accepts the names of services, and scrapes by any name", () => {
+  for (const isMainShared of [true, false]) {
+    const allowed = { names: [], isMainShared, isExternalShared: !isMainShared };
+    const hosts = new BrowserHosts(allowed, () => false);
+    for (const isExternal of [true, false]) {
+      const on = { connection: { isExternal } };
+      const isLocal = isExternal === isMainShared;
+      for (const host of ["proglog:8400", "log.ns.svc", "log.ns.svc.cluster.local", "a.internal"])
+        assert.equal(isRefused(hosts, { host }, on), isLocal, host);
+      assert.equal(isRefused(hosts, { host: "a.test" }, { ...on, isForMetrics: true }), isLocal);
+      assert.equal(isRefused(hosts, { host: "local.test" }, on), true);
+    }
   }
 });

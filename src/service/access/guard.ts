@@ -329,15 +329,14 @@ export class AccessGuard implements Guard {
     return false;
   }
 
-  /** @throws as {@link refusalFor}; ACCESS_DENIED for a browser's request for an unknown host */
+  /** @throws as {@link refusalFor}; ACCESS_DENIED for an unknown host while access is open */
   #check(origin: Origin, { caller, needs, resource, narrowUse }: Claim): void {
     const refusal = this.#hostRefusal(origin) ?? refusalFor(caller, needs, resource, narrowUse);
     if (refusal !== undefined) throw refusal;
   }
 
   #hostRefusal(origin: Origin): ProglogError | undefined {
-    const refusal = origin.refusalWhileOpen();
-    return refusal === undefined || this.#control.isGuarded ? undefined : refusal;
+    return this.#control.isGuarded ? undefined : origin.refusalWhileOpen();
   }
 
   /** Logs the refusal, and throws it. */

@@ -196,7 +196,7 @@ class BegunCall {
   static async begin(address: string, bodyBytes: number): Promise<BegunCall> {
     const [host = "", port = ""] = address.split(":");
     const call = new BegunCall(connect(Number(port), host));
-    const head = ["POST /proglog.v1.LogService/Produce HTTP/1.1", "Host: x"];
+    const head = ["POST /proglog.v1.LogService/Produce HTTP/1.1", "Host: localhost"];
     head.push("Content-Type: application/json", `Content-Length: ${bodyBytes}`);
     call.socket.write(`${head.join("\r\n")}\r\nExpect: 100-continue\r\n\r\n`);
     while (call.answer !== "HTTP/1.1 100 Continue\r\n\r\n") await once(call.socket, "data");
