@@ -6,14 +6,13 @@ const FRESH_S = 60;
 const STALE_S = 300;
 
 /**
- * Whether anybody who reaches the server would get the same response. A request that has credentials of any kind
- * may have needed them, here or at a proxy.
+ * Whether the read was granted to `anonymous`. Open access says nothing about who may see the data, because a proxy may
+ * authenticate the readers. A request that has credentials of any kind may have needed them, here or at a proxy.
  */
-export function isPublic({ access: { caller }, connection, headers, origin }: HttpCall): boolean {
-  if (origin.credentials.ticket !== undefined) return false;
+export function isPublic({ access, connection, headers, origin }: HttpCall): boolean {
+  if (!access.isAnonymous || origin.credentials.ticket !== undefined) return false;
   const hasCertificate = connection.clientCertificate?.trusted !== undefined;
-  const hasHeader = headers.authorization !== undefined || headers.cookie !== undefined;
-  return !hasCertificate && !hasHeader && (caller === undefined || caller.kind === "anonymous");
+  return !hasCertificate && headers.authorization === undefined && headers.cookie === undefined;
 }
 
 /** The Cache-Control of a response to a read at a fixed offset. */

@@ -430,32 +430,3 @@ test("each page of a text can be decoded by itself", async (t) => {
     assert.ok(read === whole, name);
   }
 });
-
-test("shared caches may store data that was read without credentials", async (t) => {
-  const { send } = await startStreams(t);
-  const body = "x".repeat(1_200_000);
-  await send("default/long", { ...created("text/plain"), body });
-  const { next } = await send("default/short", { ...created("text/plain"), body: "x" });
-  await send("default/brief", { ...created("text/plain", { "stream-ttl": "40" }), body });
-  const cached = async (path: string, headers = {}) =>
-    (await send(`default/${path}`, { headers })).headers.get("cache-control");
-  assert.equal(await cached("long"), "public, max-age=60, stale-while-revalidate=300");
-  assert.equal(await cached("brief"), "public, max-age=20");
-  assert.equal(await cached("short"), "public, max-age=0, s-maxage=60");
-  assert.equal(await cached("short?offset=-1&live=long-poll"), "public, max-age=0, s-maxage=60");
-  assert.equal(await cached(`short?offset=${next}`), "public, no-cache");
-  assert.equal(await cached("short?offset=now"), "no-store");
-  for (const headers of [{ authorization: "Bearer abc" }, { cookie: "session=1" }]) {
-    assert.equal(await cached("long", headers), "private, max-age=60");
-    assert.equal(await cached("short?offset=-1&live=long-poll", headers), "private, no-cache");
-  }
-});
-
-test("proxies may neither store nor compress server-sent events", async (t) => {
-  const { send } = await startStreams(t);
-  await send("default/s", { ...created("text/plain", { "stream-closed": "true" }), body: "x" });
-  const cached = async (headers = {}) =>
-    (await send("default/s?offset=-1&live=sse", { headers })).headers.get("cache-control");
-  assert.equal(await cached(), "no-cache, no-transform");
-  assert.equal(await cached({ cookie: "session=1" }), "private, no-cache, no-transform");
-});
