@@ -215,7 +215,7 @@ function clusterWarnings({ join, listen }: Settings): string[] {
   ];
 }
 
-/** `--allow-insecure-public` may come from a template, such as the Helm chart, whose user has never seen it. */
+/** `--allow-insecure-public` may come from a template, such as a Compose file, whose user has never seen it. */
 function plainTextWarnings(settings: Settings): string[] {
   const [exposed] = publicAddresses(settings);
   if (exposed === undefined || settings["tls-cert"] !== "") return [];

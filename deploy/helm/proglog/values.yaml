@@ -13,8 +13,8 @@ imagePullSecrets: []
 replicas: 3
 
 tls:
-  # The name of a Secret with the keys tls.crt, tls.key and ca.crt, as created by cert-manager. If this is empty, anyone
-  # who can reach the servers can read and write.
+  # The name of a Secret with the keys tls.crt, tls.key and ca.crt, as created by cert-manager. It is required unless
+  # you set allowInsecurePublic.
   #
   # The certificate must allow both server and client authentication. It must include the names
   # SERVICE.NAMESPACE.svc.cluster.local (used by clients) and *.SERVICE.NAMESPACE.svc.cluster.local (used by servers).
@@ -24,6 +24,10 @@ tls:
   # request: Certificates are optional, but every client needs a token, a JWT, or a grant for the name in its
   #          certificate. This mode requires clusterSecretName.
   clientAuth: require
+
+# Allows an installation without tls.secretName. Its traffic is not encrypted, and until you create a token or a grant,
+# every pod that can reach the servers can read, change and delete everything.
+allowInsecurePublic: false
 
 # The name of a Secret that the servers use to authenticate each other. Its key `secret` must contain the output of
 # `proglog cluster secret`.

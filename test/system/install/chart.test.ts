@@ -14,18 +14,19 @@ import { outside } from "./first-record.ts";
 
 const CHART = "deploy/helm/proglog";
 const IMAGE = "image.repository=example.com/proglog";
+const OPEN = "allowInsecurePublic=true";
 const SECRETS = "tls.secretName=certificates,clusterSecretName=cluster";
 const RELAY = "relay.secretName=outbox,relay.tlsSecretName=client";
 const PROGRAM = resolve("dist/proglog");
 const DOMAIN = "log-proglog.default.svc.cluster.local";
 
 function render(...values: readonly string[]): string {
-  const set = ["--set", [IMAGE, ...values].join(",")];
+  const set = ["--set", [IMAGE, OPEN, ...values].join(",")];
   return execFileSync("helm", ["template", "log", CHART, ...set], { encoding: "utf8" });
 }
 
 test("what the chart makes is valid for Kubernetes", () => {
-  execFileSync("helm", ["lint", "--strict", CHART, "--set", IMAGE]);
+  execFileSync("helm", ["lint", "--strict", CHART, "--set", `${IMAGE},${SECRETS}`]);
   const schemas = "test/system/install/kubernetes/{{.ResourceKind}}{{.KindSuffix}}.json";
   const variants = [
     [],
@@ -56,7 +57,7 @@ test("what the chart makes is valid for Kubernetes", () => {
   }
 });
 
-test("the notes warn of an installation without TLS", () => {
+test("the notes warn of a setting that has no effect", () => {
   const notesOf = (...values: readonly string[]) => {
     const set = ["--set", [IMAGE, ...values].join(",")];
     const text = execFileSync("helm", ["install", "log", CHART, "--dry-run=client", ...set], {
@@ -64,7 +65,6 @@ test("the notes warn of an installation without TLS", () => {
     });
     return text.slice(text.lastIndexOf("NOTES:"));
   };
-  assert.match(notesOf(), /WARNING: tls\.secretName is not set/);
   assert.doesNotMatch(notesOf(SECRETS), /WARNING/);
   assert.match(notesOf(SECRETS, "settings.listen=:1"), /settings\.listen has no effect.* set ipv6/);
 });
@@ -85,6 +85,8 @@ test("values become settings, and wrong ones are refused with their names", () =
   }
   for (const [set, fault] of [
     [IMAGE.replace(/=.*/, "="), /image\/repository/],
+    [IMAGE, /tls\.secretName is not set.* set allowInsecurePublic=true/],
+    [`${IMAGE},settings.access=closed`, /tls\.secretName is not set/],
     [`${IMAGE},replicas=0`, /replicas/],
     [`${IMAGE},replica=3`, /replica/],
     [`${IMAGE},tls.secretName=a,tls.clientAuth=request`, /requires clusterSecretName/],
@@ -94,6 +96,15 @@ test("values become settings, and wrong ones are refused with their names", () =
     assert.notEqual(refused.status, 0);
     assert.match(refused.stderr, fault);
   }
+});
+
+test("an open installation accepts the names of its Service, and its relay calls it without TLS", () => {
+  const rendered = render("settings.allowed-hosts=log.example.com,relay.secretName=outbox");
+  const hosts = /--allowed-hosts=(.*)/.exec(rendered)?.[1]?.split(",") ?? [];
+  for (const host of ["log-proglog.default", DOMAIN, "log.example.com"])
+    assert.ok(hosts.includes(host), host);
+  assert.match(rendered, /--server=http:\/\/log-proglog-0\./);
+  assert.doesNotMatch(render(SECRETS), /--allow-insecure-public/);
 });
 
 test("resources of the user replace the default ones, and are not merged with them", () => {
@@ -108,7 +119,7 @@ function argumentsOf(dir: string, pod: number, rendered: string): string[] {
   const found = [...rendered.matchAll(/^ {12}- (serve|--.*)$/gm)];
   return found.map(([, argument = ""]) =>
     argument
-      .replace("$(POD_NAME)", `log-proglog-${pod}`)
+      .replaceAll("$(POD_NAME)", `log-proglog-${pod}`)
       .replace("0.0.0.0:", `127.0.0.${pod + 1}:`)
       .replace(/\[::\](?=:840)/, `[fd00::${pod + 1}]`)
       .replace("/var/lib/proglog", `${dir}/pod-${pod}`)

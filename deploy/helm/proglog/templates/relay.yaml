@@ -8,7 +8,7 @@
 {{- end }}
 {{- $servers := list }}
 {{- range until (include "proglog.founders" . | int) }}
-{{- $servers = append $servers (printf "%s-%d.%s:8400" $name . (include "proglog.domain" $)) }}
+{{- $servers = append $servers (printf "%s://%s-%d.%s:8400" (empty $tls | ternary "http" "https") $name . (include "proglog.domain" $)) }}
 {{- end }}
 {{- /* The Service and the disruption budget of the servers must not select these pods. */}}
 {{- $selector := dict "app.kubernetes.io/name" "proglog-relay" "app.kubernetes.io/instance" .Release.Name }}

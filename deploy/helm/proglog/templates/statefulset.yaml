@@ -5,6 +5,9 @@
 {{- range until $founders }}
 {{- $first = append $first (printf "%s-%d.%s:8400" $name . $domain) }}
 {{- end }}
+{{- if not (or .Values.tls.secretName .Values.allowInsecurePublic) }}
+{{- fail "tls.secretName is not set, so every pod could read, change and delete everything. Create a Secret as docs/operations/kubernetes.md describes, and set tls.secretName to its name. To run without TLS and authentication instead, set allowInsecurePublic=true" }}
+{{- end }}
 {{- if and .Values.tls.secretName (eq .Values.tls.clientAuth "request") (not .Values.clusterSecretName) }}
 {{- fail "tls.clientAuth=request requires clusterSecretName, which the servers use to authenticate each other. Create a Secret from the output of `proglog cluster secret`, and set clusterSecretName to its name" }}
 {{- end }}
@@ -111,6 +114,10 @@ spec:
             {{- end }}
             {{- else }}
             - --allow-insecure-public
+            {{- $service := printf "%s.%s" $name .Release.Namespace }}
+            {{- $hosts := list $service $domain (printf "$(POD_NAME).%s" $name) (printf "$(POD_NAME).%s" $service) }}
+            # An open server accepts only host names that it knows.
+            - --allowed-hosts={{ append $hosts (get (.Values.settings | default dict) "allowed-hosts") | compact | join "," }}
             {{- end }}
             {{- if .Values.clusterSecretName }}
             - --cluster-secret-file=/etc/proglog/cluster/secret

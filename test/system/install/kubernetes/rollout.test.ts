@@ -16,6 +16,7 @@ import { Kubelet, PODS } from "./kubelet.ts";
 // API server and the StatefulSet controller are real; a stand-in for the kubelet runs the executable.
 
 const CHART = "deploy/helm/proglog";
+const OPEN = "--set=allowInsecurePublic=true";
 const OLD_CHART = "test/system/install/kubernetes/chart-0.2.0";
 const PROGRAM = resolve("dist/proglog");
 /** Set it to the executable of 0.2.0 to upgrade the servers together with the chart. */
@@ -81,7 +82,7 @@ test("the chart in Kubernetes", async (t) => {
       await write("before");
       await crash(FIRST);
       assert.match(
-        (await tryHelm("upgrade", "proglog", CHART, "--reset-then-reuse-values")).stderr,
+        (await tryHelm("upgrade", "proglog", CHART, "--reset-then-reuse-values", OPEN)).stderr,
         /pre-upgrade hooks failed/,
       );
       assert.match(kubelet.hookErrors, /No response from/);
@@ -97,7 +98,7 @@ test("the chart in Kubernetes", async (t) => {
     "an installation of 0.2.0 upgrades, and waits for a server that fails meanwhile",
     async () => {
       // With this flag the values that the old chart did not have are missing.
-      await runHelm("upgrade", "proglog", CHART, "--reuse-values", "--set", "image.tag=new");
+      await runHelm("upgrade", "proglog", CHART, "--reuse-values", "--set", "image.tag=new", OPEN);
       await waitFor("the rollout", () => kubelet.deleted.length > 0);
       await crash(FIRST);
       await replaced(LAST);
@@ -148,7 +149,7 @@ test("the chart in Kubernetes", async (t) => {
       "extraVolumes[0].name=ca,extraVolumes[0].configMap.name=ca",
       "extraVolumeMounts[0].name=ca,extraVolumeMounts[0].mountPath=/etc/ca",
     ];
-    await runHelm("install", "proglog", CHART, "--set", values.join(","));
+    await runHelm("install", "proglog", CHART, "--set", values.join(","), OPEN);
     await allReady();
     await runHelm("test", "proglog");
     const pod = JSON.stringify(await plane.call("GET", `${PODS}/${FIRST}`));
