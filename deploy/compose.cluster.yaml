@@ -66,7 +66,7 @@ services:
     command: [relay]
     environment:
       DATABASE_URL: ${DATABASE_URL:-}
-      PROGLOG_SERVER: proglog-0:8400,proglog-1:8400,proglog-2:8400
+      PROGLOG_SERVER: http://proglog-0:8400,http://proglog-1:8400,http://proglog-2:8400
     restart: on-failure
 
 volumes:

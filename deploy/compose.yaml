@@ -36,7 +36,7 @@ services:
     command: [relay]
     environment:
       DATABASE_URL: ${DATABASE_URL:-}
-      PROGLOG_SERVER: proglog:8400
+      PROGLOG_SERVER: http://proglog:8400
     restart: on-failure
 
 volumes:

@@ -5,7 +5,7 @@ import { pathOf } from "../compare/generator.ts";
 import { type Program, runTool } from "../compare/install.ts";
 import { fetchJson } from "../compare/systems.ts";
 import { DISK_PROGRAM } from "./disk.ts";
-import { addressList, type Host, type Testbed } from "./testbed.ts";
+import type { Host, Testbed } from "./testbed.ts";
 
 interface Status {
   readonly leader?: { readonly address?: string };
@@ -55,7 +55,7 @@ export class ProglogCluster {
   /** Runs a command of the CLI as the administrator. @returns its output */
   run(...args: readonly string[]): string {
     const env = {
-      PROGLOG_SERVER: addressList([this.#first]),
+      PROGLOG_SERVER: `http://${this.#first.client}`,
       PROGLOG_TOKEN: adminTokenOf(this.#first),
     };
     return runTool([...this.#program.command, ...args], { env });

@@ -39,7 +39,7 @@ const DIRECT = choice("on", "off");
 export const SERVER_FLAGS: readonly FlagSpec[] = [
   flag(
     "--server HOST:PORT,...",
-    "Address of the server. List several to fail over to the next when one is unreachable. Prefix an address with `https://`, or set --tls-ca, to use TLS.",
+    "Address of the server. List several to fail over to the next when one is unreachable. Prefix an address with `https://`, or set --tls-ca, to use TLS. With a token, an address of another machine uses TLS unless it begins with `http://`.",
     { env: "PROGLOG_SERVER", fallback: DEFAULT_SERVER },
   ),
   flag("--tls-ca FILE", "CA certificate (PEM) used to verify the server.", {
@@ -75,21 +75,9 @@ export function serverFlagsOf(input: CommandInput): Flags {
 
 /** Reads {@link SERVER_FLAGS} and their variables, for a `ServerConnection`. The first call opens the connection. */
 async function readServerFlags(input: CommandInput, context: CommandContext) {
-  const text = flagOrEnv("server", input, context) ?? DEFAULT_SERVER;
   const tls = await readTls(input, context);
-  const isTlsMeant = tls.ca !== undefined || tls.certificate !== undefined;
-  const names = splitList(text);
-  if (names.length === 0)
-    throw new UsageError(`Cannot read --server: "${text}" contains no address`);
-  // The scheme of one address applies to all of them.
-  const urls = names.map((name) => toUrl(name, isTlsMeant || text.includes("https://")));
+  const { names, urls, isTls } = readServers(input, context, tls);
   const token = tokenOf(input, context);
-  const open = urls.find((url) => url.startsWith("http:") && !isOnThisMachine(url));
-  if (token !== undefined && open !== undefined) {
-    context.say(
-      `Warning: sending the token to ${open} in plain text, where it can be intercepted. Use https://`,
-    );
-  }
   let hasOwnToken = false;
   const onFound = () => {
     hasOwnToken = true;
@@ -110,7 +98,6 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
     connect: () => connect(url),
   }));
   const timeoutMs = input.read("timeout", DURATION) ?? TIMEOUT_MS;
-  const isTls = urls.some((url) => url.startsWith("https:"));
   const doubt = tls.certificate === undefined ? "" : "; the server may have rejected --client-cert";
   const lostHint = isTls ? doubt : "; if the server uses TLS, add https:// or --tls-ca";
   const direct = readValue(flagOrEnv("direct", input, context) ?? "on", "--direct", DIRECT);
@@ -125,6 +112,24 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   };
   const callOptions = { timeoutMs, signal: context.interrupted };
   return { places, checks, callOptions, lostHint, leaders: direct === "on" ? leaders : undefined };
+}
+
+/** The servers as the user wrote them, and their URLs. @throws {UsageError} */
+export function readServers(input: CommandInput, context: CommandContext, tls: TransportTls) {
+  const text = flagOrEnv("server", input, context) ?? DEFAULT_SERVER;
+  const names = splitList(text);
+  if (names.length === 0)
+    throw new UsageError(`Cannot read --server: "${text}" contains no address`);
+  const isTlsMeant =
+    tls.ca !== undefined || tls.certificate !== undefined || /https:\/\//i.test(text);
+  const hasToken = tokenOf(input, context) !== undefined;
+  const urls = names.map((name) => {
+    const url = toUrl(name, isTlsMeant);
+    const isHere = isOnThisMachine(url) || isWildcard(hostOf(url));
+    // A token leaves this machine in plain text only for an address that begins with http://.
+    return hasToken && !isHere ? toUrl(name, true) : url;
+  });
+  return { names, urls, isTls: urls.some((url) => url.startsWith("https:")) };
 }
 
 export function tokenOf(input: CommandInput, context: CommandContext): TokenSource | undefined {
@@ -235,7 +240,11 @@ async function readToken(path: string): Promise<string> {
 
 /** True when the connection does not leave this machine. */
 export function isOnThisMachine(url: string): boolean {
-  return isLoopback(new URL(url).hostname.replace(/^\[|\]$/g, ""));
+  return isLoopback(hostOf(url));
+}
+
+function hostOf(url: string): string {
+  return new URL(url).hostname.replace(/^\[|\]$/g, "");
 }
 
 /**

@@ -208,3 +208,9 @@ def test_an_outage_is_logged_and_one_search_replaces_the_retries(
     partitioned._client.transport.warn("Earlier warnings are logged before this one").result()
     assert paths[4:] == [HEALTH_CHECK] * 3
     assert [one.levelno for one in caplog.records if "refused" in one.message] == [logging.WARNING]
+
+
+def test_a_server_without_tls_is_named_as_a_cause(url: str) -> None:
+    log = connect(url.replace("http:", "https:"))
+    with log, pytest.raises(LogError, match="write http:// before its address"):
+        log.topic("default").info()

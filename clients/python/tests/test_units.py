@@ -26,8 +26,23 @@ from proglog._gen.record_pb2 import ConsumedRecord, Header
 from proglog._member import Lease, Member
 from proglog._partitions import call_partition, murmur2
 from proglog._records import Record, encode_batch, offsets_of, to_record
+from proglog._transport import Options
 
 URL = "http://127.0.0.1:1"
+
+
+@pytest.mark.parametrize(
+    ("address", "token", "url"),
+    [
+        ("log.test:1", "secret", "https://log.test:1"),
+        ("log.test:1", None, "http://log.test:1"),
+        ("http://log.test:1", "secret", "http://log.test:1"),
+        ("localhost:1", "secret", "http://localhost:1"),
+        ("[::1]:1", "secret", "http://[::1]:1"),
+    ],
+)
+def test_a_token_needs_tls_for_another_machine(address: str, token: str | None, url: str) -> None:
+    assert Options(address, token, 1, False, True, None, None).urls == [url]
 
 
 @pytest.mark.parametrize(

@@ -170,7 +170,7 @@ const TLS_REFUSALS: KnownErrors = {
 };
 
 const NO_TLS =
-  "the server does not use TLS on this port; connect without https://, --tls-ca or --client-cert";
+  "the server does not use TLS on this port; to connect in plain text, write its address as http://HOST:PORT";
 const NO_HTTP2 =
   "the program at this address does not support HTTP/2, so it is not a proglog server";
 

@@ -36,7 +36,13 @@ import { type Command, type CommandInput, commandInput, flag, OUTPUT_FLAG } from
 import type { CommandContext } from "../context.ts";
 import { CommandError, EXIT, InterruptedError } from "../errors.ts";
 import { columns, plural, printSizeRoughly } from "../results.ts";
-import { readTls, SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
+import {
+  readServers,
+  readTls,
+  SERVER_FLAGS,
+  type ServerConnection,
+  withServer,
+} from "../server-connection.ts";
 import { examineAccess } from "../status/access-checks.ts";
 import { type Diagnosis, fine, problem, warning } from "../status/diagnosis.ts";
 import { measureSyncs, percentile, printMs, readDisk } from "../status/disk.ts";
@@ -80,9 +86,8 @@ export const doctorCommand: Command = {
     };
     if (isAddress(target)) {
       const tls = await readTls(input, context);
-      const isTls =
-        /https:\/\//i.test(target) || tls.ca !== undefined || tls.certificate !== undefined;
       const named = commandInput(new Map(), new Map([...input.flags, ["server", [target]]]));
+      const { isTls } = readServers(named, context, tls);
       await withServer(named, context, (server) =>
         take(examineServers(server, named, isTls ? tls : undefined)),
       );

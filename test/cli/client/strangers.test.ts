@@ -27,7 +27,10 @@ async function callTo(server: Server, scheme: "http" | "https"): Promise<Failure
 
 test("a port without TLS is told from one with it", async () => {
   const { message, code, isUnsent } = await callTo(createHttp2(), "https");
-  assert.match(message, /^the server does not use TLS on this port; connect without https:\/\//);
+  assert.match(
+    message,
+    /^the server does not use TLS on this port; to connect in plain text, .* http:\/\//,
+  );
   assert.equal(code, Code.Unavailable);
   assert.equal(isUnsent, true);
 });

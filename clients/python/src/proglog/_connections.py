@@ -73,12 +73,13 @@ def to_origin(url: object) -> str:
     return f"{parts.scheme}://{host}:{parts.port or (443 if parts.scheme == 'https' else 80)}"
 
 
-def _is_loopback(url: str) -> bool:
+def is_this_machine(url: str) -> bool:
     host = urlsplit(url).hostname or ""
     try:
-        return ipaddress.ip_address(host).is_loopback
+        address = ipaddress.ip_address(host)
     except ValueError:
         return host == "localhost"
+    return address.is_loopback or address.is_unspecified
 
 
 def _read_pem(file: str | os.PathLike[str] | None) -> bytes | None:
@@ -185,7 +186,7 @@ class Connections:
         # Without "dns:///", gRPC would take a host named "unix" for a scheme.
         target = f"dns:///{address}"
         # gRPC would send even a call to this machine through the proxy in https_proxy.
-        options = (*_OPTIONS, ("grpc.enable_http_proxy", int(not _is_loopback(url))))
+        options = (*_OPTIONS, ("grpc.enable_http_proxy", int(not is_this_machine(url))))
         if scheme == "http":
             return grpc.insecure_channel(target, options)
         key, cert = (None, None) if is_anonymous else (self._key, self._cert)

@@ -94,8 +94,11 @@ def from_rpc(error: grpc.RpcError, url: str) -> LogError:
     message = error.details() or code
     info = _error_info(error)
     if info is None:
+        # The handshake with a server that has no TLS fails in several ways.
+        may_be_plain = "handshake" in message.lower() and "verif" not in message.lower()
+        hint = "; if the server does not use TLS, write http:// before its address"
         return LogError(
-            f"Cannot call {url}: {message}",
+            f"Cannot call {url}: {message}{hint if may_be_plain else ''}",
             code,
             is_retryable=code in _LOST_CODES,
             may_be_done=not (code == "unavailable" and message.startswith(_UNSENT)),

@@ -16,7 +16,15 @@ from google.protobuf.message import Message
 
 from ._arguments import Duration, check_function, to_flag, to_positive_seconds
 from ._cluster_choice import CLUSTER_ID_HEADER, ClusterChoice
-from ._connections import HEALTH_CHECK, SERVING, TLS, Connections, Credentials, to_origin
+from ._connections import (
+    HEALTH_CHECK,
+    SERVING,
+    TLS,
+    Connections,
+    Credentials,
+    is_this_machine,
+    to_origin,
+)
 from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcome
 from ._health import Health
 from ._leaders import SERVER_ID_HEADER, Leader, Leaders
@@ -84,6 +92,15 @@ class Outage:
         return monotonic() - self.began_at
 
 
+def _with_scheme(address: str, has_tls: bool, has_token: bool) -> str:
+    """Complete HOST:PORT as the CLI does. A token leaves this machine only with TLS."""
+    if not re.fullmatch(r"[^/]+:\d+", address):
+        return address
+    plain = f"http://{address}"
+    needs_tls = has_tls or (has_token and not is_this_machine(plain))
+    return f"https://{address}" if needs_tls else plain
+
+
 class Options:
     """The checked arguments of `connect`, which a process shares with its children."""
 
@@ -98,10 +115,8 @@ class Options:
         logger: Logger | None,
     ) -> None:
         if isinstance(urls, str):
-            # As in PROGLOG_SERVER, an address without a scheme has TLS only if that is configured.
-            scheme = "http://" if tls is None else "https://"
             parts = [part.strip() for part in urls.split(",")]
-            urls = [scheme + one if re.fullmatch(r"[^/]+:\d+", one) else one for one in parts]
+            urls = [_with_scheme(one, tls is not None, token is not None) for one in parts]
         is_single = isinstance(urls, bytes) or not isinstance(urls, Iterable)
         self.urls = [to_origin(url) for url in ([urls] if is_single else urls)]
         if not self.urls:

@@ -45,8 +45,7 @@ class SimulatedContext extends CommandContext {
   }
 
   override sayRaw(text: string): void {
-    // The simulated network has no TLS, and each command warns of that.
-    if (!text.includes("in plain text")) this.messages += text;
+    this.messages += text;
     this.onMessage?.(text);
   }
 }

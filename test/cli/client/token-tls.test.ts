@@ -1,0 +1,47 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect } from "../../../src/cli/client/transport.ts";
+import { parseCommandLine } from "../../../src/cli/command.ts";
+import { CommandContext } from "../../../src/cli/context.ts";
+import { COMMANDS } from "../../../src/cli/main.ts";
+import { startServer } from "../../support/in-process/start-server.ts";
+
+/** Connects to a local port, whatever host a command names. */
+class RedirectedContext extends CommandContext {
+  readonly urls = new Set<string>();
+  override readonly connect: CommandContext["connect"];
+
+  constructor(env: Readonly<Record<string, string>>, port: number) {
+    super(env, [-1, -1, -1], new AbortController().signal, {});
+    this.connect = (url, ...rest) => {
+      this.urls.add(url);
+      return connect(`${new URL(url).protocol}//127.0.0.1:${port}`, ...rest);
+    };
+  }
+
+  override print(): void {}
+
+  override sayRaw(text: string): void {
+    assert.fail(text);
+  }
+}
+
+test("a token goes to another machine in plain text only if its address begins with http://", async (t) => {
+  const { admin, port } = await startServer(t);
+  const token = admin.authorization.replace("Bearer ", "");
+  const urlsOf = async (PROGLOG_SERVER: string, PROGLOG_TOKEN = token) => {
+    const context = new RedirectedContext({ PROGLOG_SERVER, PROGLOG_TOKEN }, port);
+    const request = parseCommandLine(["whoami"], COMMANDS);
+    assert.ok(request.kind === "run");
+    await request.command.run(request.input, context);
+    return [...context.urls];
+  };
+  await assert.rejects(urlsOf("log.test:1"), /does not use TLS.* http:\/\/HOST:PORT/);
+  assert.deepEqual(await urlsOf("log.test:1", ""), ["http://log.test:1"]);
+  assert.deepEqual(await urlsOf("http://a.test:1,b.test:1"), [
+    "http://a.test:1",
+    "https://b.test:1",
+  ]);
+  for (const local of ["localhost:1", "127.0.0.1:1", "[::1]:1", "0.0.0.0:1"])
+    assert.deepEqual(await urlsOf(local), [`http://${local}`]);
+});
