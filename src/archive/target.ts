@@ -1,5 +1,7 @@
 /** Parses the location of an archive, and opens the store for it. */
+
 import { fileURLToPath } from "node:url";
+import { withoutSecrets } from "../base/url-secrets.ts";
 import { checkPath } from "../platform/platform-errors.ts";
 import type { ArchiveStore } from "./store.ts";
 
@@ -61,7 +63,7 @@ function pathOf(url: string): string {
     return fileURLToPath(url);
   } catch (cause) {
     throw new RangeError(
-      `"${url}" is not the URL of a local directory, expected file:///DIRECTORY`,
+      `"${withoutSecrets(url)}" is not the URL of a local directory, expected file:///DIRECTORY`,
       {
         cause,
       },
@@ -79,7 +81,7 @@ function parseBucket(text: string): Target {
   }
   if (rest.includes("?")) {
     throw new RangeError(
-      `"${text}" must not contain "?": use s3://BUCKET/PREFIX, and set the region and endpoint with AWS_REGION and AWS_ENDPOINT_URL_S3`,
+      `"${withoutSecrets(text)}" must not contain "?": use s3://BUCKET/PREFIX, and set the region and endpoint with AWS_REGION and AWS_ENDPOINT_URL_S3`,
     );
   }
   const [, bucket = "", path = ""] = /^\/\/([^/]*)\/*(.*)$/s.exec(rest) ?? [];

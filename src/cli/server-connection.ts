@@ -1,5 +1,6 @@
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import { isWildcard, parseHostPort, splitList } from "../base/text.ts";
+import { withoutSecrets } from "../base/url-secrets.ts";
 import type { CallFailure } from "../client-core/servers.ts";
 import { AccessService } from "../gen/proglog/v1/access_service_pb.ts";
 import { ClusterService } from "../gen/proglog/v1/cluster_service_pb.ts";
@@ -169,7 +170,9 @@ function toUrl(name: string, isTls: boolean): string {
   const hasPort = scheme === undefined || /:\d+$/.test(place);
   const url = `${scheme ?? (isTls ? "https" : "http")}://${place}`;
   if (!parseHostPort(hasPort ? place : `${place}:1`)?.port || !URL.canParse(url)) {
-    throw new UsageError(`Cannot read --server: "${name}" is not an address, expected HOST:PORT`);
+    throw new UsageError(
+      `Cannot read --server: "${withoutSecrets(name)}" is not an address, expected HOST:PORT`,
+    );
   }
   return new URL(url).origin;
 }
@@ -225,10 +228,16 @@ function tokenInFile(path: string): TokenSource {
   };
 }
 
+/** A token, a JWT, a signing key or a header, which an error must not repeat if it was given instead of its file. */
+const SECRET = /^(?:proglog_[\w-]{48}$|eyJ[\w-]+\.[\w-]+\.|whsec_|[\w-]{2,}:)/;
+
 /** The lines of a file, without blank lines and comments. @throws {CommandError} */
 export function readSecrets(path: string, flag: string): Promise<readonly string[]> {
   return readSecretLines(path, flag).catch((error: unknown) => {
-    throw withoutUsage(error);
+    if (!SECRET.test(path)) throw withoutUsage(error);
+    throw new CommandError(
+      `Cannot read ${flag}: expected the name of a file that contains the secret`,
+    );
   });
 }
 

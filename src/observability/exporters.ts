@@ -243,7 +243,12 @@ function reporting(signal: Signal, { endpoint, logger }: OtlpOptions) {
     if ((fault !== undefined) === hasFailed) return;
     hasFailed = fault !== undefined;
     if (hasFailed) {
-      const fields = { signal, problem: messageOf(fault) };
+      // The runtime's message quotes the name, which includes the secret if a colon was written for "=".
+      const problem =
+        (fault as NodeJS.ErrnoException).code === "ERR_INVALID_HTTP_TOKEN"
+          ? "a header in the OTEL_EXPORTER_OTLP variables has an invalid name, expected NAME=VALUE"
+          : messageOf(fault);
+      const fields = { signal, problem };
       logger.warn(
         "Cannot export telemetry: data is dropped until the export succeeds again",
         fields,

@@ -8,6 +8,7 @@ import {
 } from "../base/text.ts";
 import { isTopicName } from "../base/topic-names.ts";
 import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
+import { withoutSecrets } from "../base/url-secrets.ts";
 import { checkPath } from "../platform/platform-errors.ts";
 import { ZONE } from "../topics/names.ts";
 
@@ -175,7 +176,7 @@ export const FILE_OR_URL = text("FILE|URL", (raw) => {
   const url = URL.canParse(value) ? new URL(value) : undefined;
   const isHere = /^(?:localhost$|\[::1\]$|127\.)/.test(url?.hostname ?? "");
   if (url?.protocol === "https:" || (url?.protocol === "http:" && isHere)) return value;
-  throw new RangeError(`"${value}" is not a secure URL; use https://`);
+  throw new RangeError(`"${withoutSecrets(value)}" is not a secure URL; use https://`);
 });
 /** The name of a folder; it cannot be empty. */
 export const FOLDER: SettingType<string> = {
@@ -200,7 +201,7 @@ export const ORIGINS: SettingType<readonly string[]> = {
     const bad = found.find((item) => item !== "*" && !(ORIGIN.test(item) && URL.canParse(item)));
     if (bad === undefined) return found;
     throw new RangeError(
-      `"${bad}" is not an origin; use a value such as https://example.com, http://localhost:5173 or *`,
+      `"${withoutSecrets(bad)}" is not an origin; use a value such as https://example.com, http://localhost:5173 or *`,
     );
   },
   print: (value) => value.join(","),
@@ -214,7 +215,7 @@ export const HOST_NAMES: SettingType<readonly string[]> = {
     const bad = found.find((item) => !/^(?:\*|[\w-]+(?:\.[\w-]+)*\.?)$/.test(item));
     if (bad === undefined) return found;
     throw new RangeError(
-      `"${bad}" is not a host name; use a name without a scheme or port, such as log.example.com, or *`,
+      `"${withoutSecrets(bad)}" is not a host name; use a name without a scheme or port, such as log.example.com, or *`,
     );
   },
   print: (value) => value.join(","),
@@ -225,7 +226,9 @@ export const HTTP_URL = text("URL", (raw) => {
   const value = raw.trim();
   const url = URL.canParse(value) ? new URL(value) : undefined;
   if (value === "" || url?.protocol === "http:" || url?.protocol === "https:") return value;
-  throw new RangeError(`"${value}" is not an HTTP URL; use a value such as http://localhost:4318`);
+  throw new RangeError(
+    `"${withoutSecrets(value)}" is not an HTTP URL; use a value such as http://localhost:4318`,
+  );
 });
 
 /** A value of `type`; undefined where nothing is written. */
@@ -279,7 +282,7 @@ function parseAddress(value: string): HostPort {
   const found = parseHostPort(value.trim());
   if (found !== undefined) return found;
   throw new RangeError(
-    `"${value}" is not an address; use a value such as 127.0.0.1:8400, localhost:0 or [::1]:8400`,
+    `"${withoutSecrets(value)}" is not an address; use a value such as 127.0.0.1:8400, localhost:0 or [::1]:8400`,
   );
 }
 

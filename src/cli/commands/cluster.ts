@@ -569,6 +569,8 @@ export const healthCommand: Command = {
 
 /** @throws {UsageError} for what is no address, or needs TLS */
 function urlOf(address: string): string {
+  if (address.includes("@"))
+    throw new UsageError("Cannot use an address with credentials: health checks need none");
   if (/^https:/i.test(address)) {
     throw new UsageError(
       `Cannot check ${address}: this command does not use TLS. Specify the HOST:PORT of --probe-listen, or run proglog cluster status --server ${address}`,

@@ -8,6 +8,7 @@ import { describeAllVerified, MISSING_RETENTION } from "../../base/archive-statu
 import { messageOf } from "../../base/errors.ts";
 import { parseHostPort, printFirst, splitList } from "../../base/text.ts";
 import { GIB, MIB } from "../../base/units.ts";
+import { withoutSecrets } from "../../base/url-secrets.ts";
 import { describeDivergence, readDivergences } from "../../cluster/replicas/divergence-file.ts";
 import { EXPIRES_SOON_MS } from "../../cluster/status/problems.ts";
 import {
@@ -141,7 +142,7 @@ async function* examineFolder(
     () => false,
   );
   if (!isFolder) {
-    const message = `Cannot examine "${dir}": it is neither an existing directory nor a HOST:PORT address`;
+    const message = `Cannot examine "${withoutSecrets(dir)}": it is neither an existing directory nor a HOST:PORT address`;
     throw new CommandError(message, { exitCode: EXIT.notFound });
   }
   yield await examineData(dir);

@@ -1,6 +1,7 @@
 import { setTimeout as pause } from "node:timers/promises";
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { platformCode } from "../../base/errors.ts";
+import { withoutSecrets } from "../../base/url-secrets.ts";
 import { isAlive } from "../../platform/process.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { CAN_SEND_SIGNALS } from "../../platform/signals.ts";
@@ -163,6 +164,7 @@ export const configShowCommand: Command = {
   flags: [OUTPUT_FLAG, ...SETTING_FLAGS],
   details: [
     "Flags override environment variables, which override the configuration file, which overrides the defaults.",
+    "The credentials and the query of a URL are shown as `***`.",
   ],
   async run(input, context) {
     const { settings, origins, file, warnings } = await loadSettings(
@@ -171,7 +173,8 @@ export const configShowCommand: Command = {
     );
     for (const warning of warnings) context.say(`Warning: ${warning}`);
     const shown = SETTING_NAMES.map((name) => {
-      return { name, value: settingOf(name).type.print(settings[name]), origin: origins[name] };
+      const value = withoutSecrets(settingOf(name).type.print(settings[name]));
+      return { name, value, origin: origins[name] };
     });
     const rows = shown.map(({ name, value, origin }) => [
       name,

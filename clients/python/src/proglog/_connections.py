@@ -61,11 +61,11 @@ def to_origin(url: object) -> str:
     if not isinstance(url, str):
         raise TypeError(f"the URL of a server must be a str, not {type(url).__name__}")
     parts = urlsplit(url.strip())
-    if "@" in url:
-        raise ValueError("the URL of a server must not contain credentials; pass token instead")
+    if "@" in url or parts.query:
+        raise ValueError("the URL of a server must not contain credentials or a query")
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError(f"expected a URL such as http://127.0.0.1:8400, not {url!r}")
-    if parts.path.strip("/") or parts.query or parts.fragment:
+    if parts.path.strip("/") or parts.fragment:
         raise ValueError(f"expected one URL without a path, or a list of them, not {url!r}")
     if parts.port == 0:
         raise ValueError(f"the port of a server cannot be 0, as in {url!r}")
