@@ -99,6 +99,9 @@ func (r *Record) SetHeader(name string, value []byte) {
 // StoredRecord is a record that was read from a topic.
 type StoredRecord struct {
 	Record
+	// ID is the ID with which the record was appended, if any. The ID of the embedded Record is empty, so that appending
+	// it again does not count as a duplicate. To give such a copy an ID, set the field of the copy.
+	ID string
 	// Partition is 0 if the topic is not partitioned.
 	Partition int
 	// Offset is the position of the record in its partition.

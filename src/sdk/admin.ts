@@ -3,7 +3,7 @@
  * read do not load it. See docs/guides/typescript.md for examples.
  */
 import { describeUnarchived } from "../base/archive-status.ts";
-import { warnExtra } from "../base/option-names.ts";
+import { checkNoOptions, wrongKind } from "../base/option-names.ts";
 import { partitionName, topicOfName } from "../base/partitions.ts";
 import { layoutOf } from "../client-core/partition-layout.ts";
 import { AdminCalls } from "./admin/calls.ts";
@@ -44,7 +44,7 @@ export type * from "./admin/types.ts";
 /** Returns the administration of the server that `log` is connected to. It uses that client's token and options. */
 export function createAdmin(log: Log): Admin;
 export function createAdmin(log: Log, extra?: unknown): Admin {
-  warnExtra("createAdmin", extra);
+  checkNoOptions(extra);
   if ((log as Partial<Session>)?.calls === undefined) {
     throw new TypeError("Cannot create an admin without a client: pass the result of connect()");
   }
@@ -57,15 +57,15 @@ export function createAdmin(log: Log, extra?: unknown): Admin {
     ...accessMethods(calls),
   };
   for (const [name, method] of Object.entries(admin)) {
-    Reflect.set(admin, name, (...args: unknown[]) => {
-      warnExtra(name, args[PARAMETER_COUNTS[name as keyof Admin]]);
-      return method(...args);
+    Reflect.set(admin, name, async (...args: unknown[]) => {
+      checkNoOptions(args[PARAMETER_COUNTS[name as keyof Admin]]);
+      return await method(...args);
     });
   }
   return admin;
 }
 
-/** Options after this many arguments would be ignored. */
+/** Options after this many arguments are refused. */
 const PARAMETER_COUNTS: {
   readonly [Name in keyof Admin]: Required<Parameters<Admin[Name]>>["length"];
 } = {
@@ -112,6 +112,8 @@ function topicMethods(calls: AdminCalls, log: Session): Methods<"Topic" | "Topic
     getTopic: async (name) => decodeTopicDetails(await getTopic(calls, name)),
     async listTopics(options = {}) {
       checkKnown(options, { prefix: 1 });
+      if ("prefix" in options && typeof options.prefix !== "string")
+        throw wrongKind(options.prefix, "prefix", "a string");
       const request = { namePrefix: options.prefix };
       return (await calls.list("TopicService/ListTopics", request, "topics")).map(decodeTopic);
     },

@@ -1,5 +1,13 @@
 /** Reads the arguments of the methods that every page loads. `input.ts` has the checks of the others. */
-import { type Names, warnExtra } from "../base/option-names.ts";
+import {
+  BOOLEAN,
+  checkKnown,
+  checkNoOptions,
+  FUNCTION,
+  type Names,
+  SIGNAL,
+  wrongKind,
+} from "../base/option-names.ts";
 import { EVERYTHING, type ReadStart, type Selection } from "../client-core/reader.ts";
 import type { ReadOptions, Schema, TopicOptions, TypedReadOptions } from "./types.ts";
 import { toBytes } from "./values/values.ts";
@@ -9,10 +17,10 @@ export const READ_OPTIONS: Names<TypedReadOptions> = {
   key: 1,
   keyPrefix: 1,
   partition: 1,
-  follow: 1,
-  signal: 1,
-  onCaughtUp: 1,
-  onInvalid: 1,
+  follow: BOOLEAN,
+  signal: SIGNAL,
+  onCaughtUp: FUNCTION,
+  onInvalid: FUNCTION,
 };
 
 /** @throws {TypeError} */
@@ -27,31 +35,39 @@ export const GROUP_SETTINGS_ADVICE = "To configure the group, use createQueue or
 /** Checks the arguments of `Topic.group`. @throws {TypeError} */
 export function checkGroup(name: string, extra: unknown): void {
   checkName(name, "consumer group");
-  warnExtra("group", extra, GROUP_SETTINGS_ADVICE);
+  checkNoOptions(extra, GROUP_SETTINGS_ADVICE);
 }
 
 /** @param options may also be the index that `Array.map` passes @throws {TypeError} */
-export function schemaOf(options: TopicOptions | undefined): Schema | undefined {
-  const { length } = Object.keys(options ?? {});
-  if (length === 0 || (length === 1 && options?.schema?.["~standard"])) return options?.schema;
-  throw new TypeError("Cannot use the options: expected { schema } with a Standard Schema");
+export function schemaOf(options: TopicOptions | number = 0): Schema | undefined {
+  if (typeof options === "number") return undefined;
+  checkKnown(options, { schema: 1 });
+  if (!("schema" in options) || options.schema?.["~standard"]) return options.schema;
+  throw wrongKind(options.schema, "schema", "a Standard Schema");
 }
 
 /** @throws {TypeError} */
-export function toKey(key: string | Uint8Array): Uint8Array {
+export function toKey(key: unknown): Uint8Array {
   const bytes = toBytes(key, "key");
   if (bytes.length > 0) return bytes;
   throw new TypeError("Cannot read by key: the key is empty");
 }
 
+/** @throws {TypeError} */
+export function toKeys(keys: readonly (string | Uint8Array)[]): Uint8Array[] {
+  if (Array.isArray(keys)) return keys.map(toKey);
+  throw wrongKind(keys, "keys", "an array");
+}
+
 const PREFIX_BYTES_MAX = 1_024;
 
-/** An empty prefix is refused, so that an empty variable does not select all records. @throws {TypeError} */
-export function selectionOf({ key, keyPrefix }: Pick<ReadOptions, "key" | "keyPrefix">): Selection {
-  if (keyPrefix === undefined)
-    return key === undefined ? EVERYTHING : { ...EVERYTHING, key: toKey(key) };
-  if (key !== undefined) throw new TypeError("Cannot use a keyPrefix with a key");
-  const prefix = toBytes(keyPrefix, "keyPrefix");
+/** A filter that is empty or undefined is refused, so that a missing value does not select all records. @throws {TypeError} */
+export function selectionOf(options: Pick<ReadOptions, "key" | "keyPrefix">): Selection {
+  const hasKey = "key" in options;
+  if (!("keyPrefix" in options))
+    return hasKey ? { ...EVERYTHING, key: toKey(options.key) } : EVERYTHING;
+  if (hasKey) throw new TypeError("Cannot use a keyPrefix with a key");
+  const prefix = toBytes(options.keyPrefix, "keyPrefix");
   if (prefix.length === 0 || prefix.length > PREFIX_BYTES_MAX) {
     throw new TypeError(`Cannot use the keyPrefix: expected 1 to ${PREFIX_BYTES_MAX} bytes`);
   }

@@ -1,4 +1,4 @@
-import { warnExtra } from "../base/option-names.ts";
+import { checkNoOptions } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import { checkName } from "./arguments.ts";
 import type { QueueArguments } from "./create-queue.ts";
@@ -72,7 +72,8 @@ export class Connected implements Log, Session {
     (await import("./transactions/run.ts")).run(this, ...args)) as Log["transaction"];
 
   async close(extra?: unknown): Promise<void> {
-    warnExtra("close", extra);
+    // A listener of a process signal gets its name.
+    if (typeof extra !== "string") checkNoOptions(extra);
     this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
     await Promise.allSettled(this.commits);
     await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));

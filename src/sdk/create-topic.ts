@@ -1,8 +1,8 @@
 import { ByteWriter } from "../base/bytes.ts";
-import { SETTING_SYNONYMS, warnUnknown } from "../base/option-names.ts";
 import { CREATE_TOPIC_REQUEST_TOPIC_TAG } from "../gen/fields.ts";
 import { AdminCalls } from "./admin/calls.ts";
 import { TOPIC_FIELDS } from "./admin/json.ts";
+import { checkKnown } from "./input.ts";
 import type { Session } from "./session.ts";
 import { createTopic } from "./topic-calls.ts";
 import { withRetries } from "./transport/retry.ts";
@@ -22,10 +22,9 @@ export async function ensureTopic(
   log: Log & Session,
   ...[name, options, list]: TopicArguments
 ): Promise<Topic> {
+  if (options !== undefined && !Array.isArray(list)) checkKnown(options, { ...OPTIONS, schema: 1 });
   const schema = options?.schema;
   const handle = schema === undefined ? log.topic(name) : log.topic(name, { schema });
-  if (!Array.isArray(list))
-    warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 }, undefined, SETTING_SYNONYMS);
   // As in the other methods, an option may be inherited or be a getter of a class.
   const given = Object.keys(OPTIONS)
     .map((option) => [option, options?.[option as keyof CreateTopicOptions]])

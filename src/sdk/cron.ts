@@ -1,6 +1,8 @@
 /** Recurring jobs. It needs the package `croner`. docs/reference/schedules.md has the rules, which all libraries share. */
+
 import { Backoff } from "../base/backoff.ts";
 import { encodeText } from "../base/bytes.ts";
+import { SIGNAL } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
 import { checkKnown, invalid, toFlag, toName } from "./input.ts";
 import { CronTimes } from "./schedules/cron-times.ts";
@@ -50,7 +52,7 @@ export async function schedule(
 ): Promise<void> {
   const [log, schema] = (topic as Partial<TopicInternals>)?.internals?.() ?? [];
   if (log === undefined) throw invalid(topic, "a topic", "the result of createQueue or topic");
-  checkKnown(options, { name: 1, cron: 1, timeZone: 1, value: 1, coalesce: 1, signal: 1 });
+  checkKnown(options, { name: 1, cron: 1, timeZone: 1, value: 1, coalesce: 1, signal: SIGNAL });
   const name = toName(options.name, "name");
   if (encodeText(name).length > NAME_BYTES_MAX) {
     throw invalid(name, "name", `at most ${NAME_BYTES_MAX} bytes`);

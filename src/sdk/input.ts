@@ -1,18 +1,14 @@
 /** Checks what a program passes to the client. Every function throws a `TypeError` that names the option. */
-import { type Names, SETTING_SYNONYMS, suggestion } from "../base/option-names.ts";
+import { checkKnown as checkOptions, type Names, SETTING_SYNONYMS } from "../base/option-names.ts";
 import { parseDuration, parseSize } from "../base/units.ts";
 
-/** Refuses options that are not `known`, so that a typing error is not ignored. */
-export function checkKnown<T extends object>(options: T, known: Names<NoInfer<T>>): void {
-  if (typeof options !== "object" || options === null || Symbol.iterator in options) {
-    throw new TypeError(`Cannot use ${String(options)} as options: expected an object`);
-  }
-  const name = Object.keys(options).find((one) => !Object.hasOwn(known, one));
-  if (name === undefined) return;
-  const expected = Object.keys(known).join(", ");
-  throw new TypeError(
-    `Cannot use the option "${name}": expected one of ${expected}${suggestion(name, known, SETTING_SYNONYMS)}`,
-  );
+/** The check of `base/option-names.ts`, with the suggestions that the first bytes of a page omit. */
+export function checkKnown<T extends object>(
+  options: T,
+  known: Names<NoInfer<T>>,
+  advice?: string,
+): void {
+  checkOptions(options, known, advice, SETTING_SYNONYMS);
 }
 
 /** Reads milliseconds, or a text such as `10m`. */

@@ -1,9 +1,12 @@
 /** Installs middleware. It is a function instead of an option of `connect`, so that pages without middleware do not load it. */
+import { didYouMean } from "../base/text.ts";
 import { invalid } from "./input.ts";
 import type { Middleware, OutgoingRecord } from "./middleware-types.ts";
 import type { Session } from "./session.ts";
 import type { AnyRecord, Log } from "./types.ts";
-import { headerPairsOf, optionsOf } from "./values/values.ts";
+import { headerPairsOf, ownOptionsOf } from "./values/values.ts";
+
+const METHODS = ["append", "handle"] as const;
 
 /**
  * Adds middleware to all later appends and handler calls of a client. What is added first is outermost.
@@ -19,6 +22,7 @@ export function addMiddleware<Client extends Log>(log: Client, ...all: Middlewar
     if (methods.length === 0 || methods.some((one) => typeof one !== "function")) {
       throw invalid(middleware, "middleware", "an object with the method append or handle");
     }
+    checkMethodNames(middleware);
     const { aroundAppend = (_, work) => work((record) => record) } = host;
     const { aroundHandler = (_, work) => work() } = host;
     const append: Middleware["append"] = middleware.append?.bind(middleware);
@@ -58,6 +62,15 @@ export function addMiddleware<Client extends Log>(log: Client, ...all: Middlewar
   return log;
 }
 
+/** Middleware may have properties of its own, so only a method that seems to be a misspelling is refused. */
+function checkMethodNames(middleware: Middleware): void {
+  const missing = METHODS.filter((name) => middleware[name] === undefined);
+  for (const [name, value] of Object.entries(middleware)) {
+    const help = typeof value === "function" && didYouMean(name, missing);
+    if (help) throw new TypeError(`Cannot use middleware with the method "${name}"${help}`);
+  }
+}
+
 function toOutgoing(given: AnyRecord): OutgoingRecord {
   if (typeof given === "string" || ArrayBuffer.isView(given) || given instanceof ArrayBuffer) {
     return { value: given, headers: [] };
@@ -66,5 +79,5 @@ function toOutgoing(given: AnyRecord): OutgoingRecord {
   // These may be getters, which a spread leaves out.
   const { key, value, isDeletion } = record;
   const headers = headerPairsOf(record);
-  return { ...record, ...optionsOf(record), key, value, isDeletion, headers };
+  return { ...record, ...ownOptionsOf(record), key, value, isDeletion, headers };
 }

@@ -1,7 +1,7 @@
-import { warnUnknown } from "../base/option-names.ts";
+import { checkKnown } from "../base/option-names.ts";
 import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
-import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKey } from "./arguments.ts";
+import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKeys } from "./arguments.ts";
 import type * as Control from "./jobs/control.ts";
 import type { JobRef } from "./jobs/types.ts";
 import type { LogError } from "./log-error.ts";
@@ -68,9 +68,9 @@ export class OpenTopic implements Topic, TopicInternals {
       this.#log.closing.throwIfAborted();
       const send = (one: AnyRecord) => this.#appender.append(one, options, this.#schema);
       const wrapped = this.#log.host.aroundAppend?.(this.name, (change) => send(change(record)));
-      return handled(wrapped ? this.#track(wrapped) : send(record));
+      return wrapped ? this.#track(wrapped) : send(record);
     } catch (thrown) {
-      return handled(Promise.reject(thrown));
+      return Promise.reject(thrown);
     }
   }
 
@@ -84,12 +84,10 @@ export class OpenTopic implements Topic, TopicInternals {
     records: Iterable<AnyRecord> | AsyncIterable<AnyRecord>,
     options: TransactOptions = {},
   ): Promise<AppendedAll> {
-    return handled(
-      this.later(
-        () => import("./append/bulk.ts"),
-        options,
-        (bulk, call) => bulk.appendAll(call, records),
-      ),
+    return this.later(
+      () => import("./append/bulk.ts"),
+      options,
+      (bulk, call) => bulk.appendAll(call, records),
     );
   }
 
@@ -97,7 +95,7 @@ export class OpenTopic implements Topic, TopicInternals {
     keys: readonly (string | Uint8Array)[],
     options: TransactOptions = {},
   ): Promise<readonly (LogRecord | undefined)[]> {
-    const wanted = keys.map(toKey);
+    const wanted = toKeys(keys);
     return await this.later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
   }
 
@@ -106,7 +104,7 @@ export class OpenTopic implements Topic, TopicInternals {
     decide: Parameters<Topic["transact"]>[1],
     options: TransactOptions = {},
   ): Promise<AppendedAll> {
-    const wanted = keys.map(toKey);
+    const wanted = toKeys(keys);
     return await this.later(loadKeys, options, ({ transact }, call) =>
       transact(call, wanted, decide),
     );
@@ -114,7 +112,6 @@ export class OpenTopic implements Topic, TopicInternals {
 
   read(options?: TypedReadOptions): AsyncGenerator<LogRecord & Resumable, undefined>;
   read(options: TypedReadOptions = {}): AsyncGenerator<LogRecord, undefined> {
-    warnUnknown("read", options, READ_OPTIONS);
     const [schema, records] = [this.#schema, this.#read(options)];
     if (schema === undefined) return records;
     return (async function* () {
@@ -127,6 +124,7 @@ export class OpenTopic implements Topic, TopicInternals {
   }
 
   async *#read(options: ReadOptions): AsyncGenerator<LogRecord, undefined> {
+    checkKnown(options, READ_OPTIONS);
     const { from = "start", follow, partition, signal } = options;
     let { onCaughtUp } = options;
     const log = this.#log;
@@ -238,11 +236,3 @@ export class OpenTopic implements Topic, TopicInternals {
 }
 
 const loadKeys = () => import("./keys/keys.ts");
-
-/** For appends: a failure that nobody awaits does not end the process. */
-export function handled<T>(result: Promise<T>): Promise<T> {
-  result.catch(ignore);
-  return result;
-}
-
-function ignore(): void {}

@@ -1,4 +1,5 @@
 /** Traces appends and handlers. It needs the package `@opentelemetry/api`. See docs/guides/jobs.md. */
+
 import {
   createTraceState,
   isSpanContextValid,
@@ -10,6 +11,7 @@ import {
   type TracerProvider,
   trace,
 } from "@opentelemetry/api";
+import { having } from "../base/option-names.ts";
 import { failureReason } from "./groups/failure-reason.ts";
 import { checkKnown } from "./input.ts";
 import { jobIdentity } from "./jobs/job-id.ts";
@@ -28,7 +30,7 @@ const UTF8 = new TextDecoder();
  * @param options `tracerProvider` defaults to the global one
  */
 export function tracing(options: { readonly tracerProvider?: TracerProvider } = {}): Middleware {
-  checkKnown(options, { tracerProvider: 1 });
+  checkKnown(options, { tracerProvider: having("getTracer", "a TracerProvider") });
   const tracer = (options.tracerProvider ?? trace).getTracer("proglog");
 
   function inSpan<T>(

@@ -1,4 +1,4 @@
-import { warnUnknown } from "../base/option-names.ts";
+import { BOOLEAN, checkKnown, having, NUMBER } from "../base/option-names.ts";
 import type { ConnectOptions } from "./types.ts";
 
 const TIMEOUT_MS = 30_000;
@@ -9,16 +9,16 @@ export function readOptions(
   url: string | readonly string[],
   options: ConnectOptions,
 ): [urls: string[], timeoutMs: number] {
-  const { timeoutMs = TIMEOUT_MS } = options;
-  warnUnknown("connect", options, {
+  checkKnown(options, {
     token: 1,
-    timeoutMs: 1,
-    waitForServer: 1,
+    timeoutMs: NUMBER,
+    waitForServer: BOOLEAN,
     direct: 1,
     worker: 1,
-    logger: 1,
+    logger: having("warn", "a Logger"),
   });
-  const urls = (typeof url === "string" ? [url] : url).map(readUrl);
+  const { timeoutMs = TIMEOUT_MS } = options;
+  const urls = [url].flat().map(readUrl);
   if (urls.length === 0) throw new TypeError("Cannot connect: no URL was given");
   if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {
     throw new TypeError(`Cannot use ${timeoutMs} as timeoutMs: expected 1 to ${TIMEOUT_MS_MAX}`);

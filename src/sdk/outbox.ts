@@ -3,16 +3,17 @@
  * them, so they survive a reload. See docs/guides/browsers.md for examples.
  */
 
-import { warnUnknown } from "../base/option-names.ts";
+import { checkKnown, FUNCTION, STRING } from "../base/option-names.ts";
 import { randomId } from "../client-core/random.ts";
 import { READ_OPTIONS } from "./arguments.ts";
 import type { Connected } from "./connected.ts";
+import { toName } from "./input.ts";
 import { readFromCursor } from "./outbox/partitions.ts";
 import { readFrom, resumePoint, startSending, toKept } from "./outbox/sender.ts";
 import { openStore } from "./outbox/store.ts";
 import type { Outbox, OutboxOptions } from "./outbox/types.ts";
 import type { Log, LogRecord } from "./types.ts";
-import { RECORD_OPTIONS } from "./values/values.ts";
+import { RECORD_ADVICE, RECORD_OPTIONS } from "./values/values.ts";
 
 export type { Outbox, OutboxOptions, OutboxReadOptions, OutboxRecord } from "./outbox/types.ts";
 
@@ -25,8 +26,8 @@ const OUTBOX_READ_OPTIONS = { ...READ_OPTIONS, reader: 1 };
  *   the outbox
  */
 export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise<Outbox> {
-  const { name = "default", onRefused = () => false } = options;
-  warnUnknown("openOutbox", options, { name: 1, onRefused: 1 });
+  checkKnown(options, { name: STRING, onRefused: FUNCTION });
+  const { name = "default", onRefused } = options;
   if ((log as Partial<Connected>)?.calls === undefined) {
     throw new TypeError("Cannot open an outbox without a client: pass the result of connect()");
   }
@@ -47,16 +48,15 @@ export async function openOutbox(log: Log, options: OutboxOptions = {}): Promise
   };
   return {
     async append(topic, record, options = {}) {
-      warnUnknown("outbox.append", options, RECORD_OPTIONS);
+      checkKnown(options, RECORD_OPTIONS, RECORD_ADVICE);
       await store.add(toKept(log.topic(topic).name, record, options));
       sender.wake();
     },
     count: () => store.count(),
     async *read(topic, given) {
-      // Under the name of the topic's method, which then does not warn again.
-      warnUnknown("read", given, OUTBOX_READ_OPTIONS);
+      checkKnown(given, OUTBOX_READ_OPTIONS);
       const { reader, ...options } = given;
-      const name = `${topic} ${reader}`;
+      const name = `${topic} ${toName(reader, "reader")}`;
       const last = unsaved.get(name);
       const [position, time] = last
         ? positionsOf(name, last).map(([, value]) => value)

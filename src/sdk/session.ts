@@ -1,6 +1,6 @@
 /** What the methods of a topic get from the client that they belong to. */
 import type { MemberProcess } from "../base/member-names.ts";
-import type { Names } from "../base/option-names.ts";
+import { type Names, NUMBER, SIGNAL } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import type { Appender } from "./append/appender.ts";
 import type { BatchSender } from "./append/batch-sender.ts";
@@ -64,4 +64,6 @@ export function inMiddleware<T>(
 }
 
 /** The options of `appendAll`, `latest` and `transact`. */
-export const CALL_OPTIONS: Names<TransactOptions> = { partition: 1, signal: 1 };
+export const CALL_OPTIONS: Names<TransactOptions> = { partition: NUMBER, signal: SIGNAL };
+
+export const EACH_RECORD_ADVICE = "Set key, headers, id, delay and notBefore on each record";

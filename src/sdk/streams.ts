@@ -9,12 +9,15 @@
 
 import { Backoff } from "../base/backoff.ts";
 import { concat, EMPTY_BYTES } from "../base/bytes.ts";
-import { warnExtra } from "../base/option-names.ts";
+import { BOOLEAN, checkNoOptions, SIGNAL } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
 import { WEB_RANDOM } from "../client-core/random.ts";
 import { CLOCK } from "./clock.ts";
+import { failureReason } from "./groups/failure-reason.ts";
 import { checkKnown, toMs } from "./input.ts";
 import { LogError } from "./log-error.ts";
+import { report } from "./logging.ts";
+import type { TopicInternals } from "./session.ts";
 import type { Duration, LogRecord, Topic } from "./types.ts";
 
 const PART = "body-part";
@@ -40,7 +43,7 @@ const DECODER = new TextDecoder();
 export interface WrittenStream {
   /**
    * Resolves when the whole stream has been appended. It rejects if the source or an append fails, and readers then get an
-   * error too. On a serverless platform, pass it to `waitUntil`.
+   * error too. If the program has not accessed it by then, the error is logged. On a serverless platform, pass it to `waitUntil`.
    */
   readonly finished: Promise<void>;
 }
@@ -80,18 +83,34 @@ export async function writeStream(
   source: ReadableStream<string> | ReadableStream<Uint8Array>,
   extra?: unknown,
 ): Promise<WrittenStream> {
-  warnExtra("writeStream", extra);
+  checkNoOptions(extra);
   if (!key?.length) throw new TypeError("Cannot write a stream without a key");
   if (typeof source?.getReader !== "function") {
     throw new TypeError("Cannot write the stream: expected a ReadableStream");
   }
   const chunks = new Chunks(source);
-  const begun = topic.append({ key, value: "", headers: { [PART]: "start" } });
-  const finished = begun.then(({ offset }) => appendChunks(topic, key, offset, chunks));
-  // Like that of an append, a failure that nobody awaits does not end the process.
-  finished.catch((error) => chunks.cancel(error));
-  await begun;
-  return { finished };
+  const { offset } = await topic
+    .append({ key, value: "", headers: { [PART]: "start" } })
+    .catch((error) => {
+      chunks.cancel(error);
+      throw error;
+    });
+  const writing = appendChunks(topic, key, offset, chunks);
+  let finished: Promise<void> | undefined;
+  writing.catch((error) => {
+    if (finished !== undefined) return;
+    const [log = { host: { logger: undefined } }] =
+      (topic as Partial<TopicInternals>).internals?.() ?? [];
+    const text = `topic ${topic.name}: the stream that begins at offset ${offset} is incomplete: ${failureReason(error)}`;
+    report(log, "error", text, { topic: topic.name, offset, error });
+  });
+  return {
+    get finished() {
+      // This promise has no handler, so it rejects like that of any other call.
+      finished ??= writing.then();
+      return finished;
+    },
+  };
 }
 
 /** One append is in flight at a time, so a failure leaves no gap. */
@@ -213,7 +232,13 @@ export async function resumeStream(
   key: string | Uint8Array,
   options: ResumeOptions = {},
 ): Promise<Response> {
-  checkKnown(options, { headers: 1, skipBytes: 1, onlyActive: 1, idleTimeout: 1, signal: 1 });
+  checkKnown(options, {
+    headers: 1,
+    skipBytes: 1,
+    onlyActive: BOOLEAN,
+    idleTimeout: 1,
+    signal: SIGNAL,
+  });
   const { skipBytes = 0, onlyActive = false, idleTimeout = IDLE_MS, signal } = options;
   if (!Number.isSafeInteger(skipBytes) || skipBytes < 0) {
     throw new TypeError(`Cannot use ${skipBytes} as skipBytes: expected an integer of 0 or more`);

@@ -1,9 +1,11 @@
 /** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
+
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { deferred } from "../base/deferred.ts";
+import { BOOLEAN, having, NUMBER, SIGNAL, STRING } from "../base/option-names.ts";
 import { randomId } from "../client-core/random.ts";
 import { contentsOf, numberIn } from "../client-core/wire.ts";
 import {
@@ -52,7 +54,7 @@ export interface TestServer {
 export async function startTestServer(
   options: { readonly flags?: readonly string[] } = {},
 ): Promise<TestServer> {
-  checkKnown(options, { flags: 1 });
+  checkKnown(options, { flags: having("map", "an array of strings") });
   const program = process.env["PROGLOG_BIN"] || "proglog";
   const dir = mkdtempSync(join(tmpdir(), "proglog-test-"));
   // The machine's own settings could make the server join a real cluster.
@@ -127,7 +129,13 @@ export async function testJob(
   given: unknown,
   options: TestJobOptions & { readonly schema?: Schema } = {},
 ): Promise<TestJob> {
-  checkKnown(options, { attempt: 1, isLastAttempt: 1, idempotencyKey: 1, signal: 1, schema: 1 });
+  checkKnown(options, {
+    attempt: NUMBER,
+    isLastAttempt: BOOLEAN,
+    idempotencyKey: STRING,
+    signal: SIGNAL,
+    schema: 1,
+  });
   const { schema, attempt = 1, isLastAttempt, idempotencyKey = randomId() } = options;
   const parts = partsOf(given as AnyRecord, schema !== undefined);
   const copy = (content: string | Uint8Array): Bytes => Uint8Array.from(bytesOf(content));

@@ -82,8 +82,8 @@ export interface DeletionMark<
  * Anything that can be appended. A string or a `Uint8Array` becomes the value of a record without a key.
  *
  * You can also append a record that you have read. The copy keeps the key, the value, all headers (including repeated
- * names) and the timestamp set by the original producer. It gets a new `offset`, `time` and `writer`. The record itself
- * keeps its `id` and `notBefore`. A spread such as `{ ...record, value }` has no `id`, so it is never a duplicate.
+ * names) and the timestamp set by the original producer. It keeps `notBefore`, and gets a new `offset`, `time` and `writer`.
+ * It has an ID only if you set one, as in `{ ...record, id: record.id }`.
  */
 export type AnyRecord =
   | string
@@ -116,7 +116,7 @@ export interface LogRecord {
   readonly headers: Readonly<Record<string, Bytes>>;
   /** True if the record is a tombstone, which marks its key as deleted. */
   readonly isDeletion: boolean;
-  /** The ID with which the record was appended, if any. A spread of the record does not copy it. */
+  /** The ID with which the record was appended, if any. Neither a spread nor an append of the record copies it. */
   readonly id?: string | undefined;
   /** The time at which a delayed record is due for consumer groups. */
   readonly notBefore?: Date | undefined;
@@ -213,11 +213,11 @@ export interface ReadOptions {
    * - A `Date`: at the first record appended at or after that time.
    */
   readonly from?: "start" | "end" | number | Date | (string & {});
-  /** Reads only the records with this key, which must be 1 to 1,024 bytes long. */
+  /** Reads only the records with this key, which must be 1 to 1,024 bytes long. `undefined` is refused, so omit the property. */
   readonly key?: string | Uint8Array;
   /**
    * Reads only the records whose key begins with this prefix, in all partitions. It must be 1 to 1,024 bytes long,
-   * and cannot be combined with `key`. It is fast if it ends with the topic's `prefixDelimiter`.
+   * and cannot be combined with `key`. It is fast if it ends with the topic's `prefixDelimiter`. `undefined` is refused.
    */
   readonly keyPrefix?: string | Uint8Array | undefined;
   /** Reads only this partition, starting at 0. By default, the read merges all partitions. */

@@ -1,6 +1,6 @@
 /** Lets all browser tabs that follow topics share one connection. See docs/guides/browsers.md for an example. */
 
-import { warnExtra } from "../base/option-names.ts";
+import { checkNoOptions } from "../base/option-names.ts";
 import type { LogError } from "./log-error.ts";
 import type { Subscription } from "./shared-worker/shared-stream.ts";
 import { SharedStream } from "./shared-worker/shared-stream.ts";
@@ -22,7 +22,7 @@ interface Connection {
  */
 export function serveTabs(): void;
 export function serveTabs(extra?: unknown): void {
-  warnExtra("serveTabs", extra);
+  checkNoOptions(extra);
   const connections = new Map<string, Connection>();
   const connect = (urls: readonly string[]): Connection => {
     const known = connections.get(urls.join(" "));

@@ -4,7 +4,7 @@
  * data, and all work belongs to the request that started it: requests share no batch, stream, promise or signal.
  */
 
-import { warnExtra } from "../base/option-names.ts";
+import { checkNoOptions } from "../base/option-names.ts";
 import type { ReadCalls } from "../client-core/reader.ts";
 import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
@@ -12,7 +12,7 @@ import { checkGroup, checkName, schemaOf } from "./arguments.ts";
 import { createQueue, type QueueArguments } from "./create-queue.ts";
 import { ensureTopic, type TopicArguments } from "./create-topic.ts";
 import { LogError } from "./log-error.ts";
-import { handled, OpenTopic } from "./open-topic.ts";
+import { OpenTopic } from "./open-topic.ts";
 import { readOptions } from "./options.ts";
 import { followCalls } from "./read/follow.ts";
 import type { Host, Session, TopicInternals } from "./session.ts";
@@ -128,8 +128,8 @@ class WorkerdLog implements Log, Session {
     const handle: Topic & TopicInternals = {
       name,
       internals: () => [log, schema],
-      append: (...args) => handled(write((topic) => topic.append(...args))),
-      appendAll: (...args) => handled(write((topic) => topic.appendAll(...args))),
+      append: (...args) => write((topic) => topic.append(...args)),
+      appendAll: (...args) => write((topic) => topic.appendAll(...args)),
       transact: (...args) => write((topic) => topic.transact(...args)),
       latest: (...args) => alone((topic) => topic.latest(...args)),
       later: (...args) => alone((topic) => topic.later(...args)),
@@ -148,8 +148,8 @@ class WorkerdLog implements Log, Session {
           name: group,
           run: (...args) => alone((topic) => topic.group(group).run(...args)),
           runBatches: (...args) => alone((topic) => topic.group(group).runBatches(...args)),
-          pause: () => alone((topic) => topic.group(group).pause()),
-          resume: () => alone((topic) => topic.group(group).resume()),
+          pause: (...args) => alone((topic) => topic.group(group).pause(...args)),
+          resume: (...args) => alone((topic) => topic.group(group).resume(...args)),
           job: (job) => ({
             status: (options) => alone((topic) => topic.group(group).job(job).status(options)),
             wait: (options) => alone((topic) => topic.group(group).job(job).wait(options)),
@@ -174,7 +174,8 @@ class WorkerdLog implements Log, Session {
 
   /** Refuses all later calls, but stops and waits for only those of the current request. */
   async close(extra?: unknown): Promise<void> {
-    warnExtra("close", extra);
+    // A listener of a process signal gets its name.
+    if (typeof extra !== "string") checkNoOptions(extra);
     this.#closed ??= new LogError("The log was closed", { code: "canceled" });
     const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
     for (const { stop } of own) stop.abort(this.#closed);

@@ -1,7 +1,7 @@
 /** Embeds a proglog server in a program, for tests and for applications that need only a single server. */
 
 import { Worker } from "node:worker_threads";
-import { SETTING_SYNONYMS, warnUnknown } from "../base/option-names.ts";
+import { checkKnown, SETTING_SYNONYMS, STRING } from "../base/option-names.ts";
 import type { ThreadData, ThreadMessage } from "./server-thread.ts";
 
 /** The thread's entry point. The relative path is the same in a checkout and in the package. */
@@ -51,14 +51,13 @@ export function startServer(options: ServerOptions): Promise<EmbeddedServer> {
  * @internal
  */
 export async function startInThread(options: ServerOptions, thread: URL): Promise<EmbeddedServer> {
-  const { dataDir, listen = "127.0.0.1:0", settings = {} } = options ?? {};
-  warnUnknown(
-    "startServer",
-    options,
-    { dataDir: 1, listen: 1, settings: 1 },
+  checkKnown(
+    options ?? {},
+    { dataDir: 1, listen: STRING, settings: 1 },
     undefined,
     SETTING_SYNONYMS,
   );
+  const { dataDir, listen = "127.0.0.1:0", settings = {} } = options ?? {};
   if (typeof dataDir !== "string" || dataDir === "") {
     throw new TypeError("Cannot start a server without a data directory: set dataDir");
   }

@@ -8,7 +8,7 @@
 
 import { connect } from "proglog";
 import { ByteWriter } from "../base/bytes.ts";
-import { warnUnknown } from "../base/option-names.ts";
+import { checkKnown } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
 import type { Node } from "../cluster/node.ts";
 import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
@@ -64,8 +64,8 @@ export async function simulate<T>(
   options: SimulationOptions,
   test: (simulation: Simulation) => T | Promise<T>,
 ): Promise<T> {
+  checkKnown(options, { seed: 1, servers: 1 });
   const { seed = 1, servers = 3 } = options;
-  warnUnknown("simulate", options, { seed: 1, servers: 1 });
   if (!Number.isSafeInteger(seed) || seed < 0) {
     throw new TypeError(`Cannot use ${seed} as the seed: expected a non-negative integer`);
   }
@@ -260,8 +260,8 @@ class SimulatedCluster implements Simulation {
   }
 
   connect(options: Parameters<Simulation["connect"]>[0] = {}): SimulatedLog {
+    checkKnown(options, { timeoutMs: 1, logger: 1 });
     const { timeoutMs = TIMEOUT_MS, logger } = options;
-    warnUnknown("simulation.connect", options, { timeoutMs: 1, logger: 1 });
     const name = `client-${this.#clients.length + 1}`;
     const port = new SimPort(this.#network, { name, address: name, clock: this.#clock });
     const http = new SimHttp(port);

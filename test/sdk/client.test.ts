@@ -290,19 +290,6 @@ test("the next server is called when one is gone", async () => {
   await several.close();
 });
 
-test("a failure that nobody looks at does not end the program", async () => {
-  const unhandled: unknown[] = [];
-  const note = (error: unknown) => unhandled.push(error);
-  process.on("unhandledRejection", note);
-  void log.topic("not-there").append("x");
-  void log.topic("not-there").appendAll(["x"]);
-  void log.topic("not-there").append(undefined as never);
-  await assert.rejects(log.topic("not-there").append("x"), { reason: "TOPIC_NOT_FOUND" });
-  await pause(20);
-  process.off("unhandledRejection", note);
-  assert.deepEqual(unhandled, []);
-});
-
 test("a signal ends waiting and reading, and says what may have become of the record", async () => {
   const topic = await freshTopic();
   const stop = new AbortController();

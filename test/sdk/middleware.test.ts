@@ -42,7 +42,7 @@ test("nothing that a handler puts in its context reaches the next one", async ()
   }
 });
 
-test("middleware runs in the caller's context, keeps IDs, and can refuse a record", async () => {
+test("middleware runs in the caller's context, keeps only the IDs that were set, and can refuse a record", async () => {
   const user = new AsyncLocalStorage<string>();
   const client = addMiddleware(connect(address), {
     append(_, next) {
@@ -52,13 +52,14 @@ test("middleware runs in the caller's context, keeps IDs, and can refuse a recor
   });
   const topic = await client.createTopic("changed");
   await user.run("ann", () => topic.append({ value: "", id: "1" }));
-  const copied = await user.run("copy", () => topic.appendAll(topic.read()));
-  assert.equal(copied.duplicateCount, 1);
+  const again = await user.run("again", () => topic.append({ value: "", id: "1" }));
+  assert.equal(again.isDuplicate, true);
+  await user.run("copy", () => topic.appendAll(topic.read()));
   await assert.rejects(topic.append(""), /Nobody/);
   await assert.rejects(topic.appendAll([""]), /Nobody/);
   for (const name of ["ben", "cy"]) void user.run(name, () => topic.append(""));
   await client.close();
-  assert.deepEqual(await textsOf(log.topic("changed").read()), ["ann", "ben", "cy"]);
+  assert.deepEqual(await textsOf(log.topic("changed").read()), ["ann", "copy", "ben", "cy"]);
 });
 
 test("close waits for an append that is still in its middleware", async () => {

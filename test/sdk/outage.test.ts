@@ -73,7 +73,7 @@ ${program}`;
   return (await promisify(execFile)(process.execPath, [...flags, "-e", source])).stdout;
 }
 
-test("a failure that nobody awaits is an unhandled rejection, except that of an append", async () => {
+test("a failure that nobody awaits is an unhandled rejection", async () => {
   const output = await runProgram(`
 process.on("unhandledRejection", (error, promise) => console.log(calls.get(promise)));
 const calls = new Map([
@@ -84,7 +84,14 @@ const calls = new Map([
   [topic.append("a"), "append"],
   [topic.appendAll(["a"]), "appendAll"],
 ]);`);
-  assert.deepEqual(output.trim().split("\n").sort(), ["createTopic", "latest", "run", "transact"]);
+  assert.deepEqual(output.trim().split("\n").sort(), [
+    "append",
+    "appendAll",
+    "createTopic",
+    "latest",
+    "run",
+    "transact",
+  ]);
 });
 
 test("short appends fill the buffer at about 64 MiB of memory", async () => {

@@ -101,3 +101,41 @@ test("a record is found before the last known end, in a topic that was restored 
   assert.equal(await outcome.promise, "found before 5");
   await sender.close();
 });
+
+test("a refusal that nobody handles, and a failure of the storage, are each logged once", async () => {
+  const record = { topic: "t", key: new Uint8Array(1), value: new Uint8Array(1), headers: {} };
+  const done = Promise.withResolvers<void>();
+  const messages: string[] = [];
+  let round = 0;
+  const store = {
+    id: "box",
+    async oldest() {
+      await undefined;
+      round += 1;
+      sender.wake();
+      if (round === 5) done.resolve();
+      if (round > 2) throw new Error("The database is gone");
+      return { topic: "t", numbers: [7], records: [record] };
+    },
+    lease: async () => "mine",
+    unsure: async () => undefined,
+    setUnsure: async () => true,
+    release: async () => {},
+  };
+  const refusal = new LogError("No access", { code: "permission_denied", reason: "ACCESS_DENIED" });
+  const log = {
+    calls: { random: new SeededRandom(1) },
+    host: { logger: { error: (message: string) => messages.push(message) } },
+  };
+  const sender = startSending(
+    log as unknown as Connected,
+    store as unknown as OutboxStore,
+    "page",
+    undefined,
+    () => ({ send: () => Promise.reject(refusal) }) as unknown as BatchSender,
+  );
+  await done.promise;
+  await sender.close();
+  assert.equal(messages.length, 2, `${messages}`);
+  assert.match(`${messages}`, /topic t: .*No access.*The database is gone/);
+});

@@ -238,8 +238,8 @@ test("conditions, latest and transact work within one partition, and are refused
   const [first, wrong] = [0, 1].map((partition) =>
     topic.append({ key, value: 0 }, { ifNextOffset: 0, partition }),
   );
-  assert.equal((await first)?.offset, 0);
   await assert.rejects(wrong as Promise<unknown>, { reason: "WRONG_PARTITION" });
+  assert.equal((await first)?.offset, 0);
   await assert.rejects(topic.append("x", { ifNextOffset: 0, partition: 0 }), {
     reason: "OFFSET_MISMATCH",
   });

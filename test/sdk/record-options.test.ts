@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { AnyRecord, Log, LogRecord } from "proglog";
 import { createAdmin } from "proglog/admin";
+import { testJob } from "proglog/test-helpers";
 import { textsOf, useServer } from "./support.ts";
 
 // Goal: every way to append carries IDs and due times to the right record, and reports duplicates.
@@ -55,7 +56,7 @@ test("appendAll and transact count duplicates", async () => {
   // The last record is in a second batch.
   const many = [...Array.from({ length: 10_000 }, () => ""), ...records("c")];
   assert.equal((await topic.appendAll(many)).duplicateCount, 1);
-  await assert.rejects(topic.appendAll(["x"], { delay: 1 } as object), /set it on each record/);
+  await assert.rejects(topic.appendAll(["x"], { delay: 1 } as object), /on each record/);
 });
 
 test("an invalid option fails only its own record", async () => {
@@ -85,10 +86,16 @@ test("a record that was read shows its options, and can be appended again", asyn
 
   await copies.append(record);
   const [copy] = await copies.latest(["k"]);
-  assert.deepEqual([copy?.id, copy?.notBefore, copy?.writer], ["é", notBefore, undefined]);
-  assert.equal((await topic.append(record)).isDuplicate, true);
+  assert.deepEqual([copy?.id, copy?.notBefore, copy?.writer], [undefined, notBefore, undefined]);
+  assert.equal((await topic.append({ ...record, id: record.id })).isDuplicate, true);
+  assert.equal((await topic.append(record, { id: record.id })).isDuplicate, true);
   const changed: AnyRecord = { ...record, value: "changed" };
   assert.equal((await topic.append(changed, { delay: "1s" })).offset, 1);
+  assert.equal((await topic.append(record, { delay: "1s" })).offset, 2);
+  assert.equal((await topic.appendAll([record])).count, 1);
+  assert.equal((await topic.transact(["k"], () => [record])).count, 1);
+  const { record: ofTest } = await testJob({ key: "k", value: "v", id: "é" });
+  assert.equal((await topic.append(ofTest)).isDuplicate, undefined);
 });
 
 test("a group gets a delayed record when it is due, and a handler can ask for a later retry", async () => {

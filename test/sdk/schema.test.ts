@@ -51,7 +51,7 @@ for (const [name, schema] of Object.entries(schemas)) {
       read.map(({ data }) => data),
       [1, 2].map((count) => ({ count, at: new Date(AT) })),
     );
-    assert.equal((await topic.appendAll(read)).duplicateCount, 1);
+    assert.equal((await topic.appendAll(read)).count, 2);
   });
 }
 
@@ -72,7 +72,10 @@ test("the types come from the schema", async () => {
   ];
   assert.deepEqual(times, [new Date(AT), new Date(AT)]);
   for (const options of [{ shema: zod }, { schema: {} }, { schema: zod, strict: true }]) {
-    assert.throws(() => log.topic("types", options as never), /expected \{ schema \}/);
+    assert.throws(
+      () => log.topic("types", options as never),
+      /expected (one of schema|a Standard Schema)/,
+    );
   }
 });
 

@@ -125,3 +125,21 @@ test("a writer that cannot append cancels its source", async () => {
   await assert.rejects(finished, /closed/);
   await canceled;
 });
+
+test("a failed stream is logged unless the program has taken its promise", async () => {
+  const logged = Promise.withResolvers<unknown>();
+  const errors: unknown[] = [];
+  const note = (_: string, { error }: { error?: unknown }) => logged.resolve(errors.push(error));
+  const client = connect(address, { logger: { warn: note, error: note } });
+  const topic = await client.createTopic("unwatched");
+  const [watched, ignored] = [source(), source()];
+  const { finished } = await writeStream(topic, "a", watched.stream);
+  await writeStream(topic, "b", ignored.stream);
+  watched.controller.error(new Error("watched"));
+  await assert.rejects(finished, /watched/);
+  const error = new Error("ignored");
+  ignored.controller.error(error);
+  await logged.promise;
+  await client.close();
+  assert.deepEqual(errors, [error]);
+});

@@ -2,15 +2,16 @@
 // @runtimes node
 // @schedule own-process
 
-// Goal: no option of a JavaScript program is ignored silently. The process is its own, because each warning comes once.
+// Goal: no option of a JavaScript program is ignored. The process is its own, because each warning comes once.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Log } from "proglog";
-import { connect } from "proglog";
+import { addMiddleware, connect, listKeys, readPage } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { openOutbox } from "proglog/outbox";
 import { startServer } from "proglog/server";
+import { resumeStream, writeStream } from "proglog/streams";
 import { simulate } from "proglog/testing";
 import { textsOf, useServer } from "./support.ts";
 
@@ -84,10 +85,9 @@ test("createTopic reads inherited settings, and can be the callback of Array.map
   assert.equal((await createAdmin(log).getTopic("inherited")).settings.partitions, 3);
 });
 
-test("every entry names an unknown option once, with the nearest right name", async () => {
+test("every entry refuses an unknown option, with the nearest right name", async () => {
   const topic = await log.createTopic("jobs");
   const signal = AbortSignal.abort();
-  const refused = () => {};
   const calls: readonly (readonly [
     method: string,
     name: string,
@@ -101,6 +101,7 @@ test("every entry names an unknown option once, with the nearest right name", as
     ["append", "delayMs", "delay", (options) => topic.append("a", options)],
     ["append", "expectedNextOffset", "ifNextOffset", (options) => topic.append("a", options)],
     ["appendAll", "partiton", "partition", (options) => topic.appendAll(["a"], options)],
+    ["read", "prefix", "keyPrefix", (options) => textsOf(topic.read(options))],
     ["read", "keys", "key", (options) => textsOf(topic.read(options))],
     ["read", "fromBeginning", "from", (options) => textsOf(topic.read(options))],
     ["latest", "abortSignal", "signal", (options) => topic.latest(["k"], options)],
@@ -111,55 +112,102 @@ test("every entry names an unknown option once, with the nearest right name", as
       "concurrency",
       (options: object) => topic.group("g").run(() => {}, { ...options, signal }),
     ],
-    // These calls fail for another reason, which saves their work.
-    [
-      "openOutbox",
-      "onRefuse",
-      "onRefused",
-      (options) => openOutbox(untyped(undefined), options).catch(refused),
-    ],
-    ["startServer", "port", "listen", (options) => startServer(options).catch(refused)],
-    [
-      "simulate",
-      "server",
-      "servers",
-      (options: object) => simulate({ ...options, seed: -1 }, () => {}).catch(refused),
-    ],
+    ["openOutbox", "onRefuse", "onRefused", (options) => openOutbox(log, options)],
+    ["startServer", "port", "listen", (options) => startServer(options)],
+    ["simulate", "server", "servers", (options: object) => simulate({ ...options }, () => {})],
   ];
   for (const [method, name, meant, call] of calls) {
-    const warnings = await warningsOf(async () => {
-      await call(untyped({ [name]: 1, unset: undefined }));
-      await call(untyped({ [name]: 1 }));
-    });
-    assert.deepEqual(warnings, [
-      `${method} ignores the unknown option "${name}". Did you mean "${meant}"?`,
-    ]);
+    const message = new RegExp(`option "${name}".*Did you mean "${meant}"`);
+    for (const value of [1, undefined]) {
+      const calling = async () => await call(untyped({ [name]: value }));
+      await assert.rejects(calling, { name: "TypeError", message }, method);
+    }
   }
+  assert.deepEqual(await textsOf(topic.read()), []);
 });
 
+async function assertRefused(cases: readonly (readonly [RegExp, () => unknown])[]): Promise<void> {
+  for (const [message, call] of cases)
+    await assert.rejects(async () => await call(), { name: "TypeError", message }, `${call}`);
+}
+
+/** Calls a function with more arguments than it has. */
+const loosely = (call: unknown, self: unknown, ...args: unknown[]) =>
+  Reflect.apply(call as () => unknown, self, args);
+
 test("an option without a near name gets advice, also where a function has no options", async () => {
-  const topic = await log.createTopic("advice");
-  const admin = createAdmin(log) as unknown as { listTokens(options: object): Promise<unknown> };
-  const group = topic.group as (name: string, options: unknown) => unknown;
-  const warnings = await warningsOf(async () => {
-    await topic.append("a", untyped({ priority: 1 }));
-    await topic.group("g").run(() => {}, untyped({ maxAttempts: 20, signal: AbortSignal.abort() }));
-    group.call(topic, "g", { lease: "1m" });
-    ["g"].map(group, topic);
-    await admin.listTokens({ prefix: "a" });
-    await textsOf(topic.read(untyped("end")));
-    await topic.append("key", untyped(new Uint8Array(3)));
-    await log.createTopic("advice", untyped(new Map([["partitions", 4]])));
-  });
-  assert.deepEqual(warnings, [
-    'append ignores the unknown option "priority". Its options are id, delay, notBefore, ifNextOffset, partition, signal.',
-    'run ignores the unknown option "maxAttempts". To configure the group, use createQueue or updateGroup.',
-    'group ignores the unknown option "lease". To configure the group, use createQueue or updateGroup.',
-    'listTokens ignores the unknown option "prefix". It has no options.',
-    "read ignores a string in place of its options. Pass an object.",
-    "append ignores a collection in place of its options. Pass an object.",
-    "createTopic ignores a collection in place of its options. Pass an object.",
+  const topic = await log.createQueue("advice", "g");
+  const [admin, group] = [createAdmin(log), topic.group("g")];
+  await assertRefused([
+    [/"key": .*Use . key, value/, () => topic.append("a", untyped({ key: "k" }))],
+    [/"id": .* on each record/, () => topic.appendAll(["a"], untyped({ id: "1" }))],
+    [/"maxAttempts": .*updateGroup/, () => group.run(() => {}, untyped({ maxAttempts: 20 }))],
+    [/"lease": .*updateGroup/, () => loosely(topic.group, topic, "g", { lease: "1m" })],
+    [/"prefix": expected no options/, () => loosely(admin.listTokens, admin, { prefix: "a" })],
+    [/String as options/, () => loosely(admin.deleteTopic, admin, "advice", "g")],
+    [/"until": expected no options/, () => loosely(group.pause, group, { until: 1 })],
+    [/"timeout": expected no options/, () => loosely(log.close, log, { timeout: 1 })],
+    [/"ttl"/, () => loosely(writeStream, null, topic, "k", new Blob([]).stream(), { ttl: 1 })],
+    [/"partitions"/, () => log.topic("advice", untyped({ partitions: 2 }))],
+    [/Did you mean "handle"/, () => addMiddleware(log, untyped({ append() {}, handler() {} }))],
   ]);
+  assert.equal((await admin.getGroup("advice", "g")).settings.paused ?? false, false);
+});
+
+test("arguments of the wrong kind are refused", async () => {
+  const topic = await log.createTopic("kinds");
+  const read = (options: unknown) => () => textsOf(topic.read(untyped(options)));
+  const { signal } = new AbortController();
+  const url = "http://127.0.0.1:1";
+  await assertRefused([
+    [/String as options/, read("ann/1")],
+    [/Number as options/, read(5)],
+    [/Date as options/, read(new Date())],
+    [/Null as options/, read(null)],
+    [/String as follow/, read({ follow: "false" })],
+    [/AbortController as signal/, read({ signal: new AbortController() })],
+    [/Boolean as onCaughtUp/, read({ onCaughtUp: true })],
+    [/String as options/, () => topic.append("key", untyped("value"))],
+    [/Uint8Array as options/, () => topic.append("key", untyped(new Uint8Array(3)))],
+    [/String as records/, () => topic.appendAll(untyped("abc"))],
+    [/Object as records/, () => topic.appendAll(untyped({ value: "a" }))],
+    [/String as keys/, () => topic.latest(untyped("ann"))],
+    [/AbortSignal/, () => topic.latest(["k"], untyped({ signal: {} }))],
+    [/AbortSignal as options/, () => topic.group("g").run(() => {}, untyped(signal))],
+    [/Map as options/, () => log.createTopic("kinds", untyped(new Map([["partitions", 4]])))],
+    [/String as onlyActive/, () => resumeStream(topic, "k", untyped({ onlyActive: "no" }))],
+    [/String as timeoutMs/, () => connect(url, untyped({ timeoutMs: "5000" }))],
+    [/Function as logger/, () => connect(url, untyped({ logger: console.log }))],
+    [/expected http:/, () => connect(untyped({ url }))],
+  ]);
+  assert.deepEqual(await textsOf(topic.read()), []);
+});
+
+test("a filter that is present but undefined is refused", async () => {
+  const topic = await log.createTopic("filters");
+  await topic.append({ key: "ann/1", value: "private" });
+  const [key, keyPrefix] = [untyped({ key: undefined }), untyped({ keyPrefix: undefined })];
+  await assertRefused([
+    [/undefined as the key:/, () => textsOf(topic.read(key))],
+    [/undefined as the keyPrefix/, () => textsOf(topic.read(keyPrefix))],
+    [/undefined as the key:/, () => readPage(topic, key)],
+    [/undefined as the keyPrefix/, () => readPage(topic, keyPrefix)],
+    [/undefined as the keyPrefix/, () => listKeys(topic, keyPrefix)],
+    [/Undefined as prefix/, () => createAdmin(log).listTopics(untyped({ prefix: undefined }))],
+  ]);
+  const optional = untyped({ from: undefined, partition: undefined, signal: undefined });
+  assert.deepEqual(await textsOf(topic.read(optional)), ["private"]);
+});
+
+test("what a caller of callbacks adds is not taken for options", async () => {
+  const topic = log.topic("jobs");
+  assert.equal(["g"].map(topic.group, topic)[0]?.name, "g");
+  assert.equal(["jobs"].map(untyped(log.topic)).length, 1);
+  for (const added of ["SIGTERM", new Event("pagehide")]) {
+    const other = connect("http://127.0.0.1:1");
+    await loosely(other.close, other, added);
+    await assert.rejects(other.topic("jobs").append("a"), /closed/);
+  }
 });
 
 test("the errors for unknown names suggest the right one too", async () => {
@@ -171,13 +219,4 @@ test("the errors for unknown names suggest the right one too", async () => {
     createAdmin(log).createGroup("jobs", "g", untyped({ attempts: 3 })),
     /Did you mean "maxAttempts"\?/,
   );
-});
-
-// This test is the last one, because it uses up the warnings of unknown options.
-test("a flood of unknown options is cut short, and does not silence other warnings", async () => {
-  const topic = await log.createTopic("flooded");
-  const data = Object.fromEntries(Array.from({ length: 200 }, (_, at) => [`field${at}`, at]));
-  assert.ok((await warningsOf(() => topic.append("a", untyped(data)))).length <= 100);
-  const [warning] = await warningsOf(() => log.createTopic("flooded", { partitions: 2 }));
-  assert.match(`${warning}`, /partitions is 1, not 2/);
 });

@@ -121,6 +121,7 @@ var deliveryCount atomic.Int64
 func NewDelivery(record proglog.Record) proglog.Delivery {
 	offset := deliveryCount.Add(1) - 1
 	stored := &proglog.StoredRecord{Record: record, Offset: offset, OriginalOffset: offset, Time: time.Now()}
+	stored.ID, stored.Record.ID = record.ID, ""
 	return proglog.Delivery{
 		StoredRecord: stored, Attempt: 1, MaxAttempts: 5, Topic: "test", Group: "test", Tx: new(proglog.Tx),
 	}

@@ -295,7 +295,23 @@ async def append_all(topic: Any, request: Json) -> Json:
 def options_of(request: Json, *names: str) -> Json:
     own = {"keyPrefix": "key_prefix", "omitValues": "omit_values"}
     given = [name for name in ("key", "keyPrefix", "partition", *names) if name in request]
-    return {own.get(name, name): request[name] for name in given}
+    options = {own.get(name, name): request[name] for name in given}
+    if request.get("isFilterMissing"):
+        options["key_prefix" if request["op"] == "listKeys" else "key"] = None
+    return options
+
+
+async def copy_latest(log: Any, topic: Any, request: Json) -> None:
+    (record,) = await resolve(topic.latest([request["key"]]))
+    options = {"id": record.id} if request.get("keepsId") else {}
+
+    async def stage(transaction: Any) -> None:
+        await resolve(transaction.append(topic, record, **options))
+
+    if request.get("isStaged"):
+        await resolve(log.transaction(callback(stage)))
+    else:
+        await resolve(topic.append(record, **options))
 
 
 async def read(topic: Any, request: Json) -> Json:
@@ -544,6 +560,8 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
             return await append_all(topic, request)
         case "read":
             return await read(topic, request)
+        case "copy":
+            await copy_latest(log, topic, request)
         case "readPage":
             return await read_page(topic, request)
         case "listKeys":

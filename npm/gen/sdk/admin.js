@@ -4,7 +4,7 @@
  * read do not load it. See docs/guides/typescript.md for examples.
  */
 import { describeUnarchived } from "../base/archive-status.js";
-import { warnExtra } from "../base/option-names.js";
+import { checkNoOptions, wrongKind } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin/calls.js";
@@ -17,7 +17,7 @@ import { report } from "./logging.js";
 import { partitionRequired } from "./partition-errors.js";
 import { createTopic, getTopic, topicOf, updateTopic } from "./topic-calls.js";
 export function createAdmin(log, extra) {
-    warnExtra("createAdmin", extra);
+    checkNoOptions(extra);
     if (log?.calls === undefined) {
         throw new TypeError("Cannot create an admin without a client: pass the result of connect()");
     }
@@ -30,14 +30,14 @@ export function createAdmin(log, extra) {
         ...accessMethods(calls),
     };
     for (const [name, method] of Object.entries(admin)) {
-        Reflect.set(admin, name, (...args) => {
-            warnExtra(name, args[PARAMETER_COUNTS[name]]);
-            return method(...args);
+        Reflect.set(admin, name, async (...args) => {
+            checkNoOptions(args[PARAMETER_COUNTS[name]]);
+            return await method(...args);
         });
     }
     return admin;
 }
-/** Options after this many arguments would be ignored. */
+/** Options after this many arguments are refused. */
 const PARAMETER_COUNTS = {
     createTopic: 2,
     getTopic: 1,
@@ -79,6 +79,8 @@ function topicMethods(calls, log) {
         getTopic: async (name) => decodeTopicDetails(await getTopic(calls, name)),
         async listTopics(options = {}) {
             checkKnown(options, { prefix: 1 });
+            if ("prefix" in options && typeof options.prefix !== "string")
+                throw wrongKind(options.prefix, "prefix", "a string");
             const request = { namePrefix: options.prefix };
             return (await calls.list("TopicService/ListTopics", request, "topics")).map(decodeTopic);
         },

@@ -1,5 +1,5 @@
 // Generated from src/sdk/connected.ts by "npm run generate". Do not edit.
-import { warnExtra } from "../base/option-names.js";
+import { checkNoOptions } from "../base/option-names.js";
 import { checkName } from "./arguments.js";
 import { LogError } from "./log-error.js";
 import { OpenTopic } from "./open-topic.js";
@@ -47,7 +47,9 @@ export class Connected {
     createQueue = (async (...args) => (await import("./create-queue.js")).createQueue(this, ...args));
     transaction = (async (...args) => (await import("./transactions/run.js")).run(this, ...args));
     async close(extra) {
-        warnExtra("close", extra);
+        // A listener of a process signal gets its name.
+        if (typeof extra !== "string")
+            checkNoOptions(extra);
         this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
         await Promise.allSettled(this.commits);
         await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));

@@ -1,17 +1,17 @@
 // Generated from src/sdk/create-topic.ts by "npm run generate". Do not edit.
 import { ByteWriter } from "../base/bytes.js";
-import { SETTING_SYNONYMS, warnUnknown } from "../base/option-names.js";
 import { AdminCalls } from "./admin/calls.js";
 import { TOPIC_FIELDS } from "./admin/json.js";
+import { checkKnown } from "./input.js";
 import { createTopic } from "./topic-calls.js";
 import { withRetries } from "./transport/retry.js";
 const OPTIONS = { ...TOPIC_FIELDS, ifExists: 1 };
 /** `Log.createTopic`. @throws {LogError} @throws {TypeError} */
 export async function ensureTopic(log, ...[name, options, list]) {
+    if (options !== undefined && !Array.isArray(list))
+        checkKnown(options, { ...OPTIONS, schema: 1 });
     const schema = options?.schema;
     const handle = schema === undefined ? log.topic(name) : log.topic(name, { schema });
-    if (!Array.isArray(list))
-        warnUnknown("createTopic", options, { ...OPTIONS, schema: 1 }, undefined, SETTING_SYNONYMS);
     // As in the other methods, an option may be inherited or be a getter of a class.
     const given = Object.keys(OPTIONS)
         .map((option) => [option, options?.[option]])

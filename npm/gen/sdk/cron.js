@@ -2,6 +2,7 @@
 /** Recurring jobs. It needs the package `croner`. docs/reference/schedules.md has the rules, which all libraries share. */
 import { Backoff } from "../base/backoff.js";
 import { encodeText } from "../base/bytes.js";
+import { SIGNAL } from "../base/option-names.js";
 import { pause } from "../base/pause.js";
 import { checkKnown, invalid, toFlag, toName } from "./input.js";
 import { CronTimes } from "./schedules/cron-times.js";
@@ -14,7 +15,7 @@ export async function schedule(topic, options) {
     const [log, schema] = topic?.internals?.() ?? [];
     if (log === undefined)
         throw invalid(topic, "a topic", "the result of createQueue or topic");
-    checkKnown(options, { name: 1, cron: 1, timeZone: 1, value: 1, coalesce: 1, signal: 1 });
+    checkKnown(options, { name: 1, cron: 1, timeZone: 1, value: 1, coalesce: 1, signal: SIGNAL });
     const name = toName(options.name, "name");
     if (encodeText(name).length > NAME_BYTES_MAX) {
         throw invalid(name, "name", `at most ${NAME_BYTES_MAX} bytes`);

@@ -1,17 +1,10 @@
 // Generated from src/sdk/input.ts by "npm run generate". Do not edit.
 /** Checks what a program passes to the client. Every function throws a `TypeError` that names the option. */
-import { SETTING_SYNONYMS, suggestion } from "../base/option-names.js";
+import { checkKnown as checkOptions, SETTING_SYNONYMS } from "../base/option-names.js";
 import { parseDuration, parseSize } from "../base/units.js";
-/** Refuses options that are not `known`, so that a typing error is not ignored. */
-export function checkKnown(options, known) {
-    if (typeof options !== "object" || options === null || Symbol.iterator in options) {
-        throw new TypeError(`Cannot use ${String(options)} as options: expected an object`);
-    }
-    const name = Object.keys(options).find((one) => !Object.hasOwn(known, one));
-    if (name === undefined)
-        return;
-    const expected = Object.keys(known).join(", ");
-    throw new TypeError(`Cannot use the option "${name}": expected one of ${expected}${suggestion(name, known, SETTING_SYNONYMS)}`);
+/** The check of `base/option-names.ts`, with the suggestions that the first bytes of a page omit. */
+export function checkKnown(options, known, advice) {
+    checkOptions(options, known, advice, SETTING_SYNONYMS);
 }
 /** Reads milliseconds, or a text such as `10m`. */
 export function toMs(value, name) {

@@ -1,7 +1,9 @@
 // Generated from src/sdk/middleware.ts by "npm run generate". Do not edit.
 /** Installs middleware. It is a function instead of an option of `connect`, so that pages without middleware do not load it. */
+import { didYouMean } from "../base/text.js";
 import { invalid } from "./input.js";
-import { headerPairsOf, optionsOf } from "./values/values.js";
+import { headerPairsOf, ownOptionsOf } from "./values/values.js";
+const METHODS = ["append", "handle"];
 /**
  * Adds middleware to all later appends and handler calls of a client. What is added first is outermost.
  *
@@ -17,6 +19,7 @@ export function addMiddleware(log, ...all) {
         if (methods.length === 0 || methods.some((one) => typeof one !== "function")) {
             throw invalid(middleware, "middleware", "an object with the method append or handle");
         }
+        checkMethodNames(middleware);
         const { aroundAppend = (_, work) => work((record) => record) } = host;
         const { aroundHandler = (_, work) => work() } = host;
         const append = middleware.append?.bind(middleware);
@@ -53,6 +56,15 @@ export function addMiddleware(log, ...all) {
     }
     return log;
 }
+/** Middleware may have properties of its own, so only a method that seems to be a misspelling is refused. */
+function checkMethodNames(middleware) {
+    const missing = METHODS.filter((name) => middleware[name] === undefined);
+    for (const [name, value] of Object.entries(middleware)) {
+        const help = typeof value === "function" && didYouMean(name, missing);
+        if (help)
+            throw new TypeError(`Cannot use middleware with the method "${name}"${help}`);
+    }
+}
 function toOutgoing(given) {
     if (typeof given === "string" || ArrayBuffer.isView(given) || given instanceof ArrayBuffer) {
         return { value: given, headers: [] };
@@ -61,5 +73,5 @@ function toOutgoing(given) {
     // These may be getters, which a spread leaves out.
     const { key, value, isDeletion } = record;
     const headers = headerPairsOf(record);
-    return { ...record, ...optionsOf(record), key, value, isDeletion, headers };
+    return { ...record, ...ownOptionsOf(record), key, value, isDeletion, headers };
 }

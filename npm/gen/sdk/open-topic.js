@@ -1,8 +1,8 @@
 // Generated from src/sdk/open-topic.ts by "npm run generate". Do not edit.
-import { warnUnknown } from "../base/option-names.js";
+import { checkKnown } from "../base/option-names.js";
 import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";
-import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKey } from "./arguments.js";
+import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKeys } from "./arguments.js";
 import { logRecords } from "./read/log-records.js";
 /** How often in a row a lost connection is made again while a part of a topic is read. */
 const TRIES_MAX = 10;
@@ -38,10 +38,10 @@ export class OpenTopic {
             this.#log.closing.throwIfAborted();
             const send = (one) => this.#appender.append(one, options, this.#schema);
             const wrapped = this.#log.host.aroundAppend?.(this.name, (change) => send(change(record)));
-            return handled(wrapped ? this.#track(wrapped) : send(record));
+            return wrapped ? this.#track(wrapped) : send(record);
         }
         catch (thrown) {
-            return handled(Promise.reject(thrown));
+            return Promise.reject(thrown);
         }
     }
     /** Makes `close` wait for it. The result has no handler, so that a failure that nobody awaits is reported. */
@@ -50,18 +50,17 @@ export class OpenTopic {
         return running.finally(() => this.#runs.delete(running));
     }
     appendAll(records, options = {}) {
-        return handled(this.later(() => import("./append/bulk.js"), options, (bulk, call) => bulk.appendAll(call, records)));
+        return this.later(() => import("./append/bulk.js"), options, (bulk, call) => bulk.appendAll(call, records));
     }
     async latest(keys, options = {}) {
-        const wanted = keys.map(toKey);
+        const wanted = toKeys(keys);
         return await this.later(loadKeys, options, ({ latest }, call) => latest(call, wanted));
     }
     async transact(keys, decide, options = {}) {
-        const wanted = keys.map(toKey);
+        const wanted = toKeys(keys);
         return await this.later(loadKeys, options, ({ transact }, call) => transact(call, wanted, decide));
     }
     read(options = {}) {
-        warnUnknown("read", options, READ_OPTIONS);
         const [schema, records] = [this.#schema, this.#read(options)];
         if (schema === undefined)
             return records;
@@ -70,6 +69,7 @@ export class OpenTopic {
         })();
     }
     async *#read(options) {
+        checkKnown(options, READ_OPTIONS);
         const { from = "start", follow, partition, signal } = options;
         let { onCaughtUp } = options;
         const log = this.#log;
@@ -157,9 +157,3 @@ export class OpenTopic {
     }
 }
 const loadKeys = () => import("./keys/keys.js");
-/** For appends: a failure that nobody awaits does not end the process. */
-export function handled(result) {
-    result.catch(ignore);
-    return result;
-}
-function ignore() { }

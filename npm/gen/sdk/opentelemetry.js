@@ -1,6 +1,7 @@
 // Generated from src/sdk/opentelemetry.ts by "npm run generate". Do not edit.
 /** Traces appends and handlers. It needs the package `@opentelemetry/api`. See docs/guides/jobs.md. */
 import { createTraceState, isSpanContextValid, SpanKind, SpanStatusCode, trace, } from "@opentelemetry/api";
+import { having } from "../base/option-names.js";
 import { failureReason } from "./groups/failure-reason.js";
 import { checkKnown } from "./input.js";
 import { jobIdentity } from "./jobs/job-id.js";
@@ -14,7 +15,7 @@ const UTF8 = new TextDecoder();
  * @param options `tracerProvider` defaults to the global one
  */
 export function tracing(options = {}) {
-    checkKnown(options, { tracerProvider: 1 });
+    checkKnown(options, { tracerProvider: having("getTracer", "a TracerProvider") });
     const tracer = (options.tracerProvider ?? trace).getTracer("proglog");
     function inSpan(operation, topic, more, work) {
         const attributes = {

@@ -1,19 +1,19 @@
 // Generated from src/sdk/options.ts by "npm run generate". Do not edit.
-import { warnUnknown } from "../base/option-names.js";
+import { BOOLEAN, checkKnown, having, NUMBER } from "../base/option-names.js";
 const TIMEOUT_MS = 30_000;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 /** Checks the arguments of `connect`. @returns the URLs without a slash at the end, and the timeout @throws {TypeError} */
 export function readOptions(url, options) {
-    const { timeoutMs = TIMEOUT_MS } = options;
-    warnUnknown("connect", options, {
+    checkKnown(options, {
         token: 1,
-        timeoutMs: 1,
-        waitForServer: 1,
+        timeoutMs: NUMBER,
+        waitForServer: BOOLEAN,
         direct: 1,
         worker: 1,
-        logger: 1,
+        logger: having("warn", "a Logger"),
     });
-    const urls = (typeof url === "string" ? [url] : url).map(readUrl);
+    const { timeoutMs = TIMEOUT_MS } = options;
+    const urls = [url].flat().map(readUrl);
     if (urls.length === 0)
         throw new TypeError("Cannot connect: no URL was given");
     if (!(timeoutMs > 0 && timeoutMs <= TIMEOUT_MS_MAX)) {

@@ -3,13 +3,14 @@
  * An outbox for pages that work offline. It stores records in the browser (IndexedDB) until the server has acknowledged
  * them, so they survive a reload. See docs/guides/browsers.md for examples.
  */
-import { warnUnknown } from "../base/option-names.js";
+import { checkKnown, FUNCTION, STRING } from "../base/option-names.js";
 import { randomId } from "../client-core/random.js";
 import { READ_OPTIONS } from "./arguments.js";
+import { toName } from "./input.js";
 import { readFromCursor } from "./outbox/partitions.js";
 import { readFrom, resumePoint, startSending, toKept } from "./outbox/sender.js";
 import { openStore } from "./outbox/store.js";
-import { RECORD_OPTIONS } from "./values/values.js";
+import { RECORD_ADVICE, RECORD_OPTIONS } from "./values/values.js";
 const OUTBOX_READ_OPTIONS = { ...READ_OPTIONS, reader: 1 };
 /**
  * Opens an outbox and starts sending its records through `log`.
@@ -18,8 +19,8 @@ const OUTBOX_READ_OPTIONS = { ...READ_OPTIONS, reader: 1 };
  *   the outbox
  */
 export async function openOutbox(log, options = {}) {
-    const { name = "default", onRefused = () => false } = options;
-    warnUnknown("openOutbox", options, { name: 1, onRefused: 1 });
+    checkKnown(options, { name: STRING, onRefused: FUNCTION });
+    const { name = "default", onRefused } = options;
     if (log?.calls === undefined) {
         throw new TypeError("Cannot open an outbox without a client: pass the result of connect()");
     }
@@ -39,16 +40,15 @@ export async function openOutbox(log, options = {}) {
     };
     return {
         async append(topic, record, options = {}) {
-            warnUnknown("outbox.append", options, RECORD_OPTIONS);
+            checkKnown(options, RECORD_OPTIONS, RECORD_ADVICE);
             await store.add(toKept(log.topic(topic).name, record, options));
             sender.wake();
         },
         count: () => store.count(),
         async *read(topic, given) {
-            // Under the name of the topic's method, which then does not warn again.
-            warnUnknown("read", given, OUTBOX_READ_OPTIONS);
+            checkKnown(given, OUTBOX_READ_OPTIONS);
             const { reader, ...options } = given;
-            const name = `${topic} ${reader}`;
+            const name = `${topic} ${toName(reader, "reader")}`;
             const last = unsaved.get(name);
             const [position, time] = last
                 ? positionsOf(name, last).map(([, value]) => value)

@@ -11,7 +11,7 @@ import type { Duration, Topic } from "./types.js";
 export interface WrittenStream {
     /**
      * Resolves when the whole stream has been appended. It rejects if the source or an append fails, and readers then get an
-     * error too. On a serverless platform, pass it to `waitUntil`.
+     * error too. If the program has not accessed it by then, the error is logged. On a serverless platform, pass it to `waitUntil`.
      */
     readonly finished: Promise<void>;
 }

@@ -9,12 +9,14 @@
  */
 import { Backoff } from "../base/backoff.js";
 import { concat, EMPTY_BYTES } from "../base/bytes.js";
-import { warnExtra } from "../base/option-names.js";
+import { BOOLEAN, checkNoOptions, SIGNAL } from "../base/option-names.js";
 import { pause } from "../base/pause.js";
 import { WEB_RANDOM } from "../client-core/random.js";
 import { CLOCK } from "./clock.js";
+import { failureReason } from "./groups/failure-reason.js";
 import { checkKnown, toMs } from "./input.js";
 import { LogError } from "./log-error.js";
+import { report } from "./logging.js";
 const PART = "body-part";
 const START = "body-start";
 const POSITION = "body-position";
@@ -30,19 +32,35 @@ const DEFAULT_HEADERS = {
 const ENCODER = new TextEncoder();
 const DECODER = new TextDecoder();
 export async function writeStream(topic, key, source, extra) {
-    warnExtra("writeStream", extra);
+    checkNoOptions(extra);
     if (!key?.length)
         throw new TypeError("Cannot write a stream without a key");
     if (typeof source?.getReader !== "function") {
         throw new TypeError("Cannot write the stream: expected a ReadableStream");
     }
     const chunks = new Chunks(source);
-    const begun = topic.append({ key, value: "", headers: { [PART]: "start" } });
-    const finished = begun.then(({ offset }) => appendChunks(topic, key, offset, chunks));
-    // Like that of an append, a failure that nobody awaits does not end the process.
-    finished.catch((error) => chunks.cancel(error));
-    await begun;
-    return { finished };
+    const { offset } = await topic
+        .append({ key, value: "", headers: { [PART]: "start" } })
+        .catch((error) => {
+        chunks.cancel(error);
+        throw error;
+    });
+    const writing = appendChunks(topic, key, offset, chunks);
+    let finished;
+    writing.catch((error) => {
+        if (finished !== undefined)
+            return;
+        const [log = { host: { logger: undefined } }] = topic.internals?.() ?? [];
+        const text = `topic ${topic.name}: the stream that begins at offset ${offset} is incomplete: ${failureReason(error)}`;
+        report(log, "error", text, { topic: topic.name, offset, error });
+    });
+    return {
+        get finished() {
+            // This promise has no handler, so it rejects like that of any other call.
+            finished ??= writing.then();
+            return finished;
+        },
+    };
 }
 /** One append is in flight at a time, so a failure leaves no gap. */
 async function appendChunks(topic, key, start, chunks) {
@@ -154,7 +172,13 @@ class Chunks {
  * @throws {LogError} if the key cannot be read, or its latest record is not part of a stream
  */
 export async function resumeStream(topic, key, options = {}) {
-    checkKnown(options, { headers: 1, skipBytes: 1, onlyActive: 1, idleTimeout: 1, signal: 1 });
+    checkKnown(options, {
+        headers: 1,
+        skipBytes: 1,
+        onlyActive: BOOLEAN,
+        idleTimeout: 1,
+        signal: SIGNAL,
+    });
     const { skipBytes = 0, onlyActive = false, idleTimeout = IDLE_MS, signal } = options;
     if (!Number.isSafeInteger(skipBytes) || skipBytes < 0) {
         throw new TypeError(`Cannot use ${skipBytes} as skipBytes: expected an integer of 0 or more`);

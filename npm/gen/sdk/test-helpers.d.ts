@@ -1,4 +1,5 @@
 // Generated from src/sdk/test-helpers.ts by "npm run generate". Do not edit.
+/** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
 import type { AnyRecord, Job, LogRecord, TopicOptions, TypedNewRecord, TypedRecord, WithTransaction } from "./types.js";
 export interface TestServer {
     /** The server's URL. Pass it to `connect`. */

@@ -5,6 +5,7 @@ import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { deferred } from "../base/deferred.js";
+import { BOOLEAN, having, NUMBER, SIGNAL, STRING } from "../base/option-names.js";
 import { randomId } from "../client-core/random.js";
 import { contentsOf, numberIn } from "../client-core/wire.js";
 import { startProgram } from "../platform/start-program.js";
@@ -23,7 +24,7 @@ const OUTPUT_LENGTH_MAX = 10_000;
  * @throws {Error} if the executable is missing, or the server does not start
  */
 export async function startTestServer(options = {}) {
-    checkKnown(options, { flags: 1 });
+    checkKnown(options, { flags: having("map", "an array of strings") });
     const program = process.env["PROGLOG_BIN"] || "proglog";
     const dir = mkdtempSync(join(tmpdir(), "proglog-test-"));
     // The machine's own settings could make the server join a real cluster.
@@ -72,7 +73,13 @@ export async function startTestServer(options = {}) {
     }
 }
 export async function testJob(given, options = {}) {
-    checkKnown(options, { attempt: 1, isLastAttempt: 1, idempotencyKey: 1, signal: 1, schema: 1 });
+    checkKnown(options, {
+        attempt: NUMBER,
+        isLastAttempt: BOOLEAN,
+        idempotencyKey: STRING,
+        signal: SIGNAL,
+        schema: 1,
+    });
     const { schema, attempt = 1, isLastAttempt, idempotencyKey = randomId() } = options;
     const parts = partsOf(given, schema !== undefined);
     const copy = (content) => Uint8Array.from(bytesOf(content));

@@ -1,12 +1,12 @@
 // Generated from src/sdk/worker.ts by "npm run generate". Do not edit.
 /** Lets all browser tabs that follow topics share one connection. See docs/guides/browsers.md for an example. */
-import { warnExtra } from "../base/option-names.js";
+import { checkNoOptions } from "../base/option-names.js";
 import { SharedStream } from "./shared-worker/shared-stream.js";
 import { ACKNOWLEDGEMENT } from "./shared-worker/worker-link.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { watchHealth } from "./transport/health-checks.js";
 export function serveTabs(extra) {
-    warnExtra("serveTabs", extra);
+    checkNoOptions(extra);
     const connections = new Map();
     const connect = (urls) => {
         const known = connections.get(urls.join(" "));

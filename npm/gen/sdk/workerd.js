@@ -4,14 +4,14 @@
  * the connections and timers of another, and its unfinished work is dropped when it ends. So this client keeps only plain
  * data, and all work belongs to the request that started it: requests share no batch, stream, promise or signal.
  */
-import { warnExtra } from "../base/option-names.js";
+import { checkNoOptions } from "../base/option-names.js";
 import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";
 import { checkGroup, checkName, schemaOf } from "./arguments.js";
 import { createQueue } from "./create-queue.js";
 import { ensureTopic } from "./create-topic.js";
 import { LogError } from "./log-error.js";
-import { handled, OpenTopic } from "./open-topic.js";
+import { OpenTopic } from "./open-topic.js";
 import { readOptions } from "./options.js";
 import { followCalls } from "./read/follow.js";
 import { run } from "./transactions/run.js";
@@ -106,8 +106,8 @@ class WorkerdLog {
         const handle = {
             name,
             internals: () => [log, schema],
-            append: (...args) => handled(write((topic) => topic.append(...args))),
-            appendAll: (...args) => handled(write((topic) => topic.appendAll(...args))),
+            append: (...args) => write((topic) => topic.append(...args)),
+            appendAll: (...args) => write((topic) => topic.appendAll(...args)),
             transact: (...args) => write((topic) => topic.transact(...args)),
             latest: (...args) => alone((topic) => topic.latest(...args)),
             later: (...args) => alone((topic) => topic.later(...args)),
@@ -127,8 +127,8 @@ class WorkerdLog {
                     name: group,
                     run: (...args) => alone((topic) => topic.group(group).run(...args)),
                     runBatches: (...args) => alone((topic) => topic.group(group).runBatches(...args)),
-                    pause: () => alone((topic) => topic.group(group).pause()),
-                    resume: () => alone((topic) => topic.group(group).resume()),
+                    pause: (...args) => alone((topic) => topic.group(group).pause(...args)),
+                    resume: (...args) => alone((topic) => topic.group(group).resume(...args)),
                     job: (job) => ({
                         status: (options) => alone((topic) => topic.group(group).job(job).status(options)),
                         wait: (options) => alone((topic) => topic.group(group).job(job).wait(options)),
@@ -145,7 +145,9 @@ class WorkerdLog {
     transaction = ((...args) => this.#during(new Scope(this, ""), (scope) => run(scope, ...args)));
     /** Refuses all later calls, but stops and waits for only those of the current request. */
     async close(extra) {
-        warnExtra("close", extra);
+        // A listener of a process signal gets its name.
+        if (typeof extra !== "string")
+            checkNoOptions(extra);
         this.#closed ??= new LogError("The log was closed", { code: "canceled" });
         const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
         for (const { stop } of own)

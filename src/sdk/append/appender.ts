@@ -1,11 +1,17 @@
 import { onAbort } from "../../base/abortable.ts";
 import { concat } from "../../base/bytes.ts";
 import { deferred } from "../../base/deferred.ts";
-import { type Names, warnUnknown } from "../../base/option-names.ts";
+import { checkKnown, type Names, SIGNAL } from "../../base/option-names.ts";
 import { BUFFER_BYTES, RecordRouter } from "../../client-core/append/record-router.ts";
 import { canceled, LogError, withMore } from "../log-error.ts";
 import type { AnyRecord, Appended, AppendOptions, Schema } from "../types.ts";
-import { checkOptions, encodeParts, optionsOf, partsOf, RECORD_OPTIONS } from "../values/values.ts";
+import {
+  encodeParts,
+  optionsOf,
+  partsOf,
+  RECORD_ADVICE,
+  RECORD_OPTIONS,
+} from "../values/values.ts";
 import type { BatchSender } from "./batch-sender.ts";
 import type { check } from "./extras.ts";
 import type { sendGrowing } from "./growing-batches.ts";
@@ -16,7 +22,7 @@ const OPTIONS: Names<AppendOptions> = {
   ...RECORD_OPTIONS,
   ifNextOffset: 1,
   partition: 1,
-  signal: 1,
+  signal: SIGNAL,
 };
 
 /** Memory of a waiting append besides its encoded record: its buffer's objects, promises and closures, on Node.js 24. */
@@ -60,11 +66,10 @@ export class Appender {
   }
 
   append(record: AnyRecord, options: AppendOptions, schema?: Schema): Promise<Appended> {
+    checkKnown(options, OPTIONS, RECORD_ADVICE);
     const { ifNextOffset, partition, signal } = options;
     const parts = partsOf(record, schema !== undefined);
     const bytes = encodeParts(parts);
-    checkOptions(options);
-    warnUnknown("append", options, OPTIONS);
     checkCount(ifNextOffset, "ifNextOffset: expected an offset");
     checkCount(partition, "partition: expected an integer of 0 or more");
     if (signal?.aborted) throw canceled(signal, false);

@@ -1,20 +1,25 @@
 import { onAbort } from "../../base/abortable.ts";
 import { deferred } from "../../base/deferred.ts";
-import { warnUnknown } from "../../base/option-names.ts";
+import { checkKnown, wrongKind } from "../../base/option-names.ts";
 import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import { FieldCursor } from "../../client-core/wire.ts";
 import { PRODUCE_REQUEST_RECORDS_TAG } from "../../gen/fields.ts";
 import { toCount } from "../input.ts";
 import { canceled, type LogError, withMore } from "../log-error.ts";
-import { CALL_OPTIONS, type Change, inMiddleware, type TopicCall } from "../session.ts";
+import {
+  CALL_OPTIONS,
+  type Change,
+  EACH_RECORD_ADVICE,
+  inMiddleware,
+  type TopicCall,
+} from "../session.ts";
 import type { AnyRecord, Appended, AppendedAll, AppendedToPartition, Schema } from "../types.ts";
 import { checked } from "../values/schema.ts";
-import { checkOptions } from "../values/values.ts";
 import type { Appender } from "./appender.ts";
 import { BatchCalls } from "./batch-calls.ts";
 import { BatchWriter } from "./batch-writer.ts";
-import { checkRecordOptions, NOTHING_APPENDED, withBatch } from "./record-options.ts";
+import { NOTHING_APPENDED, withBatch } from "./record-options.ts";
 import type { Waiting } from "./waiting.ts";
 
 /** So many records are taken in one turn of the event loop. */
@@ -39,6 +44,10 @@ const ONLY = -1;
  *   appended
  */
 export function appendAll(call: TopicCall, records: Records): Promise<AppendedAll> {
+  checkKnown(call.options, CALL_OPTIONS, EACH_RECORD_ADVICE);
+  const isIterable = Symbol.iterator in Object(records) || Symbol.asyncIterator in Object(records);
+  if (!isIterable || typeof records === "string" || ArrayBuffer.isView(records))
+    throw wrongKind(records, "records", "an iterable of records, such as an array");
   return inMiddleware(call, (change) =>
     append(call, change ? allChanged(records, change) : records),
   );
@@ -62,9 +71,6 @@ async function append(
   { appender, schema, options, signal }: TopicCall,
   given: Records,
 ): Promise<AppendedAll> {
-  checkOptions(options, "ifNextOffset");
-  checkRecordOptions(options);
-  warnUnknown("appendAll", options, CALL_OPTIONS);
   if (options.partition !== undefined) toCount(options.partition, "partition");
   const records = schema === undefined ? given : allChecked(schema, given);
   const bulk = new Bulk(appender, options.partition);

@@ -13,7 +13,6 @@ import {
 } from "../../gen/fields.ts";
 import { invalid, toMs, toName } from "../input.ts";
 import type { Appended, AppendedAll, RecordOptions } from "../types.ts";
-import { optionsOf } from "../values/values.ts";
 import type { AppendedBatch } from "./batch-sender.ts";
 
 const ID_LENGTH_MAX = 256;
@@ -23,12 +22,6 @@ export const NOTHING_APPENDED: AppendedAll = {
   firstOffset: undefined,
   lastOffset: undefined,
 };
-
-/** @throws {TypeError} if a call that appends several records has the options of a single one */
-export function checkRecordOptions(options: object): void {
-  if (optionsOf(options) === undefined) return;
-  throw new TypeError("Cannot use id, delay or notBefore as an option here: set it on each record");
-}
 
 /**
  * Encodes a RecordOptions message without its index.

@@ -1,4 +1,4 @@
-import { type Names, warnUnknown } from "../../base/option-names.ts";
+import { FUNCTION, type Names } from "../../base/option-names.ts";
 import { RateLimit } from "../../client-core/rate-limit.ts";
 import { GROUP_SETTINGS_ADVICE } from "../arguments.ts";
 import { checkKnown, invalid, toMs } from "../input.ts";
@@ -13,7 +13,7 @@ const BATCH_SIZE_MAX = 1_000;
 const OPTIONS: Names<RunOptions> = {
   concurrency: 1,
   from: 1,
-  onUnavailable: 1,
+  onUnavailable: FUNCTION,
   signal: 1,
   handlerTimeout: 1,
   shutdownTimeout: 1,
@@ -24,8 +24,8 @@ export type RunSettings = ReturnType<typeof readRunOptions>;
 
 /** Checks the options of `run` or `runBatches`. @throws {TypeError} */
 export function readRunOptions({ options, log }: TopicCall<BatchOptions>, isBatch: boolean) {
-  if (isBatch) checkKnown(options, { ...OPTIONS, batchSize: 1 });
-  else warnUnknown<RunOptions>("run", options, OPTIONS, GROUP_SETTINGS_ADVICE);
+  const known = isBatch ? { ...OPTIONS, batchSize: 1 } : OPTIONS;
+  checkKnown<RunOptions>(options, known, GROUP_SETTINGS_ADVICE);
   const { concurrency = 1, batchSize = BATCH_SIZE } = options;
   return {
     concurrency: upTo(concurrency, "concurrency", CONCURRENCY_MAX),

@@ -1,4 +1,5 @@
 /** The methods of a job's handle, and those that pause and resume its queue. They are loaded on first use. */
+import { checkNoOptions } from "../../base/option-names.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause as sleep } from "../../base/pause.ts";
 import { Semaphore } from "../../base/semaphore.ts";
@@ -37,10 +38,11 @@ export function resume(call: TopicCall<JobOptions>, group: string): Promise<void
 }
 
 async function setPaused(
-  { log, sender, signal }: TopicCall<JobOptions>,
+  { log, options, sender, signal }: TopicCall<JobOptions>,
   group: string,
   paused: boolean,
 ) {
+  checkNoOptions(options);
   const change = { settings: { paused }, updateMask: "paused", includePartitions: true };
   const request = { topic: sender.topic.name, group, ...change };
   await new AdminCalls(log, signal).repeatable("GroupService/UpdateGroup", request);

@@ -1,10 +1,9 @@
 import { concat } from "../../base/bytes.ts";
-import { warnUnknown } from "../../base/option-names.ts";
+import { checkKnown, wrongKind } from "../../base/option-names.ts";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
 import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import {
-  checkRecordOptions,
   encodeOptions,
   NOTHING_APPENDED,
   optionFields,
@@ -14,7 +13,13 @@ import { toCount } from "../input.ts";
 import type { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
 import { type KeyReader, type Latest, readLatest } from "../read/read-latest.ts";
-import { CALL_OPTIONS, type Change, inMiddleware, type TopicCall } from "../session.ts";
+import {
+  CALL_OPTIONS,
+  type Change,
+  EACH_RECORD_ADVICE,
+  inMiddleware,
+  type TopicCall,
+} from "../session.ts";
 import type { AppendedAll, Decision, LogRecord, Schema } from "../types.ts";
 import { addData, checked } from "../values/schema.ts";
 import { encodeParts, partsOf } from "../values/values.ts";
@@ -31,7 +36,7 @@ export async function latest(
   call: TopicCall,
   keys: readonly Uint8Array[],
 ): Promise<(LogRecord | undefined)[]> {
-  warnUnknown("latest", call.options, CALL_OPTIONS);
+  checkKnown(call.options, CALL_OPTIONS);
   const records = await readSnapshot(call, keys).then(
     (found) => found.records,
     async (error: LogError) => {
@@ -100,8 +105,8 @@ async function decideAndAppend(
 ): Promise<AppendedAll> {
   const { sender, schema, options, signal } = call;
   const { name } = sender.topic;
-  checkRecordOptions(options);
-  warnUnknown("transact", options, CALL_OPTIONS);
+  checkKnown(options, CALL_OPTIONS, EACH_RECORD_ADVICE);
+  if (typeof decide !== "function") throw wrongKind(decide, "the callback", "a function");
   if (keys.length === 0) throw new TypeError("Cannot run transact: expected at least one key");
   const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);
   for (;;) {

@@ -6,6 +6,7 @@ import { BatchSender } from "../append/batch-sender.ts";
 import { encodeOptions, optionFields } from "../append/record-options.ts";
 import type { Connected } from "../connected.ts";
 import { LogError } from "../log-error.ts";
+import { report } from "../logging.ts";
 import type { AnyRecord, Log, LogRecord, ReadOptions, RecordOptions, Topic } from "../types.ts";
 import { bytesOf, encodeParts, fieldsAfterValue, optionsOf, partsOf } from "../values/values.ts";
 import { firstRun } from "./partitions.ts";
@@ -71,7 +72,7 @@ export function startSending(
   log: Connected,
   store: OutboxStore,
   page: string,
-  onRefused: NonNullable<OutboxOptions["onRefused"]>,
+  onRefused: OutboxOptions["onRefused"],
   open = (name: string, id: string) => new BatchSender(log.calls, { name }, log.timeoutMs, id),
 ) {
   /** By topics. None after another page may have sent. */
@@ -84,6 +85,13 @@ export function startSending(
   let isAwake = false;
   let endPause = () => {};
   const idOf = (number: number) => `${store.id}-${number}`;
+  let lastReported: string | undefined;
+  /** Nobody awaits the sending, so its failures are logged. Retries that fail alike are logged once. */
+  const reportStall = (topic: string, why: string, error: unknown) => {
+    const text = `the outbox cannot send its records, and will retry: ${why}: ${String(error)}`;
+    if (text !== lastReported) report(log, "error", text, { topic, error });
+    lastReported = text;
+  };
 
   const encode = ({ numbers, records }: KeptBatch) =>
     concat([
@@ -134,6 +142,7 @@ export function startSending(
       });
     await store.sent(batch, firstOffset + numbers.length);
     backoff.reset();
+    lastReported = undefined;
     recordsMax = Math.min(recordsMax * 2, RECORDS_MAX);
     return 0;
   };
@@ -152,7 +161,8 @@ export function startSending(
     if (number === undefined || record === undefined) return 0;
     const { key, value, headers, isDeletion } = record;
     const refused = { key, value, headers, ...(isDeletion && { isDeletion }) };
-    const isDropped = onRefused(error, topic, refused) === true;
+    if (!onRefused) reportStall(topic, `the server refuses a record for topic ${topic}`, error);
+    const isDropped = onRefused?.(error, topic, refused) === true;
     // Of a batch that may be in the topic nothing is dropped: then the rest could not be found.
     if (!isDropped || isUnsure) return REFUSED_MS;
     await store.drop(number);
@@ -187,8 +197,10 @@ export function startSending(
   const run = async () => {
     while (!isClosed) {
       isAwake = false;
-      // The browser may keep nothing any more: whoever appends is told.
-      const pauseMs = await sendNext().catch(() => IDLE_MS);
+      const pauseMs = await sendNext().catch((error) => {
+        if (!isClosed) reportStall("", "the browser's storage or onRefused has failed", error);
+        return IDLE_MS;
+      });
       if (pauseMs === 0 || isAwake || isClosed) continue;
       await new Promise<void>((resolve) => {
         const timer = setTimeout(resolve, pauseMs);

@@ -27,7 +27,7 @@ export interface OutboxOptions {
   /**
    * Called when the server rejects a record, for example because the topic does not exist or the client lacks
    * permission. Return true to discard the record. Otherwise it is retried every 30 seconds and blocks the records
-   * behind it.
+   * behind it. Without this option, the refusal is logged.
    */
   readonly onRefused?: (
     error: LogError,

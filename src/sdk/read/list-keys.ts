@@ -1,5 +1,7 @@
 /** The code of `listKeys`, which is loaded on first use. */
+
 import { ByteWriter } from "../../base/bytes.ts";
+import { FUNCTION } from "../../base/option-names.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { formatCursor } from "../../client-core/cursor.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
@@ -37,10 +39,9 @@ type ListCall = TopicCall<ListKeysOptions>;
 /** @throws {LogError} @throws {TypeError} */
 export async function listKeys(call: ListCall): Promise<KeyList> {
   const { options } = call;
-  // Without its prefix, the list has every key, and a program may go on to delete them.
-  checkKnown(options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: 1 });
+  checkKnown(options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: FUNCTION });
   const omitsValues = toFlag(options.omitValues ?? false, "omitValues");
-  const { key } = selectionOf({ keyPrefix: options.keyPrefix });
+  const { key } = selectionOf(options);
   const writer = new ByteWriter().u8(LIST_KEYS_REQUEST_KEY_PREFIX_TAG).sized(key);
   const head = writer.u8(LIST_KEYS_REQUEST_OMIT_VALUES_TAG).u8(Number(omitsValues)).finish();
   const { topicId, all } = await openOne(call, head).catch((error: LogError) => {

@@ -1,5 +1,7 @@
 /** The code of `readPage`, which is loaded on first use. */
+
 import { ByteWriter } from "../../base/bytes.ts";
+import { FUNCTION } from "../../base/option-names.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import {
@@ -57,7 +59,7 @@ interface PageCall extends TopicCall<PageOptions> {
 /** @throws {LogError} @throws {SchemaError} @throws {TypeError} */
 export async function readPage(plain: TopicCall<PageOptions>): Promise<Page> {
   const { options } = plain;
-  const known = { key: 1, keyPrefix: 1, before: 1, limit: 1, onInvalid: 1 } as const;
+  const known = { key: 1, keyPrefix: 1, before: 1, limit: 1, onInvalid: FUNCTION } as const;
   checkKnown(options, { ...CALL_OPTIONS, ...known });
   const { before, limit = LIMIT_DEFAULT, partition } = options;
   if (!Number.isInteger(limit) || limit < 1 || limit > LIMIT_MAX) {

@@ -1,3 +1,4 @@
+import { SIGNAL } from "../../base/option-names.ts";
 import { waitFor } from "../../base/wait.ts";
 import { checkKnown, invalid } from "../input.ts";
 import { ConflictTimeout } from "../keys/conflict-timeout.ts";
@@ -15,7 +16,7 @@ export async function run(
   ...[work, options = {}]: TransactionArguments
 ): Promise<unknown> {
   if (typeof work !== "function") throw invalid(work, "a transaction", "a function");
-  checkKnown(options, { signal: 1 });
+  checkKnown(options, { signal: SIGNAL });
   const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
   const backoff = conflictBackoff(log.calls.random);
   const backOff = () => waitFor(log.calls.clock, backoff.nextDelayMs(), signal);

@@ -57,7 +57,8 @@ export const NULL_VALUE = new Uint8Array(0);
 
 export const RECORD_OPTIONS: Names<RecordOptions> = { id: 1, delay: 1, notBefore: 1 };
 
-const PROPERTIES = ["key", "value", "headers", "isDeletion"] as const;
+export const RECORD_ADVICE = "Use { key, value, headers }";
+
 const NEW_PROPERTIES: Names<NewRecord & DeletionMark> = {
   key: 1,
   value: 1,
@@ -128,9 +129,9 @@ export function partsOf(given: AnyRecord, isJson = false): RecordParts {
   }
   if (typeof isDeletion === "string")
     throw new TypeError("Cannot use a string as isDeletion: expected true or false");
-  const wasRead = record.offset !== undefined && record.time !== undefined;
+  const isCopy = wasRead(record);
   for (const name in record) {
-    if (Object.hasOwn(wasRead ? READ_PROPERTIES : NEW_PROPERTIES, name)) continue;
+    if (Object.hasOwn(isCopy ? READ_PROPERTIES : NEW_PROPERTIES, name)) continue;
     if (record[name as keyof DeletionMark] === undefined) continue;
     throw new TypeError(
       `Cannot append a record with the property "${name}": move it into value or headers${suggestion(name, NEW_PROPERTIES)}`,
@@ -147,12 +148,12 @@ export function partsOf(given: AnyRecord, isJson = false): RecordParts {
     input: value,
     headers: headersOf(headers, remainder),
     isDeletion: Boolean(isDeletion),
-    options: optionsOf(record),
+    options: ownOptionsOf(record),
     otherFields: remainder?.otherFields ?? EMPTY_BYTES,
   };
   // Other clients can append a tombstone with a value, or without a key. It may be copied, but not given a value.
   const isTombstone =
-    parts.value.length === 0 ? wasRead || parts.key.length > 0 : value === remainder?.value;
+    parts.value.length === 0 ? isCopy || parts.key.length > 0 : value === remainder?.value;
   if (!isDeletion || isTombstone) return parts;
   throw new TypeError("Cannot append a tombstone: it must have a key and no value");
 }
@@ -163,11 +164,22 @@ export function optionsOf({ id, delay, notBefore }: RecordOptions): RecordOption
   return isPlain ? undefined : { id, delay, notBefore };
 }
 
-/** @throws {TypeError} for an option that would be ignored, although it says what to store or on what condition */
-export function checkOptions(options: object, ...others: readonly string[]): void {
-  const name = [...PROPERTIES, ...others].find((one) => one in options);
-  if (name === undefined) return;
-  throw new TypeError(`Cannot use ${name} as an option here: append { key, value, headers }`);
+/**
+ * The options that a record has itself. The ID of a record that was read is left out, because the copy would be dropped
+ * as a duplicate. Such an ID is not enumerable, unlike one that the program has set, as in `{ ...record, id }`.
+ */
+export function ownOptionsOf(record: RecordOptions): RecordOptions | undefined {
+  const options = optionsOf(record);
+  const isInherited =
+    options?.id !== undefined && wasRead(record) && !Object.keys(record).includes("id");
+  return isInherited ? optionsOf({ ...options, id: undefined }) : options;
+}
+
+function wasRead({
+  offset,
+  time,
+}: RecordOptions & Partial<Pick<LogRecord, "offset" | "time">>): boolean {
+  return offset !== undefined && time !== undefined;
 }
 
 /** All headers that a record would be stored with. @throws {TypeError} */
@@ -281,7 +293,7 @@ export class Received implements LogRecord {
       this[REMAINDER] = { headers, otherFields, value };
   }
 
-  /** A getter, so that `{ ...record, value }` has no ID and is not discarded as a duplicate of this record. */
+  /** A getter, so that neither a spread nor an append passes it on. See {@link ownOptionsOf}. */
   get id(): string | undefined {
     return this.#id;
   }

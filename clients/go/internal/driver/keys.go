@@ -10,6 +10,7 @@ import (
 
 type keyFields struct {
 	KeyPrefix                                       *string
+	IsFilterMissing, KeepsID, IsStaged              bool
 	Before                                          json.RawMessage
 	ReportsCaughtUp, OmitValues, Pauses, WritesBack bool
 }
@@ -21,7 +22,30 @@ func (r *request) selection() (options []proglog.ReadOption) {
 	if r.KeyPrefix != nil {
 		options = append(options, proglog.WithKeyPrefix([]byte(*r.KeyPrefix)))
 	}
+	if r.IsFilterMissing && r.Op == "listKeys" {
+		options = append(options, proglog.WithKeyPrefix(nil))
+	} else if r.IsFilterMissing {
+		options = append(options, proglog.WithKey(nil))
+	}
 	return options
+}
+
+// copyLatest appends the latest record of a key again.
+func (r *request) copyLatest(ctx context.Context, topic *proglog.Topic) error {
+	found, err := topic.Latest(ctx, []byte(*r.Key))
+	if err != nil {
+		return err
+	}
+	record := found[0].Record
+	if r.KeepsID {
+		record.ID = found[0].ID
+	}
+	if r.IsStaged {
+		c, _ := clients.Load(r.Client)
+		return c.(*client).Transaction(ctx, func(tx *proglog.Tx) error { return tx.Append(ctx, topic, record) })
+	}
+	_, err = topic.Append(ctx, record)
+	return err
 }
 
 func (r *request) readPage(ctx context.Context, topic *proglog.Topic) (object, error) {

@@ -175,6 +175,8 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 	case "read":
 		count, err := r.read(ctx, topic)
 		return object{"count": count}, err
+	case "copy":
+		return object{}, r.copyLatest(ctx, topic)
 	case "readPage":
 		return r.readPage(ctx, topic)
 	case "listKeys":

@@ -185,7 +185,7 @@ def _encode_options(id: object, delay: object, not_before: object) -> dict[str, 
 
 
 class Record(Generic[V]):
-    """A record that was read. It can be appended again, which copies it."""
+    """A record that was read. Appending it again copies it, except for its ID."""
 
     __slots__ = ("_codec", "_cursor_at", "_data", "_index", "_message", "partition")
 
@@ -354,14 +354,20 @@ class AppendedAll(NamedTuple):
 def to_record(record: AnyRecord) -> NewRecord:
     if isinstance(record, NewRecord):
         return record
-    if not isinstance(record, Record):
-        return NewRecord(record)
+    return _copy_of(record, None, None, None) if isinstance(record, Record) else NewRecord(record)
+
+
+def _copy_of(
+    record: Record, id: str | None, delay: Duration | None, not_before: datetime | None
+) -> NewRecord:
+    """The record's own ID is left out, because the copy would be dropped as a duplicate."""
     copy = NewRecord(
         record.value,
         key=record.key,
         headers=record.header_list,
-        id=record.id,
-        not_before=record.not_before,
+        id=id,
+        delay=delay,
+        not_before=record.not_before if delay is None and not_before is None else not_before,
     )
     source = record._message.record
     copy._fields = {**(copy._fields or {}), "deletion": source.deletion}
@@ -385,9 +391,13 @@ def build_record(
     """Convert the arguments of `append`."""
     if not isinstance(value, (NewRecord, Record)):
         return NewRecord(value, key=key, headers=headers, id=id, delay=delay, not_before=not_before)
-    if (key, headers, id, delay, not_before) != (None,) * 5:
-        raise TypeError("key, headers, id, delay and not_before go with a value, not with a record")
-    return to_record(value)
+    if key is not None or headers is not None:
+        raise TypeError("key and headers go with a value, not with a record")
+    if isinstance(value, Record):
+        return _copy_of(value, id, delay, not_before)
+    if id is not None or delay is not None or not_before is not None:
+        raise TypeError("id, delay and not_before go with a value, not with a NewRecord")
+    return value
 
 
 def encode_batch(records: Iterable[NewRecord]) -> ProduceRequest:

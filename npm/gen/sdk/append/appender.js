@@ -2,15 +2,15 @@
 import { onAbort } from "../../base/abortable.js";
 import { concat } from "../../base/bytes.js";
 import { deferred } from "../../base/deferred.js";
-import { warnUnknown } from "../../base/option-names.js";
+import { checkKnown, SIGNAL } from "../../base/option-names.js";
 import { BUFFER_BYTES, RecordRouter } from "../../client-core/append/record-router.js";
 import { canceled, LogError, withMore } from "../log-error.js";
-import { checkOptions, encodeParts, optionsOf, partsOf, RECORD_OPTIONS } from "../values/values.js";
+import { encodeParts, optionsOf, partsOf, RECORD_ADVICE, RECORD_OPTIONS, } from "../values/values.js";
 const OPTIONS = {
     ...RECORD_OPTIONS,
     ifNextOffset: 1,
     partition: 1,
-    signal: 1,
+    signal: SIGNAL,
 };
 /** Memory of a waiting append besides its encoded record: its buffer's objects, promises and closures, on Node.js 24. */
 const APPEND_OVERHEAD_BYTES = 640;
@@ -42,11 +42,10 @@ export class Appender {
             await sender.whenIdle();
     }
     append(record, options, schema) {
+        checkKnown(options, OPTIONS, RECORD_ADVICE);
         const { ifNextOffset, partition, signal } = options;
         const parts = partsOf(record, schema !== undefined);
         const bytes = encodeParts(parts);
-        checkOptions(options);
-        warnUnknown("append", options, OPTIONS);
         checkCount(ifNextOffset, "ifNextOffset: expected an offset");
         checkCount(partition, "partition: expected an integer of 0 or more");
         if (signal?.aborted)

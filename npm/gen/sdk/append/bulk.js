@@ -1,17 +1,16 @@
 // Generated from src/sdk/append/bulk.ts by "npm run generate". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";
-import { warnUnknown } from "../../base/option-names.js";
+import { checkKnown, wrongKind } from "../../base/option-names.js";
 import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.js";
 import { FieldCursor } from "../../client-core/wire.js";
 import { toCount } from "../input.js";
 import { canceled, withMore } from "../log-error.js";
-import { CALL_OPTIONS, inMiddleware } from "../session.js";
+import { CALL_OPTIONS, EACH_RECORD_ADVICE, inMiddleware, } from "../session.js";
 import { checked } from "../values/schema.js";
-import { checkOptions } from "../values/values.js";
 import { BatchCalls } from "./batch-calls.js";
 import { BatchWriter } from "./batch-writer.js";
-import { checkRecordOptions, NOTHING_APPENDED, withBatch } from "./record-options.js";
+import { NOTHING_APPENDED, withBatch } from "./record-options.js";
 /** So many records are taken in one turn of the event loop. */
 const TURN_RECORDS = 1_000;
 /** Browsers have no `setImmediate`. */
@@ -31,6 +30,10 @@ const ONLY = -1;
  *   appended
  */
 export function appendAll(call, records) {
+    checkKnown(call.options, CALL_OPTIONS, EACH_RECORD_ADVICE);
+    const isIterable = Symbol.iterator in Object(records) || Symbol.asyncIterator in Object(records);
+    if (!isIterable || typeof records === "string" || ArrayBuffer.isView(records))
+        throw wrongKind(records, "records", "an iterable of records, such as an array");
     return inMiddleware(call, (change) => append(call, change ? allChanged(records, change) : records));
 }
 /** A synchronous source stays synchronous, so that it fills its batches. */
@@ -47,9 +50,6 @@ function allChanged(records, change) {
     })();
 }
 async function append({ appender, schema, options, signal }, given) {
-    checkOptions(options, "ifNextOffset");
-    checkRecordOptions(options);
-    warnUnknown("appendAll", options, CALL_OPTIONS);
     if (options.partition !== undefined)
         toCount(options.partition, "partition");
     const records = schema === undefined ? given : allChecked(schema, given);

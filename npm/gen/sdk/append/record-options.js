@@ -3,19 +3,12 @@
 import { ByteWriter } from "../../base/bytes.js";
 import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.js";
 import { invalid, toMs, toName } from "../input.js";
-import { optionsOf } from "../values/values.js";
 const ID_LENGTH_MAX = 256;
 export const NOTHING_APPENDED = {
     count: 0,
     firstOffset: undefined,
     lastOffset: undefined,
 };
-/** @throws {TypeError} if a call that appends several records has the options of a single one */
-export function checkRecordOptions(options) {
-    if (optionsOf(options) === undefined)
-        return;
-    throw new TypeError("Cannot use id, delay or notBefore as an option here: set it on each record");
-}
 /**
  * Encodes a RecordOptions message without its index.
  * @param own the options on the record @param given those of the call, which take precedence

@@ -1,5 +1,5 @@
 // Generated from src/sdk/groups/run-options.ts by "npm run generate". Do not edit.
-import { warnUnknown } from "../../base/option-names.js";
+import { FUNCTION } from "../../base/option-names.js";
 import { RateLimit } from "../../client-core/rate-limit.js";
 import { GROUP_SETTINGS_ADVICE } from "../arguments.js";
 import { checkKnown, invalid, toMs } from "../input.js";
@@ -10,7 +10,7 @@ const BATCH_SIZE_MAX = 1_000;
 const OPTIONS = {
     concurrency: 1,
     from: 1,
-    onUnavailable: 1,
+    onUnavailable: FUNCTION,
     signal: 1,
     handlerTimeout: 1,
     shutdownTimeout: 1,
@@ -18,10 +18,8 @@ const OPTIONS = {
 };
 /** Checks the options of `run` or `runBatches`. @throws {TypeError} */
 export function readRunOptions({ options, log }, isBatch) {
-    if (isBatch)
-        checkKnown(options, { ...OPTIONS, batchSize: 1 });
-    else
-        warnUnknown("run", options, OPTIONS, GROUP_SETTINGS_ADVICE);
+    const known = isBatch ? { ...OPTIONS, batchSize: 1 } : OPTIONS;
+    checkKnown(options, known, GROUP_SETTINGS_ADVICE);
     const { concurrency = 1, batchSize = BATCH_SIZE } = options;
     return {
         concurrency: upTo(concurrency, "concurrency", CONCURRENCY_MAX),

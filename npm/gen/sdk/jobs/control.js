@@ -1,5 +1,6 @@
 // Generated from src/sdk/jobs/control.ts by "npm run generate". Do not edit.
 /** The methods of a job's handle, and those that pause and resume its queue. They are loaded on first use. */
+import { checkNoOptions } from "../../base/option-names.js";
 import { partitionName } from "../../base/partitions.js";
 import { pause as sleep } from "../../base/pause.js";
 import { Semaphore } from "../../base/semaphore.js";
@@ -22,7 +23,8 @@ export function pause(call, group) {
 export function resume(call, group) {
     return setPaused(call, group, false);
 }
-async function setPaused({ log, sender, signal }, group, paused) {
+async function setPaused({ log, options, sender, signal }, group, paused) {
+    checkNoOptions(options);
     const change = { settings: { paused }, updateMask: "paused", includePartitions: true };
     const request = { topic: sender.topic.name, group, ...change };
     await new AdminCalls(log, signal).repeatable("GroupService/UpdateGroup", request);

@@ -1,21 +1,21 @@
 // Generated from src/sdk/keys/keys.ts by "npm run generate". Do not edit.
 import { concat } from "../../base/bytes.js";
-import { warnUnknown } from "../../base/option-names.js";
+import { checkKnown, wrongKind } from "../../base/option-names.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
 import { FAILED_CONDITIONS } from "../../client-core/append/producer-state.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { checkRecordOptions, encodeOptions, NOTHING_APPENDED, optionFields, withBatch, } from "../append/record-options.js";
+import { encodeOptions, NOTHING_APPENDED, optionFields, withBatch, } from "../append/record-options.js";
 import { toCount } from "../input.js";
 import { partitionRequired } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
-import { CALL_OPTIONS, inMiddleware } from "../session.js";
+import { CALL_OPTIONS, EACH_RECORD_ADVICE, inMiddleware, } from "../session.js";
 import { addData, checked } from "../values/schema.js";
 import { encodeParts, partsOf } from "../values/values.js";
 import { ConflictTimeout } from "./conflict-timeout.js";
 const loadPartitions = () => import("./partitioned-keys.js");
 /** @throws {LogError} @throws {SchemaError} */
 export async function latest(call, keys) {
-    warnUnknown("latest", call.options, CALL_OPTIONS);
+    checkKnown(call.options, CALL_OPTIONS);
     const records = await readSnapshot(call, keys).then((found) => found.records, async (error) => {
         if (error?.reason !== "PARTITION_REQUIRED")
             throw error;
@@ -69,8 +69,9 @@ export function transact(call, keys, decide) {
 async function decideAndAppend(call, keys, decide, change) {
     const { sender, schema, options, signal } = call;
     const { name } = sender.topic;
-    checkRecordOptions(options);
-    warnUnknown("transact", options, CALL_OPTIONS);
+    checkKnown(options, CALL_OPTIONS, EACH_RECORD_ADVICE);
+    if (typeof decide !== "function")
+        throw wrongKind(decide, "the callback", "a function");
     if (keys.length === 0)
         throw new TypeError("Cannot run transact: expected at least one key");
     const timeout = new ConflictTimeout(sender.calls.clock, sender.timeoutMs);

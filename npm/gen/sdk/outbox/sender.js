@@ -6,6 +6,7 @@ import { layoutOf } from "../../client-core/partition-layout.js";
 import { BatchSender } from "../append/batch-sender.js";
 import { encodeOptions, optionFields } from "../append/record-options.js";
 import { LogError } from "../log-error.js";
+import { report } from "../logging.js";
 import { bytesOf, encodeParts, fieldsAfterValue, optionsOf, partsOf } from "../values/values.js";
 import { firstRun } from "./partitions.js";
 const ID_HEADER = "outbox-id";
@@ -67,6 +68,14 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
     let isAwake = false;
     let endPause = () => { };
     const idOf = (number) => `${store.id}-${number}`;
+    let lastReported;
+    /** Nobody awaits the sending, so its failures are logged. Retries that fail alike are logged once. */
+    const reportStall = (topic, why, error) => {
+        const text = `the outbox cannot send its records, and will retry: ${why}: ${String(error)}`;
+        if (text !== lastReported)
+            report(log, "error", text, { topic, error });
+        lastReported = text;
+    };
     const encode = ({ numbers, records }) => concat([
         ...records.map((record, at) => encodeKept(record, idOf(numbers[at] ?? 0))),
         optionFields(records),
@@ -120,6 +129,7 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
         });
         await store.sent(batch, firstOffset + numbers.length);
         backoff.reset();
+        lastReported = undefined;
         recordsMax = Math.min(recordsMax * 2, RECORDS_MAX);
         return 0;
     };
@@ -140,7 +150,9 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
             return 0;
         const { key, value, headers, isDeletion } = record;
         const refused = { key, value, headers, ...(isDeletion && { isDeletion }) };
-        const isDropped = onRefused(error, topic, refused) === true;
+        if (!onRefused)
+            reportStall(topic, `the server refuses a record for topic ${topic}`, error);
+        const isDropped = onRefused?.(error, topic, refused) === true;
         // Of a batch that may be in the topic nothing is dropped: then the rest could not be found.
         if (!isDropped || isUnsure)
             return REFUSED_MS;
@@ -183,8 +195,11 @@ export function startSending(log, store, page, onRefused, open = (name, id) => n
     const run = async () => {
         while (!isClosed) {
             isAwake = false;
-            // The browser may keep nothing any more: whoever appends is told.
-            const pauseMs = await sendNext().catch(() => IDLE_MS);
+            const pauseMs = await sendNext().catch((error) => {
+                if (!isClosed)
+                    reportStall("", "the browser's storage or onRefused has failed", error);
+                return IDLE_MS;
+            });
             if (pauseMs === 0 || isAwake || isClosed)
                 continue;
             await new Promise((resolve) => {

@@ -1,6 +1,7 @@
 // Generated from src/sdk/read/list-keys.ts by "npm run generate". Do not edit.
 /** The code of `listKeys`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
+import { FUNCTION } from "../../base/option-names.js";
 import { allPartitions, partitionName } from "../../base/partitions.js";
 import { formatCursor } from "../../client-core/cursor.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
@@ -16,10 +17,9 @@ const FIRST_KEYS = 100;
 /** @throws {LogError} @throws {TypeError} */
 export async function listKeys(call) {
     const { options } = call;
-    // Without its prefix, the list has every key, and a program may go on to delete them.
-    checkKnown(options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: 1 });
+    checkKnown(options, { ...CALL_OPTIONS, keyPrefix: 1, omitValues: 1, onInvalid: FUNCTION });
     const omitsValues = toFlag(options.omitValues ?? false, "omitValues");
-    const { key } = selectionOf({ keyPrefix: options.keyPrefix });
+    const { key } = selectionOf(options);
     const writer = new ByteWriter().u8(/* LIST_KEYS_REQUEST_KEY_PREFIX_TAG */ 0x12).sized(key);
     const head = writer.u8(/* LIST_KEYS_REQUEST_OMIT_VALUES_TAG */ 0x38).u8(Number(omitsValues)).finish();
     const { topicId, all } = await openOne(call, head).catch((error) => {

@@ -1,6 +1,7 @@
 // Generated from src/sdk/read/read-page.ts by "npm run generate". Do not edit.
 /** The code of `readPage`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
+import { FUNCTION } from "../../base/option-names.js";
 import { allPartitions, partitionName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { afterGrowth, formatCursor, } from "../../client-core/cursor.js";
@@ -25,7 +26,7 @@ const END = { lastRecords: 0 };
 /** @throws {LogError} @throws {SchemaError} @throws {TypeError} */
 export async function readPage(plain) {
     const { options } = plain;
-    const known = { key: 1, keyPrefix: 1, before: 1, limit: 1, onInvalid: 1 };
+    const known = { key: 1, keyPrefix: 1, before: 1, limit: 1, onInvalid: FUNCTION };
     checkKnown(options, { ...CALL_OPTIONS, ...known });
     const { before, limit = LIMIT_DEFAULT, partition } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > LIMIT_MAX) {

@@ -1,4 +1,5 @@
 // Generated from src/sdk/transactions/run.ts by "npm run generate". Do not edit.
+import { SIGNAL } from "../../base/option-names.js";
 import { waitFor } from "../../base/wait.js";
 import { checkKnown, invalid } from "../input.js";
 import { ConflictTimeout } from "../keys/conflict-timeout.js";
@@ -9,7 +10,7 @@ import { Staging } from "./staging.js";
 export async function run(log, ...[work, options = {}]) {
     if (typeof work !== "function")
         throw invalid(work, "a transaction", "a function");
-    checkKnown(options, { signal: 1 });
+    checkKnown(options, { signal: SIGNAL });
     const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
     const backoff = conflictBackoff(log.calls.random);
     const backOff = () => waitFor(log.calls.clock, backoff.nextDelayMs(), signal);

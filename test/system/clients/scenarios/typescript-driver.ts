@@ -267,7 +267,14 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
   const from = toPosition(request.from);
   const given = request.lifetime && { signal };
   const selection = defined({ key: request.key, keyPrefix: request.keyPrefix, partition, signal });
+  if (request.isFilterMissing) selection[op === "listKeys" ? "keyPrefix" : "key"] = undefined;
   switch (op) {
+    case "copy": {
+      const [record] = (await topic.latest([request.key])) as [LogRecord];
+      const options = request.keepsId ? { id: record.id } : {};
+      if (request.isStaged) return await log.transaction((tx) => tx.append(topic, record, options));
+      return void (await topic.append(record, options));
+    }
     case "append": {
       const result = await topic.append(
         toRecord(request.record),

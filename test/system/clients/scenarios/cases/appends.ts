@@ -288,6 +288,26 @@ export const APPENDS: readonly Scenario[] = [
     ],
   },
   {
+    name: "the copy of a record that was read has an ID only if the program sets one",
+    steps: [
+      { op: "append", record: { key: "a", value: "a", id: "one" } },
+      { op: "append", record: { key: "b", value: "b", id: "two" } },
+      { op: "copy", key: "a", keepsId: true },
+      { op: "copy", key: "b", keepsId: true, isStaged: true },
+      { op: "copy", key: "a" },
+      { op: "copy", key: "b", isStaged: true },
+      {
+        op: "read",
+        events: [
+          { record: { key: "a", value: "a", id: "one" } },
+          { record: { key: "b", value: "b", id: "two" } },
+          { record: { key: "a", value: "a", id: null } },
+          { record: { key: "b", value: "b", id: null } },
+        ],
+      },
+    ],
+  },
+  {
     name: "a tombstone is appended and read",
     topic: { compaction: true, compactionMinLag: "1h" },
     steps: [
