@@ -161,12 +161,14 @@ test("the administrator can read the records of the last survivor", () =>
     for (const machine of [leader, other]) machine.kill();
     await world.sleep(20_000);
     const { log } = at(follower);
-    assert.equal((await log.consume(from(0))).records.length, 1);
+    const consistency = ReadConsistency.COMMITTED;
+    assert.equal((await log.consume({ ...from(0), consistency })).records.length, 1);
+    await failsWith(log.consume(from(0)), "NO_QUORUM");
     let count = 0;
     for await (const { records } of log.consumeStream({ ...from(0), endOffset: 1n }))
       count += records.length;
     assert.equal(count, 1);
     await failsWith(log.consume(from(1)), "NO_QUORUM");
-    const end = await log.consume({ ...from(1), consistency: ReadConsistency.COMMITTED });
+    const end = await log.consume({ ...from(1), consistency });
     assert.deepEqual(end.records, []);
   }));
