@@ -153,11 +153,11 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 			return
 		}
 		f.request.Start, f.request.CleanOffset = &pb.ConsumeRequest_Offset{Offset: p.resumeOffset}, p.cleanOffset
-		f.request.Consistency = pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED
-		f.request.Wait = durationpb.New(pollTime)
+		// A tail that has caught up gets the remaining records with its next poll, so it needs no confirmation.
+		f.request.Wait, f.request.Consistency = durationpb.New(pollTime), pb.ReadConsistency_READ_CONSISTENCY_COMMITTED
 		if response.ResumeOffset < response.HighWatermark {
 			// The rest may have no record for this read, which must then not wait for a new one.
-			f.request.Wait = nil
+			f.request.Wait, f.request.Consistency = nil, pb.ReadConsistency_READ_CONSISTENCY_UNSPECIFIED
 		}
 	}
 }

@@ -84,16 +84,9 @@ export class StreamReader {
   async read(stream: ReadableStream, offset: number, call: RequestContext): Promise<Piece> {
     const { place, start, tail } = stream;
     let next = offset;
-    let consistency: PageOptions["consistency"];
     while (next < tail) {
       const isFromStart = next === start && offset === start;
-      const found = await this.#consume(place, next, { consistency }, isFromStart, call);
-      const isCutShort = found.highWatermark < tail && found.resumeOffset >= found.highWatermark;
-      // This server lacks acknowledged records of the page. A client that reads only once would miss them.
-      if (isCutShort && consistency === undefined) {
-        consistency = "leader";
-        continue;
-      }
+      const found = await this.#consume(place, next, {}, isFromStart, call);
       const records = found.records.filter((record) => record.offset < tail);
       next = Math.max(next, Math.min(found.resumeOffset, tail));
       const { nextOffset, values } = dataIn(pageOf(stream, records), tail);

@@ -1,8 +1,10 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import type { TopicNeed } from "../../cluster/cluster-view.ts";
 import type { ReadWaiter } from "../../topics/read-waiter.ts";
 import { valueOfRecord } from "../../topics/record.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
+import type { RequestContext } from "../context.ts";
 import {
   CONSUME_RECORDS_DEFAULT,
   CONSUME_RECORDS_MAX,
@@ -38,48 +40,31 @@ export interface ReadResult {
   readonly cleanOffset: number;
 }
 
-/** Reads the records of one response. */
+const RECORD_COUNTS = { fallback: CONSUME_RECORDS_DEFAULT, max: CONSUME_RECORDS_MAX };
+
+/**
+ * Reads the records of one response. By default, a response that reaches the end has everything that was acknowledged before
+ * the call, so the replica first confirms that it is current. The pages before that, and a call that waits at the end, need no
+ * confirmation.
+ */
 export const READ: Operation<ReadRequest, ReadResult> = {
   ...BY_SELECTION,
 
   async serve(node, request, context, need) {
     const topic = node.topicOf(request);
-    // If the topic grows during the read, its caller must not conclude that the request has selected a partition.
-    const partition = topic.partition?.index;
-    const max = context.responseBytesMax(request.sizes.answerBytesMax);
-    const recordCounts = { fallback: CONSUME_RECORDS_DEFAULT, max: CONSUME_RECORDS_MAX };
-    const limits = {
-      recordsMax: toCount(request.recordsMax, recordCounts),
-      bytesMax: toCount(request.bytesMax, { fallback: max, max }),
-      measure: request.sizes.measure,
-    };
-    const source = sourceOf(topic, request, context);
-    const offset = await resolveStart(topic, request, context, need);
-    const deletions = new DeletionWatch(topic, request, offset);
-    let slice: RecordSlice;
-    if (request.isNewestFirst) {
-      const records = keyedRecordsOf(topic, request, context);
-      slice = await context.reserving(() =>
-        readNewestFirst(records, offset, { ...limits, waiter: context }),
-      );
-    } else {
-      const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
-      const isSearch = request.key.length > 0;
-      const acceptsStale = waitMs === 0 && (request.consistency === "replica" || need === "leader");
-      slice = await longPoll(source, offset, {
-        limits,
-        waitMs,
-        context,
-        share: context.responseShare,
-        isSearch,
-        readsOnce: isSearch && request.isPrefix === true,
-        replica: acceptsStale ? undefined : topic,
-      });
-      deletions.check(offset);
-    }
-    traceDelivery(context, slice);
-    const { cleanOffset } = deletions;
-    return { slice, topicId: topic.info.id, partition, cleanOffset };
+    const read = (mustSeeAll: boolean) => readPage(topic, request, context, need, mustSeeAll);
+    const { consistency, isNewestFirst, key, start, waitMs } = request;
+    if (consistency !== undefined || isNewestFirst || start?.at === "last")
+      return await read(false);
+    if (start?.at === "time") return await read(true);
+    const { firstOffset, nextOffset } = topic.status();
+    const lag = nextOffset - Number(start?.offset ?? firstOffset);
+    if (lag <= 0 && waitMs > 0) return await read(false);
+    if (key.length > 0 || lag <= toCount(request.recordsMax, RECORD_COUNTS))
+      return await read(true);
+    const page = await read(false);
+    // With gaps in the offsets, a page can reach further than its number of records suggests.
+    return page.slice.resumeOffset < page.slice.highWatermark ? page : await read(true);
   },
 
   meterResult(result, meter) {
@@ -87,6 +72,52 @@ export const READ: Operation<ReadRequest, ReadResult> = {
     return result;
   },
 };
+
+/** @param mustSeeAll see {@link resolveStart} */
+async function readPage(
+  topic: Partition,
+  request: ReadRequest,
+  context: RequestContext,
+  need: TopicNeed,
+  mustSeeAll: boolean,
+): Promise<ReadResult> {
+  // If the topic grows during the read, its caller must not conclude that the request has selected a partition.
+  const partition = topic.partition?.index;
+  const max = context.responseBytesMax(request.sizes.answerBytesMax);
+  const limits = {
+    recordsMax: toCount(request.recordsMax, RECORD_COUNTS),
+    bytesMax: toCount(request.bytesMax, { fallback: max, max }),
+    measure: request.sizes.measure,
+  };
+  const source = sourceOf(topic, request, context);
+  const offset = await resolveStart(topic, request, context, need, mustSeeAll);
+  const deletions = new DeletionWatch(topic, request, offset);
+  let slice: RecordSlice;
+  if (request.isNewestFirst) {
+    const records = keyedRecordsOf(topic, request, context);
+    slice = await context.reserving(() =>
+      readNewestFirst(records, offset, { ...limits, waiter: context }),
+    );
+  } else {
+    const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
+    const isSearch = request.key.length > 0;
+    const isConfirmed = mustSeeAll || need === "leader";
+    const acceptsStale = waitMs === 0 && (request.consistency === "replica" || isConfirmed);
+    slice = await longPoll(source, offset, {
+      limits,
+      waitMs,
+      context,
+      share: context.responseShare,
+      isSearch,
+      readsOnce: isSearch && request.isPrefix === true,
+      replica: acceptsStale ? undefined : topic,
+    });
+    deletions.check(offset);
+  }
+  traceDelivery(context, slice);
+  const { cleanOffset } = deletions;
+  return { slice, topicId: topic.info.id, partition, cleanOffset };
+}
 
 interface ValueRequest extends TopicRequest {
   readonly offset: bigint;

@@ -82,6 +82,7 @@ export function sourceOf(
  * Returns the offset at which a request begins to read.
  * @param need with "leader", the read sees everything that was acknowledged before. If a long Kafka transaction prevents
  *   that, a request that has asked for this consistency fails, and any other takes the stable offset as the end of the topic.
+ * @param mustSeeAll the read sees everything also if it begins at an offset, and also on a follower
  * @throws OFFSET_OUT_OF_RANGE, TRANSACTION_PENDING; what `Partition.confirm` throws
  */
 export async function resolveStart(
@@ -89,16 +90,18 @@ export async function resolveStart(
   request: StartRequest & Partial<Selection> & { readonly endOffset?: number | undefined },
   context: RequestContext,
   need: TopicNeed,
+  mustSeeAll = false,
 ): Promise<number> {
   const { consistency, endOffset, isNewestFirst = false, isPrefix, key, start } = request;
   const source = sourceOf(topic, request, context);
   const keys = isPrefix ? undefined : key && [key];
   const isOfKey = keys !== undefined && key?.length !== 0;
-  // Such a read must begin with any tombstone that was acknowledged before. A follower can confirm that too.
+  // A tail or a page must not return a history whose deletion was acknowledged before.
   const mustSeeTombstones =
     isOfKey && consistency === undefined && topic.info.effectiveSettings.eraseDeletedKeys === 1;
-  if (need === "leader" || mustSeeTombstones) await topic.confirm({ caller: context });
-  if (mustSeeTombstones) await requireNative(topic, { keys }, context);
+  const seesAll = mustSeeAll || mustSeeTombstones;
+  if (need === "leader" || seesAll) await topic.confirm({ caller: context });
+  if (seesAll) await requireNative(topic, { keys }, context);
   if (need === "leader") {
     const wanted = { keys, before: isNewestFirst ? undefined : endOffset };
     const hasOffset = start?.at === "offset";

@@ -123,6 +123,7 @@ test("requests behind an open transaction", async (t) => {
       (await log.consume({ topic, consistency, key: encodeText("a"), keyIsPrefix: true })).records
         .length,
     consume: async (topic) => (await log.consume({ topic, consistency })).records.length,
+    "consume-by-default": async (topic) => (await log.consume({ topic })).records.length,
     last: async (topic) =>
       (await log.consume({ topic, start: { ...END, value: 1n } })).records.length,
     "newest-first": async (topic) =>
@@ -195,7 +196,10 @@ test("requests behind an open transaction", async (t) => {
       const created = await groups.createGroup({ topic, group: start.case.toLowerCase(), start });
       assert.equal(created.group?.status?.position, 4n);
     }
-    assert.equal((await log.consume({ topic, start: later })).resumeOffset, 4n);
+    assert.equal(
+      (await whileWaiting(log.consume({ topic, start: later }), expire)).resumeOffset,
+      4n,
+    );
     assert.equal(
       (await groups.moveGroup({ topic, group, start: time(first.appendTimeUs) })).offset,
       0n,

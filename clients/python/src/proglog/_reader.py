@@ -21,6 +21,7 @@ from ._cursor import Cursor, PageCursors, Position, parse_cursor
 from ._errors import LogError, in_partition
 from ._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
 from ._gen.record_pb2 import (
+    READ_CONSISTENCY_COMMITTED,
     READ_CONSISTENCY_LINEARIZABLE,
     READ_DIRECTION_NEWEST_FIRST,
     ConsumedRecord,
@@ -307,6 +308,8 @@ class Read(Source):
         if not self.follows:
             request.consistency = READ_CONSISTENCY_LINEARIZABLE
         elif not feed.is_behind:
+            # The next poll gets the remaining records, so this one needs no confirmation.
+            request.consistency = READ_CONSISTENCY_COMMITTED
             request.wait.seconds = max(_WAIT_SECONDS, len(self._feeds) // _IDLE_POLLS_PER_SECOND)
         return request
 

@@ -291,9 +291,9 @@ export const DurabilitySchema: GenEnum<Durability> = /*@__PURE__*/
  */
 export const ReadConsistency = {
   /**
-   * Selects LINEARIZABLE if the request depends on the end of the topic (`last_records`,
-   * GetTopic, FindOffset), for GetLatest and ListKeys, and for a read of one key in a topic
-   * with `erase_deleted_keys`. Otherwise it selects COMMITTED.
+   * Selects LINEARIZABLE, except where a later response has the remaining records: for the
+   * pages of Consume before the end, for a Consume that waits at the end, and for a stream
+   * that does not start from the end.
    *
    * @generated from enum value: READ_CONSISTENCY_UNSPECIFIED = 0;
    */
