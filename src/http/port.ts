@@ -378,6 +378,8 @@ export class Port {
     protocol: Protocol,
   ): void {
     if (listener.isExternal) socket.isExternal = true;
+    // A client that has closed its side may still read. Each protocol ends ours after the last response.
+    socket.allowHalfOpen = true;
     this.#context.arrivals.watch(socket);
     if (bare !== undefined) this.#unknown.delete(bare);
     if (bare !== undefined && (this.#unverified.has(bare) || this.#verified.delete(bare)))

@@ -75,6 +75,11 @@ export interface HttpStream {
 
   /** Calls `listener` once when the stream is closed, at once if it is already. */
   whenClosed(listener: CloseListener): void;
+  /**
+   * Calls `listener` when the client has closed its side of the connection, at once if it already has. The stream stays
+   * open, because the client may still read. A later listener replaces an earlier one. Absent in simulations.
+   */
+  whenClientEnds?(listener: ClientEndListener): void;
 
   /**
    * Passes the body to `reader` from now on, and earlier parts in a later turn. The body waits until the first call.
@@ -121,6 +126,10 @@ export interface HttpStream {
 
 export interface CloseListener {
   onClosed(): void;
+}
+
+export interface ClientEndListener {
+  onClientEnded(): void;
 }
 
 export interface DrainListener {

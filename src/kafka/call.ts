@@ -48,6 +48,8 @@ export interface Session {
   codecs: Codecs | undefined;
   /** Aborted when the connection is finishing or closed, so that no request waits for a limit any longer. */
   readonly ending: Abortable;
+  /** Aborted when the client has closed its side of the connection. It may still read. */
+  readonly clientEnded: Abortable;
   /** Logs the limit for which a request waits. */
   logDelay(error: ProglogError): void;
   /** Reads no more requests, and closes the connection `delayMs` after the responses to those in flight. */
@@ -61,7 +63,7 @@ const TIMEOUT_MS_DEFAULT = 30_000;
 export const TIMEOUT_MS_MAX = 600_000;
 
 /** Heartbeats and other small requests never wait behind large ones. */
-const UNPACED_BYTES_MAX = 2 * KIB;
+export const UNPACED_BYTES_MAX = 2 * KIB;
 
 /** After this many partitions, a request lets other work run. */
 const TURN_ITEMS = 1_024;
@@ -85,6 +87,11 @@ class CallChannel implements Channel {
   whenClosed(listener: { onClosed(): void }): void {
     if (this.#listeners === undefined) listener.onClosed();
     else this.#listeners.push(listener);
+  }
+
+  whenClientEnds(listener: { onClientEnded(): void }): void {
+    const onClosed = this.#session.clientEnded.whenAborted(() => listener.onClientEnded());
+    this.whenClosed({ onClosed });
   }
 
   read(): void {}

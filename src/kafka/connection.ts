@@ -14,7 +14,7 @@ import { type Api, SMALL_REQUEST_BYTES } from "./api.ts";
 import { isServedWhileStale } from "./apis/coordinator.ts";
 import { authenticate } from "./apis/sasl.ts";
 import { UNSUPPORTED_VERSION_RESPONSE } from "./apis/versions.ts";
-import { KafkaCall, type KafkaContext, type Session } from "./call.ts";
+import { KafkaCall, type KafkaContext, type Session, UNPACED_BYTES_MAX } from "./call.ts";
 import { isDenial, isUnauthenticated } from "./errors.ts";
 import { FetchOrder } from "./fetch/order.ts";
 import { FetchSession } from "./fetch/session.ts";
@@ -69,6 +69,7 @@ export class KafkaConnection implements Session {
   shares: Session["shares"];
   codecs: Session["codecs"];
   readonly ending = new AbortSource();
+  readonly clientEnded = new AbortSource();
   readonly #host: ConnectionHost;
   readonly #input: SocketInput;
   /** Aborted when no more responses can be sent. */
@@ -109,6 +110,7 @@ export class KafkaConnection implements Session {
     this.#hold = host.admission.holdFor(socket);
     this.#input = new SocketInput(socket, (queuedBytes) => this.countMemory(queuedBytes));
     this.#activeMs = host.server.clock.monotonicMs();
+    socket.on("end", () => this.#onClientEnded());
     socket.on("close", () => this.#onClosed());
     if (socket.destroyed) this.#onClosed();
   }
@@ -173,6 +175,8 @@ export class KafkaConnection implements Session {
 
     const call = await this.#admit(api.spec.name, size, api);
     call.version = version;
+    // A large request waits for several turns, which clients that time out and reconnect would otherwise use up.
+    if (size > UNPACED_BYTES_MAX && !api.outlivesClient) call.cancelIfClientEnds();
     const ordered = Promise.withResolvers<void>();
     call.onOrdered = ordered.resolve;
     this.#current = call;
@@ -369,6 +373,14 @@ export class KafkaConnection implements Session {
   #endResponses(): void {
     this.#endOutput();
     this.#onClosed();
+  }
+
+  /** The requests that have arrived whole are still answered, but none of them waits. */
+  #onClientEnded(): void {
+    const reason = new ProglogError("CANCELED", "The client closed its side of the connection");
+    this.clientEnded.abort(reason);
+    this.ending.abort(reason);
+    this.#input.end(false);
   }
 
   /** The Produce requests that have arrived whole are still served, because with `acks=0` a client does not wait. */

@@ -16,7 +16,7 @@ export interface KafkaSocket extends Connection {
   /** A paused socket still reads about this much into its own buffer, without an event. */
   readonly readableHighWaterMark?: number;
   on(event: "data", listener: (chunk: Uint8Array) => void): unknown;
-  on(event: "close", listener: () => void): unknown;
+  on(event: "end" | "close", listener: () => void): unknown;
   /** Calls `serve` together with what other sockets have delivered (`http/arrivals.ts`). Absent: a chunk is served at once. */
   addArrival?(serve: () => void, bytes: number): void;
   pause(): unknown;

@@ -38,6 +38,8 @@ export interface Channel {
   readonly pendingBytes?: number;
   /** Calls the listener once when the request is closed, at once if it already is. */
   whenClosed(listener: { onClosed(): void }): void;
+  /** Calls the listener when the client has closed its side of the connection, at once if it already has. */
+  whenClientEnds?(listener: { onClientEnded(): void }): void;
   /** Discards the rest of the body. */
   read(reader: undefined): void;
   /** Stops reading the body until {@link resume}, which slows the client down. */
@@ -90,6 +92,8 @@ export interface ReadingContext extends Abortable, ReadWaiter {
   readonly server: Pick<ServerContext, "clock" | "draining">;
   /** See {@link RequestContext.keepingShare}. */
   keepingShare?<T>(read: () => Promise<T>): Promise<T>;
+  /** See {@link RequestContext.cancelIfClientEnds}. */
+  cancelIfClientEnds?(): void;
 }
 
 /** The memory for large request messages of one kind of caller. */
@@ -345,6 +349,23 @@ export class RequestContext implements Abortable, Deadlined {
       const place = this.#abortListeners?.indexOf(listener) ?? -1;
       if (place >= 0) this.#abortListeners?.splice(place, 1);
     };
+  }
+
+  /**
+   * Call it before a wait for something that may never happen, such as a new record. A client that has closed its side of
+   * the connection may still read or may be gone, and the server cannot tell which. It therefore finishes the requests of
+   * such a client, but does not wait on its behalf.
+   */
+  cancelIfClientEnds(): void {
+    this.channel.whenClientEnds?.(this);
+  }
+
+  onClientEnded(): void {
+    if (this.isAnswered) return;
+    const message = "Cannot wait: the client has closed its side of the connection";
+    const error = new ProglogError("CANCELED", message);
+    this.failed(error);
+    this.abort(error);
   }
 
   /** Runs `ending` when the request is over, at once if it already is. */

@@ -52,6 +52,7 @@ export const GET_JOB = jobOperation(
   ),
   async (jobs, request, context) => {
     const waitMs = Math.min(request.waitMs, CONSUME_WAIT_MS_MAX);
+    if (waitMs > 0) context.cancelIfClientEnds();
     const job = await jobs.get(request, waitMs, context, context.server.draining);
     if (!request.includesRecord) return job;
     return { ...job, record: await context.reserving(() => jobs.readRecord(job.offset)) };

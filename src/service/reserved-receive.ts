@@ -33,6 +33,7 @@ export async function receiveReserved(
   const { groups } = topic;
   const { clock, draining } = context.server;
   const leastBytes = context.isUntrusted ? STREAM_RESERVE_BYTES : 0;
+  if (call.waitMs > 0) context.cancelIfClientEnds();
   for (let repeats = 0; ; repeats += 1) {
     // The reservations of idle members would keep all other reads of their caller waiting.
     const isIdle = groups.hasNothingFor(call);

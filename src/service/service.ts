@@ -96,6 +96,17 @@ interface SearchOptions {
   readonly waitEndMs?: number | undefined;
 }
 
+/** The fields that long polls and tails have. */
+interface WaitingRequest {
+  readonly waitMs?: number;
+  readonly heartbeatMs?: number;
+  readonly endOffset?: number | undefined;
+}
+
+function mayWait({ waitMs = 0, heartbeatMs, endOffset }: WaitingRequest): boolean {
+  return waitMs > 0 || (heartbeatMs !== undefined && endOffset === undefined);
+}
+
 /** The `forward` of an operation that every server serves itself. */
 export const neverForward: Forward<never> = () => {
   throw new InvariantError("An operation without a target was forwarded");
@@ -335,6 +346,8 @@ export class Service {
         partition === undefined
           ? found
           : { ...found, partitionId: partitionIdOf(partition.topic.id, partition.index) };
+      // The other server cannot see this client's connection.
+      if (mayWait(request as WaitingRequest)) context.cancelIfClientEnds();
       return await forward({ leader, topic: target.topic, isWrite, context });
     }, failed);
   }

@@ -1,6 +1,7 @@
 import { KIB } from "../../base/units.ts";
 import type {
   BodyReader,
+  ClientEndListener,
   CloseListener,
   DrainListener,
   FieldSection,
@@ -46,6 +47,7 @@ export class Http2Stream extends StreamState implements HttpStream {
   #queueListener: ((queuedBytes: number) => void) | undefined;
   #isDeliveryDue = false;
   #closeListeners: CloseListener | CloseListener[] | undefined;
+  #endListener: ClientEndListener | undefined;
   #drainListener: DrainListener | undefined;
 
   constructor(
@@ -71,6 +73,15 @@ export class Http2Stream extends StreamState implements HttpStream {
     else if (listeners === undefined) this.#closeListeners = listener;
     else if (Array.isArray(listeners)) listeners.push(listener);
     else this.#closeListeners = [listeners, listener];
+  }
+
+  whenClientEnds(listener: ClientEndListener): void {
+    if (this.connection.readableEnded) listener.onClientEnded();
+    else this.#endListener = listener;
+  }
+
+  onClientEnded(): void {
+    this.#endListener?.onClientEnded();
   }
 
   // The body of the request.

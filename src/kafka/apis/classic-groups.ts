@@ -34,6 +34,7 @@ export function classicGroupApis(initialDelayMs: number): Api[] {
 }
 
 async function joinGroup(request: JoinGroupRequest, call: KafkaCall, initialDelayMs: number) {
+  call.cancelIfClientEnds();
   try {
     const joined = await call.run(JOIN_KAFKA_GROUP, {
       ...request,
@@ -54,6 +55,7 @@ async function joinGroup(request: JoinGroupRequest, call: KafkaCall, initialDela
 }
 
 function syncGroup(request: SyncGroupRequest, call: KafkaCall) {
+  call.cancelIfClientEnds();
   return call
     .run(SYNC_KAFKA_GROUP, {
       ...generationOf(request),

@@ -114,7 +114,12 @@ class Fetch {
     };
     const { clock, draining } = call.server;
     const leftMs = Math.max(0, dueMs - clock.monotonicMs());
-    const cancelDeadline = onDeadline(clock, leftMs, [call, draining], end);
+    const cancelDeadline = onDeadline(
+      clock,
+      leftMs,
+      [call, draining, call.session.clientEnded],
+      end,
+    );
     try {
       while (!isComplete()) {
         const checkMs = this.#byteCount > 0 ? HOLD_CHECK_MS : ACCESS_CHECK_MS;

@@ -144,6 +144,8 @@ export class Acquisition {
       this.#isDue = true;
       wakeup.wake();
     };
+    // Records must not be acquired for a member that may be gone.
+    call.cancelIfClientEnds();
     const cancelDeadline = onDeadline(clock, waitMs, [call, draining], end);
     try {
       while (!this.#isDue) {

@@ -89,6 +89,7 @@ export class FollowStream implements MessageSource {
     const wake = () => this.#wake();
     this.#alarm = new Alarm(clock, 0, wake);
     this.#leave = [call.whenAborted(wake), onAbort(draining, wake)];
+    call.cancelIfClientEnds();
   }
 
   /** Begins all subscriptions, or none. Their errors are reported in the stream. @throws RATE_LIMITED */

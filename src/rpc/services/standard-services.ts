@@ -70,6 +70,7 @@ export function healthService(
         if (now !== told) yield { status: now };
         told = now;
         state.draining.throwIfAborted();
+        call.cancelIfClientEnds();
         await changed.wait();
       }
       throw call.signal.reason;

@@ -236,6 +236,7 @@ export class ReadCursor implements WaitingReader {
       this.#isWaiting = true; // it may wake at once
       const { endOffset } = this.#options.limits;
       this.#giveUp = this.#topic.whenAppended(this.offset, this, endOffset);
+      this.#options.context.cancelIfClientEnds?.();
     }
     await this.#wakeup.wait();
   }

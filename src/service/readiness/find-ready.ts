@@ -37,6 +37,7 @@ export function findReadyOperation(): Operation<FindReadyRequest, ReadyPartition
     async serve(node, request, context) {
       await node.get(context);
       let { waitMs } = request;
+      if (waitMs > 0) context.cancelIfClientEnds();
       let query: ReadinessQuery;
       let report: ReadinessReport;
       do {

@@ -198,6 +198,8 @@ test("a client that vanishes ends its calls", async (t) => {
   let ended = 0;
   const listener = await openPort(t, (stream) => {
     begun += 1;
+    // As a tail does. Other requests are answered first: see half-close.test.ts.
+    stream.whenClientEnds?.({ onClientEnded: () => stream.reset() });
     stream.whenClosed({
       onClosed: () => {
         ended += 1;
