@@ -48,10 +48,11 @@ export async function runServer(
     const server = await openUnlessStopped(settings, logger, stopping, onFailure);
     if (server === undefined) return undefined;
     warnOfUse(settings, server.isGuarded, logger);
-    announce(server, logger);
     const onHangUp = () => void reload(server, load, logger);
     if (CAN_SEND_SIGNALS) process.on("SIGHUP", onHangUp);
     try {
+      // After the handler is set, because whoever reads the announcement may send the signal at once.
+      announce(server, logger);
       return await serve(server, stopping, failed.promise, logger);
     } finally {
       process.off("SIGHUP", onHangUp);
