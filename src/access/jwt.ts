@@ -20,8 +20,6 @@ import type { Grant } from "./grants.ts";
 import { type JsonObject, readGrants, readGroups, readName } from "./jwt-claims.ts";
 import type { EndUserRules } from "./named-callers.ts";
 
-/** Older keys are fetched again, so that withdrawn ones stop to count. */
-const AGE_MS_MAX = 5 * 60_000;
 /** Shortest time between two requests, however many JWTs name unknown keys. */
 const PAUSE_MS = 10_000;
 /** The same while there are no keys yet. */
@@ -31,25 +29,25 @@ const RESPONSE_BYTES_MAX = MIB;
 
 /** Finds the key that a JWT names. */
 export interface JwtKeys extends JWTVerifyGetKey {
-  /** Only for keys that are fetched: the next JWT fetches them again. If that fails, they stay in force. */
-  readonly markStale?: () => void;
+  /** Only for keys that are fetched: fetches them again, if they are in use. If that fails, they stay in force. Never rejects. */
+  readonly renew?: () => Promise<void>;
 }
 
 /**
  * The JSON Web Key Set that an identity provider publishes. While it cannot be fetched, the last one stays in force.
+ * Only a JWT with an unknown key waits for the provider.
  * @returns finds the key that a JWT names. @throws ACCESS_UNKNOWN when there are none yet; as `createLocalJWKSet`
  */
 export function remoteKeys(url: URL, clock: Clock, logger: Logger): JwtKeys {
   let keys: JWTVerifyGetKey | undefined;
-  let fetchedMs = Number.NEGATIVE_INFINITY;
   let triedMs = Number.NEGATIVE_INFINITY;
   let attempt: Promise<void> | undefined;
   let problem = "";
 
   const fetchKeys = async () => {
     try {
-      keys = createLocalJWKSet(await fetchKeySet(url));
-      fetchedMs = clock.monotonicMs();
+      keys = keyFinderOf(await fetchKeySet(url));
+      problem = "";
     } catch (error) {
       problem = describe(error);
       logger.warn("Cannot fetch the JWT signing keys: any keys fetched earlier remain in use", {
@@ -74,7 +72,8 @@ export function remoteKeys(url: URL, clock: Clock, logger: Logger): JwtKeys {
     );
   };
   const findFresh: JWTVerifyGetKey = async (header, token) => {
-    if (clock.monotonicMs() - fetchedMs >= AGE_MS_MAX) await refresh();
+    if (keys === undefined) await refresh();
+    else if (problem !== "") void refresh();
     try {
       return await find(header, token);
     } catch (error) {
@@ -84,11 +83,23 @@ export function remoteKeys(url: URL, clock: Clock, logger: Logger): JwtKeys {
       return await find(header, token);
     }
   };
-  const markStale = () => {
-    fetchedMs = Number.NEGATIVE_INFINITY;
+  const renew = async () => {
+    // A request that is in flight may return the set from before a change.
+    await attempt;
     triedMs = Number.NEGATIVE_INFINITY;
+    if (keys !== undefined) await refresh();
   };
-  return Object.assign(findFresh, { markStale });
+  return Object.assign(findFresh, { renew });
+}
+
+/** A public key may also list the operations of its private key (RFC 7517, section 4.3), which WebCrypto refuses. */
+function keyFinderOf(set: JSONWebKeySet): JWTVerifyGetKey {
+  const keys = createLocalJWKSet(set).jwks().keys;
+  const forVerifying = (key: JWK) =>
+    Array.isArray(key.key_ops) && key.key_ops.includes("verify")
+      ? { ...key, key_ops: ["verify"] }
+      : key;
+  return createLocalJWKSet({ keys: keys.map(forVerifying) });
 }
 
 async function fetchKeySet(url: URL): Promise<JSONWebKeySet> {
@@ -280,7 +291,7 @@ async function hasSigner(keys: JWTVerifyGetKey, { alg, kid, thumbprint }: JwtSig
 export interface JwtIssuer extends JwtRules {
   /** Undefined for the default issuer. */
   readonly name: string | undefined;
-  readonly keys: JWTVerifyGetKey;
+  readonly keys: JwtKeys;
   readonly endUsers: EndUserRules;
 }
 
@@ -290,6 +301,8 @@ export interface JwtIssuers {
   /** Whether the issuer is still trusted, and still has this key. @throws ACCESS_UNKNOWN */
   trusts(issuer: string | undefined, signer: JwtSigner): Promise<boolean>;
   endUsersOf(issuer: string | undefined): EndUserRules | undefined;
+  /** Fetches the issuers' keys again, and calls `onRenewed` after each issuer. Never rejects. */
+  renewKeys?(onRenewed: () => void): Promise<unknown>;
 }
 
 /**
@@ -312,6 +325,7 @@ export function jwtIssuers(issuers: readonly JwtIssuer[], clock: Clock): JwtIssu
       return found !== undefined && (await hasSigner(found.keys, signer));
     },
     endUsersOf: (issuer) => byName.get(issuer)?.endUsers,
+    renewKeys: (onRenewed) => Promise.all(all.map(({ keys }) => keys.renew?.().then(onRenewed))),
   };
 }
 
@@ -336,8 +350,8 @@ export function localKeys(text: string): JWTVerifyGetKey {
       "it contains a private or symmetric key; provide only the public key (openssl pkey -in FILE -pubout)",
     );
   }
-  const named = createLocalJWKSet({ keys: keys.filter(({ kid }) => kid !== undefined) });
-  const unnamed = createLocalJWKSet({ keys: keys.filter(({ kid }) => kid === undefined) });
+  const named = keyFinderOf({ keys: keys.filter(({ kid }) => kid !== undefined) });
+  const unnamed = keyFinderOf({ keys: keys.filter(({ kid }) => kid === undefined) });
   return async (header, token) => {
     try {
       return await named(header, token);

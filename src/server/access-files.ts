@@ -127,7 +127,6 @@ async function readJwtRules(
         return await using(`${source} for ${flag}`, async () => localKeys(text));
       }
       // Fetched keys survive a reload, because their issuer may be unreachable now.
-      last?.markStale?.();
       return last ?? remoteKeys(new URL(source), clock, logger);
     });
   const named = await read("jwt-issuers", async () => {

@@ -11,7 +11,6 @@ import type { ClientTls } from "../http/client.ts";
 import { ServerTrust } from "../rpc/peer/trust.ts";
 import {
   type Administrator,
-  isUrl,
   markOfFiles,
   openAdministrator,
   readAccessRules,
@@ -26,7 +25,7 @@ import { warnOfTls } from "./tls-warnings.ts";
 
 /** Between two checks whether files have changed. */
 const LOOK_MS = 2_000;
-/** After this time JWTs are verified again, since the provider may have withdrawn their key. */
+/** Between two fetches of the keys that sign JWTs, because a provider may have withdrawn one. */
 const KEYS_MS = 5 * 60_000;
 /** Between two warnings about the dates of certificates. */
 const WARN_MS = DAY_MS;
@@ -124,6 +123,16 @@ export class ServerAccess {
     });
   }
 
+  /** Fetches the keys for JWTs again. Until then, calls are verified with the last ones. */
+  async renewKeys(): Promise<void> {
+    await this.#rules.jwt?.renewKeys?.(() => {
+      // With a new object, all JWTs are verified again, including those that are being verified now.
+      const { jwt } = this.#rules;
+      this.#rules = { ...this.#rules, jwt: jwt && { ...jwt } };
+      this.control.setRules(this.#rules);
+    });
+  }
+
   /**
    * To be called when the data folder is open: makes the administrator's token, and looks after the files from now on.
    * @param address where the server listens
@@ -135,9 +144,7 @@ export class ServerAccess {
     this.#administrator = administrator;
     if (mustBeStored) await this.#store(address, administrator);
     this.#repeat(LOOK_MS, () => this.#look(reload));
-    if (isUrl(this.#settings["jwt-keys"]) || this.#settings["jwt-issuers"] !== "") {
-      this.#repeat(KEYS_MS, async () => this.control.setRules(this.#rules));
-    }
+    this.#repeat(KEYS_MS, () => this.renewKeys());
     this.#repeat(CLUSTER_MS, () => this.#announce(address));
     this.#repeat(WARN_MS, async () => this.#warnOfCertificates());
   }

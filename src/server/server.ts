@@ -423,6 +423,7 @@ export class Server {
       const { tls } = this.#access;
       if (tls !== undefined) this.#port?.reloadTls(tls);
       this.#network.renewal.update();
+      await this.#access.renewKeys();
     }
   }
 

@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { generateKeyPairSync } from "node:crypto";
 import { once } from "node:events";
-import { createServer, type RequestListener } from "node:http";
+import { createServer, type RequestListener, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { type TestContext, test } from "node:test";
 import { SignJWT } from "jose";
-import { jwtVerifier, remoteKeys } from "../../src/access/jwt.ts";
+import { jwtVerifier, localKeys, remoteKeys } from "../../src/access/jwt.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
+import { eventually } from "../support/eventually.ts";
 
 const RULES = {
   issuer: undefined,
@@ -47,10 +48,11 @@ async function startProvider(t: TestContext) {
   const warn = (_message: string, fields = {}) =>
     problems.push((fields as { problem?: string }).problem);
   const logger = { debug() {}, info() {}, warn, error() {} };
-  const verifier = jwtVerifier(remoteKeys(url, clock, logger), RULES, clock);
+  const keys = remoteKeys(url, clock, logger);
+  const verifier = jwtVerifier(keys, RULES, clock);
   const accept = async (key: ReturnType<typeof makeKey>) =>
     (await verifier(await key.sign(clock))).name;
-  return { provider, accept };
+  return { provider, accept, renew: keys.renew ?? assert.fail() };
 }
 
 function makeKey(kid: string) {
@@ -65,7 +67,7 @@ function makeKey(kid: string) {
 }
 
 test("a new key counts when the first JWT names it, and a withdrawn one ends", async (t) => {
-  const { provider, accept } = await startProvider(t);
+  const { provider, accept, renew } = await startProvider(t);
   const [old, next] = [makeKey("old"), makeKey("next")];
   provider.publish(old);
   assert.equal(await accept(old), "tab");
@@ -84,13 +86,13 @@ test("a new key counts when the first JWT names it, and a withdrawn one ends", a
   assert.equal(provider.fetchCount, 2);
 
   provider.publish(next);
-  await provider.clock.advance(5 * MINUTE_MS);
+  await renew();
   await assert.rejects(accept(old), { reason: "CREDENTIALS_INVALID" });
   assert.equal(await accept(next), "tab");
 });
 
 test("a provider that does not answer as it should is named, and its last keys stay", async (t) => {
-  const { provider, accept } = await startProvider(t);
+  const { provider, accept, renew } = await startProvider(t);
   const key = makeKey("k");
   const answers: readonly (readonly [RequestListener, RegExp])[] = [
     [(_request, response) => response.writeHead(503).end("{}"), /status 200, got 503/],
@@ -112,10 +114,45 @@ test("a provider that does not answer as it should is named, and its last keys s
   assert.equal(await accept(key), "tab");
   for (const [answer, message] of answers) {
     provider.answer = answer;
-    await provider.clock.advance(5 * MINUTE_MS);
+    await renew();
     assert.equal(await accept(key), "tab");
     assert.match(String(provider.problems.at(-1)), message);
   }
+});
+
+test("a JWT with a known key does not wait for a silent provider, which is asked again", async (t) => {
+  const { provider, accept, renew } = await startProvider(t);
+  const [key, next] = [makeKey("k"), makeKey("next")];
+  provider.publish(key);
+  await accept(key);
+  const held = Promise.withResolvers<ServerResponse>();
+  provider.answer = (_request, response) => held.resolve(response);
+  await provider.clock.advance(5 * MINUTE_MS);
+  const renewed = renew();
+  const response = await held.promise;
+  assert.equal(await accept(key), "tab");
+  assert.deepEqual(provider.problems, [], "the request has not timed out");
+
+  response.writeHead(503).end();
+  await renewed;
+  provider.publish(next);
+  await provider.clock.advance(10_000);
+  const isRefused = () => accept(key).then(() => false, Boolean);
+  await eventually("the withdrawn key to be refused", isRefused);
+});
+
+test("a public key may list the operation sign, but must list verify", async (t) => {
+  const { provider, accept } = await startProvider(t);
+  const listing = (...operations: string[]) => {
+    const key = makeKey(operations.join());
+    return { ...key, jwk: { ...key.jwk, key_ops: operations } };
+  };
+  const [both, other] = [listing("sign", "verify"), listing("encrypt")];
+  provider.publish(both, other);
+  assert.equal(await accept(both), "tab");
+  await assert.rejects(accept(other), { reason: "CREDENTIALS_INVALID" });
+  const ofFile = jwtVerifier(localKeys(JSON.stringify(both.jwk)), RULES, provider.clock);
+  assert.equal((await ofFile(await both.sign(provider.clock))).name, "tab");
 });
 
 test("a provider that begins an answer and never ends it holds nobody up for long", async (t) => {

@@ -85,10 +85,12 @@ test("a reload fetches the keys for JWTs again, and keeps the last ones if that 
 
   published = undefined;
   await access.read();
+  await access.renewKeys();
   assert.equal((await callerOf(old.jwt)).name, "ann");
 
   published = next.keys;
   await access.read();
+  await access.renewKeys();
   await assert.rejects(callerOf(old.jwt), { reason: "CREDENTIALS_INVALID" });
   assert.equal((await callerOf(next.jwt)).name, "ann");
 });
