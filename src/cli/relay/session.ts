@@ -1,6 +1,7 @@
 import pg from "pg";
 import { messageOf, platformCode } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
+import { DELAY_MS_MAX } from "../../platform/runtime.ts";
 import { CommandError } from "../errors.ts";
 import { type DatabaseAddress, hostsOf, readTlsOptions } from "./database-address.ts";
 import { NAME_BYTES_MAX } from "./schema.ts";
@@ -17,6 +18,9 @@ export class DatabaseError extends Error {
     this.problem = problem;
   }
 }
+
+/** The SQLSTATE of a server that is starting or stopping. */
+const STARTING_UP = "57P03";
 
 /** The properties that the driver's types omit. */
 type Driver = pg.Client & { processID: number; connectionParameters: { options: string } };
@@ -44,7 +48,7 @@ export class Session {
     const errors: DatabaseError[] = [];
     for (const one of hosts) {
       try {
-        return await Session.#openAt(one, timeoutMs);
+        return await Session.#openAt(one, Math.min(timeoutMs, DELAY_MS_MAX));
       } catch (error) {
         if (!(error instanceof DatabaseError) || hosts.length === 1) throw error;
         errors.push(new DatabaseError(`${one.host}:${one.port}: ${error.message}`, error.problem));
@@ -82,6 +86,7 @@ export class Session {
   /** @param address with one host */
   static async #connect(address: DatabaseAddress, timeoutMs: number): Promise<Session> {
     let session: Session | undefined;
+    let stageOf = (): Stage => "connecting";
     const needsBinding = address.channel_binding === "require";
     try {
       const ssl = await readTlsOptions(address);
@@ -101,16 +106,26 @@ export class Session {
       const client = session.#client;
       // In the configuration, an empty text would be replaced by PGOPTIONS.
       (client as Driver).connectionParameters.options = address.options;
+      stageOf = followStages(client);
       await (needsBinding ? connectWithBinding(client) : client.connect());
       return session;
     } catch (thrown) {
       session?.close();
-      const mayBePlain = ["allow", "prefer"].includes(address.sslmode);
-      if (mayBePlain && messageOf(thrown).includes("does not support SSL")) {
-        return await Session.#connect({ ...address, sslmode: "disable" }, timeoutMs);
-      }
       if (thrown instanceof pg.DatabaseError) thrown.message = hideUser(thrown.message, address);
-      throw toDatabaseError(thrown);
+      const error = toDatabaseError(thrown);
+      if (!["allow", "prefer"].includes(address.sslmode)) throw error;
+      const connectWithoutTls = () =>
+        Session.#connect({ ...address, sslmode: "disable" }, timeoutMs);
+      if (error.message.includes("does not support SSL")) return await connectWithoutTls();
+      if (!mayWorkWithoutTls(thrown, stageOf(), address)) throw error;
+      return await connectWithoutTls().catch(({ message, problem }: DatabaseError) => {
+        if (message === error.message) throw error;
+        throw new DatabaseError(
+          `${error.message}; without TLS: ${message}`,
+          // The second refusal may only say that the server requires TLS.
+          thrown instanceof pg.DatabaseError ? error.problem : problem,
+        );
+      });
     }
   }
 
@@ -167,6 +182,34 @@ export class Session {
     void this.#client.end();
     this.#client.connection.stream.destroy();
   }
+}
+
+/** How far a connection has come. One without TLS has neither the second nor the third stage. */
+type Stage = "connecting" | "handshake" | "login" | "authenticated";
+
+function followStages({ connection }: pg.Client): () => Stage {
+  let stage: Stage = "connecting";
+  connection.once("sslconnect", () => {
+    stage = "handshake";
+    connection.stream.once("secureConnect", () => {
+      stage = "login";
+    });
+  });
+  connection.once("authenticationOk", () => {
+    stage = "authenticated";
+  });
+  return () => stage;
+}
+
+/**
+ * With `sslmode=prefer`, libpq tries again without TLS if the handshake fails, or the server refuses the login. Unlike
+ * libpq, the relay does not bypass a check of the handshake that the address asks for.
+ */
+function mayWorkWithoutTls(thrown: unknown, stage: Stage, address: DatabaseAddress): boolean {
+  if (address.channel_binding === "require") return false;
+  if (stage === "login") return thrown instanceof pg.DatabaseError && thrown.code !== STARTING_UP;
+  const isChecked = address.sslrootcert !== "" || address.ssl_min_protocol_version !== "";
+  return stage === "handshake" && !isChecked && !messageOf(thrown).includes("timeout expired");
 }
 
 /** The driver uses channel binding if the server offers it, but does not insist on it. */

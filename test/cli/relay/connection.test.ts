@@ -180,6 +180,43 @@ test("the connection strings of providers and drivers work, and their checks are
   await assert.rejects(select(`${url}?channel_binding=require`, "1"), /channel_binding=require/);
 });
 
+test("sslmode=prefer tries again without TLS after a refusal or a failed handshake", async (t) => {
+  const { postgres, sql } = await setUp(t);
+  const { server: own, stranger } = makeCertificates();
+  postgres.writeFile("server.crt", own.cert);
+  postgres.writeFile("server.key", own.key);
+  const otherCa = postgres.writeFile("other.crt", stranger.cert);
+  await sql("CREATE ROLE plain LOGIN; CREATE ROLE secure LOGIN PASSWORD 'right'");
+  const rules = [
+    "host all postgres 127.0.0.1/32 trust",
+    "hostnossl all plain 127.0.0.1/32 trust",
+    "hostssl all secure 127.0.0.1/32 scram-sha-256",
+  ];
+  postgres.writeFile("pg_hba.conf", rules.join("\n"));
+  await postgres.restart("ssl=on", "ssl_min_protocol_version=TLSv1.3", "fsync=off");
+  const usesTls = (user: string, query = "") =>
+    select(
+      `postgres://${user}@127.0.0.1:${postgres.port}/postgres${query}`,
+      "(SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid())",
+    );
+  assert.equal(await usesTls("secure:right"), true);
+  assert.equal(await usesTls("plain"), false);
+  assert.equal(await usesTls("postgres", "?ssl_max_protocol_version=TLSv1.2"), false);
+  await assert.rejects(usesTls("plain", "?sslmode=require"), /no pg_hba.conf entry/);
+  await assert.rejects(usesTls("plain", `?sslrootcert=${otherCa}`), /certificate/);
+  await assert.rejects(usesTls("secure:wrong"), {
+    message: /password authentication failed.*; without TLS: no pg_hba.conf entry/,
+    problem: "access",
+  });
+});
+
+test("a timeout that is longer than a timer holds does not expire", async (t) => {
+  const { postgres } = await setUp(t);
+  const session = await Session.open(readDatabaseAddress(postgres.url(), {}), 2 ** 32);
+  t.after(() => session.close());
+  assert.equal((await session.query("SELECT pg_sleep(0.05)")).length, 1);
+});
+
 test("with channel_binding=require, a server that asks for the password does not get it", async (t) => {
   const requests = { cleartext: "520000000800000003", md5: "520000000c0000000501020304" };
   for (const request of Object.values(requests)) {
