@@ -68,7 +68,7 @@ export function socketBytes(byteLength) {
     return Buffer.allocUnsafe(byteLength);
 }
 /** Longest delay of a timer; longer ones fire at once on every runtime. */
-const DELAY_MS_MAX = 2 ** 31 - 1;
+export const DELAY_MS_MAX = 2 ** 31 - 1;
 /** How far the fine clock may stray from the system's before it follows; less than 1 ms is its step. */
 const STRAY_US_MAX = 1_500;
 /** In the year 2255: a clock beyond it is wrong, and formats end soon after it. */

@@ -225,7 +225,7 @@ export const CONFIGS: Readonly<Record<KafkaConfigName, Config>> = {
   "errors.deadletterqueue.group.enable": fixed(
     "boolean",
     "false",
-    "proglog does not support share groups",
+    "a group keeps its dead letters itself, and does not copy them to a topic",
   ),
 
   // These tune Kafka's files, or features that are refused above. No value changes what is kept or guaranteed.
