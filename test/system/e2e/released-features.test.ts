@@ -21,6 +21,7 @@ import * as AT_7FF7D8C3 from "../released/7ff7d8c3/checks.ts";
 import * as AT_37D99A6E from "../released/37d99a6e/checks.ts";
 import * as AT_68F01D7E from "../released/68f01d7e/checks.ts";
 import * as AT_579F2A18 from "../released/579f2a18/checks.ts";
+import * as AT_688B55FD from "../released/688b55fd/checks.ts";
 import * as AT_1898AF73 from "../released/1898af73/checks.ts";
 import * as AT_43390F5F from "../released/43390f5f/checks.ts";
 import * as AT_926748B2 from "../released/926748b2/checks.ts";
@@ -51,6 +52,7 @@ const RELEASES = [
   { version: "0.18.0", revision: "37d99a6e", ...AT_37D99A6E },
   { version: "0.19.0", revision: "43390f5f", ...AT_43390F5F },
   { version: "0.20.0", revision: "4cf9629d", ...AT_4CF9629D },
+  { version: "0.21.0", revision: "688b55fd", ...AT_688B55FD },
 ];
 
 /** Returns the lines of each check, by its title. */
