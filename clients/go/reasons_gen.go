@@ -221,7 +221,7 @@ const ReasonRequestTooLarge Reason = "REQUEST_TOO_LARGE"
 // ReasonStarting: The server is still starting or recovering its data.
 const ReasonStarting Reason = "STARTING"
 
-// ReasonDraining: The server is shutting down.
+// ReasonDraining: The server is shutting down, or has created a second cluster at the address of another cluster's member.
 const ReasonDraining Reason = "DRAINING"
 
 // ReasonNotLeader: This server is not the topic's leader.

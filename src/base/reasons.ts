@@ -469,8 +469,8 @@ const TABLE = {
   DRAINING: {
     code: "unavailable",
     retry: "after-backoff",
-    when: "The server is shutting down.",
-    fix: "Connect to another server, or retry after this one restarts.",
+    when: "The server is shutting down, or has created a second cluster at the address of another cluster's member.",
+    fix: "Connect to another server, or retry after this one restarts. For a second cluster, follow the steps in the message.",
   },
   NOT_LEADER: {
     code: "unavailable",

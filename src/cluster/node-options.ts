@@ -1,6 +1,7 @@
 import type { ArchiveStore } from "../archive/store.ts";
 import type { BufferPool } from "../base/buffer-pool.ts";
 import type { Clock, Logger, Random, Tracer } from "../base/environment.ts";
+import type { ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import type { FileSystem } from "../platform/file-system.ts";
 import type { ProcessIdentity } from "../platform/process.ts";
@@ -42,6 +43,8 @@ export interface NodeOptions {
   readonly callCount?: () => number;
   /** Called with what the node waits for before it is open, if that depends on other servers; undefined: the wait is over. */
   readonly onWaiting?: (what: string | undefined) => void;
+  /** Called once if the node has created a second cluster. All requests of clients must then be refused with this error. */
+  readonly onRefusal?: (error: ProglogError) => void;
   /**
    * Called once when the node cannot go on: the disk failed, or an entry is not understood.
    * The process must end; nothing is acknowledged any more.

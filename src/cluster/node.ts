@@ -67,6 +67,7 @@ import { Reconciler } from "./replicas/reconciler.ts";
 import { syncFolder } from "./replicas/replica-files.ts";
 import { ReplicaIndex } from "./replicas/replica-index.ts";
 import { Throttle } from "./replicas/throttle.ts";
+import { AddressClaim } from "./startup/address-claim.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
 import { type DataFolder, openDataFolder } from "./startup/data-folder.ts";
 import { awaitFirstVoters } from "./startup/first-voters.ts";
@@ -330,7 +331,12 @@ export class Node implements NodeListener {
     const archiver = new Archiver(local, view.transactions.cuts, options.archive);
     const retention = new Retention(local, archiver, stopping);
     const callCount = options.callCount ?? (() => 0);
-    const survey = new Survey(local, view, health, archiver, retention.overdue, callCount);
+    const claim = new AddressClaim({
+      ...context,
+      memberCount: () => state.members().length,
+      onRefusal: (error) => options.onRefusal?.(error),
+    });
+    const survey = new Survey(local, view, health, archiver, retention.overdue, callCount, claim);
     view.keyErasureOf = (partitionId) => retention.keyErasure.statusOf(partitionId);
     view.survey = () => survey.ask();
     view.histories = survey.histories;
@@ -393,6 +399,7 @@ export class Node implements NodeListener {
     await this.work.reserve.fill();
     await this.work.space.check();
     await this.#clusterEstablished(signal);
+    await survey.addressClaim.start();
     if (this.#failure.reason !== undefined) throw this.#failure.error;
     checkpoints.poke();
     survey.isReady = true;
@@ -511,6 +518,7 @@ export class Node implements NodeListener {
     const { archiver, replicas } = this.work;
     return [
       this.#freshness,
+      this.work.survey.addressClaim,
       this.work.fitness,
       this.work.space,
       this.#loop,

@@ -75,8 +75,8 @@ export class PeerRequestHandler implements PeerHost {
     return !this.#node.catalogue.state.isRemoved(nodeId);
   }
 
-  addressClaimed(): void {
-    this.#survey.addressClaim.renew();
+  addressClaimed(clusterId: string): void {
+    this.#survey.addressClaim.renew(clusterId);
   }
 
   receive(fromNode: string, envelope: RaftEnvelope): boolean {
@@ -102,6 +102,13 @@ export class PeerRequestHandler implements PeerHost {
       throw new ProglogError(
         "CLUSTER_FOREIGN",
         `Cannot add server ${request.nodeId} to cluster ${clusterId}: its data belongs to cluster ${request.clusterId}`,
+        { metadata: { clusterId } },
+      );
+    }
+    if (this.#survey.addressClaim.isRefusing) {
+      throw new ProglogError(
+        "CLUSTER_FOREIGN",
+        `Cannot add server ${request.nodeId}: the contacted server has created a new cluster at the address of another cluster's member. List the other members in --join`,
         { metadata: { clusterId } },
       );
     }

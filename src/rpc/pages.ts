@@ -148,7 +148,7 @@ function readiness(state: ServingState): Page {
     const fault = state.fault();
     return { status: 200, text: fault === undefined ? "ready\n" : `ready\n${fault}\n` };
   }
-  if (state.isDraining) return { status: 503, text: "draining\n" };
+  if (state.isDraining) return { status: 503, text: `${state.refusal?.message ?? "draining"}\n` };
   if (state.isStale) {
     return {
       status: 503,

@@ -307,6 +307,7 @@ export class Server {
     this.#opened.resolve(this.#node);
     await this.#telemetry?.sendMetrics(this.#metrics);
     this.#ready();
+    if (this.#state.refusal !== undefined) return;
     const { version, runtime } = versionInfo();
     this.#logger.info("The server is ready", {
       address: this.address,
@@ -395,6 +396,7 @@ export class Server {
       onBrokenInvariant: "quarantine",
       callCount: () => clientCallCount(this.#stats),
       onWaiting: (what) => this.#waitFor(what ?? "recovery"),
+      onRefusal: (error) => this.#state.drain(error),
       settings: {
         ...toNodeSettings(settings),
         ...this.#memory.node,

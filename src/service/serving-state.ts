@@ -9,6 +9,8 @@ export class ServingState {
   readonly #waits = new Set<string>();
   readonly #drain = new AbortController();
   isDraining = false;
+  /** Set if the server drains although it is not stopping. */
+  refusal: ProglogError | undefined;
   /** A problem that does not prevent calls, in one line; undefined: none is known. */
   fault = (): string | undefined => undefined;
   #freshness: Freshness | undefined;
@@ -48,11 +50,15 @@ export class ServingState {
     };
   }
 
-  /** Ends streams with DRAINING and refuses new calls; calls in progress finish. Cannot be undone. */
-  drain(): void {
+  /**
+   * Ends streams with DRAINING and refuses new calls; calls in progress finish. Cannot be undone.
+   * @param refusal says why, if the server is not stopping
+   */
+  drain(refusal?: ProglogError): void {
     if (this.isDraining) return;
     this.isDraining = true;
-    this.#drain.abort(new ProglogError("DRAINING", "This server is stopping"));
+    this.refusal = refusal;
+    this.#drain.abort(refusal ?? new ProglogError("DRAINING", "This server is stopping"));
     this.#tell();
   }
 

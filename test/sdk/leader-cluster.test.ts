@@ -6,11 +6,17 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { type ConnectOptions, connect, type Log } from "proglog";
+import { NEW_CLUSTER_MS } from "../../src/cluster/startup/address-claim.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import {
+  LocalServer,
+  makeFolder,
+  makeOldDataDir,
+  removeFolder,
+} from "../support/in-process/server.ts";
 import { isAtLeast } from "../support/tier.ts";
 import { textsOf, withFetch } from "./support.ts";
 
@@ -165,6 +171,8 @@ test("with direct: false, the library calls only its server", async () => {
 });
 
 test("another cluster that takes over the leader's address gets no record", async () => {
+  // A new cluster would itself refuse the records.
+  await makeOldDataDir(join(dir, "stranger"), NEW_CLUSTER_MS);
   const { leader, follower } = await roles();
   await watching(follower, {}, async (log, last) => {
     const { texts, append, appendUntil } = counter(log);

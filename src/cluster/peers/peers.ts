@@ -107,7 +107,7 @@ export interface PeerHost extends RaftReceiver {
    */
   admits(nodeId: string): boolean;
   /** Reports that a server of another cluster has called this one as its peer, and was refused. */
-  addressClaimed?(): void;
+  addressClaimed?(clusterId: string): void;
   /** @throws CLUSTER_NOT_FOUNDED, CLUSTER_FOREIGN, SERVER_ID_TAKEN, SERVER_REMOVED, NOT_LEADER, NO_QUORUM */
   join(request: JoinRequest, caller: Abortable): Promise<JoinAnswer>;
   /**

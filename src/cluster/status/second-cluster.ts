@@ -1,40 +1,7 @@
 /** Reports the two sides of a server that has lost its data, and has created a second cluster at its old address. */
-import type { Clock, Logger } from "../../base/environment.ts";
 import { serverName } from "../../base/server-names.ts";
 import type { MemberInfo, Problem, ServerReport } from "../cluster-view.ts";
-
-const RUNBOOK = "docs/operations/dead-server.md#a-server-has-created-a-second-cluster";
-
-/** Servers dial a lost peer several times within this time. */
-const CLAIM_MS = 30_000;
-
-/**
- * Remembers that servers of another cluster expect one of their members at this server's address. The claim cannot be
- * verified, so it causes only warnings. Otherwise, anybody who reaches the port could stop the server or block a rollout.
- */
-export class AddressClaim {
-  readonly #clock: Clock;
-  readonly #logger: Logger;
-  #endMs = Number.NEGATIVE_INFINITY;
-
-  constructor(clock: Clock, logger: Logger) {
-    this.#clock = clock;
-    this.#logger = logger;
-  }
-
-  get isActive(): boolean {
-    return this.#clock.monotonicMs() < this.#endMs;
-  }
-
-  renew(): void {
-    if (!this.isActive) {
-      this.#logger.warn("Another cluster expects one of its servers at this address", {
-        fix: `If this server has lost its data and was started without --join, stop it. See ${RUNBOOK}`,
-      });
-    }
-    this.#endMs = this.#clock.monotonicMs() + CLAIM_MS;
-  }
-}
+import { RUNBOOK } from "../startup/address-claim.ts";
 
 /** A server of another cluster responds at the address of this member. */
 export function addressTakenProblem(member: MemberInfo): Problem {

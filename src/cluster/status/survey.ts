@@ -24,6 +24,7 @@ import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
 import { describeDivergence } from "../replicas/divergence-file.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import type { AddressClaim } from "../startup/address-claim.ts";
 import { reportOldTransactions } from "../transactions/descriptions.ts";
 import { LagHistory } from "./lag-history.ts";
 import { LoadMeter } from "./load.ts";
@@ -31,7 +32,7 @@ import { LoadHistory } from "./load-history.ts";
 import { catalogueProblemsOf, misplacementProblemsOf } from "./placement-problems.ts";
 import { type Answer, externalProblemsOf, problemsOf, retentionProblemsOf } from "./problems.ts";
 import { type Quarantine, quarantinesOf } from "./quarantines.ts";
-import { AddressClaim, addressTakenProblem, secondClusterWarningsOf } from "./second-cluster.ts";
+import { addressTakenProblem, secondClusterWarningsOf } from "./second-cluster.ts";
 import { clusterTolerance, localTolerance } from "./tolerance.ts";
 
 const ANSWER_MS = 1_000;
@@ -76,10 +77,11 @@ export class Survey {
     archiver: Archiver,
     overdue: OverdueMaintenance,
     callCount: () => number,
+    addressClaim: AddressClaim,
   ) {
     this.#meter = new LoadMeter(node, callCount);
     this.loadHistory = new LoadHistory(node, view, this.#meter);
-    this.addressClaim = new AddressClaim(node.clock, node.logger);
+    this.addressClaim = addressClaim;
     this.#lagHistory = new LagHistory(node);
     this.#node = node;
     this.#view = view;

@@ -81,7 +81,7 @@ export function greeted(hello: Hello | undefined, host: PeerHost): Hello {
   }
   if (clusterId !== self.clusterId) {
     // A server that is joining this cluster may not have stored its ID yet.
-    if (clusterId !== "") host.addressClaimed?.();
+    if (clusterId !== "") host.addressClaimed?.(clusterId);
     throw new ProglogError(
       "CLUSTER_FOREIGN",
       `Cannot accept peer messages: the sender belongs to cluster "${clusterId}", but this server belongs to cluster "${self.clusterId}"`,

@@ -2,7 +2,7 @@
 // @runtimes node
 // @schedule real-timers
 
-// Goal: a first server that loses its data and creates a second cluster is reported, gets no records, and can be replaced.
+// Goal: a first server that loses its data and creates a second cluster is reported, refuses requests, and can be replaced.
 // Method: three real servers, of which the first has no --join, and the CLI with all their addresses.
 
 import assert from "node:assert/strict";
@@ -23,15 +23,15 @@ function expectOutput(servers: string, line: string, code: number, output: RegEx
   });
 }
 
-test("a second cluster at a member's address is reported, and the CLI avoids it", async (t) => {
+test("a second cluster at a member's address refuses requests, and is reported", async (t) => {
   const dir = makeFolder();
   const running = new Map<string, LocalServer>();
   t.after(async () => {
     await Promise.all([...running.values()].map((server) => server.stop()));
     removeFolder(dir);
   });
-  const warnings: string[] = [];
-  const logger = { ...SILENT_LOGGER, warn: (message: string) => void warnings.push(message) };
+  const errors: string[] = [];
+  const logger = { ...SILENT_LOGGER, error: (message: string) => void errors.push(message) };
   const start = async (listen: string, name: string, more = {}) => {
     await running.get(listen)?.stop();
     const flags = { listen, sync: "none", "cors-origins": "https://app.example", ...more };
@@ -52,6 +52,15 @@ test("a second cluster at a member's address is reported, and the CLI avoids it"
   });
   assert.match(`${headers.get("access-control-expose-headers")}`, /Proglog-Cluster-Id/);
 
+  // The other servers call only the member's address, so this record stands for one that arrived before their call.
+  const elsewhere = await address();
+  await start(elsewhere, "emptied");
+  assert.equal(
+    (await runCli(["produce", "default", "--server", elsewhere], { input: "own\n" })).code,
+    0,
+  );
+  await running.get(elsewhere)?.stop();
+  running.delete(elsewhere);
   await start(a, "emptied");
   await expectOutput(all, CHECK, 4, new RegExp(`has taken the address of server \\w+ at ${a}`));
   await expectOutput(all, `doctor ${all}`, 1, /has taken the address/);
@@ -60,12 +69,22 @@ test("a second cluster at a member's address is reported, and the CLI avoids it"
   assert.match(produced.stderr, new RegExp(`Warning: cannot use http://${a}: it belongs to`));
   await expectOutput(b, "consume default", 0, /^job\n/);
 
-  // The claims of the other cluster cause warnings, but the server keeps working.
-  await expectOutput(a, CHECK, 0, /Another cluster expects one of its servers/);
-  assert.ok(warnings.includes("Another cluster expects one of its servers at this address"));
-  const direct = await runCli(["produce", "default", "--server", a], { input: "own\n" });
-  assert.equal(direct.code, 0);
-  await expectOutput(a, "consume default", 0, /^own\n/);
+  const REFUSAL = /another cluster expects a member at its address.*start it with --join/s;
+  const expectRefusal = async () => {
+    const page = await fetch(`http://${a}/readyz`);
+    assert.equal(page.status, 503);
+    assert.match(await page.text(), REFUSAL);
+    for (const line of ["queue create jobs worker", "produce default", "consume default"]) {
+      const args = [...line.split(" "), "--server", a, "--timeout", "300ms"];
+      const { code, stderr } = await runCli(args, { input: "lost\n" });
+      assert.notEqual(code, 0);
+      assert.match(stderr, REFUSAL);
+    }
+  };
+  await expectRefusal();
+  assert.match(errors.join(), /This server refuses requests/);
+  await start(a, "emptied");
+  await expectRefusal();
 
   await start(a, "replaced", { join: all, "bootstrap-expect": "3" });
   const oldId = headers.get("proglog-server-id");

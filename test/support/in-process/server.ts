@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { type Logger, SILENT_LOGGER } from "../../../src/base/environment.ts";
@@ -18,6 +18,15 @@ export function makeFolder(): string {
 
 export function removeFolder(dir: string): void {
   rmSync(dir, { recursive: true, force: true });
+}
+
+/** Makes the data directory of a single server, which seems to have been created `ageMs` ago. */
+export async function makeOldDataDir(dataDir: string, ageMs: number): Promise<void> {
+  await (await LocalServer.start(dataDir)).stop();
+  const path = join(dataDir, "node.json");
+  const identity = JSON.parse(readFileSync(path, "utf8")) as { createTimeUs: number };
+  identity.createTimeUs -= ageMs * 1_000;
+  writeFileSync(path, JSON.stringify(identity));
 }
 
 /** A server within the process that runs the test, which starts much faster than one of its own. */
