@@ -1,10 +1,11 @@
 import type { CompressionAlgorithm } from "@opentelemetry/otlp-exporter-base";
-import type { PushMetricExporter, ResourceMetrics } from "@opentelemetry/sdk-metrics";
+import type { ISerializer } from "@opentelemetry/otlp-transformer";
+import type { ResourceMetrics } from "@opentelemetry/sdk-metrics";
 import type { Logger, MetricSource, SpanAttributes } from "../base/environment.ts";
 import { messageOf } from "../base/errors.ts";
 import { waitFor } from "../base/wait.ts";
 import { whenNamesResolve } from "../platform/lookup.ts";
-import { SystemClock } from "../platform/runtime.ts";
+import { DELAY_MS_MAX, SystemClock } from "../platform/runtime.ts";
 import { type RecordedSpan, recordingTracer, type Sampling, spanQueue } from "./tracing.ts";
 
 /**
@@ -47,6 +48,12 @@ type Signal = "traces" | "metrics";
 
 /** Longest wait for the last export when the server stops. */
 const FLUSH_MS_MAX = 3_000;
+
+/** A collector may reject a part of every export, or of every other one. */
+const REJECTION_LOG_MS = 3_600_000;
+
+/** Of a collector's message in the log. */
+const PROBLEM_LENGTH_MAX = 1_000;
 
 export type OtlpSender = NonNullable<Awaited<ReturnType<typeof openOtlpSender>>>;
 
@@ -105,78 +112,147 @@ function protocolOf(signal: Signal): string {
   return own || choiceOf("OTEL_EXPORTER_OTLP_PROTOCOL") || "http/protobuf";
 }
 
-async function openTracer(options: OtlpOptions) {
-  const sender = await spanSender(options);
-  const send = reporting("traces", options);
-  const queue = spanQueue(
-    (spans, done) => send((report) => sender.export(spans, report)).then(done),
-    {
-      delayMs: numberOf("OTEL_BSP_SCHEDULE_DELAY", 5_000),
-      sendMsMax: numberOf("OTEL_BSP_EXPORT_TIMEOUT", 30_000),
-      spansMax: numberOf("OTEL_BSP_MAX_QUEUE_SIZE", 2_048),
-      batchMax: Math.max(1, numberOf("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 512)),
-    },
-  );
-  const tracer = recordingTracer(new SystemClock(), queue, samplingOf(options));
-  const stop = async () => {
-    await queue.flush();
-    await sender.shutdown();
-  };
-  return { tracer, stop };
+function isJson(signal: Signal): boolean {
+  return protocolOf(signal) === "http/json";
 }
 
-/** Retries, compression, certificates and headers are those of OpenTelemetry's exporters. */
-async function spanSender(options: OtlpOptions) {
-  const { convertLegacyHttpOptions, createOtlpHttpExportDelegate } = await import(
-    "@opentelemetry/otlp-exporter-base/node-http"
+async function openTracer(options: OtlpOptions) {
+  const { JsonTraceSerializer, ProtobufTraceSerializer } = await import(
+    "@opentelemetry/otlp-transformer"
   );
   const { encodeSpans, spansToJson } = await import("./span-encoding.ts");
   const resource = (await resourceOf(options)).attributes as SpanAttributes;
-  const isJson = protocolOf("traces") === "http/json";
-  const type = isJson ? "application/json" : "application/x-protobuf";
-  const place = placeOf("traces", options);
-  return createOtlpHttpExportDelegate(
-    convertLegacyHttpOptions(place, "TRACES", "v1/traces", { "Content-Type": type }),
-    {
-      serializeRequest: (spans: readonly RecordedSpan[]) =>
-        isJson ? Buffer.from(spansToJson(spans, resource)) : encodeSpans(spans, resource),
-      deserializeResponse: () => undefined,
-    },
-    "otlp_http_span_exporter",
-    { name: "span", countItems: (spans) => spans.length },
-    undefined,
+  const sender = await openSender<readonly RecordedSpan[]>(
+    "traces",
+    options,
+    isJson("traces")
+      ? {
+          ...JsonTraceSerializer,
+          serializeRequest: (spans) => Buffer.from(spansToJson(spans, resource)),
+        }
+      : { ...ProtobufTraceSerializer, serializeRequest: (spans) => encodeSpans(spans, resource) },
   );
+  const queue = spanQueue((spans, done) => sender.send(spans).then(done), {
+    delayMs: delayOf("OTEL_BSP_SCHEDULE_DELAY", 5_000),
+    sendMsMax: delayOf("OTEL_BSP_EXPORT_TIMEOUT", 30_000) || DELAY_MS_MAX,
+    spansMax: numberOf("OTEL_BSP_MAX_QUEUE_SIZE", 2_048),
+    batchMax: Math.max(1, numberOf("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 512)),
+  });
+  const tracer = recordingTracer(new SystemClock(), queue, samplingOf(options));
+  const stop = async () => {
+    await queue.flush();
+    await sender.close();
+  };
+  return { tracer, stop };
 }
 
 async function startMetrics(
   options: OtlpOptions,
   sources: readonly MetricSource[],
 ): Promise<() => Promise<void>> {
+  const { JsonMetricsSerializer, ProtobufMetricsSerializer } = await import(
+    "@opentelemetry/otlp-transformer"
+  );
   const { readMetrics } = await import("./metric-data.ts");
-  const { OTLPMetricExporter } =
-    protocolOf("metrics") === "http/json"
-      ? await import("@opentelemetry/exporter-metrics-otlp-http")
-      : await import("@opentelemetry/exporter-metrics-otlp-proto");
-  const exporter: PushMetricExporter = new OTLPMetricExporter(placeOf("metrics", options));
-  const whenSent = reporting("metrics", options);
+  const { MetricDeltas } = await import("./metric-deltas.ts");
+  const serializer = isJson("metrics") ? JsonMetricsSerializer : ProtobufMetricsSerializer;
+  const sender = await openSender("metrics", options, serializer);
+  const deltas = wantsDeltas(options) ? new MetricDeltas() : undefined;
   const resource = await resourceOf(options);
   const startMs = Date.now();
   const send = async () => {
-    let metrics: ResourceMetrics;
+    let totals: ResourceMetrics;
     try {
-      metrics = readMetrics(sources, "conventional", resource, startMs);
+      totals = readMetrics(sources, "conventional", resource, startMs);
     } catch (error) {
       options.logger.error("Cannot collect metrics", {}, error);
       return;
     }
-    await whenSent((report) => exporter.export(metrics, report));
+    await sender.send(deltas?.next(totals) ?? totals);
   };
-  const timer = setInterval(send, numberOf("OTEL_METRIC_EXPORT_INTERVAL", 60_000));
+  const timer = setInterval(send, delayOf("OTEL_METRIC_EXPORT_INTERVAL", 0) || 60_000);
   timer.unref();
   return async () => {
     clearInterval(timer);
     await send();
-    await exporter.shutdown();
+    await sender.close();
+  };
+}
+
+/** The server's counters correspond to the synchronous ones of an SDK, for which `lowmemory` also means deltas. */
+function wantsDeltas({ logger }: OtlpOptions): boolean {
+  const name = "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE";
+  const preference = choiceOf(name) || "cumulative";
+  if (preference === "delta" || preference === "lowmemory") return true;
+  if (preference !== "cumulative") {
+    logger.warn(`${name} is not cumulative, delta or lowmemory: metrics are cumulative`, {
+      preference,
+    });
+  }
+  return false;
+}
+
+/** A collector's response to an export that it has accepted. JSON has the counts as strings. */
+interface ExportResponse {
+  readonly partialSuccess?: {
+    readonly rejectedSpans?: number | string;
+    readonly rejectedDataPoints?: number | string;
+    readonly errorMessage?: string;
+  };
+}
+
+/**
+ * Retries, compression, certificates and headers are those of OpenTelemetry's exporters. Those classes are not used
+ * whole, because they report a partial success only to a logger that the whole process shares.
+ */
+async function openSender<Data>(
+  signal: Signal,
+  options: OtlpOptions,
+  serializer: ISerializer<Data, ExportResponse>,
+) {
+  const { convertLegacyHttpOptions, createOtlpHttpExportDelegate } = await import(
+    "@opentelemetry/otlp-exporter-base/node-http"
+  );
+  const headers = {
+    "Content-Type": isJson(signal) ? "application/json" : "application/x-protobuf",
+  };
+  const place = placeOf(signal, options);
+  const config = convertLegacyHttpOptions(place, signal.toUpperCase(), `v1/${signal}`, headers);
+  const onResponse = reportingRejections(signal, options);
+  const exporter = createOtlpHttpExportDelegate<Data, void>(
+    { ...config, timeoutMillis: Math.min(config.timeoutMillis, DELAY_MS_MAX) },
+    {
+      serializeRequest: (data) => serializer.serializeRequest(data),
+      deserializeResponse: (body) => onResponse(serializer.deserializeResponse(body)),
+    },
+    `otlp_http_${signal}_exporter`,
+    // Only the exporter's own metrics use these, and they are off.
+    { name: signal === "traces" ? "span" : "metric_data_point", countItems: () => 0 },
+    undefined,
+  );
+  const whenSent = reporting(signal, options);
+  return {
+    /** Resolves when the export has ended, with or without success. */
+    send: (data: Data) => whenSent((report) => exporter.export(data, report)),
+    close: () => exporter.shutdown(),
+  };
+}
+
+/** Logs a partial success, at most once in {@link REJECTION_LOG_MS}. Without a count, it is a collector's advice. */
+function reportingRejections(signal: Signal, { logger }: OtlpOptions) {
+  let loggedMs = Number.NEGATIVE_INFINITY;
+  return ({ partialSuccess }: ExportResponse): void => {
+    const { rejectedSpans, rejectedDataPoints, errorMessage } = partialSuccess ?? {};
+    const rejectedCount = Number(rejectedSpans ?? rejectedDataPoints ?? 0);
+    if (rejectedCount === 0 && !errorMessage) return;
+    if (performance.now() - loggedMs < REJECTION_LOG_MS) return;
+    loggedMs = performance.now();
+    logger.warn(
+      rejectedCount === 0
+        ? "The collector has accepted telemetry with a warning"
+        : "The collector has rejected some telemetry",
+      { signal, rejectedCount, problem: `${errorMessage ?? ""}`.slice(0, PROBLEM_LENGTH_MAX) },
+    );
   };
 }
 
@@ -271,4 +347,9 @@ function numberOf(name: string, fallback: number): number {
   const text = variable(name);
   const value = Number(text);
   return text !== "" && value >= 0 ? value : fallback;
+}
+
+/** Whole milliseconds, and no more than a timer holds. */
+function delayOf(name: string, fallback: number): number {
+  return Math.min(Math.floor(numberOf(name, fallback)), DELAY_MS_MAX);
 }

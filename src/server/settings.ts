@@ -257,7 +257,7 @@ const SETTINGS = {
 
   "otlp-endpoint": setting("Telemetry", HTTP_URL, "", [
     "URL of a collector that receives traces and metrics by OTLP over HTTP, such as `http://localhost:4318`.",
-    "`OTEL_EXPORTER_OTLP_ENDPOINT` and the other standard OpenTelemetry variables also work. If none is set, nothing is exported.",
+    "`OTEL_EXPORTER_OTLP_ENDPOINT` and the other OpenTelemetry variables that docs/reference/traces.md lists also work. If none is set, nothing is exported.",
   ]),
   "trace-ratio": setting("Telemetry", RATIO, undefined, [
     "Fraction of calls to trace, from 0 (none) to 1 (all), when the caller sends no trace context.",
