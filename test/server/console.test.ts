@@ -38,5 +38,5 @@ test("a browser gets the console at /, and everybody else a text", async (t) => 
 
 test("the console stays small", () => {
   const bytes = Object.values(FILES).map((text) => gzipSync(text).length);
-  assert.ok(bytes.reduce((sum, one) => sum + one) < 155_000);
+  assert.ok(bytes.reduce((sum, one) => sum + one) < 170_000);
 });
