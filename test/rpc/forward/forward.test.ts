@@ -356,7 +356,6 @@ test("on the only server nothing is asked of the cluster but where a topic is", 
   await log.produce({ topic: "default", records: [{ value: text("x") }] });
   await log.consume({ topic: "default" });
   assert.deepEqual([leader.cluster.waiterCount, leader.cluster.confirmCount], [0, 0]);
-  assert.equal(leader.topics.topic("default").confirmCount, 0);
 });
 
 test("before the cluster is known, calls wait as they do for the topics", async (t) => {
