@@ -191,7 +191,8 @@ test("a producer that was not asked for does not make the command wait for its s
   };
   const { code, stderr } = await runCli(BATCH_PER_LINE, { env, input: "a\nb\n" });
   assert.equal(code, 5, stderr);
-  assert.match(stderr, /Lines 1-2 may or may not have been appended/);
+  // The first line's acknowledgement may arrive before the connection is cut.
+  assert.match(stderr, /(Lines 1-2|Line 2) may or may not have been appended/);
 });
 
 test("a producer that was not asked for does not repeat a batch that has timed out", async () => {

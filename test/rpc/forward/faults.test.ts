@@ -190,6 +190,11 @@ test("a write that was sent to the leader is never reported as not done", async 
     const written = await failsWith(log.produce(request, serverDeadline(150)), "DEADLINE_EXCEEDED");
     assert.equal(written["outcome"], "unknown", way.name);
     await eventually("the outcomes of the calls", () => outcomes.length, { is: 1 });
+    // Over HTTP/1.1, a client that has left looks like one that has only closed its side, so its write continues.
+    if (!way.isHttp2) {
+      assert.deepEqual(outcomes.splice(0), ["unknown"], way.name);
+      continue;
+    }
     const gone = new AbortController();
     const { callCount } = stub;
     const left = log.produce(request, { signal: gone.signal });
