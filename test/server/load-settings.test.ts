@@ -272,7 +272,7 @@ test("an origin that is none is refused, and the message says how to write one",
   ]) {
     assert.equal(
       failure(() => origins(`https://good.example.com, ${bad}`)),
-      `Cannot read --cors-origins: "${bad}" is not an origin; use a value such as https://example.com, http://localhost:5173 or *`,
+      `Cannot read --cors-origins: "${bad.replace(/(?<=\?)page|me(?=@)/, "***")}" is not an origin; use a value such as https://example.com, http://localhost:5173 or *`,
     );
   }
   const env = { PROGLOG_CORS_ORIGINS: "example.com" };

@@ -404,6 +404,7 @@ test("a client that reads its subscriptions slowly is not stuck", async () => {
     retain: () => undefined,
     free: () => {},
     whenAborted: () => () => {},
+    cancelIfClientEnds: () => {},
   };
   const open: OpenTail = async (_read, { share }) => ({
     next: async () => {

@@ -64,6 +64,7 @@ export class FakeConnection {
     items: { beginWaiting() {} },
     pace() {},
     limitTime() {},
+    cancelIfClientEnds() {},
     whenAborted: () => () => {},
     borrowBuffers: () => ({ allocate() {} }),
     responseBytesMax: (bytes: number) => bytes,

@@ -88,7 +88,9 @@ function setUp(limits: Partial<RequestLimits> = {}) {
     let reader: BodyReader | undefined;
     let listener: CloseListener | undefined;
     const ignore = () => {};
+    const target = `/${LogService.typeName}/${method}`;
     const stream = {
+      target,
       isHttp2: true,
       isOpen: true,
       method: "POST",
@@ -110,7 +112,7 @@ function setUp(limits: Partial<RequestLimits> = {}) {
         listener = next;
       },
     };
-    calls.handle(stream as unknown as HttpStream, `/${LogService.typeName}/${method}`);
+    calls.handle(stream as unknown as HttpStream, target);
     const send = (bytes: Uint8Array, pieceBytes = PIECE_BYTES) => {
       for (let at = 0; at < bytes.length; at += pieceBytes) {
         const piece = new Uint8Array(bytes.subarray(at, at + pieceBytes));

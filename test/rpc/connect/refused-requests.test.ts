@@ -171,7 +171,7 @@ test("so does one about a field or a method that is not there", async (t) => {
   const field = await request(port, `${SERVICE}/Produce`, { ...call, body });
   assert.match(
     messageOf(field.body),
-    /does not recognize the field "x+\.\.\.x+", and ignoring it could/,
+    /does not recognize the field "x+\.\.\.", and ignoring it could/,
   );
   const method = await request(port, `${SERVICE}/${"x".repeat(10_000)}`, { ...call, body: "{}" });
   assert.match(messageOf(method.body), /^This server has no method .*\.\.\.x+"\. GET \/ describes/);
