@@ -156,8 +156,8 @@ try {
     rmSync(input);
     await measure("backup", ["backup", archive], server);
   });
+  await measure("archive verify --quick", ["archive", "verify", archive, "--quick"]);
   await measure("archive verify", ["archive", "verify", archive]);
-  await measure("archive verify --full", ["archive", "verify", archive, "--full"]);
   await withServer(join(dir, "target"), (server) =>
     measure("restore", ["restore", archive], server),
   );

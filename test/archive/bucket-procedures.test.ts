@@ -74,7 +74,7 @@ describe("an archive in a bucket", () => {
     }
     assert.equal(garage.corrupt("rottenrotten"), 1);
 
-    const { code, stderr } = await server.run(["archive", "verify", archive, "--full"]);
+    const { code, stderr } = await server.run(["archive", "verify", archive]);
     assert.match(stderr, /offsets 1 to 1 is damaged: it cannot be read/);
     assert.equal(code, 1);
     await printed(server, ["restore", archive, "orders", "--as", "rest", "--inexact"]);
@@ -82,7 +82,7 @@ describe("an archive in a bucket", () => {
 
     await printed(server, ["produce", "orders"], "new\n");
     await printed(server, ["backup", archive, "orders", "--verify"]);
-    await printed(server, ["archive", "verify", archive, "--full"]);
+    await printed(server, ["archive", "verify", archive]);
     await printed(server, ["restore", archive, "orders", "--as", "whole"]);
     assert.equal(await contentOf(server, "whole"), await contentOf(server, "orders"));
   });
@@ -101,8 +101,8 @@ describe("an archive in a bucket", () => {
 
     const { id, secret } = garage.makeReader();
     setAwsVariables({ ...garage.variables, AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: secret });
-    const quick = await server.run(["archive", "verify", archive, "-o", "json"]);
-    const full = await server.run(["archive", "verify", archive, "--full", "-o", "json"]);
+    const quick = await server.run(["archive", "verify", archive, "--quick", "-o", "json"]);
+    const full = await server.run(["archive", "verify", archive, "-o", "json"]);
     setAwsVariables(garage.variables);
     const named = ({ stdout }: typeof quick) => [first, second].map((key) => stdout.includes(key));
     assert.deepEqual([quick.code, named(quick)], [1, [false, true]]);
@@ -112,7 +112,7 @@ describe("an archive in a bucket", () => {
     assert.notEqual(refused.code, 0);
 
     await printed(server, ["backup", archive, "orders", "--verify"]);
-    await printed(server, ["archive", "verify", archive, "--full"]);
+    await printed(server, ["archive", "verify", archive]);
 
     const copy = await bucketFor(t, "copy");
     for (const key of await keysIn(store)) {
@@ -142,7 +142,7 @@ describe("an archive in a bucket", () => {
     }
 
     const target = await serve(t, "target");
-    await printed(target, ["archive", "verify", archive, "--full"]);
+    await printed(target, ["archive", "verify", archive]);
     assert.match(await printed(target, ["restore", archive]), /3 verified/);
     assert.equal(await contentOf(target, "default"), content);
   });

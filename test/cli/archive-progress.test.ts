@@ -114,7 +114,7 @@ test("the commands report a partitioned topic as a whole, up to the end of its v
   );
   assertShows(await run("backup", archive, "events", "--verify"), /^events: \S+B verified, 100%$/);
   assertShows(
-    await linesOf(["archive", "verify", archive, "--full"]),
+    await linesOf(["archive", "verify", archive]),
     /^events~1: (\S+) of \1 verified, 100%$/,
   );
   const restore = ["restore", archive, "events", "--as", "copy"];

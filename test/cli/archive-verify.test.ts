@@ -55,24 +55,19 @@ test("archive verify reports damaged objects and missing topics, and a backup re
   }
   const lists = join(archive, orders.clusterId, "cluster", "heads");
   writeFileSync(join(lists, readdirSync(lists)[0] ?? ""), "");
-  const damaged = await verify("--full");
+  const damaged = await verify();
   assert.deepEqual(
     [damaged.code, damaged.statuses],
     [1, ["events0 ok", "events1 missing", "lists damaged", "orders damaged"]],
   );
   assert.match(damaged.stderr, /Topic orders: the part .* offsets 0 to 1 is damaged: checksum/);
-  const absent = await verify("orders", "events~0", "nothing");
+  const absent = await verify("orders", "events~0", "nothing", "--quick");
   assert.deepEqual([absent.code, absent.statuses], [3, ["events0 ok", "orders ok"]]);
+  assert.deepEqual((await verify("orders", "--full")).statuses, ["orders damaged"]);
+  assert.equal((await verify("--quick", "--full")).code, 2);
 
   assert.equal((await server.run(["backup", archive, "--verify"])).code, 0);
-  const { code, stdout } = await server.run([
-    "archive",
-    "verify",
-    archive,
-    "orders",
-    "events",
-    "--full",
-  ]);
+  const { code, stdout } = await server.run(["archive", "verify", archive, "orders", "events"]);
   assert.equal(code, 0);
   assert.match(stdout.toString(), /^orders +\d+ +ok +\d+B +\d{4}-.* to .*\(2\)$/m);
   rmSync(folderOf(orders), { recursive: true });

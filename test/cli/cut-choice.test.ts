@@ -174,7 +174,7 @@ test("a job is delivered again if its transaction fell between the cut and the q
   assert.doesNotMatch(await target(restore), /only in part|earlier cut/);
   assert.equal(await target("consume left"), "first\n");
   assert.equal(await target("consume late --group billing --count 1"), "job\n");
-  await target("archive verify ARCHIVE --full");
+  await target("archive verify ARCHIVE");
 });
 
 test("a cut without the groups of that queue is passed over, or refused unless it is accepted", async (t) => {

@@ -71,7 +71,7 @@ test("the commands report the consistent cuts of a Kafka transaction", async (t)
     const [state, head] = [find(/cuts\/states\/\d+\/\w/), find(/cuts\/heads\/\d/)];
     writeFileSync(state, readFileSync(state).reverse());
     assert.match(
-      await run(`${verify} --full`, 1),
+      await run(`${verify}`, 1),
       /Usable cuts: none\nDamaged cuts: 1\n.*checksum mismatch/s,
     );
     rmSync(state);

@@ -53,7 +53,7 @@ test("the offline tools return no erased record, whether or not the files were r
     await run(`log verify ${data}`);
     await run(`log repair ${data} --yes`);
     await run(`backup ${data}-archive t --from-dir ${data}`);
-    await run(`archive verify ${data}-archive --full`);
+    await run(`archive verify ${data}-archive`);
     await run(`restore ${data}-archive t --as ${name}-copy`);
     assert.deepEqual(await valuesOf(`${name}-copy`), ["kept", "new"]);
 

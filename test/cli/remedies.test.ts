@@ -161,9 +161,7 @@ testRemedies("a damaged part", ["backUp", "inexact"], async (site) => {
   for (const line of ["backup @ orders", "produce orders -m two", "backup @ orders"])
     await site.run(line);
   corrupt(site.objects(`topics/${id}/parts`)[0]);
-  const [, flag] =
-    /records were not read; use (\S+)\)/.exec(await site.run("archive verify @ orders")) ?? [];
-  await site.run(`archive verify @ orders ${flag}`, 1);
+  await site.run("archive verify @ orders", 1);
   await site.follow(await site.run("restore @ orders --as copy", 1), "backUp");
   await site.expect("copy", "one", "two");
   await site.run("produce orders -m three");
@@ -316,7 +314,6 @@ test("every remedy has a test", () => {
 /** The advice that is not a command. */
 const PROSE = [
   // The tests above follow these.
-  "records were not read; use --full",
   "run the command again with the consume permission",
   "Repair a copy of the directory",
   // These correct a command line.

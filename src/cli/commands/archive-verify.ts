@@ -16,7 +16,7 @@ import { printFirst } from "../../base/text.ts";
 import { ARCHIVE_HELP, withStore } from "../backup/archive-commands.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT } from "../errors.ts";
+import { CommandError, EXIT, UsageError } from "../errors.ts";
 import {
   type Cell,
   type Progress,
@@ -36,9 +36,9 @@ export const archiveVerifyCommand: Command = {
   words: ["archive", "verify"],
   summary: "Check an archive for damage, and show which times can be restored.",
   examples: {
-    "proglog archive verify /mnt/backup": "Check that every object exists and has the right size.",
-    "proglog archive verify s3://backups/cluster-a orders --full":
-      "Read every byte of one topic, and verify its checksums.",
+    "proglog archive verify /mnt/backup": "Read every object, and verify its hash and its records.",
+    "proglog archive verify s3://backups/cluster-a orders --quick":
+      "Check only that the objects of one topic exist and have the right sizes.",
   },
   arguments: [
     { name: "ARCHIVE", help: ARCHIVE_HELP },
@@ -51,9 +51,10 @@ export const archiveVerifyCommand: Command = {
   ],
   flags: [
     flag(
-      "--full",
-      "Read every object, and verify its hash and its records. Otherwise the objects that contain records are only listed.",
+      "--quick",
+      "Only list the objects that contain records, and compare their sizes. This misses changed or unreadable records.",
     ),
+    flag("--full", "Read every object. This is the default."),
     flag("--cluster ID", "Verify only this cluster. Default: all clusters in the archive."),
     OUTPUT_FLAG,
   ],
@@ -65,6 +66,9 @@ export const archiveVerifyCommand: Command = {
   async run(input, context) {
     const names = [...new Set(input.repeatedArgument("TOPIC"))];
     const wanted = input.value("cluster");
+    const isFull = !input.has("quick");
+    if (!isFull && input.has("full"))
+      throw new UsageError("Cannot use --quick with --full: specify only one");
     await withStore(input.argument("ARCHIVE"), context, async (store) => {
       const clusters = (await archivedClusters(store)).filter((id) => id === (wanted ?? id));
       if (clusters.length === 0) {
@@ -74,7 +78,7 @@ export const archiveVerifyCommand: Command = {
       }
       const found = new Set<string>();
       for (const clusterId of clusters) {
-        const options = { isFull: input.has("full"), names };
+        const options = { isFull, names };
         for (const name of await verifyCluster(store, clusterId, options, context)) {
           found.add(name).add(topicOfName(name));
         }
@@ -159,7 +163,7 @@ async function verifyCluster(
     problems.push(...describeAll(`Cluster ${clusterId}`, damage));
   }
   if (!context.isJson && (rows.length > 0 || summary !== "")) {
-    const how = options.isFull ? "every byte was read" : "records were not read; use --full";
+    const how = options.isFull ? "every byte was read" : "records were not read";
     context.print("", `Cluster ${clusterId} (${how})\n${table(HEAD, rows)}${summary}`);
   }
   await context.stdout.flush();

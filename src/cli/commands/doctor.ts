@@ -469,7 +469,7 @@ function* examineArchive({ archive, problems }: GetStatusResponse): Generator<Di
   const text = `last verified: ${describeAllVerified(archive, (timeUs) => printTime(Number(timeUs)))}`;
   if (archive.unverifiedPartitions > 0) {
     const fix =
-      "The servers verify a topic soon after its first upload, unless --archive-verify-interval is 0. To check the archive now, run proglog archive verify --full.";
+      "The servers verify a topic soon after its first upload, unless --archive-verify-interval is 0. To check the archive now, run proglog archive verify.";
     yield warning("archive", text, fix);
   } else if (
     !archive.retentionMissing &&

@@ -631,7 +631,7 @@ function restoreLost(entry: LocalEntry): ProglogError {
   return damaged(
     entry,
     `"${joinPath(topicDir(entry.id), CHECKPOINT_NAME)}" was lost during a restore, so the topic may be incomplete. ` +
-      `If "proglog archive verify --full" passes for its archive, delete it with "proglog topic delete", and restore it again`,
+      `If "proglog archive verify" passes for its archive, delete it with "proglog topic delete", and restore it again`,
   );
 }
 

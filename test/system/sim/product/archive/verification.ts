@@ -24,7 +24,13 @@ export async function checkVerification(
 ): Promise<void> {
   const { world } = site;
   const isFull = world.chance(0.7);
-  const words = ["archive", "verify", holdings.dir, "--output=json", ...(isFull ? ["--full"] : [])];
+  const words = [
+    "archive",
+    "verify",
+    holdings.dir,
+    "--output=json",
+    ...(isFull ? [] : ["--quick"]),
+  ];
   const { exitCode, rows, messages } = await proglog(world, site.host, words);
   const report = (text: string) =>
     world.report(`proglog ${words.join(" ")} exits with ${exitCode}, and ${text}: ${messages}`);
