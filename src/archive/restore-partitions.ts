@@ -95,15 +95,15 @@ export async function restorePartitions(
   const sizeOf = ({ partition, plan }: FoundPartition) =>
     [partitionName(name, partition), new SliceMeter(plan?.slices ?? []).bytes] as const;
   options.progress?.expect(new Map(found.map(sizeOf)));
-  const stepsOf = await target.begin(name, shared.empty, source);
+  const named = (state: ArchivedState) => (name === topic.name ? state : forAnotherName(state));
+  const stepsOf = await target.begin(name, named(shared.empty), source);
   const restored: AlignedPartition[] = [];
   const endings: (() => Promise<void>)[] = [];
   const finishings: (() => Promise<void>)[] = [];
   await forEachOf(found, CONCURRENT_PARTITIONS_MAX, async (one) => {
     const { partition, archive, planner, plan: own = emptyPlan(shared.empty) } = one;
-    const { state, ...changes } = shared.align(
-      withCount(name === topic.name ? own.state : forAnotherName(own.state)),
-    );
+    const { state: aligned, ...changes } = shared.align(withCount(own.state));
+    const state = named(aligned);
     const plan = { ...own, source: partitionSourcePrefix(source, partition) + own.source };
     const newestTimeUs = planner?.newestUs ?? state.timeUs;
     const steps =

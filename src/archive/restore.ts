@@ -1,6 +1,6 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
-import { PartitionState } from "../topics/partition-state.ts";
+import { PartitionState, UNKNOWN_KEYS } from "../topics/partition-state.ts";
 import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/restore.ts";
 import type { ArchivedCut } from "./cuts/archived-cuts.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
@@ -144,11 +144,18 @@ export function underSameName(steps: RestoreSteps, archived: ArchivedState): Res
 /**
  * The state of a topic that is restored under another name. Kafka's producers count their records for each name, so no
  * batch that they send to it repeats an archived one, even if it has the same records.
+ *
+ * Compaction is turned off, because it would remove the history that the copy recovers. Erasure stays on: a copy must not
+ * preserve the records of a deleted key.
  */
 export function forAnotherName(archived: ArchivedState): ArchivedState {
   const state = decodeIfKnown(archived);
-  if (state === undefined || state.kafkaProducers.isEmpty) return archived;
+  if (state === undefined) return archived;
   state.forgetKafkaProducers();
+  if (state.settings.compaction === 1) {
+    const change = { changes: { compaction: 0 }, cleared: [] };
+    state.apply({ kind: "settings", ...change, clockUs: 0 }, 0, 0, UNKNOWN_KEYS);
+  }
   return { ...archived, bytes: state.encode() };
 }
 

@@ -190,15 +190,33 @@ test("a topic's state may be larger than a request", async () => {
   }
 });
 
-test("a restore names topics whose records are too old to stay", async () => {
-  const archive = join(dir, "short");
-  await run(server, "topic", "create", "short", "--retention-age", "1s");
-  await server.run(["produce", "short"], "a\n");
-  await run(server, "backup", archive, "short");
-  await new Promise((resolve) => setTimeout(resolve, 1_100));
-  const restore = ["restore", archive, "short", "--as"];
-  assert.match((await server.run([...restore, "short-2"])).stderr, /All records of topic short-2/);
-  assert.equal((await server.run([...restore, "short-3", "--keep-records"])).stderr, "");
+test("a copy under another name has no retention or compaction, and the original name has both", async () => {
+  const limits = ["--retention-age=1s", "--retention-bytes=1MiB", "--compaction=on"];
+  const settingsOf = async (topic: string) => {
+    const { stdout } = await server.run(["topic", "get", topic, "-ojson"]);
+    const { topic: found, partitions = [] } = JSON.parse(`${stdout}`);
+    assert.ok(partitions.every((one: { settingsDiffer?: boolean }) => !one.settingsDiffer));
+    const { retentionAge, retentionBytes, compaction, eraseDeletedKeys } = found.effectiveSettings;
+    return [retentionAge, retentionBytes, compaction, eraseDeletedKeys];
+  };
+  for (const count of [1, 2]) {
+    const name = `short${count}`;
+    const archive = join(dir, name);
+    const flags = [...limits, "--erase-deleted-keys=on", `--partitions=${count}`];
+    await run(server, "topic", "create", name, ...flags);
+    await server.run(["produce", name, "--key=k"], "a\nb\n");
+    await run(server, "backup", archive, name);
+    await run(server, "topic", "delete", name, "--yes");
+    await new Promise((resolve) => setTimeout(resolve, 1_100));
+    const copy = await server.run(["restore", archive, name, "--as", `${name}-copy`]);
+    assert.equal(copy.code, 0);
+    assert.doesNotMatch(copy.stderr, /retention/);
+    assert.deepEqual(await settingsOf(`${name}-copy`), ["0s", "0", false, true]);
+    assert.equal(`${(await server.run(["consume", `${name}-copy`])).stdout}`, "a\nb\n");
+    const same = await server.run(["restore", archive, name, "--as", name]);
+    assert.match(same.stderr, /All records of topic short\d are older/);
+    assert.deepEqual(await settingsOf(name), ["1s", "1048576", true, true]);
+  }
 });
 
 test("--until does not bring back a token that was revoked since", async () => {
@@ -317,10 +335,10 @@ test("a restore of everything names what is damaged or missing, and revives no t
 
 test("manage is enough for a verified restore, which warns if retention will remove some records", async () => {
   const archive = join(dir, "managed");
-  await run(server, "topic", "create", "sized");
-  await run(server, "produce", "sized", "-m", "x".repeat(2 * KIB));
-  await run(server, "topic", "update", "sized", "--retention-bytes", "1KiB");
-  await run(server, "backup", archive, "sized");
+  await run(server, "topic", "create", "managed", "--retention-bytes", "1KiB");
+  await run(server, "produce", "managed", "-m", "x".repeat(2 * KIB));
+  await run(server, "backup", archive, "managed");
+  await run(server, "topic", "delete", "managed", "--yes");
   const secret = await run(
     server,
     "token",
@@ -332,7 +350,7 @@ test("manage is enough for a verified restore, which warns if retention will rem
     "managed",
   );
   const restore = () =>
-    server.run(["restore", archive, "sized", "--as", "managed"], "", {
+    server.run(["restore", archive, "managed"], "", {
       PROGLOG_TOKEN: secret.trim(),
     });
   const first = await restore();

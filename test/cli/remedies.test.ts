@@ -122,9 +122,12 @@ testRemedies("retention removes restored records", ["keepRecords", "rename"], as
   await site.follow(message, "keepRecords");
   await site.expect("orders", value);
   assert.doesNotMatch(await site.run("topic get orders"), /retention-bytes +1KiB/);
-  await site.createDeleted("other", value, "--retention-bytes=1KiB");
-  await site.follow(await site.run("restore @ other --as default"), "rename");
-  await site.expect("default-restored", value);
+  await site.run("topic create other --partitions=2 --retention-bytes=1KiB");
+  await site.run(`produce other --partition 0 -m ${value}`);
+  await site.run("backup @ other");
+  await site.run("topic delete other --yes");
+  await site.follow(await site.run("restore @ other~0"), "rename");
+  await site.expect("other-restored~0", value);
 });
 
 testRemedies("records behind an open transaction", ["exactTime", "inexact"], async (site, t) => {
@@ -319,6 +322,7 @@ const PROSE = [
   // These correct a command line.
   "requires exactly one TOPIC",
   "Cannot use --from-dir with --server",
+  "Cannot use --quick with --full",
   "Specify the whole data directory",
   // These need another program or a decision of the operator.
   "Stop the server and run the backup again",

@@ -297,7 +297,11 @@ test("Kafka's topic settings", async (t) => {
     const archive = join(folder, "archive");
     assert.equal((await server.run(["backup", archive, name])).code, 0);
     assert.equal((await server.run(["restore", archive, name, "--as", "copy"])).code, 0);
-    assert.deepEqual((await describe(client, "copy")).own, GIVEN);
+    const unlimited = { ...GIVEN, "cleanup.policy": "delete", "retention.ms": "-1" };
+    assert.deepEqual((await describe(client, "copy")).own, unlimited);
+    assert.equal((await server.run(["topic", "delete", name, "--yes"])).code, 0);
+    assert.equal((await server.run(["restore", archive, name])).code, 0);
+    assert.deepEqual((await describe(client, name)).own, GIVEN);
   });
 
   await t.test("AlterConfigs resets only the settings that Kafka has names for", async () => {

@@ -104,8 +104,8 @@ export async function adviseRename(topic: WholeTopic, request: ClusterRequest): 
 /** For a restored topic whose retention removes records. */
 export async function adviseKeeping(topic: WholeTopic, request: ClusterRequest): Promise<string> {
   const { name = topic.name } = request;
+  if (!isReplaceable(topic, request)) return await adviseRename(topic, request);
   const keeping = { ...request, line: request.line.with({ "keep-records": true }) };
-  if (!isReplaceable(topic, request)) return await adviseRename(topic, keeping);
   const line = lineFor(topic, keeping);
   return advise("keepRecords", line.printDeletion(name), line.print());
 }

@@ -93,7 +93,7 @@ export const restoreCommand: Command = {
     ),
     flag(
       "--as NAME",
-      "Restore the topic under this name. Requires exactly one TOPIC, or partitions of one.",
+      "Restore the topic under this name. A copy under another name has neither retention nor compaction, so that its records stay. Requires exactly one TOPIC, or partitions of one.",
     ),
     flag(
       "--except TOPIC,...",
@@ -109,7 +109,7 @@ export const restoreCommand: Command = {
     ),
     flag(
       "--keep-records",
-      "Turn off retention on the restored topics. Otherwise it may remove old records immediately.",
+      "Turn off retention on the topics that keep their names. Otherwise it may remove old records immediately.",
     ),
     flag(
       "--access",
@@ -229,7 +229,9 @@ async function restoreCluster(
       const only = wantedPartitions(topic, request);
       if (only?.length === 0) return;
       const cut = chosen?.topicIds.has(topic.topicId) ? chosen.cut : undefined;
-      restored.push(...(await restoreChosen(topic, { ...request, only, cut, turn }, context)));
+      const keepsRecords = request.keepsRecords || (request.name ?? topic.name) !== topic.name;
+      const restore = { ...request, keepsRecords, only, cut, turn };
+      restored.push(...(await restoreChosen(topic, restore, context)));
     } catch (thrown) {
       const { aborted } = context.interrupted;
       if (topic !== undefined && (aborted || endingOf(thrown).exitCode === EXIT.unavailable)) {

@@ -98,6 +98,8 @@ export class TopicHistory {
   reportedEnd = 0;
   /** Compaction is on, or has been. */
   isCompacted = false;
+  /** Its setting is on. A copy under another name has only the gaps of its source. */
+  hasCompaction = false;
   /** The setting `erase-deleted-keys` is on, or has been. */
   hasErasedKeys = false;
   /** Compaction may have removed the tombstones below this offset while the topic did not erase keys. */
@@ -235,6 +237,7 @@ export class TopicHistory {
 
   /** Notes what the source of a restored topic may have removed below `endOffset`. */
   inheritRemovals(source: TopicHistory, endOffset: number): void {
+    this.isCompacted ||= source.isCompacted;
     this.sourceErasedTo = Math.min(source.erasedToMax, endOffset);
     this.plainlyCompactedTo = Math.max(
       this.plainlyCompactedTo,

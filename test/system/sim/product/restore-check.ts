@@ -140,10 +140,11 @@ function compare(
       (one) => expected.mustBeErased(one, erasedMin) && !expected.mustBeErased(one, erasedTo),
     );
     if (returned !== undefined) return `it brings back the erased ${describe(returned)}`;
+    const isCopy = restored.whole.name !== source.whole.name;
     if (
-      restored.isCompacted !== source.isCompacted ||
+      restored.hasCompaction !== (source.hasCompaction && !isCopy) ||
       restored.showsAppendTime !== source.showsAppendTime ||
-      restored.retentionMs !== (keepsRecords ? 0 : source.retentionMs)
+      restored.retentionMs !== (keepsRecords || isCopy ? 0 : source.retentionMs)
     ) {
       return "it has other settings";
     }

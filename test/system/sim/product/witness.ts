@@ -146,7 +146,8 @@ export class Witness {
       watched.isReading = false;
     }
     watched.index = index;
-    topic.isCompacted ||= effectiveSettings.compaction !== 0;
+    topic.hasCompaction ||= effectiveSettings.compaction !== 0;
+    topic.isCompacted ||= topic.hasCompaction;
     topic.hasErasedKeys ||= moment.erasesKeys;
     if (!moment.erasesKeys)
       topic.plainlyCompactedTo = Math.max(topic.plainlyCompactedTo, moment.compactedTo);

@@ -93,7 +93,6 @@ class SettingsActor implements Actor {
       const source =
         this.#partitions[topic.partition ?? 0] ?? assert.fail(`${topic} has no source`);
       topic.entries = new Entries(source.entries.all);
-      topic.isCompacted = source.isCompacted;
       topic.inheritRemovals(source, topic.now.nextOffset);
       if (
         topic.now.firstOffset > source.now.firstOffset ||
