@@ -82,7 +82,7 @@ async function measure(server: ServerProcess, keyCount: number): Promise<void> {
   const settings = ["--compaction-max-lag", "1s", "--conflict-window-records", "1"];
   await command(server, ["topic", "update", TOPIC, ...settings]);
   const before = usageOf(server.pid);
-  await command(server, ["topic", "update", TOPIC, "--compaction", "on"]);
+  await command(server, ["topic", "update", TOPIC, "--compaction", "on", "--yes"]);
   let peakKib = 0;
   while (Number((await getStatus())?.compaction?.cleanOffset ?? 0) < keyCount * copies - 1) {
     for (let sample = 0; sample < SAMPLES_PER_STATUS; sample += 1) {

@@ -33,7 +33,7 @@ export interface SettingDefinition {
   readonly level?: number;
   /** It cannot be changed after creation. */
   readonly isFixed?: true;
-  /** A wrong value loses records, so the console asks before it saves a change. */
+  /** A wrong value of this group setting loses records, so the console asks before it saves a change. */
   readonly canRemoveRecords?: true;
   /** The console lists it after the others. */
   readonly isAdvanced?: true;
@@ -142,7 +142,6 @@ export const TOPIC_SETTINGS = {
     field: "retention_age",
     ...AGE,
     fallback: 0,
-    canRemoveRecords: true,
     zeroText: "for ever",
     hidesFallback: true,
     help: "Remove records older than this. 0 disables the age limit.",
@@ -155,7 +154,6 @@ export const TOPIC_SETTINGS = {
     min: 0,
     max: Number.MAX_SAFE_INTEGER,
     fallback: 0,
-    canRemoveRecords: true,
     zeroText: "for ever",
     hidesFallback: true,
     help: "Remove the oldest records when the topic exceeds this size on disk. 0 disables the size limit.",
@@ -193,7 +191,6 @@ export const TOPIC_SETTINGS = {
     ...SWITCH,
     fallback: 0,
     level: 4,
-    canRemoveRecords: true,
     hidesFallback: true,
     help: "Keep only the latest record of each key.",
     hint: "Keep only the latest record of each key.",
@@ -204,7 +201,6 @@ export const TOPIC_SETTINGS = {
     ...SWITCH,
     fallback: 0,
     level: 24,
-    canRemoveRecords: true,
     help: "Let a tombstone remove the earlier records of its key, and no others. It also applies to earlier tombstones.",
     hint: "Let a tombstone remove the earlier records of its key. It also applies to earlier tombstones.",
   },

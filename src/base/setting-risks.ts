@@ -37,13 +37,6 @@ export function retentionOf({ settings, effectiveSettings = settings }: Topic): 
   return limits.filter(Boolean).join(" or ") || undefined;
 }
 
-/** What turning these settings on does to the records that a topic already has, as clauses. */
-export const HISTORY_LOSSES = {
-  compaction: "with compaction, every key loses its history and keeps only its latest record",
-  "erase-deleted-keys":
-    "erase-deleted-keys also covers earlier tombstones, so the keys that were deleted before lose their history too",
-} as const;
-
 /** Says, as a clause, that the conflict window defeats the topic's own `compaction-max-lag`. Undefined if it does not. */
 export function describeMissedDeadline(topic: Topic): string | undefined {
   const {

@@ -1,28 +1,34 @@
-import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { Confirmation, Form } from "./parts.tsx";
-import { type Change, type Setting, wordsOf } from "./settings.ts";
+import { type Setting, wordsOf } from "./settings.ts";
+
+const POSSIBLE_LOSS = "Records that the new settings do not keep are removed permanently.";
 
 /** Edits settings. Only those that were changed are sent, so that the changes of others are kept. */
 export function SettingsForm(props: {
   readonly all: readonly Setting[];
   /** Gets texts by the names of settings. An empty one restores the default. */
   readonly onSave: (edits: ReadonlyMap<string, string>) => Promise<void>;
-  /** Adds warnings to the confirmation. */
-  readonly risksOf?: (changes: readonly Change[]) => ComponentChildren;
+  /** Says what the edits would remove, if anything. The form then asks before it saves them. */
+  readonly lossOf?: (edits: ReadonlyMap<string, string>) => Promise<string | undefined>;
 }) {
   const [typed, setTyped] = useState<ReadonlyMap<string, string>>(new Map());
   const [state, setState] = useState<"confirming" | "saved">();
+  const [loss, setLoss] = useState<string>();
   const { all } = props;
   const changed = all.filter(({ name, own }) => (typed.get(name)?.trim() ?? own) !== own);
+  const edits = new Map(changed.map(({ name }) => [name, typed.get(name) ?? ""]));
   const save = async () => {
-    await props.onSave(new Map(changed.map(({ name }) => [name, typed.get(name) ?? ""])));
+    await props.onSave(edits);
     setTyped(new Map());
     setState("saved");
   };
   const send = async () => {
-    if (changed.some(({ definition }) => definition.canRemoveRecords)) setState("confirming");
-    else await save();
+    const mayRemove = changed.some(({ definition }) => definition.canRemoveRecords);
+    const found = (await props.lossOf?.(edits)) ?? (mayRemove ? POSSIBLE_LOSS : undefined);
+    if (found === undefined) return await save();
+    setLoss(found);
+    setState("confirming");
   };
   const edit = (name: string, text: string) => {
     setState(undefined);
@@ -62,10 +68,7 @@ export function SettingsForm(props: {
               </li>
             ))}
           </ul>
-          {props.risksOf?.(
-            changed.map((one) => ({ ...one, wanted: typed.get(one.name)?.trim() ?? "" })),
-          )}
-          <p>Records that the new settings do not keep are removed permanently.</p>
+          <p>{loss}</p>
         </Confirmation>
       )}
     </section>

@@ -48,11 +48,6 @@ export interface Setting {
   readonly effective: string;
 }
 
-export interface Change extends Setting {
-  /** The new value. Empty for the default. */
-  readonly wanted: string;
-}
-
 /** Returns the settings that the server knows, which are those with an effective value. */
 export function settingsOf(
   schema: DescMessage,

@@ -6,6 +6,12 @@ import {
 } from "../base/archive-status.ts";
 import { describeErasure } from "../base/erasure-status.ts";
 import { namePartitions } from "../base/partitions.ts";
+import {
+  canRemoveRecords,
+  countAll,
+  findRemoval,
+  printRecordCount,
+} from "../client-core/removals.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import {
   type GetTopicResponse,
@@ -24,7 +30,7 @@ import { Deletion, Dialog, Failure, Figures, Heading, Tabs } from "./parts.tsx";
 import { RecordsPart } from "./records-part.tsx";
 import { SchedulesPart } from "./schedules-part.tsx";
 import { may, topics } from "./session.ts";
-import { HistoryRisks, TopicRisks } from "./setting-risks.tsx";
+import { TopicRisks } from "./setting-risks.tsx";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
 import { ago, clockTime, count, size } from "./text.ts";
@@ -108,9 +114,7 @@ export function TopicPage(props: {
       ) : part === "load" ? (
         <LoadPart topic={topic} />
       ) : part === "settings" ? (
-        found && (
-          <SettingsPart found={found} isEmpty={totals?.isUnused === true} onChange={refresh} />
-        )
+        value && found && <SettingsPart found={found} response={value} onChange={refresh} />
       ) : (
         layout !== undefined && (
           <RecordsPart layout={layout} query={query}>
@@ -165,7 +169,7 @@ function LoadPart({ topic }: { readonly topic: string }) {
 
 function SettingsPart(props: {
   readonly found: Topic;
-  readonly isEmpty: boolean;
+  readonly response: GetTopicResponse;
   readonly onChange: () => void;
 }) {
   const { name: topic, id: topicId, settings, effectiveSettings } = props.found;
@@ -178,7 +182,16 @@ function SettingsPart(props: {
       <TopicRisks found={props.found} />
       <SettingsForm
         all={settingsOf(TopicSettingsSchema, settings, effectiveSettings)}
-        risksOf={(changes) => <HistoryRisks changes={changes} isEmpty={props.isEmpty} />}
+        lossOf={async (edits) => {
+          const update = updateOf(TopicSettingsSchema, edits);
+          if (!canRemoveRecords(update.updateMask.paths)) return undefined;
+          const current = await readTopic(topics, topic);
+          const removal = await findRemoval(topics, topic, current, update, Date.now());
+          return (
+            removal &&
+            `This permanently removes ${printRecordCount(removal, count)}: ${removal.causes.join("; ")}.`
+          );
+        }}
         onSave={async (edits) => {
           await topics.updateTopic({ topic, ...updateOf(TopicSettingsSchema, edits) });
           props.onChange();
@@ -189,7 +202,7 @@ function SettingsPart(props: {
       <Deletion
         kind="topic"
         name={topic}
-        effect="This permanently deletes the topic's records and consumer groups from all servers."
+        effect={`This permanently deletes the topic with ${printRecordCount(countAll(props.response), count)}, and its consumer groups, from all servers.`}
         onDelete={async () => {
           const { unarchivedPartitions } = await topics.deleteTopic({ topic, topicId });
           if (unarchivedPartitions.length === 0) leave();

@@ -1,4 +1,5 @@
 import type { Client } from "@connectrpc/connect";
+import { recordCountOf } from "../client-core/removals.ts";
 import {
   type GetTopicResponse,
   Partitioning,
@@ -51,9 +52,10 @@ export async function findTopics(
 export function readTopic(
   topics: Client<typeof TopicService>,
   topic: string,
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): Promise<GetTopicResponse> {
-  return topics.getTopic({ topic, includePartitions: true }, { signal, timeoutMs: PARTITIONS_MS });
+  const options = { ...(signal && { signal }), timeoutMs: PARTITIONS_MS };
+  return topics.getTopic({ topic, includePartitions: true }, options);
 }
 
 /** The sums over the partitions of a topic whose status is known. */
@@ -74,7 +76,7 @@ export function totalsOf({ status, partitions }: GetTopicResponse): Totals | und
   const times = known.flatMap((one) => one.lastAppendTimeUnixUs ?? []);
   const unknown = partitions.flatMap((one) => (one.status === undefined ? one.partition : []));
   return {
-    records: sum((one) => logEndOf(one) - one.firstOffset),
+    records: sum(recordCountOf),
     diskBytes: sum((one) => one.diskBytes),
     lastAppendUs: times.length === 0 ? undefined : times.reduce(maxBigInt),
     unknown,

@@ -1,30 +1,47 @@
 import { useState } from "preact/hooks";
-import { namePartitions, partitionName } from "../base/partitions.ts";
+import { allPartitions, namePartitions, partitionName } from "../base/partitions.ts";
+import { mayHaveGaps, printRecordCount, type RecordCount } from "../client-core/removals.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import { askEach } from "./ask-each.ts";
-import { Dialog, Form, PartitionField } from "./parts.tsx";
+import { Confirmation, Dialog, Form, PartitionField } from "./parts.tsx";
 import { checkPlace, type Place, parsePlace, placeInPartition, startOf } from "./search.ts";
 import { messageOf, topics } from "./session.ts";
-import { asSentence } from "./text.ts";
-import { type Layout, parsePartition } from "./topic-state.ts";
+import { asSentence, count } from "./text.ts";
+import { type Layout, parsePartition, readTopic } from "./topic-state.ts";
 
 const EFFECT = "Trimming permanently removes the records before a position.";
 
-/** Trims a topic, or one of its partitions, after its name was entered. */
+/** The first offset that a partition keeps. */
+interface Cut {
+  readonly partition: number;
+  readonly beforeOffset: bigint;
+}
+
+interface Plan extends RecordCount {
+  readonly cuts: readonly Cut[];
+}
+
+/** Trims a topic, or one of its partitions, after it has shown the number of records and the topic's name was entered. */
 export function Trimming(props: { readonly layout: Layout; readonly onChange: () => void }) {
   const { layout, onChange } = props;
   const { name, partitionCount } = layout;
   const [isOpen, setOpen] = useState(false);
   const [done, setDone] = useState<string>();
+  const [plan, setPlan] = useState<Plan>();
   const send = async (fields: FormData) => {
     setDone(undefined);
     const partition = parsePartition(`${fields.get("partition") ?? ""}`, partitionCount);
     const place = parseLimit(`${fields.get("place")}`);
     checkPlace(place, layout, partition);
+    const found = await planTrim(layout, partition, place);
+    if (found.count === 0n) setDone("There are no records before that position.");
+    else setPlan(found);
+  };
+  const confirm = async (fields: FormData, { cuts }: Plan) => {
     if (`${fields.get("name")}`.trim() !== name) {
       throw new RangeError("The name does not match this topic.");
     }
-    setDone(await trim(layout, partition, place).finally(onChange));
+    setDone(await trim(layout, cuts).finally(onChange));
   };
   const close = () => {
     setOpen(false);
@@ -39,7 +56,7 @@ export function Trimming(props: { readonly layout: Layout; readonly onChange: ()
       {isOpen && (
         <Dialog title={`Trim ${name}`} onClose={close}>
           <p>{EFFECT}</p>
-          <Form action="Trim" onSend={send}>
+          <Form action="Continue" onSend={send}>
             <div class="fields">
               <label>
                 Remove the records before
@@ -54,13 +71,22 @@ export function Trimming(props: { readonly layout: Layout; readonly onChange: ()
                 <PartitionField partitionCount={partitionCount} none="All partitions" />
               )}
             </div>
-            <label>
-              Enter the topic name to confirm
-              <input name="name" required autocomplete="off" />
-            </label>
             <p role="status">{done}</p>
           </Form>
         </Dialog>
+      )}
+      {plan !== undefined && (
+        <Confirmation
+          title={`Remove ${printRecordCount(plan, count)}?`}
+          action="Trim"
+          onConfirm={(fields) => confirm(fields, plan)}
+          onClose={() => setPlan(undefined)}
+        >
+          <label>
+            Enter the topic name to confirm
+            <input name="name" required autocomplete="off" />
+          </label>
+        </Confirmation>
       )}
     </div>
   );
@@ -76,19 +102,43 @@ function parseLimit(text: string): Place {
   return place;
 }
 
+function addressOf({ name, partitionCount }: Layout, partition: number): string {
+  return partitionCount === 1 ? name : partitionName(name, partition);
+}
+
+/** Resolves the position once, so that the trim removes only the records that were counted. */
+async function planTrim(layout: Layout, only: number | undefined, place: Place): Promise<Plan> {
+  const partitions = only === undefined ? allPartitions(layout.partitionCount) : [only];
+  let removed = 0n;
+  const cuts = await askEach(partitions, async (partition) => {
+    const start = startOf(placeInPartition(place, partition));
+    const topic = addressOf(layout, partition);
+    // Otherwise the records behind an open transaction would silently remain.
+    const consistency = ReadConsistency.LINEARIZABLE;
+    const found = await topics.findOffset(
+      start.case === "offset" ? { topic } : { topic, start, consistency },
+    );
+    const beforeOffset = start.case === "offset" ? start.value : found.offset;
+    if (beforeOffset > found.firstOffset) removed += beforeOffset - found.firstOffset;
+    return { partition, beforeOffset };
+  });
+  return { cuts, count: removed, isUpperBound: mayHaveGaps(await readTopic(topics, layout.name)) };
+}
+
 /** @returns a sentence that says what was done @throws {RangeError} naming the partitions that have failed */
-async function trim(layout: Layout, only: number | undefined, place: Place): Promise<string> {
-  const { name, partitionCount } = layout;
-  if (only !== undefined || partitionCount === 1) {
-    const firstOffset = await trimPartition(layout, only ?? 0, place);
-    const subject = partitionCount === 1 ? "The topic" : `Partition ${only}`;
-    return `${subject} now begins at offset ${firstOffset}.`;
+async function trim(layout: Layout, cuts: readonly Cut[]): Promise<string> {
+  const { name, id: topicId, partitionCount } = layout;
+  const send = ({ partition, beforeOffset }: Cut) =>
+    topics.trimTopic({ topic: addressOf(layout, partition), topicId, beforeOffset });
+  const [only] = cuts;
+  if (only !== undefined && cuts.length === 1) {
+    const subject = partitionCount === 1 ? "The topic" : `Partition ${only.partition}`;
+    return `${subject} now begins at offset ${(await send(only)).firstOffset}.`;
   }
-  const all = Array.from({ length: partitionCount }, (_, partition) => partition);
-  const outcomes = await askEach(all, (partition) =>
-    trimPartition(layout, partition, place).then(
+  const outcomes = await askEach(cuts, (cut) =>
+    send(cut).then(
       () => [],
-      (thrown) => [{ partition, error: messageOf(thrown) }],
+      (thrown) => [{ partition: cut.partition, error: messageOf(thrown) }],
     ),
   );
   const failed = outcomes.flat();
@@ -96,17 +146,4 @@ async function trim(layout: Layout, only: number | undefined, place: Place): Pro
   const which = namePartitions(failed.map(({ partition }) => partition));
   const others = failed.length < partitionCount ? " The other partitions were trimmed." : "";
   throw new RangeError(`Cannot trim ${which}: ${asSentence(failed[0].error)}${others}`);
-}
-
-async function trimPartition(layout: Layout, partition: number, given: Place): Promise<bigint> {
-  const { name, id: topicId, partitionCount } = layout;
-  const topic = partitionCount === 1 ? name : partitionName(name, partition);
-  const start = startOf(placeInPartition(given, partition));
-  // Otherwise the records behind an open transaction would silently remain.
-  const consistency = ReadConsistency.LINEARIZABLE;
-  const beforeOffset =
-    start.case === "offset"
-      ? start.value
-      : (await topics.findOffset({ topic, start, consistency })).offset;
-  return (await topics.trimTopic({ topic, topicId, beforeOffset })).firstOffset;
 }

@@ -154,8 +154,8 @@ test("a tombstone that leaves the history says so, and names a command that eras
   const [, remedy = ""] = advice.exec(deleted.stderr) ?? assert.fail(deleted.stderr);
   assert.doesNotMatch((await run("topic describe chat")).stdout, /^erasure/m);
 
-  assert.match((await run(remedy)).stderr, /Warning: .* also covers earlier tombstones/);
-  assert.doesNotMatch((await run(remedy)).stderr, /Warning/);
+  assert.match((await server.run(remedy.split(" "))).stderr, /also covers earlier tombstones/);
+  await run(`${remedy} --yes`);
   const shows = (what: RegExp) =>
     eventually(`${what}`, async () => what.test((await run("topic describe chat")).stdout));
   await shows(/^erasure +1 tombstone waits for the erasure that is due at 20/m);
@@ -179,15 +179,9 @@ test("tombstones in any input are reported once", async () => {
   assert.doesNotMatch((await run("produce many --input json", '{"key":"x"}')).stderr, /Warning/);
 });
 
-test("turning compaction on says that every key loses its history, if there are records", async () => {
-  await run("topic create state --partitions 2");
-  const update = async (value: string) =>
-    (await run(`topic update state --compaction ${value}`)).stderr;
-  assert.doesNotMatch(await update("on"), /Warning/);
-  await run("produce state -k a -m 1");
+test("a tombstone in a compacted topic causes no warning", async () => {
+  await run("topic create state --partitions 2 --compaction on");
   assert.doesNotMatch((await run("produce state -k a --delete")).stderr, /Warning/);
-  assert.doesNotMatch((await update("on")) + (await update("off")), /Warning/);
-  assert.match(await update("on"), /every key loses its history.*\n.*--erase-deleted-keys/);
 });
 
 test("narrow permissions are enough to delete, read and list", async () => {

@@ -49,7 +49,7 @@ test("commands name a partition without a leader, and doctor finds the changes t
     run(`consume events ${quickly}`),
     run(`produce events --key-separator : --retry-for 0 ${quickly}`, "a:1\nd:2\n"),
     run(`topic trim events --before end --yes ${quickly}`),
-    run(`topic update events --retention-age 1d ${quickly}`),
+    run(`topic update events --retention-age 1d --yes ${quickly}`),
     fetch(`http://${first.address}/proglog.v1.GroupService/CreateGroup`, {
       method: "POST",
       headers: { "content-type": "application/json", "connect-timeout-ms": "1000" },

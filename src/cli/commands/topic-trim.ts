@@ -1,4 +1,5 @@
 import { namePartitions, partitionName } from "../../base/partitions.ts";
+import { mayHaveGaps, printRecordCount } from "../../client-core/removals.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, YES_FLAG } from "../command.ts";
 import { findExactPlace, parseStartPlace, type StartPlace } from "../consume/selection.ts";
@@ -7,11 +8,11 @@ import { CommandError, exitCodeOf, UsageError, withFix } from "../errors.ts";
 import {
   addressOf,
   forEachPartition,
+  getTopic,
   type Layout,
   layoutIn,
   readPartition,
 } from "../partitions.ts";
-import { countRecords } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { printTime } from "../time.ts";
 
@@ -42,16 +43,19 @@ export const trimCommand = serverCommand({
     const topic = await addressOf(server, named.topic, named.partition);
     const found = await findExactPlace(server, topic, place).catch(layoutIn);
     const time = place.at === "time" ? `, appended before ${printTime(place.timeUs)}` : "";
+    const confirm = async (count: number, where: string) => {
+      if (count <= 0 || input.has("yes")) return;
+      const isUpperBound = mayHaveGaps(await getTopic(server, { topic }).catch(() => undefined));
+      const records = printRecordCount({ count: BigInt(count), isUpperBound });
+      await context.confirm(`Remove ${records} ${where}${time}`, false);
+    };
     if ("partitionCount" in found) {
-      return await trimPartitions(server, context, found, place, (removed) => {
-        const what = `Remove ${countRecords(removed)} from all ${found.partitionCount} partitions of topic ${topic}${time}`;
-        return context.confirm(what, input.has("yes"));
-      });
+      return await trimPartitions(server, context, found, place, (count) =>
+        confirm(count, `from all ${found.partitionCount} partitions of topic ${topic}`),
+      );
     }
     const { offset, firstOffset, topicId } = found;
-    const removed = countRecords(Math.max(0, offset - firstOffset));
-    const what = `Remove ${removed} of topic ${topic}, below offset ${offset}${time}`;
-    await context.confirm(what, input.has("yes"));
+    await confirm(offset - firstOffset, `of topic ${topic}, below offset ${offset}`);
     const answer = await server.topics.trimTopic({ topic, topicId, beforeOffset: BigInt(offset) });
     context.say(`Trimmed topic ${topic}: its first offset is ${answer.firstOffset}`);
   },

@@ -8,6 +8,7 @@ import {
 import { describeErasure } from "../../base/erasure-status.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { printSize } from "../../base/units.ts";
+import { countAll, printRecordCount, recordCountOf } from "../../client-core/removals.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { type Group, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
@@ -33,6 +34,7 @@ import {
 import type { CommandContext } from "../context.ts";
 import { CommandError, UsageError } from "../errors.ts";
 import { addressOf, forEachPartition, getTopic, listGroups, readPartition } from "../partitions.ts";
+import { confirmRemoval } from "../removals.ts";
 import {
   type Cell,
   columns,
@@ -47,14 +49,8 @@ import {
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { TOPIC_SETTINGS } from "../settings.ts";
 import { groupTable } from "../status/group-reports.ts";
-import {
-  noticesOf,
-  partitionTable,
-  recordCountOf,
-  statusesOf,
-  sumOf,
-} from "../status/partition-reports.ts";
-import { compactionRisks, historyRisks, warnOf } from "../status/setting-risks.ts";
+import { noticesOf, partitionTable, statusesOf, sumOf } from "../status/partition-reports.ts";
+import { compactionRisks, warnOf } from "../status/setting-risks.ts";
 import { describeTransactions, printOldestTransaction } from "../status/transaction-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
 import { printHealth, printLeader, printRole } from "./cluster.ts";
@@ -74,9 +70,6 @@ const DEADLINE_FIELDS = [
   "conflict_window_records",
   "erase_deleted_keys",
 ];
-
-/** The settings with which keys lose their history. */
-const HISTORY_FIELDS = ["compaction", "erase_deleted_keys"];
 
 const NAME_ARGUMENT = { name: "NAME", help: "Name of the topic.", offers: "topics" } as const;
 
@@ -235,23 +228,22 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     flags: [
       ...TOPIC_SETTINGS.flags,
       resetFlag("Restore a setting to the server's default.", TOPIC_SETTINGS.flags),
+      YES_FLAG,
       OUTPUT_FLAG,
+    ],
+    details: [
+      "If the new settings of retention, compaction or erasure may remove records that the topic has now, the command says how many at most, and asks for confirmation.",
     ],
     async call(server, input, context) {
       const name = input.argument("NAME");
       const settings = TOPIC_SETTINGS.read(input);
       const { changed, paths } = readChanges(input, TOPIC_SETTINGS.flags);
       const request = { topic: name, settings, updateMask: { paths } };
-      const timeoutMs = Math.min(server.callOptions.timeoutMs, LEADER_MS);
-      // It only decides about a warning, so its failure must not prevent the update.
-      const before = paths.some((path) => HISTORY_FIELDS.includes(path))
-        ? await getTopic(server, { topic: name }, timeoutMs).catch(() => undefined)
-        : undefined;
+      if (!input.has("yes")) await confirmRemoval(server, request, context);
       const { topic } = await server.topics.updateTopic(request);
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
       context.say(`Updated topic ${name}: ${changed.join(", ")}`);
       context.print(protoJson(TopicSchema, topic));
-      if (topic !== undefined) warnOf(historyRisks(before, topic, paths, input), context);
       if (topic !== undefined && paths.some((path) => DEADLINE_FIELDS.includes(path)))
         warnOf(compactionRisks(topic, input), context);
     },
@@ -571,10 +563,7 @@ async function findContent(
   try {
     const timeoutMs = Math.min(server.callOptions.timeoutMs, LEADER_MS);
     const found = await getTopic(server, { topic }, timeoutMs);
-    const statuses = statusesOf(found);
-    const records = statuses
-      ? countRecords(sumOf(statuses, recordCountOf))
-      : "an unknown number of records";
+    const records = printRecordCount(countAll(found));
     const where = found.partitions.length === 0 ? "" : ` in ${found.partitions.length} partitions`;
     return { topicId: found.topic?.id ?? 0n, content: `with ${records}${where}` };
   } catch (error) {

@@ -24,10 +24,6 @@ export function sumOf<T>(items: readonly T[], amountOf: (item: T) => bigint | un
   return items.reduce((sum, item) => sum + (amountOf(item) ?? 0n), 0n);
 }
 
-export function recordCountOf({ firstOffset, nextOffset, openTransactions }: TopicStatus): bigint {
-  return nextOffset - firstOffset + (openTransactions?.heldBackRecords ?? 0n);
-}
-
 /** What is wrong with the partitions of a topic, by their numbers. */
 export function faultsOf({ partitions }: GetTopicResponse) {
   const where = (isSo: (one: PartitionStatus) => boolean) =>

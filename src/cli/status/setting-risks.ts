@@ -1,13 +1,12 @@
 /* What `doctor`, and the commands that change topics, say about the settings of `base/setting-risks.ts`. */
 import { topicOfName } from "../../base/partitions.ts";
-import { describeMissedDeadline, HISTORY_LOSSES } from "../../base/setting-risks.ts";
-import type { GetTopicResponse, Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
+import { describeMissedDeadline } from "../../base/setting-risks.ts";
+import type { Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
 import type { CommandInput } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { serverFlagsOf } from "../server-connection.ts";
 import { type Flags, printCommand } from "../shell-command.ts";
 import { type Diagnosis, warning } from "./diagnosis.ts";
-import { recordCountOf, statusesOf } from "./partition-reports.ts";
 
 /** Each command ends its line, and calls the servers that `input` names, so that it can be pasted. */
 function printRemedy(input: CommandInput, command: string, args: string[], flags: Flags): string {
@@ -26,34 +25,6 @@ export function compactionRisks(topic: Topic, input: CommandInput): Diagnosis[] 
       `Only conditional appends by key need those records. If you do not use such appends, run: ${command}`,
     ),
   ];
-}
-
-/**
- * What an update that has turned on compaction or erasure does to the records of the topic.
- * @param before the topic before the update; undefined if it could not be read, in which case both may have been off
- */
-export function historyRisks(
-  before: GetTopicResponse | undefined,
-  after: Topic,
-  paths: readonly string[],
-  input: CommandInput,
-): Diagnosis[] {
-  const isUniform = before?.partitions.every(({ settingsDiffer }) => !settingsDiffer);
-  const was = isUniform ? before?.topic?.effectiveSettings : undefined;
-  const { compaction, eraseDeletedKeys } = after.effectiveSettings ?? {};
-  const isEmpty = before && statusesOf(before)?.every((one) => recordCountOf(one) === 0n);
-  const name = topicOfName(after.name);
-  const risks: Diagnosis[] = [];
-  const warn = (setting: keyof typeof HISTORY_LOSSES, advice: string) => {
-    const undo = printRemedy(input, "topic update", [name], { [setting]: "off" });
-    const fix = `${advice}To keep the records that have not been removed yet, run: ${undo}`;
-    risks.push(warning("history", `in topic ${name}, ${HISTORY_LOSSES[setting]}`, fix));
-  };
-  if (paths.includes("compaction") && compaction && !was?.compaction && !isEmpty)
-    warn("compaction", "To remove only the records of deleted keys, use --erase-deleted-keys. ");
-  if (paths.includes("erase_deleted_keys") && eraseDeletedKeys && !was?.eraseDeletedKeys)
-    warn("erase-deleted-keys", "");
-  return risks;
 }
 
 /**

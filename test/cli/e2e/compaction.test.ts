@@ -50,7 +50,7 @@ test("old values and deleted keys go, and a reader that has missed a deletion is
   assert.match(copied, /"key":"o-2","value":"","deletion":true}\n$/);
   await run("produce", "orders", "-m", "no key");
   // Not earlier, because the reads above expect records that compaction removes.
-  await run("topic", "update", "orders", ...settings);
+  await run("topic", "update", "orders", ...settings, "--yes");
   const expected = "2 o-1=sent\n5 =no key\n";
   await eventually("compaction", () => run("consume", "orders", ...PRINTED), { is: expected });
   assert.equal(await run("consume", "orders", "--offset", "-2", ...PRINTED), expected);

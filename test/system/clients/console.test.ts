@@ -350,7 +350,6 @@ describe("the console", () => {
     await page.getByRole("alert").getByText('max-record-bytes: "2MB" is ambiguous').waitFor();
     await page.getByLabel("max-record-bytes").fill("2MiB");
     await save("retention-age", "1d12h");
-    await page.getByRole("dialog").getByRole("button", { name: "Save" }).click();
     await page.getByText("The settings were saved.").waitFor();
     const { settings } = (await topics.getTopic({ topic: "orders" })).topic ?? {};
     assert.deepEqual(
@@ -678,6 +677,7 @@ describe("the console", () => {
     await page.getByText("No records to show.").waitFor();
     await page.getByRole("link", { name: "Settings" }).click();
     await button("Delete topic…").click();
+    await dialog.getByText("deletes the topic with 0 records").waitFor();
     await dialog.getByLabel("Enter the topic name to confirm").fill("short-lived");
     await dialog.getByRole("button", { name: "Delete" }).click();
     await page.getByRole("link", { name: "orders", exact: true }).waitFor();
@@ -807,16 +807,20 @@ describe("the console", () => {
     const dialog = page.getByRole("dialog");
     await visit(`#/topics/${WIDE}/settings`);
     await button("Trim topic…").click();
-    await dialog.getByLabel("Enter the topic name to confirm").fill(WIDE);
-    for (const [place, partition, left] of [
-      ["1", "37", 2],
-      ["end", "", 0],
+    for (const [place, partition, removed, left] of [
+      ["1", "37", "1 record", 2],
+      ["end", "", "2 records", 0],
     ]) {
       await dialog.getByLabel("Remove the records before").fill(`${place}`);
       await dialog.getByLabel("Partition").fill(`${partition}`);
+      await dialogButton("Continue").click();
+      const question = page.getByRole("dialog", { name: `Remove ${removed}?` });
+      await question.getByLabel("Enter the topic name to confirm").fill(WIDE);
       await dialogButton("Trim").click();
       await page.getByText(`Records${left}`, { exact: true }).waitFor();
     }
+    await dialogButton("Continue").click();
+    await dialog.getByText("There are no records before that position.").waitFor();
   });
 
   test("partitions are added, but not to a topic that is partitioned by key", async () => {
@@ -1380,7 +1384,7 @@ describe("the console", () => {
     await visit("#/topics/chat/settings");
     await page.getByLabel("compaction", { exact: true }).selectOption("on");
     await button("Save changes").click();
-    await dialog.getByText("every key loses its history").waitFor();
+    await dialog.getByText(/removes up to \d+ records: .*every key loses its history/).waitFor();
     await page.keyboard.press("Escape");
     await page.getByLabel("compaction", { exact: true }).selectOption("");
     await page.getByLabel("erase-deleted-keys").selectOption("on");

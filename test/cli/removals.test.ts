@@ -1,0 +1,126 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { create } from "@bufbuild/protobuf";
+import { findRemoval, printRecordCount } from "../../src/client-core/removals.ts";
+import {
+  GetTopicResponseSchema,
+  TopicSettingsSchema,
+} from "../../src/gen/proglog/v1/topic_service_pb.ts";
+import { eventually } from "../support/eventually.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+
+async function start(t: TestContext, flags: Record<string, string> = {}) {
+  const dir = makeFolder();
+  const server = await LocalServer.start(join(dir, "data"), flags);
+  t.after(async () => {
+    await server.stop();
+    removeFolder(dir);
+  });
+  const run = async (line: string, input = "") => {
+    const { code, stdout, stderr } = await server.run(line.split(" "), input);
+    assert.equal(code, 0, `${line}: ${stderr}`);
+    return `${stdout}`;
+  };
+  /** Returns the question, and checks that the command has changed nothing. */
+  const questionOf = async (line: string) => {
+    const get = `topic get ${line.split(" ")[2]} -ojson`;
+    const stateOf = async () => {
+      const { topic, status } = JSON.parse(await run(get));
+      return [topic, status?.firstOffset];
+    };
+    const before = await stateOf();
+    const { code, stderr } = await server.run(line.split(" "));
+    assert.deepEqual([code, await stateOf()], [2, before], `${line}: ${stderr}`);
+    return /Cannot ask "(.*)\?": .* Add --yes/.exec(stderr)?.[1] ?? assert.fail(stderr);
+  };
+  return { run, questionOf };
+}
+
+test("topic update says how many records it may remove, and asks first", async (t) => {
+  const { run, questionOf } = await start(t);
+  const rows = "a=1\na=2\nb=3\nc=4\nc=5\n";
+  for (const count of [1, 3]) {
+    const name = `t${count}`;
+    const update = `topic update ${name}`;
+    await run(`topic create ${name} --partitions ${count}`);
+    await run(`produce ${name} --key-separator =`, rows);
+    for (const [change, cause] of [
+      ["--compaction on", /up to 5 records .*every key loses its history/],
+      ["--erase-deleted-keys on", /up to 5 records .*earlier tombstones/],
+      ["--retention-bytes 1", /up to 5 records .*newest 1B? of each partition/],
+      ["--compaction on --retention-bytes 1", /up to 5 records \(retention.*; with compaction/],
+    ] as const) {
+      assert.match(await questionOf(`${update} ${change}`), cause);
+    }
+    await run(`${update} --compaction on --compaction-min-lag 1h --yes`);
+    assert.match(await questionOf(`${update} --reset compaction-min-lag`), /up to 5 .*superseded/);
+    assert.match(await questionOf(`${update} --conflict-window-records 1`), /conflict window/);
+  }
+
+  await eventually("the records to be a second old", () => run("consume t1 --offset @-1s"), {
+    is: "",
+  });
+  assert.match(await questionOf("topic update t1 --retention-age 1s"), /up to 5 .*older than 1s/);
+});
+
+test("a change that removes nothing asks nothing", async (t) => {
+  const { run } = await start(t);
+  await run("topic create empty --partitions 2");
+  await run("topic update empty --compaction on --erase-deleted-keys on --retention-age 1s");
+  await run("topic trim empty --before end");
+  await run("topic create t --compaction on");
+  await run("produce t --key k", "1\n2\n");
+  for (const change of [
+    "--retention-age 1h --retention-bytes 1GiB",
+    "--retention-age 0",
+    "--reset retention-age --reset retention-bytes",
+    "--compaction on --compaction-min-lag 1h",
+    "--compaction off --conflict-window-records 1",
+    "--max-delay 1h",
+  ]) {
+    await run(`topic update t ${change}`);
+  }
+  await run("topic trim t --before 0");
+  assert.equal(await run("consume t"), "1\n2\n");
+});
+
+test("a reset asks if the server's default retention removes records, or is unknown", async (t) => {
+  const { run, questionOf } = await start(t, { "topic-retention-bytes": "1KiB" });
+  await run("topic create t --retention-bytes 0");
+  await run(`produce t -m ${"x".repeat(2_048)}`);
+  const reset = "topic update t --reset retention-bytes";
+  assert.match(await questionOf(reset), /up to 1 record .*newest 1KiB/);
+  await run("topic update default --retention-bytes 0");
+  assert.match(await questionOf(reset), /up to 1 record .*server's default size/);
+});
+
+test("trim and delete say when their count is only an upper bound", async (t) => {
+  const { run, questionOf } = await start(t);
+  for (const [name, flags, bound] of [
+    ["plain", "--partitions 1", ""],
+    ["wide", "--partitions 2", ""],
+    ["compacted", "--compaction on", "up to "],
+    ["erasing", "--erase-deleted-keys on --partitions 2", "up to "],
+  ]) {
+    await run(`topic create ${name} ${flags}`);
+    await run(`produce ${name} --key k`, "1\n2\n3\n");
+    const trim = await questionOf(`topic trim ${name} --before end`);
+    assert.match(trim, new RegExp(`^Remove ${bound}3 records`));
+    assert.match(await questionOf(`topic delete ${name}`), new RegExp(`with ${bound}3 records`));
+  }
+});
+
+test("a partition without a status makes the count unknown, even if the setting seems unchanged", async () => {
+  const settings = create(TopicSettingsSchema, { compaction: true });
+  const found = create(GetTopicResponseSchema, {
+    topic: { settings, effectiveSettings: settings },
+    partitions: [{ status: {} }, { partition: 1, error: "no leader" }],
+  });
+  const topics = { getTopic: () => assert.fail(), findOffset: () => assert.fail() };
+  const update = { settings, updateMask: { paths: ["compaction"] } };
+  const removal = (await findRemoval(topics, "t", found, update, 0)) ?? assert.fail();
+  assert.equal(printRecordCount(removal), "an unknown number of records");
+});
