@@ -243,7 +243,9 @@ class SettingsActor implements Actor {
 
   /** Checks that maintenance has removed neither too much nor too little. */
   async #compareAtRest(name = TOPIC): Promise<void> {
-    const [world, rules, settings] = [this.#world, this.#rules, this.#settings];
+    const [world, rules] = [this.#world, this.#rules];
+    const ofCopy = { retentionAgeMs: 0, retentionBytes: 0, compaction: 0 };
+    const settings = { ...this.#settings, ...(name !== TOPIC && ofCopy) };
     const partitions = world.witness.named(name);
     await this.#rest(partitions);
     for (const topic of partitions) {
@@ -265,7 +267,7 @@ class SettingsActor implements Actor {
     );
     assert.deepEqual(topic?.kafkaConfigs, this.#kafkaConfigs);
     assert.deepEqual(GROUP_FIELDS.read(group?.effectiveSettings), this.#group);
-    rules.recent = [settings];
+    rules.recent = [this.#settings];
     rules.isAtRest = true;
     this.#workload.recentGroups = [this.#group];
   }
