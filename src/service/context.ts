@@ -140,6 +140,8 @@ export interface Change {
   readonly group?: string;
   readonly transaction?: string;
   readonly grants?: readonly Grant[];
+  /** The request changes nothing, so it is not recorded. */
+  readonly validateOnly?: boolean | undefined;
 }
 
 /** Authenticates and authorizes requests, and schedules the appends of different callers. */

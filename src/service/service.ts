@@ -183,7 +183,8 @@ export class Service {
     span?: Span<NoInfer<Request>, NoInfer<Result>, NoInfer<Other>>,
   ): Promise<Result | Other> {
     const change = operation.isWrite ? (request as Change) : undefined;
-    context.server.guard?.allow(context, operation.resourceOf(request), change);
+    const audited = change?.validateOnly ? undefined : change;
+    context.server.guard?.allow(context, operation.resourceOf(request), audited);
     if (operation.isForWholeTopic) checkWholeTopic(change?.topic ?? "");
     const { meter } = context;
     if (meter !== undefined) operation.meterRequest?.(request, meter);
