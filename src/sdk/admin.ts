@@ -229,15 +229,18 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
       checkKnown(options, { partition: 1 });
       const topic = await addressOf(calls, name, options.partition);
       const names = groupOf(topic, group);
+      const start = startOf(to);
+      // The server must tell the end, which skips the backlog, from a time that no record has reached, which does not.
+      const isResolved = Boolean(start.lastRecords);
+      const request = { ...names, ...(isResolved ? await resolve(calls, topic, to) : start) };
+      // A retry would skip the records that were appended in the meantime.
+      const send = (fields: object) =>
+        calls[start.lastRecords === 0 ? "once" : "repeatable"]("GroupService/MoveGroup", fields);
       try {
-        // A retry must not skip the records that were appended in the meantime.
-        const start = to === "start" ? {} : await resolve(calls, topic, to);
-        const moved = await calls.repeatable("GroupService/MoveGroup", { ...names, ...start });
-        return countOf(moved["offset"]);
+        return countOf((await send(request))["offset"]);
       } catch (thrown) {
         if ((thrown as LogError).reason !== "PARTITION_REQUIRED") throw thrown;
-        const request = { ...names, ...(to !== "start" && startOf(to)), ...ALL_PARTITIONS };
-        await calls[to === "end" ? "once" : "repeatable"]("GroupService/MoveGroup", request);
+        await send({ ...request, ...ALL_PARTITIONS });
         return undefined;
       }
     },

@@ -12,7 +12,13 @@ import {
   type GroupSettings,
   ORDER_TOTAL,
 } from "../topics/settings.ts";
-import type { MemberCall, PartitionGroups, ReceiveResult, TopicInfo } from "../topics/topics.ts";
+import type {
+  MemberCall,
+  MoveOptions,
+  PartitionGroups,
+  ReceiveResult,
+  TopicInfo,
+} from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import {
@@ -222,10 +228,14 @@ export const RECEIVE: Operation<ReceiveRequest, Receipt> = {
 
 export const MOVE_GROUP = operation(
   TO_LEADER,
-  async (node, request: GroupRequest & StartRequest, caller) => {
+  async (node, request: GroupRequest & StartRequest & MoveOptions, caller) => {
+    const { group, start, validateOnly } = request;
     const topic = node.topicOf(request);
-    const offset = await resolvePosition(topic, request.start, caller);
-    return { offset, ...(await topic.groups.move(request.group, offset)) };
+    const offset = await resolvePosition(topic, start, caller);
+    // Members may pass the end while it is being resolved, which must not turn this into a move back.
+    const skipsUnfinished = request.skipsUnfinished || (start?.at === "last" && start.count === 0);
+    const options = { skipsUnfinished, validateOnly, isToTime: start?.at === "time" };
+    return { offset, ...(await topic.groups.move(group, offset, options)) };
   },
 );
 

@@ -833,6 +833,20 @@ export interface PartitionJobs {
   readRecord(offset: number): Promise<StoredRecord | undefined>;
 }
 
+/** See `MoveGroupRequest` in group_service.proto. */
+export interface MoveOptions {
+  readonly skipsUnfinished?: boolean | undefined;
+  readonly validateOnly?: boolean | undefined;
+  /** The target was given as a time. If that has resolved to the end, the caller did not ask to skip the backlog. */
+  readonly isToTime?: boolean;
+}
+
+/** See `MoveGroupResponse` in group_service.proto. */
+export interface MoveResult {
+  readonly inFlightRecords: number;
+  readonly skippedRecords: number | undefined;
+}
+
 /**
  * The groups of one topic. Only its leader knows how far they are: elsewhere everything throws NOT_LEADER. Methods that
  * name a group throw GROUP_NOT_FOUND; those that change one throw what {@link Partition.trim} throws.
@@ -882,8 +896,8 @@ export interface PartitionGroups {
   whenReady(group: string, listener: () => void): () => void;
   /** Only settles. @throws CALL_SUPERSEDED */
   settle(call: MemberCall): Promise<SettleResult>;
-  /** The group goes on at `offset` as soon as nothing is in flight. @returns records that it waits for */
-  move(group: string, offset: number): Promise<{ readonly inFlightRecords: number }>;
+  /** The group continues at `offset` as soon as nothing is in flight. @throws FEATURE_LEVEL_LOW */
+  move(group: string, offset: number, options?: MoveOptions): Promise<MoveResult>;
   /** Up to `limit` records that were set aside, from `fromOffset` on. */
   listAside(group: string, fromOffset: number, limit: number): readonly DeadLetter[];
   listRetrying(group: string, fromOffset: number, limit: number): readonly RetryingRecord[];

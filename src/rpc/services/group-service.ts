@@ -175,8 +175,17 @@ export function groupService(
       messages(
         method.moveGroup,
         MOVE_GROUP,
-        (message) => ({ ...toGroupRequest(message), start: toStart(message.start) }),
-        ({ offset, inFlightRecords }) => ({ offset: BigInt(offset), inFlightRecords }),
+        (message) => ({
+          ...toGroupRequest(message),
+          start: toStart(message.start),
+          skipsUnfinished: message.skipUnfinished,
+          validateOnly: message.validateOnly,
+        }),
+        ({ offset, inFlightRecords, skippedRecords }) => ({
+          offset: BigInt(offset),
+          inFlightRecords,
+          ...(skippedRecords !== undefined && { skippedRecords: BigInt(skippedRecords) }),
+        }),
       ),
       method.moveGroup.output,
       moveInPartitions,

@@ -61,12 +61,16 @@ export function kafkaGroupMethods(forwarding: ForwardingClient): Readonly<Record
       (message) => ({
         ...toRequest(message),
         start: toStart(message.start),
+        validateOnly: message.validateOnly,
         offsets: message.partitions.map(({ partition, offset }) => ({
           partition,
           offset: Number(offset),
         })),
       }),
-      (offsets) => ({ partitions: offsets.map((one) => ({ ...one, offset: BigInt(one.offset) })) }),
+      ({ offsets, skippedRecords }) => ({
+        partitions: offsets.map((one) => ({ ...one, offset: BigInt(one.offset) })),
+        ...(skippedRecords !== undefined && { skippedRecords: BigInt(skippedRecords) }),
+      }),
     ),
 
     deleteKafkaOffsets: messages(

@@ -70,7 +70,11 @@ export async function moveInPartitions(call: Spanning<StartRequest, MoveGroupRes
   const moved = (await changeAll(call, "GROUP_NOT_FOUND")).flatMap((outcome) =>
     outcome.error ? [] : [{ partition: outcome.partition, ...outcome.value }],
   );
+  const skipped = moved.flatMap(({ skippedRecords }) => skippedRecords ?? []);
   return {
+    ...(skipped.length === moved.length && {
+      skippedRecords: skipped.reduce((sum, count) => sum + count, 0n),
+    }),
     inFlightRecords: moved.reduce((sum, { inFlightRecords }) => sum + inFlightRecords, 0),
     partitions: moved.map(({ partition, offset }) => ({ partition, offset })),
   };

@@ -364,6 +364,7 @@ export interface Admin {
   deleteGroup(topic: string, group: string): Promise<void>;
   /**
    * Moves a consumer group, to replay or skip records. It continues there once its records in flight are settled.
+   * A move back keeps the unfinished jobs before the new position.
    * On a partitioned topic, an offset or a number of last records needs `options.partition`.
    * @returns the offset at which it continues, or undefined for a whole partitioned topic
    */

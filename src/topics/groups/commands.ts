@@ -188,7 +188,12 @@ type GroupChange =
   | DeliverCommand
   /** See `jobs/changes.ts`. */
   | ({ readonly kind: "change-job"; readonly group: string } & JobChange)
-  | { readonly kind: "move-group"; readonly group: string; readonly offset: number }
+  /** A move skips the unfinished records before its target, and a rewind keeps them. */
+  | {
+      readonly kind: "move-group" | "rewind-group";
+      readonly group: string;
+      readonly offset: number;
+    }
   | {
       /** The last two also apply to records that await a retry. */
       readonly kind: "retry-aside" | "skip-aside" | "retry-failed" | "skip-failed";
@@ -213,6 +218,7 @@ const KINDS = [
   "skip-failed",
   "pack-dead-letters",
   "unpack-dead-letters",
+  "rewind-group",
 ] as const satisfies readonly GroupCommand["kind"][];
 
 const LEVELS_OF_KINDS: Readonly<Record<GroupCommand["kind"], number>> = {
@@ -231,6 +237,7 @@ const LEVELS_OF_KINDS: Readonly<Record<GroupCommand["kind"], number>> = {
   "pack-dead-letters": LEVELS.queues,
   "unpack-dead-letters": LEVELS.queues,
   "change-job": LEVELS.queues,
+  "rewind-group": LEVELS.keptJobs,
 };
 
 export function levelOfGroupCommand(command: GroupCommand): number {
@@ -295,6 +302,7 @@ function levelOfFields(change: GroupChange): number {
  *     11, 12    as 7 and 8, also for records that await a retry. Since feature level 14
  *     13 pack   [group][limit on bytes of rows][limit on bytes of failures]. Since feature level 18
  *     14 unpack [group][count]. Since feature level 18
+ *     15 rewind [group][offset]. Since feature level 25
  *     16 job    [group][see JOB_CHANGE]. Since feature level 18
  *     17        as 16, without increasing the number of deferred changes. Since feature level 19
  *     18 cancel [as 17 u8], then as 16. It also cancels a running job. Since feature level 21
@@ -357,6 +365,7 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
       writer.varint(command.count);
       break;
     case "move-group":
+    case "rewind-group":
       writer.varint(command.offset);
       break;
     default:
@@ -436,6 +445,7 @@ function readOfKind(reader: ByteReader, number: number): GroupCommand {
     case "unpack-dead-letters":
       return { kind, group, count: reader.varint() };
     case "move-group":
+    case "rewind-group":
       return { kind, group, offset: reader.varint() };
     default:
       return { kind, group, offsets: readOffsets(reader) };

@@ -34,6 +34,8 @@ import type {
   GroupMember,
   GroupProgress,
   MemberCall,
+  MoveOptions,
+  MoveResult,
   PartitionGroups,
   QuotaLimit,
   ReceiveCall,
@@ -59,7 +61,7 @@ import { type DeadLetterMemory, haltOf } from "./dead-letters/planner.ts";
 import { DeadLetterReporter } from "./dead-letters/reporter.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./failures.ts";
-import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf } from "./lag.ts";
+import { blockingOffsetOf, keysBehindOf, lagOf, oldestLaggingOf, oldestOpenOf } from "./lag.ts";
 import {
   type GroupBugListener,
   type Layout,
@@ -67,6 +69,7 @@ import {
   type OtherPartitions,
 } from "./led-groups.ts";
 import { MEMBERS_MAX } from "./members.ts";
+import { countSkipped, keepsJobs } from "./moves.ts";
 import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
@@ -582,11 +585,22 @@ export class GroupsHandle implements PartitionGroups {
     return await commit().finally(() => this.#changed(group));
   }
 
-  async move(group: string, offset: number): Promise<{ readonly inFlightRecords: number }> {
-    const outcome = await this.#led.propose({ kind: "move-group", group, offset }, "group-changed");
-    if (this.isFailed(group)) this.#dispatchers.delete(group);
-    this.#changed(group);
-    return { inFlightRecords: outcome.group.state.inFlight };
+  async move(group: string, offset: number, options: MoveOptions = {}): Promise<MoveResult> {
+    const led = this.#led;
+    const { state } = led.group(group);
+    const keeps = keepsJobs(led, state, offset, options);
+    if (keeps && oldestLaggingOf(state) < offset) {
+      const what = `move consumer group "${group}" back and keep its unfinished jobs before offset ${offset}`;
+      needLevel(led.hasLevel, LEVELS.keptJobs, what);
+    }
+    const counting = keeps ? 0 : countSkipped(led, state, offset);
+    if (!options.validateOnly) {
+      const kind = keeps && led.hasLevel(LEVELS.keptJobs) ? "rewind-group" : "move-group";
+      await led.propose({ kind, group, offset }, "group-changed");
+      if (this.isFailed(group)) this.#dispatchers.delete(group);
+      this.#changed(group);
+    }
+    return { inFlightRecords: state.inFlight, skippedRecords: await counting };
   }
 
   listAside(group: string, from: number, limit: number): readonly DeadLetter[] {

@@ -15,6 +15,7 @@ const NAMES = [
   "jobs",
   "lastRun",
   "cancelRequests",
+  "rewind",
 ] as const;
 
 /** A section with nothing to store is undefined. */
@@ -27,6 +28,7 @@ const SECTION_LEVELS: Readonly<Record<keyof Sections, number>> = {
   jobs: LEVELS.queues,
   lastRun: LEVELS.longRatePeriod,
   cancelRequests: LEVELS.runningCancellation,
+  rewind: LEVELS.keptJobs,
 };
 
 /** A large section is saved in parts, which are not copied. */

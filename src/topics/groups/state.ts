@@ -408,13 +408,14 @@ export class GroupState {
     postpone(this.#data, offset, deliveryId, delayMs);
   }
 
-  /** Seeks to `offset` as soon as nothing is in flight. */
-  move(offset: number): void {
+  /** Seeks to `offset` as soon as nothing is in flight. @param isRewind keeps the unfinished records below it */
+  move(offset: number, isRewind = false): void {
     this.#data.moveTo = offset;
+    this.#data.isRewind = isRewind;
     this.#data.revision += 1;
   }
 
-  /** Completes a seek, which keeps only the dead letters below its target. It must be called after each command. */
+  /** Completes a seek. It must be called after each command. */
   moveIfIdle(): void {
     moveIfIdle(this.#data);
   }

@@ -276,7 +276,8 @@ export class GroupTable {
         state.unpack(command.count);
         return { kind: "group-changed", group };
       case "move-group":
-        state.move(command.offset);
+      case "rewind-group":
+        state.move(command.offset, command.kind === "rewind-group");
         return { kind: "group-changed", group };
       default: {
         const { kind, offsets } = command;

@@ -97,6 +97,11 @@ export class JobLedger {
     this.limit(1);
   }
 
+  /** Notes a seek back to `to` that has finished no job. */
+  rewound(to: number): void {
+    this.#endings?.set(to, this.#endings.end, undefined);
+  }
+
   trim(before: number): void {
     this.#endings?.set(0, before, undefined);
     this.dropDeferred((offset) => offset < before);

@@ -105,6 +105,7 @@ export class GroupWorld {
   #firstKept = 0;
   /** Postponed records may be in flight again, beyond the limit on open records. */
   #postponedMax = 0;
+  #isRewind = false;
   #moveTo = -1;
   #hasMoved = false;
   #token = { value: 0, member: "" };
@@ -195,12 +196,17 @@ export class GroupWorld {
   #apply({ bytes, term, leaderMs: atMs, sentMs }: Entry): GroupOutcome {
     const command = readGroupCommand(new ByteReader(bytes));
     const wasMoving = this.#table.get(GROUP)?.state.isMoving === true;
+    const position = this.#table.get(GROUP)?.state.position ?? 0;
     const aside = new Set(this.#table.get(GROUP) === undefined ? [] : this.#aside);
     const outcome = this.#table.apply(command, { term, atMs }, 0);
     const other = this.#replica.apply(readGroupCommand(new ByteReader(bytes)), { term, atMs }, 0);
     assert.equal(JSON.stringify(other.kind), JSON.stringify(outcome.kind));
-    if (command.kind === "move-group") this.#moveTo = command.offset;
-    const isMove = wasMoving || command.kind === "move-group";
+    const isNewMove = command.kind === "move-group" || command.kind === "rewind-group";
+    if (isNewMove) {
+      this.#isRewind = command.kind === "rewind-group";
+      this.#moveTo = this.#isRewind ? Math.min(command.offset, position) : command.offset;
+    }
+    const isMove = wasMoving || isNewMove;
     this.#hasMoved = isMove && !this.#state.isMoving;
     this.#check(command, outcome, sentMs, aside);
     if (this.#hasMoved) this.#moved();
@@ -243,7 +249,8 @@ export class GroupWorld {
     const to = Math.max(this.#moveTo, this.#firstKept);
     for (let offset = 0; offset < this.#log.nextOffset; offset += 1) {
       if (offset >= to) this.#finished.delete(offset);
-      else if (this.#state.recordAt(offset) === undefined) this.#finished.add(offset);
+      else if (!this.#isRewind && this.#state.recordAt(offset) === undefined)
+        this.#finished.add(offset);
     }
   }
 
@@ -625,7 +632,8 @@ export class GroupWorld {
     if (this.#chance(0.01)) this.#failOver();
     if (this.#chance(0.002)) {
       const offset = this.#below(this.#log.nextOffset + 1);
-      this.#propose({ kind: "move-group", group: GROUP, offset });
+      const kind = this.#hasQueueRules && offset % 3 > 0 ? "rewind-group" : "move-group";
+      this.#propose({ kind, group: GROUP, offset });
     }
     if (this.#chance(0.003)) {
       const before = Math.max(0, this.#state.position - 20 + this.#below(30));

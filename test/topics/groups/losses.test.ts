@@ -77,7 +77,7 @@ test("jobs that start during the count are not lost", async (t) => {
 test("jobs that a seek skips during the count are not lost", async (t) => {
   const queue = await startBehind(t);
   interruptRead(t, async () => {
-    await queue.groups.move("g", 150);
+    await queue.groups.move("g", 150, { skipsUnfinished: true });
     await queue.append(["other"]);
     for (const _ of "123") await queue.receive();
   });

@@ -96,7 +96,7 @@ test("the figures follow a canceled dead letter, a rescheduled job and a seek", 
   await checkCheap(t, queue, freed);
   await queue.clock.advance(60_000);
   await checkCheap(t, queue, { ...freed, waits: 1 });
-  await queue.topic.groups.move("g", JOBS);
+  await queue.topic.groups.move("g", JOBS, { skipsUnfinished: true });
   assert.deepEqual(await settledFiguresOf(queue), {
     ...freed,
     queued: 1,

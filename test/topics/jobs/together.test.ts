@@ -23,6 +23,7 @@ import { withTime } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";
 
 const OTHER_OUTCOMES = [OUTCOME_FAILED, OUTCOME_SET_ASIDE, OUTCOME_RELEASED, OUTCOME_POSTPONED];
+const WAITING = ["queued", "blocked", "retrying"];
 
 function snapshotOf(table: GroupTable): Uint8Array {
   const writer = new ByteWriter();
@@ -102,8 +103,17 @@ for (const seed of shareOfTier(seedsFromEnv(4))) {
     const seek = async (to: number) => {
       await queue.clock.advance(2 * settings.leaseMs);
       const before = await queue.states(...jobs.keys());
-      assert.equal((await groups().move("g", to)).inFlightRecords, 0);
+      const skipsUnfinished = upTo(3) === 0;
+      const skips = skipsUnfinished || to > (await queue.status()).position;
+      const skipped = before.filter((state, at) => skips && at < to && WAITING.includes(state));
+      assert.deepEqual(await groups().move("g", to, { skipsUnfinished }), {
+        inFlightRecords: 0,
+        skippedRecords: skipped.length,
+      });
+      if (!skips)
+        assert.deepEqual(await queue.states(...before.slice(0, to).keys()), before.slice(0, to));
       for (const [offset, job] of jobs.entries()) {
+        if (offset < to && !skips) continue;
         job.dueUs = 0;
         if (offset >= to && (await queue.states(offset))[0] !== "canceled") job.state = "open";
         else if (offset < to && isOpen(job) && before[offset] !== "dead-letter")
@@ -146,7 +156,7 @@ for (const seed of shareOfTier(seedsFromEnv(4))) {
         jobs.length = Math.max(offset + 1, jobs.length - upTo(20));
         await queue.restore(await queue.capture(), jobs.length);
         held.length = 0;
-      } else if (choice === 98 && moves) await seek(Math.max(offset, firstOffset));
+      } else if (choice < 99 && moves) await seek(Math.max(offset, firstOffset));
       else if (choice === 99 && moves) {
         await queue.topic.trim(offset);
         for (const one of jobs.slice(0, offset).filter(isOpen)) one.state = "dropped";

@@ -80,6 +80,7 @@ interface ResetRequest extends Request {
   readonly start: Start | undefined;
   /** If there are any, they take the place of `start`. */
   readonly offsets: readonly PartitionOffset[];
+  readonly validateOnly: boolean;
 }
 
 /** A request whose topic has been found. */
@@ -118,6 +119,9 @@ export const RESET_KAFKA_OFFSETS = inTopic(true, async (request: ResetRequest, s
     request.offsets.length > 0
       ? checkedOffsets(request, scope)
       : await findOffsets(request.start, scope);
+  const skippedRecords =
+    request.offsets.length > 0 ? undefined : await countSkipped(offsets, scope);
+  if (request.validateOnly) return { offsets, skippedRecords };
   const commits = offsets.map((one) => ({
     ...one,
     topic: topic.name,
@@ -135,7 +139,7 @@ export const RESET_KAFKA_OFFSETS = inTopic(true, async (request: ResetRequest, s
       ),
     there: (attempt) => remote.commit(attempt, name, offsets),
   });
-  return offsets;
+  return { offsets, skippedRecords };
 });
 
 export const DELETE_KAFKA_OFFSETS = inTopic(true, async ({ group }: Request, scope) => {
@@ -285,6 +289,19 @@ function checkedOffsets({ offsets, start, topic }: ResetRequest, { partitions }:
     "partitions",
     `partition ${wrong.partition} is repeated, or is not a part of "${topic}"`,
   );
+}
+
+/** See `ResetKafkaOffsetsResponse.skipped_records` in group_service.proto. */
+async function countSkipped(offsets: readonly PartitionOffset[], { node, name }: Scope) {
+  const { partitions } = await node.view.kafka.progress(name.topic, name.group);
+  const statuses = new Map(partitions.map(({ partition, status }) => [partition, status]));
+  let count = 0;
+  for (const { partition, offset } of offsets) {
+    const status = statuses.get(partition);
+    if (status === undefined) return undefined;
+    count += Math.max(0, offset - Math.max(status.firstOffset, status.committed?.offset ?? 0));
+  }
+  return count;
 }
 
 /** Finds the position in every partition before any is changed. */

@@ -91,6 +91,8 @@ export class GroupData {
   tokenHolder = "";
   /** The target of a seek that waits until nothing is in flight, or -1. */
   moveTo = -1;
+  /** That seek keeps the unfinished records below its target. */
+  isRewind = false;
   lastRunUs: number | undefined;
   /** The waiting records and the dead letters, by offset. Records in flight are in their deliveries. */
   readonly kept = new Map<number, OpenRecord>();

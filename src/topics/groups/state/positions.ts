@@ -5,21 +5,36 @@ import type { GroupData } from "./data.ts";
 
 export function moveIfIdle(data: GroupData): void {
   if (data.moveTo < 0 || data.inFlight > 0) return;
-  const to = Math.max(data.moveTo, data.firstKept);
-  const { startOffset } = data.passed.rangeBelow(data.position);
-  const [retried] = data.packed.letters.list("retried", 0, 1);
-  const waiting = [...data.kept.values()].filter(({ status }) => status === WAITING);
-  data.jobs.moved(to, Math.min(startOffset, retried?.offset ?? to), waiting);
+  const target = data.isRewind ? Math.min(data.moveTo, data.position) : data.moveTo;
+  const to = Math.max(target, data.firstKept);
+  if (data.isRewind) rewind(data, to);
+  else skipTo(data, to);
   data.moveTo = -1;
   data.seekCount += 1;
   data.position = to;
   data.revision += 1;
+  data.passed.reset();
+}
+
+/** Makes the records from `to` on new again. All earlier ones keep their states, attempts and delays. */
+function rewind(data: GroupData, to: number): void {
+  data.jobs.rewound(to);
+  for (const record of [...data.kept.values()]) if (record.offset >= to) data.finish(record);
+  for (const state of data.lanes.behind()) if (state.next >= to) data.lanes.setNext(state, -1);
+  data.packed.truncate(to);
+}
+
+/** Makes the records from `to` on new again, and finishes all earlier ones except the dead letters. */
+function skipTo(data: GroupData, to: number): void {
+  const { startOffset } = data.passed.rangeBelow(data.position);
+  const [retried] = data.packed.letters.list("retried", 0, 1);
+  const waiting = [...data.kept.values()].filter(({ status }) => status === WAITING);
+  data.jobs.moved(to, Math.min(startOffset, retried?.offset ?? to), waiting);
   for (const record of [...data.kept.values()]) {
     if (record.status === WAITING || record.offset >= to) data.finish(record);
   }
   for (const state of [...data.lanes.all()]) data.lanes.setNext(state, -1);
   data.packed.seek(to);
-  data.passed.reset();
 }
 
 export function trim(data: GroupData, before: number, total?: number): void {

@@ -1,6 +1,6 @@
 /* Converts between the data of a consumer group and what `state-format.ts` stores. */
 
-import { ByteReader, ByteWriter } from "../../../base/bytes.ts";
+import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../../base/bytes.ts";
 import type { EffectiveGroupSettings } from "../../settings.ts";
 import { readCounted } from "../leases.ts";
 import { Members } from "../members.ts";
@@ -35,6 +35,7 @@ export function save(data: GroupData): SavedState {
         data.lastRunUs === undefined ? undefined : new ByteWriter().varint(data.lastRunUs).finish(),
       countedLeases: data.leases.saveCounted(),
       deadLetters: data.packed.isUnused ? undefined : data.packed.encode(),
+      rewind: data.isMoving && data.isRewind ? EMPTY_BYTES : undefined,
     },
   };
 }
@@ -53,6 +54,7 @@ export function restore(
   data.firstKept = saved.firstKept;
   data.tokenHolder = saved.tokenHolder;
   data.moveTo = saved.moveTo;
+  data.isRewind = saved.sections?.rewind !== undefined;
   const { suspects, countedLeases, deadLetters, jobs, cancelRequests } = saved.sections ?? {};
   const lastRun = saved.sections?.lastRun;
   data.lastRunUs = lastRun && new ByteReader(bytesOf(lastRun)).varint();

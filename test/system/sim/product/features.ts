@@ -18,6 +18,7 @@ import { KAFKA_OPERATOR } from "./actors/kafka-operator.ts";
 import { KAFKA_PRODUCERS } from "./actors/kafka-producers.ts";
 import { KEY_STREAMS } from "./actors/key-streams.ts";
 import { LEADERSHIP } from "./actors/leadership.ts";
+import { MOVES } from "./actors/moves.ts";
 import { OPERATOR } from "./actors/operator.ts";
 import { KAFKA_PIPELINE, NATIVE_PIPELINE } from "./actors/pipelines.ts";
 import { PRODUCE_COMMAND } from "./actors/produce-command.ts";
@@ -92,7 +93,7 @@ export const KEY_FEATURES: readonly Feature[] = [
 ];
 
 /** The features of a run with bad jobs. Its checks need a topic that is never replaced. */
-export const QUEUE_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, QUEUES];
+export const QUEUE_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, QUEUES, MOVES];
 
 /** The features of a run in which topics grow. The checks of the others rely on a fixed number of partitions. */
 export const GROWTH_FEATURES: readonly Feature[] = [FAULTS, LEADERSHIP, GROWTH];

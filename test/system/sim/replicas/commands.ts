@@ -103,7 +103,11 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
     },
   ],
   "group delete-group": [0.3, (turn) => turn.groups.delete(turn.group())],
-  "group move-group": [1, (turn) => turn.groups.move(turn.group(), turn.offset())],
+  "group move-group": [
+    1,
+    (turn) => turn.groups.move(turn.group(), turn.offset(), { skipsUnfinished: true }),
+  ],
+  "group rewind-group": [2, (turn) => turn.groups.move(turn.group(), turn.offset())],
   "group deliver": [20, receive],
   "group settle": [10, (turn) => turn.groups.settle(memberCall(turn))],
   "group tick": [1, (turn) => turn.proposeToGroup({ kind: "tick" })],
