@@ -120,7 +120,8 @@ export function healthOf(group: Group): Status | undefined {
   if (isMost(...BLOCKED)) return { text: "blocked", tone: "bad" };
   if (lacksWorkers(group)) return { text: "no workers", tone: "caution" };
   if (isMost("retrying", ...BLOCKED)) return { text: "retrying", tone: "caution" };
-  if (status.blockingAsideRecords) return { text: "keys blocked", tone: "caution" };
+  if (status.jobCounts?.blockedByDeadLetter ?? status.blockingAsideRecords)
+    return { text: "keys blocked", tone: "caution" };
   if (group.activity?.overdueSchedules) return { text: "schedule overdue", tone: "caution" };
   if (status.partitionsAtShare > 0) return { text: "at a partition's limit", tone: "" };
   if (status.reachedLimit === ReachedLimit.RATE) return { text: "at rate limit", tone: "" };

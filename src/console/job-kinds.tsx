@@ -53,7 +53,9 @@ export function RetryingRecords({ found, onChange }: OfGroup) {
     <JobList
       topic={found.topic}
       group={group}
-      partitions={found.partitions.filter((one) => one.status?.waitingRecords)}
+      partitions={found.partitions.filter(
+        ({ status }) => status && status.jobCounts?.retrying !== 0n,
+      )}
       isIncomplete={found.incomplete}
       onChange={onChange}
       kind={{

@@ -660,8 +660,9 @@ async function agesOf(open: LocalReplica, group: Group, nowUs: number): Promise<
   const wait = waitMs && waitMs / 1_000;
   let blockedCount: number | undefined = 0;
   // Retrying jobs change so often that each scrape would read the backlog again.
+  const hasLastingBlockers = countBlocking(state) > 0 || state.jobs.rescheduledCount > 0;
   if (mayBlockUnread(open, group))
-    blockedCount = countBlocking(state) > 0 ? await handle.groups.blockedCount(group) : undefined;
+    blockedCount = hasLastingBlockers ? await handle.groups.blockedCount(group) : undefined;
   const known = { oldestOpen, wait, blockedCount };
   const first = machine.state.skipHidden(oldestLaggingOf(state), "originals");
   if (lagRecords === 0 || first >= machine.state.nextOffset) return { ...known, lag: 0 };

@@ -1,7 +1,7 @@
 import { type Abortable, onAbort } from "../../base/abortable.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
-import { hasReason, ProglogError } from "../../base/errors.ts";
+import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { countWorkers, stemOfMember } from "../../base/member-names.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
@@ -13,6 +13,7 @@ import type { ProposedCommand } from "../commands.ts";
 import { countBlocked, countJobs } from "../jobs/blocking.ts";
 import type { JobChange } from "../jobs/commands.ts";
 import { identityAt } from "../jobs/locator.ts";
+import { rescheduledJobs } from "../jobs/status.ts";
 import { waitMsOf } from "../jobs/waiting.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
@@ -88,6 +89,9 @@ const NOTHING_LOST: SettleResult = { lost: [], lostCount: 0, leaseEndsAfterMs: u
 /** The dead letters of one command, when all are retried. */
 const RETRIED_AT_ONCE = 10_000;
 
+/** The commands for single jobs that one call proposes together. */
+const CHANGED_AT_ONCE = 100;
+
 function toLogged(settlement: Settlement, hasLevel: HasLevel): Settlement {
   const { outcome, delayMs = 0, reason } = settlement;
   if (outcome === OUTCOME_SET_ASIDE && hasLevel(LEVELS.permanentFailures))
@@ -114,7 +118,8 @@ function withCanceled(result: SettleResult, offsets: readonly number[]): SettleR
   return { ...result, canceled: all.sort((left, right) => left - right) };
 }
 
-function toFailed({ offset, attempts, reason }: Readonly<OpenRecord>): AsideRecord {
+function toFailed(record: Pick<OpenRecord, "offset" | "attempts" | "reason">): AsideRecord {
+  const { offset, attempts, reason } = record;
   return { offset, attempts, ...parseFailure(reason) };
 }
 
@@ -609,14 +614,19 @@ export class GroupsHandle implements PartitionGroups {
 
   listRetrying(group: string, from: number, limit: number): readonly RetryingRecord[] {
     const { nowMs, clock } = this.#led;
-    return this.#retrying(this.#led.group(group).state)
+    const { state } = this.#led.group(group);
+    const failed = this.#retrying(state).map((record) => {
+      const dueTimeUs = clock.wallUs() + Math.max(0, record.readyMs - nowMs) * 1_000;
+      return { offset: record.offset, record, dueTimeUs };
+    });
+    return [...failed, ...rescheduledJobs(this.#led, state)]
       .filter(({ offset }) => offset >= from)
       .sort((left, right) => left.offset - right.offset)
       .slice(0, limit)
-      .map((record) => {
-        const dueTimeUs = clock.wallUs() + Math.max(0, record.readyMs - nowMs) * 1_000;
-        return { ...toFailed(record), dueTimeUs };
-      });
+      .map(({ offset, record, dueTimeUs }) => ({
+        ...toFailed(record ?? { offset, attempts: 0, reason: "" }),
+        dueTimeUs,
+      }));
   }
 
   #retrying(state: GroupState): Readonly<OpenRecord>[] {
@@ -691,9 +701,11 @@ export class GroupsHandle implements PartitionGroups {
   }
 
   async #retryAll(kind: "retry-aside" | "retry-failed", group: string): Promise<number> {
-    const { state } = this.#led.group(group);
-    const { position } = state;
-    let retrying = kind === "retry-failed" ? this.#retrying(state).map(({ offset }) => offset) : [];
+    const { position } = this.#led.group(group).state;
+    let retrying =
+      kind === "retry-failed"
+        ? this.listRetrying(group, 0, Infinity).map(({ offset }) => offset)
+        : [];
     let count = 0;
     // The offsets only rise, so a record that fails again meanwhile is not retried twice.
     for (let from = 0; ; retrying = []) {
@@ -719,11 +731,30 @@ export class GroupsHandle implements PartitionGroups {
     group: string,
     offsets: readonly number[],
   ): Promise<number> {
-    if (kind === "retry-failed" || kind === "skip-failed") {
-      needLevel(this.#led.hasLevel, LEVELS.jobs, "retry or skip a record that awaits a retry");
-    }
-    const { count } = await this.#led.propose({ kind, group, offsets }, "released", offsets.length);
+    const led = this.#led;
+    const includesRetrying = kind === "retry-failed" || kind === "skip-failed";
+    if (includesRetrying)
+      needLevel(led.hasLevel, LEVELS.jobs, "retry or skip a record that awaits a retry");
+    // The command affects only the first open record of a lane, so each other retrying job is changed on its own.
+    const others = new Set(offsets);
+    const rescheduled = includesRetrying
+      ? rescheduledJobs(led, led.group(group).state).filter(({ offset }) => others.delete(offset))
+      : [];
+    const command = { kind, group, offsets: [...others] };
+    let { count } = await led.propose(command, "released", others.size);
     this.#changed(group);
+    const dueMs = kind === "retry-failed" ? 0 : undefined;
+    const effects = { forgetsIdAt: undefined, requestHash: undefined };
+    for (let at = 0; at < rescheduled.length; at += CHANGED_AT_ONCE) {
+      const changing = rescheduled
+        .slice(at, at + CHANGED_AT_ONCE)
+        .map(({ offset, lane }) => this.changeJob(group, { offset, lane, dueMs, effects }));
+      const changed = await Promise.all(changing).catch((error: unknown) => {
+        // Other jobs have changed, so the call must not claim that it had no effect.
+        throw error instanceof ProglogError ? withOutcome(error, "unknown") : error;
+      });
+      count += changed.filter(Boolean).length;
+    }
     return count;
   }
 

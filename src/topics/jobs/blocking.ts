@@ -5,9 +5,9 @@ import { lagOf } from "../groups/lag.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
-import { blockersOf, FollowerCounter } from "./follower-counter.ts";
+import { blockersOf, FollowerCounter, failedBlockersOf } from "./follower-counter.ts";
 import type { Job, JobCounts } from "./job.ts";
-import { blockingStateOf, openJob } from "./status.ts";
+import { blockingStateOf, isTimedFollower, rescheduledJobs, unfinishedJob } from "./status.ts";
 
 /** The packed dead letters that a listing examines before it lets other work run. */
 const SEARCHED_LETTERS = 2_048;
@@ -20,8 +20,13 @@ const counters = {
   lanes: new WeakMap<GroupState, FollowerCounter>(),
 };
 
+/** It is also true if a rescheduled job has become due, and has not been delivered yet. */
 export function hasBlockers(state: GroupState, nowMs: number): boolean {
-  return state.packed.blockingCount > 0 || blockersOf(state, nowMs).next().done !== true;
+  if (state.packed.blockingCount > 0 || failedBlockersOf(state, nowMs).next().done !== true)
+    return true;
+  for (const lane of state.jobs.rescheduledByLane.keys()) if (lane !== 0) return true;
+  for (const record of state.keptRecords()) if (isTimedFollower(record, nowMs)) return true;
+  return false;
 }
 
 /** @returns undefined if no record blocks its lane */
@@ -45,7 +50,7 @@ export async function countJobs(groups: LedGroups, group: Group): Promise<JobCou
   const { lagRecords, blockedRecords } = lagOf(state, groups.replica.state);
   if (blocked === undefined || blockedRecords === undefined) return undefined;
   const { nowMs } = groups;
-  let retrying = 0;
+  let retrying = rescheduledJobs(groups, state).length;
   for (const record of state.keptRecords()) {
     if (blockingStateOf(record, nowMs) === "retrying") retrying += 1;
   }
@@ -83,10 +88,11 @@ export async function listBlocking(
   const { packed } = state;
   const countFollowers = counter.byLane();
   const found = new Map<number, Job>();
-  for (const { record, lane } of blockersOf(state, groups.nowMs)) {
-    const blockedRecords = countFollowers(lane);
-    if (record.offset < from || blockedRecords === 0) continue;
-    found.set(record.offset, { ...openJob(groups, state, record), blockedRecords });
+  for (const blocker of blockersOf(groups, state)) {
+    const { offset, lane } = blocker;
+    const blockedRecords = countFollowers(blocker);
+    if (offset < from || blockedRecords === 0) continue;
+    found.set(offset, { ...unfinishedJob(groups, state, offset, lane), blockedRecords });
   }
   const sizeMax = found.size + limit;
   for (let next = from; found.size < sizeMax && counter.hasPackedFollowers; ) {
@@ -95,8 +101,7 @@ export async function listBlocking(
     for (const letter of letters) {
       const { offset, attempts, failure } = letter;
       next = offset + 1;
-      const lane = packed.blockedBy(letter) && packed.laneAt(letter.lane);
-      const blockedRecords = lane ? countFollowers(lane) : 0;
+      const blockedRecords = packed.blockedBy(letter) ? countFollowers(letter) : 0;
       if (blockedRecords === 0) continue;
       found.set(offset, { offset, attempts, ...failure, state: "dead-letter", blockedRecords });
     }

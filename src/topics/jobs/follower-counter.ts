@@ -7,22 +7,16 @@
 import { oldestOpenOf } from "../groups/lag.ts";
 import type { Lane } from "../groups/lane.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
-import type { LaneState, OpenRecord } from "../groups/open-record.ts";
+import { indexOfOffset } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
 import type { BlockingState } from "./job.ts";
 import { PackedFollowers } from "./packed-followers.ts";
 import { isUnfinished } from "./progress.ts";
 import { RECORDS_MAX, ScanPacer, scan } from "./scan.ts";
-import { blockingStateOf } from "./status.ts";
+import { type Blocker, blockingStateOf, rescheduledJobs } from "./status.ts";
 
-interface Blocker {
-  readonly record: Readonly<OpenRecord>;
-  readonly lane: Readonly<LaneState>;
-  readonly state: BlockingState;
-}
-
-/** The jobs below `end` that follow the open record at `offset` in its lane, including canceled ones. */
+/** The jobs below `end` that follow the job at `offset` in its lane, including canceled ones. */
 interface Followers {
   readonly offset: number;
   end: number;
@@ -34,14 +28,19 @@ interface BlockedJobs extends Readonly<Record<BlockingState, number>> {
   readonly isEstimated: boolean;
 }
 
-/** Yields the open records that block their lanes, whether or not a job waits behind them. */
-export function* blockersOf(group: GroupState, nowMs: number): Generator<Blocker> {
+/** Yields the dead letters and retrying jobs that are the first open records of their lanes. */
+export function* failedBlockersOf(group: GroupState, nowMs: number): Generator<Blocker> {
   for (const record of group.keptRecords()) {
-    const lane = record.within;
-    if (lane?.open[0] !== record) continue;
+    if (record.within?.open[0] !== record) continue;
     const state = blockingStateOf(record, nowMs);
-    if (state !== undefined) yield { record, lane, state };
+    if (state !== undefined) yield { offset: record.offset, lane: record.within.lane, state };
   }
+}
+
+/** Yields the jobs that block their lanes, whether or not a job waits behind them. Packed dead letters are left out. */
+export function* blockersOf(groups: LedGroups, group: GroupState): Generator<Blocker> {
+  yield* failedBlockersOf(group, groups.nowMs);
+  for (const job of rescheduledJobs(groups, group)) if (job.lane !== 0) yield job;
 }
 
 /** Returns the offsets of the unfinished jobs that are canceled, by lane. */
@@ -142,17 +141,18 @@ export class FollowerCounter {
     }
     [this.#seekCount, this.#compactedEnd] = [state.seekCount, compaction.endOffset];
     this.#erasedEnd = keyErasure.recordsEnd;
-    const blockers = [...blockersOf(state, this.#groups.nowMs)];
-    this.#unpacked = new Map(blockers.map(({ lane }) => [lane.lane, this.#followersIn(lane)]));
+    const blockers = [...blockersOf(this.#groups, state)];
+    this.#unpacked = new Map(blockers.map((one) => [one.lane, this.#followersOf(one)]));
     this.#packed = this.#packedFollowers();
   }
 
   /** Returns what has been counted in a lane that is not packed, or what its state tells if that reaches further. */
-  #followersIn({ lane, open, next }: Readonly<LaneState>): Followers {
-    const [offset, end] = [open[0]?.offset ?? -1, next < 0 ? this.#state.position : next];
+  #followersOf({ lane, offset }: Pick<Blocker, "lane" | "offset">): Followers {
+    const { open = [], next = -1 } = this.#state.lanes.get(lane) ?? {};
+    const end = Math.max(offset + 1, next < 0 ? this.#state.position : next);
     const known = this.#unpacked.get(lane);
     if (known?.offset === offset && known.end > end) return known;
-    return { offset, end, count: open.length - 1 };
+    return { offset, end, count: open.length - indexOfOffset(open, offset + 1) };
   }
 
   #packedFollowers(): PackedFollowers | undefined {
@@ -193,9 +193,9 @@ export class FollowerCounter {
       }
       totals.isEstimated ||= !isExact;
     }
-    for (const blocker of blockersOf(state, this.#groups.nowMs)) {
-      const followers = this.#followersIn(blocker.lane);
-      const count = withoutCanceled(followers, canceled.get(blocker.lane.lane));
+    for (const blocker of blockersOf(this.#groups, state)) {
+      const followers = this.#followersOf(blocker);
+      const count = withoutCanceled(followers, canceled.get(blocker.lane));
       totals[blocker.state] += count;
       if (count > 0) totals.keys += 1;
       totals.isEstimated ||= followers.end < this.#target;
@@ -205,13 +205,13 @@ export class FollowerCounter {
   }
 
   /** Returns a function that counts the jobs of a blocked lane. Its result is undefined until its passed records were read. */
-  byLane(): (lane: Readonly<LaneState>) => number | undefined {
+  byLane(): (blocker: Pick<Blocker, "lane" | "offset">) => number | undefined {
     const { packed, position } = this.#state;
     const canceled = canceledByLane(this.#state);
-    return (laneState) => {
-      const { lane, open, next } = laneState;
-      const offset = open[0]?.offset ?? -1;
-      let followers = this.#followersIn(laneState);
+    return (blocker) => {
+      const { lane, offset } = blocker;
+      const next = this.#state.lanes.get(lane)?.next ?? -1;
+      let followers = this.#followersOf(blocker);
       for (const one of packed.lanes.get(lane) ? [this.#packed, this.#lastPacked] : []) {
         const count = one?.countOf(lane, offset);
         if (one !== undefined && count !== undefined && one.end > followers.end)

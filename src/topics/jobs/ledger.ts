@@ -32,6 +32,8 @@ export class JobLedger {
   /** The changes of jobs that are not yet the first open records of their lanes, by offset. */
   readonly #deferred = new Map<number, DeferredChange>();
   #rescheduledCount = 0;
+  /** It is built on demand, and dropped by each change. */
+  #rescheduledByLane: Map<Lane, number[]> | undefined;
   /** A job has been canceled or rescheduled at some time. */
   wasChanged = false;
 
@@ -46,6 +48,20 @@ export class JobLedger {
   /** The number of deferred changes with a time. */
   get rescheduledCount(): number {
     return this.#rescheduledCount;
+  }
+
+  /** The offsets of those changes. */
+  get rescheduledByLane(): ReadonlyMap<Lane, readonly number[]> {
+    if (this.#rescheduledByLane !== undefined) return this.#rescheduledByLane;
+    const byLane = new Map<Lane, number[]>();
+    for (const [offset, { lane, dueMs }] of this.#deferred) {
+      if (dueMs === undefined) continue;
+      const offsets = byLane.get(lane) ?? [];
+      offsets.push(offset);
+      byLane.set(lane, offsets);
+    }
+    this.#rescheduledByLane = byLane;
+    return byLane;
   }
 
   /** Begins to record endings. The jobs below `position` have this one until they are delivered. */
@@ -76,8 +92,10 @@ export class JobLedger {
 
   /** Replaces or removes the deferred change of a job. */
   defer(offset: number, change: DeferredChange | undefined): void {
-    if (this.#deferred.get(offset)?.dueMs !== undefined) this.#rescheduledCount -= 1;
-    if (change?.dueMs !== undefined) this.#rescheduledCount += 1;
+    const wasTimed = this.#deferred.get(offset)?.dueMs !== undefined;
+    const isTimed = change?.dueMs !== undefined;
+    this.#rescheduledCount += Number(isTimed) - Number(wasTimed);
+    if (isTimed || wasTimed) this.#rescheduledByLane = undefined;
     if (change === undefined) this.#deferred.delete(offset);
     else this.#deferred.set(offset, change);
   }

@@ -2,7 +2,14 @@
 import { parseFailure } from "../groups/failures.ts";
 import type { Lane } from "../groups/lane.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
-import { ASIDE, awaitsRetry, IN_FLIGHT, type OpenRecord } from "../groups/open-record.ts";
+import {
+  ASIDE,
+  awaitsRetry,
+  IN_FLIGHT,
+  isFollower,
+  type OpenRecord,
+  WAITING,
+} from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { BlockingState, Job, UnknownCause } from "./job.ts";
 import type { JobPlace } from "./locator.ts";
@@ -65,16 +72,92 @@ function waitingJob(
   lane: Lane,
   readyMs: number,
 ): Job {
-  const { nowMs, clock } = groups;
-  const deferredUs = (state.jobs.deferred.get(offset)?.dueMs ?? 0) * 1_000;
-  const dueUs = readyMs > nowMs ? timeOf(groups, readyMs) : deferredUs;
-  const dueTimeUs = dueUs > clock.wallUs() ? dueUs : undefined;
-  const first = firstOpenOf(state, lane);
-  const blockingState = first && blockingStateOf(first, nowMs);
-  if (first !== undefined && blockingState !== undefined) {
-    return { offset, state: "blocked", blockingOffset: first.offset, blockingState, dueTimeUs };
+  const dueTimeUs = dueTimeOf(groups, state, offset, readyMs);
+  const blocker = failedFirstOf(groups, state, lane) ?? firstTimedOf(groups, state, lane);
+  if (blocker !== undefined && blocker.offset < offset) {
+    const { offset: blockingOffset, state: blockingState } = blocker;
+    return { offset, state: "blocked", blockingOffset, blockingState, dueTimeUs };
   }
   return { offset, state: dueTimeUs === undefined ? "queued" : "retrying", dueTimeUs };
+}
+
+/** Describes a job that is known to be unfinished. */
+export function unfinishedJob(
+  groups: LedGroups,
+  state: GroupState,
+  offset: number,
+  lane: Lane,
+): Job {
+  const record = isUndelivered(state, offset, lane) ? undefined : state.recordAt(offset);
+  return record ? openJob(groups, state, record) : waitingJob(groups, state, offset, lane, 0);
+}
+
+/** Returns the time that a job waits for, unless that has come. */
+function dueTimeOf(groups: LedGroups, state: GroupState, offset: number, readyMs: number) {
+  const deferredUs = (state.jobs.deferred.get(offset)?.dueMs ?? 0) * 1_000;
+  const dueUs = readyMs > groups.nowMs ? timeOf(groups, readyMs) : deferredUs;
+  return dueUs > groups.clock.wallUs() ? dueUs : undefined;
+}
+
+/** A job that the later jobs of its lane wait for, other than by being queued or running. */
+export interface Blocker {
+  readonly offset: number;
+  readonly lane: Lane;
+  readonly state: BlockingState;
+}
+
+/** A job that waits for a time of its own, although it is not the first open record of its lane. */
+export interface TimedJob extends Blocker {
+  readonly dueTimeUs: number;
+  /** It is undefined if the job is new or passed. */
+  readonly record: Readonly<OpenRecord> | undefined;
+}
+
+/** Returns the retrying jobs for which `awaitsRetry` is false, such as a rescheduled one that no member has reached. */
+export function rescheduledJobs(groups: LedGroups, state: GroupState): TimedJob[] {
+  const lanes = new Set(state.jobs.rescheduledByLane.keys());
+  const { nowMs } = groups;
+  for (const record of state.keptRecords())
+    if (isTimedFollower(record, nowMs)) lanes.add(record.lane);
+  return [...lanes].flatMap((lane) => {
+    const timed = timedJobsOf(groups, state, lane);
+    const unordered = timed.filter((job) => job.lane === 0);
+    const first = timed.find((job) => job.lane !== 0);
+    return first && !failedFirstOf(groups, state, lane) ? [first, ...unordered] : unordered;
+  });
+}
+
+export function isTimedFollower(record: Readonly<OpenRecord>, nowMs: number): boolean {
+  return record.status === WAITING && record.readyMs > nowMs && isFollower(record);
+}
+
+function firstTimedOf(groups: LedGroups, state: GroupState, lane: Lane): TimedJob | undefined {
+  return lane === 0 ? undefined : timedJobsOf(groups, state, lane).find((job) => job.lane !== 0);
+}
+
+/** The offsets rise. A retried dead letter that has left the lane is returned with lane 0. */
+function timedJobsOf(groups: LedGroups, state: GroupState, lane: Lane): TimedJob[] {
+  const { nowMs } = groups;
+  const offsets = new Set(state.jobs.rescheduledByLane.get(lane));
+  for (const record of state.lanes.get(lane)?.open ?? [])
+    if (isTimedFollower(record, nowMs)) offsets.add(record.offset);
+  const jobs = [...offsets].flatMap((offset): TimedJob | [] => {
+    const isAhead = isUndelivered(state, offset, lane);
+    const record = isAhead ? undefined : state.recordAt(offset);
+    if (!isAhead && (record?.status !== WAITING || awaitsRetry(record, nowMs))) return [];
+    const dueTimeUs = dueTimeOf(groups, state, offset, record?.readyMs ?? 0);
+    if (dueTimeUs === undefined || isCanceled(state, offset)) return [];
+    const own = isAhead ? lane : (record?.within?.lane ?? 0);
+    return { offset, lane: own, state: "retrying", dueTimeUs, record };
+  });
+  return jobs.sort((left, right) => left.offset - right.offset);
+}
+
+/** Returns the first open record of a lane if it is a dead letter or awaits a retry. */
+function failedFirstOf({ nowMs }: LedGroups, state: GroupState, lane: Lane): Blocker | undefined {
+  const first = firstOpenOf(state, lane);
+  const blockingState = first && blockingStateOf(first, nowMs);
+  return first && blockingState && { offset: first.offset, lane, state: blockingState };
 }
 
 /** Returns the first open record of a lane, unless that is a single. */
