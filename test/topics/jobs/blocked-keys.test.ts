@@ -92,8 +92,10 @@ test("the figures follow a canceled dead letter, a rescheduled job and a seek", 
   const freed = { ...EXACT, queued: 3, blocked: JOBS - 3, keys: KEYS - 1 };
   assert.deepEqual(await settledFiguresOf(queue), { ...freed, waits: 1 });
   await queue.reschedule(KEYS, { delayMs: 60_000 });
-  assert.deepEqual(await settledFiguresOf(queue), freed);
-  await checkCheap(t, queue, freed);
+  // The rescheduled job is retrying, and the other two jobs of its key wait for it.
+  const rescheduled = { ...freed, queued: 0, keys: KEYS };
+  assert.deepEqual(await settledFiguresOf(queue), rescheduled);
+  await checkCheap(t, queue, rescheduled);
   await queue.clock.advance(60_000);
   await checkCheap(t, queue, { ...freed, waits: 1 });
   await queue.topic.groups.move("g", JOBS, { skipsUnfinished: true });
