@@ -1,9 +1,14 @@
-import { useState } from "preact/hooks";
-import { parsePartitionName, partitionName } from "../base/partitions.ts";
-import { type Group, GroupOrder } from "../gen/proglog/v1/group_service_pb.ts";
+import { partitionName } from "../base/partitions.ts";
+import { planMove, printSkipped } from "../client-core/move-plans.ts";
+import {
+  type Group,
+  GroupOrder,
+  type MoveGroupResponse,
+} from "../gen/proglog/v1/group_service_pb.ts";
 import { isPartitioned } from "./group-state.ts";
 import { placeOf } from "./hooks.ts";
-import { Dialog, Form, PartitionField } from "./parts.tsx";
+import { MoveForm } from "./move-form.tsx";
+import { Dialog, Form } from "./parts.tsx";
 import { RETRY_CHOICES } from "./retries.ts";
 import { offsetNeedsPartition, type PartitionPlace, parsePlace, startOf } from "./search.ts";
 import { groups } from "./session.ts";
@@ -80,18 +85,16 @@ export function MoveDialog(props: {
 }) {
   const { group, onDone, onClose } = props;
   const { topic, name, status, partitions } = group;
-  const [done, setDone] = useState<string>();
-  const send = async (fields: FormData) => {
-    setDone(undefined);
-    const partition = parsePartition(`${fields.get("partition") ?? ""}`, partitions.length);
-    const place = parseStart(
-      `${fields.get("place")}`,
-      partition !== undefined || !isPartitioned(group),
-    );
-    setDone(
-      await move(group, partition === undefined ? topic : partitionName(topic, partition), place),
-    );
-    onDone();
+  const partitionOf = (fields: FormData) =>
+    parsePartition(`${fields.get("partition") ?? ""}`, partitions.length);
+  const plan = (fields: FormData) => {
+    const partition = partitionOf(fields);
+    const isOfOne = partition !== undefined || !isPartitioned(group);
+    return planMove(groups, {
+      topic: partition === undefined ? topic : partitionName(topic, partition),
+      group: name,
+      start: startOf(parseStart(`${fields.get("place")}`, isOfOne)),
+    });
   };
   return (
     <Dialog title={`Move consumer group ${name}`} onClose={onClose}>
@@ -99,43 +102,32 @@ export function MoveDialog(props: {
         {isPartitioned(group)
           ? "The group has a position in each partition."
           : `The group is at offset ${orUnknown(status?.position, String)}.`}{" "}
-        Move it back to replay records, or forward to skip them.
+        Move it forward to skip jobs, or back to run all jobs from there again, including canceled
+        ones. A move back keeps earlier jobs that are unfinished.
       </p>
-      <Form action="Move" onSend={send}>
-        <label>
-          New position
-          <input
-            name="place"
-            required
-            placeholder="start, end, an offset, 14:30, 10m ago"
-            autocomplete="off"
-          />
-        </label>
-        {isPartitioned(group) && (
-          <PartitionField partitionCount={partitions.length} none="All partitions" />
-        )}
-        <p role="status">{done}</p>
-      </Form>
+      <MoveForm
+        action="Move"
+        partitionCount={partitions.length}
+        noun="unfinished job"
+        plan={plan}
+        describe={(moved, fields) => describeMove(moved, partitionOf(fields))}
+        onDone={onDone}
+      />
     </Dialog>
   );
 }
 
-/** @returns a sentence that says where the group continues */
-async function move(group: Group, name: string, place: PartitionPlace): Promise<string> {
-  const partition = parsePartitionName(name)?.partition;
-  const { offset, inFlightRecords, partitions } = await groups.moveGroup({
-    topic: name,
-    group: group.name,
-    start: startOf(place),
-    includePartitions: isPartitioned(group),
-  });
+function describeMove(moved: MoveGroupResponse, partition: number | undefined): string {
+  const { offset, inFlightRecords, partitions, skippedRecords } = moved;
+  const skipped =
+    skippedRecords === 0n ? "" : ` It skips ${printSkipped(skippedRecords, "unfinished job")}.`;
   const where =
     partitions.length > 0
       ? `the new position in ${count(partitions.length)} partitions`
       : `offset ${offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
   return inFlightRecords === 0
-    ? `The group was moved and continues at ${where}.`
-    : `The group was moved. It will continue at ${where} after its members finish ${countRecords(inFlightRecords)} in flight.`;
+    ? `The group was moved and continues at ${where}.${skipped}`
+    : `The group was moved. It will continue at ${where} after its members finish ${countRecords(inFlightRecords)} in flight.${skipped}`;
 }
 
 /** @param isOfOne the place is one in a single partition @throws {RangeError} */

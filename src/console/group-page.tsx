@@ -353,7 +353,7 @@ function SettingsPart(props: { readonly found: Group; readonly onChange: () => v
       <Deletion
         kind="group"
         name={group}
-        effect="This permanently deletes the group's progress and its list of dead letters. The topic keeps its records."
+        effect={`This permanently deletes the group's progress (lag: ${lagText(props.found)}) and its list of dead letters (${figureOf(props.found, "asideRecords")}). The topic keeps its records.`}
         onDelete={async () => {
           await groups.deleteGroup({ topic, group });
           location.hash = placeOf("topics", topic, "groups");

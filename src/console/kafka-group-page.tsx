@@ -1,16 +1,19 @@
 import { useMemo, useState } from "preact/hooks";
 import { partitionName } from "../base/partitions.ts";
+import { planKafkaMove } from "../client-core/move-plans.ts";
 import type {
   GetKafkaGroupResponse,
   KafkaMember,
   KafkaPartitionStatus,
+  MovedPartition,
 } from "../gen/proglog/v1/group_service_pb.ts";
 import { parseStart } from "./group-dialogs.tsx";
 import { placeOf, usePolled } from "./hooks.ts";
 import { kafkaBehindText } from "./kafka-groups.tsx";
 import { LagChart } from "./lag-chart.tsx";
+import { MoveForm } from "./move-form.tsx";
 import { PartitionTable } from "./partition-table.tsx";
-import { Dialog, Failure, Figures, Form, Heading, PartitionField, Table } from "./parts.tsx";
+import { Dialog, Failure, Figures, Form, Heading, Table } from "./parts.tsx";
 import { startOf } from "./search.ts";
 import { groups } from "./session.ts";
 import { ago, count, orUnknown, UNKNOWN, visible } from "./text.ts";
@@ -202,44 +205,34 @@ function ResetDialog(
 ) {
   const { topic, group, found } = props;
   const { length: partitionCount } = found.partitions;
-  const [done, setDone] = useState<string>();
-  const send = async (fields: FormData) => {
-    setDone(undefined);
+  const plan = (fields: FormData) => {
     const partition = parsePartition(`${fields.get("partition") ?? ""}`, partitionCount);
     const isOfOne = partition !== undefined || partitionCount === 1;
-    const { partitions } = await groups.resetKafkaOffsets({
+    return planKafkaMove(groups, {
       topic: partition === undefined ? topic : partitionName(topic, partition),
       topicId: found.topicId,
       group,
       start: startOf(parseStart(`${fields.get("place")}`, isOfOne)),
     });
-    const where = isOfOne
-      ? `offset ${partitions[0]?.offset} of partition ${partition ?? 0}`
-      : `the new position in ${count(partitions.length)} partitions`;
-    setDone(`The group continues at ${where}.`);
-    props.onDone();
   };
+  const describe = ([first, ...others]: readonly MovedPartition[]) =>
+    others.length === 0
+      ? `The group continues at offset ${first?.offset} of partition ${first?.partition}.`
+      : `The group continues at the new position in ${count(others.length + 1)} partitions.`;
   return (
     <Dialog title={`Reset the offsets of ${visible(group)}`} onClose={props.onClose}>
       <p>Move the group back to replay records of {topic}, or forward to skip them.</p>
       {Boolean(found.membership?.members.length) && (
         <p class="warning">The group has members. Stop its consumers first.</p>
       )}
-      <Form action="Reset" onSend={send}>
-        <label>
-          New position
-          <input
-            name="place"
-            required
-            placeholder="start, end, an offset, 14:30, 10m ago"
-            autocomplete="off"
-          />
-        </label>
-        {partitionCount > 1 && (
-          <PartitionField partitionCount={partitionCount} none="All partitions" />
-        )}
-        <p role="status">{done}</p>
-      </Form>
+      <MoveForm
+        action="Reset"
+        partitionCount={partitionCount > 1 ? partitionCount : 0}
+        noun="record"
+        plan={plan}
+        describe={describe}
+        onDone={props.onDone}
+      />
     </Dialog>
   );
 }
@@ -258,7 +251,8 @@ function DeleteDialog({
     <Dialog title={`Delete the offsets of ${visible(group)}`} onClose={onClose}>
       <p>
         This permanently deletes the group's progress in {topic}. The topic keeps its records, and
-        the group keeps its offsets in other topics.
+        the group keeps its offsets in other topics. Its lag is{" "}
+        {orUnknown(found.group, (known) => kafkaBehindText(known) ?? "0")}.
       </p>
       <Form action="Delete" onSend={send} />
     </Dialog>

@@ -3,6 +3,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import { connect } from "proglog";
+import { createAdmin } from "proglog/admin";
 import { GroupsHandle } from "../../src/topics/groups/groups.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
@@ -46,6 +48,63 @@ async function statusOf(topic: string, group: string) {
   const { position, lagRecords, waitingRecords, asideRecords, inFlightRecords } = status;
   return { position, lagRecords, waitingRecords, asideRecords, inFlightRecords };
 }
+
+/** Returns a queue at its end, in which job 0 awaits a retry, job 2 waits behind it, and the jobs 1 and 3 are done. */
+async function withUnfinishedJobs(topic: string): Promise<string[]> {
+  await fill(topic, 4);
+  await run("queue", "create", topic, "g");
+  await run("job", "reschedule", topic, "g", "0-0", "--delay", "1h");
+  assert.match(await run("queue", "retrying", topic, "g"), /^0-0 /m);
+  assert.equal(await run("consume", topic, "--group", "g", "--count", "2"), "1\n3\n");
+  return [topic, "g"];
+}
+
+test("a move back keeps unfinished jobs, and asks nothing", async () => {
+  const names = await withUnfinishedJobs("back");
+  await run("group", "move", ...names, "--offset", "@2100-01-01T00:00:00Z");
+  await run("group", "move", ...names, "--offset", "3");
+  await run("job", "retry", ...names, "0-0");
+  const printed = await run("consume", "back", "--group", "g");
+  assert.deepEqual(printed.trim().split("\n").sort(), ["0", "2", "3"]);
+});
+
+test("a move that skips jobs says how many, and asks first", async () => {
+  const names = await withUnfinishedJobs("forward");
+  const move = (...flags: string[]) => server.run(["group", "move", ...names, ...flags]);
+  const before = await statusOf("forward", "g");
+  const toEnd = await move("--offset", "end");
+  assert.equal(toEnd.code, 2);
+  assert.match(toEnd.stderr, /to offset 4, which skips 2 unfinished jobs\?/);
+  assert.match(
+    (await move("--offset", "1", "--skip-unfinished")).stderr,
+    /skips 1 unfinished job\?/,
+  );
+  assert.deepEqual(await statusOf("forward", "g"), before);
+  assert.match((await move("--offset", "end", "--yes")).stderr, /skips 2 unfinished jobs\n/);
+  assert.equal((await statusOf("forward", "g")).lagRecords, "0");
+});
+
+test("a command that would skip or cancel nothing asks nothing", async () => {
+  await fill("nothing", 1);
+  await run("queue", "create", "nothing", "g");
+  await run("consume", "nothing", "--group", "g");
+  await run("group", "move", "nothing", "g", "--offset", "end");
+  await run("group", "skip", "nothing", "g", "--all");
+  await run("queue", "cancel-dead-letters", "nothing", "g");
+  const { stderr } = await server.run(["job", "cancel", "nothing", "g", "0-0"]);
+  assert.match(stderr, /its state is done/);
+});
+
+test("the library keeps unfinished jobs in a move to a time, and skips them in one to the end", async (t) => {
+  await withUnfinishedJobs("library");
+  const log = connect(`http://${server.address}`);
+  t.after(() => log.close());
+  const admin = createAdmin(log);
+  assert.equal(await admin.seekGroup("library", "g", new Date("2100-01-01")), 4);
+  assert.equal((await admin.getGroup("library", "g")).lag, 2);
+  assert.equal(await admin.seekGroup("library", "g", "end"), 4);
+  assert.equal((await admin.getGroup("library", "g")).lag, 0);
+});
 
 test("members print what is left, each record once, and a group goes on where it was", async () => {
   await fill("printed", 5);

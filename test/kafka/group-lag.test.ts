@@ -125,6 +125,11 @@ test("each group command works on a Kafka group, or says why not", async (t) => 
   const toEnd = ["--kafka", "--offset", "end", "--yes"];
   assert.match(await run("move", "biling", ...toEnd), /^3 .*neither offsets nor members/);
   assert.match(await run("move", STRANGE, ...toEnd, "--partition", "1"), /^0 .*\n1 +- +4\nproglog/);
+  const unconfirmed = (place: string) =>
+    run("move", STRANGE, "--kafka", "--partition", "1", "--offset", place);
+  assert.match(await unconfirmed("1"), /^0 .*\n1 +4 +1\n/);
+  assert.match(await unconfirmed("end"), /^2 .*which skips 3 records\?/);
+  assert.match(await unconfirmed("1"), /^0 .*\n1 +1 +1\n/);
   assert.match(await run("create", "billing", "--kafka"), /^4 .*already exists/);
   assert.match(await run("delete", "billing", "--kafka", "--yes"), /^0 /);
   assert.match(await run("create", "billing", "--kafka", "--lease", "1m"), /^2 /);

@@ -1,5 +1,6 @@
 import { create } from "@bufbuild/protobuf";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { planMove, printSkipped } from "../../client-core/move-plans.ts";
 import {
   type AsideRecord,
   AsideRecordSchema,
@@ -225,8 +226,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
     summary: "Move a consumer group to another offset (seek), to replay or skip records.",
     examples: {
       "proglog group move orders billing --offset @2026-11-25T12:00:00Z":
-        "Replay the records appended since that time, after confirmation.",
-      "proglog group move orders billing --offset end --yes": "Skip all existing records.",
+        "Replay the records appended since that time.",
+      "proglog group move orders billing --offset end --yes":
+        "Skip all existing records, without confirmation.",
     },
     arguments: ARGUMENTS,
     flags: [
@@ -234,10 +236,15 @@ export const GROUP_COMMANDS: readonly Command[] = [
         `--offset ${START_PLACES}`,
         "The new position, in the same form as for `proglog consume`.",
       ),
+      flag(
+        "--skip-unfinished",
+        "Skip the unfinished jobs before the new position even if the group moves back.",
+      ),
       PARTITION_FLAG,
       YES_FLAG,
     ],
     details: [
+      "A move back keeps the unfinished jobs before the new position. A move forward or to the end skips them. If there are any, the command says how many and asks for confirmation.",
       "The move takes effect once members have acknowledged their in-flight records. Dead letters before the new position remain dead letters. Those at or after it are delivered again.",
       "On a partitioned topic, start, end and a time move all partitions. An offset or -N needs --partition.",
     ],
@@ -248,19 +255,29 @@ export const GROUP_COMMANDS: readonly Command[] = [
         throw new UsageError("Cannot move the group: specify the new position with --offset");
       const place = parseStartPlace(text, "--offset");
       const topic = await readAddress(server, input);
-      const { request, offset, text: target } = await resolvePlace(server, topic, place);
-      const now = (await getGroup(server, topic, group)).status?.position ?? 0n;
-      const move = offset === undefined ? `to ${target}` : `from offset ${now} to ${offset}`;
-      await context.confirm(
-        `Move consumer group ${group} of topic ${topic} ${move}`,
-        input.has("yes"),
-      );
-      const { inFlightRecords } = await server.groups.moveGroup({ ...request, group });
+      const { request, text: resolved } = await resolvePlace(server, topic, place);
+      // An offset would not tell the server whether the end was meant, or a time after the last record.
+      const start = relativeStartOf(place)?.start ?? request.start;
+      const skipUnfinished = input.has("skip-unfinished");
+      const plan = await planMove(server.groups, { ...request, group, start, skipUnfinished });
+      const targetOf = (offset: bigint | undefined) =>
+        plan.offset === undefined ? resolved : `offset ${offset}`;
+      const skipping = (count: bigint | undefined) =>
+        count === 0n ? "" : `, which skips ${printSkipped(count, "unfinished job")}`;
+      if (plan.skippedRecords !== 0n) {
+        await context.confirm(
+          `Move consumer group ${group} of topic ${topic} to ${targetOf(plan.offset)}${skipping(plan.skippedRecords)}`,
+          input.has("yes"),
+        );
+      }
+      const { offset, inFlightRecords, skippedRecords } = await plan.move();
       const waits =
         inFlightRecords === 0
           ? ""
           : `, once members have acknowledged ${countRecords(inFlightRecords)}`;
-      context.say(`Consumer group ${group} continues at ${target}${waits}`);
+      context.say(
+        `Consumer group ${group} continues at ${targetOf(offset)}${skipping(skippedRecords)}${waits}`,
+      );
     },
   }),
   groupCommand({
@@ -340,7 +357,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
         ? await server.listAside(topic, group)
         : offsets.map((offset) => ({ offset }));
       const what = `Skip ${countRecords(letters.length)} that consumer group ${group} has not processed`;
-      await context.confirm(what, input.has("yes"));
+      if (letters.length > 0) await context.confirm(what, input.has("yes"));
       const count = await skip(server, topic, group, letters);
       context.say(
         `Consumer group ${group} skipped ${countRecords(count)}${notAside(offsets, count)}`,
@@ -423,8 +440,13 @@ export async function deleteGroup(
   context: CommandContext,
 ): Promise<void> {
   const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
-  const lag = printLag(await getGroup(server, topic, group));
-  const what = `Delete consumer group ${group} of topic ${topic}, which has a lag of ${lag}`;
+  const found = await getGroup(server, topic, group);
+  const letterCount = found.status?.asideRecords ?? 0;
+  const letters =
+    letterCount === 0
+      ? ""
+      : ` and ${found.incomplete ? "at least " : ""}${plural(letterCount, "dead letter")}`;
+  const what = `Delete consumer group ${group} of topic ${topic}, which has a lag of ${printLag(found)}${letters}`;
   await context.confirm(what, input.has("yes"));
   await server.groups.deleteGroup({ topic, group });
   context.say(`Deleted consumer group ${group} of topic ${topic}`);
@@ -496,17 +518,16 @@ async function resolvePlace(server: ServerConnection, topic: string, place: Star
   try {
     const { offset, topicId } = await findExactPlace(server, topic, place);
     const start = { case: "offset", value: BigInt(offset) } as const;
-    return {
-      request: { topic, topicId, start },
-      offset,
-      text: `offset ${offset}`,
-      partitionCount: 1,
-    };
+    return { request: { topic, topicId, start }, text: `offset ${offset}`, partitionCount: 1 };
   } catch (thrown) {
     const { topicId, partitionCount } = layoutIn(thrown);
     const request = { topic, topicId: BigInt(topicId), includePartitions: true };
     if (place.at === "start")
-      return { request, text: "the start of each partition", partitionCount };
+      return {
+        request: { ...request, start: { case: undefined } },
+        text: "the start of each partition",
+        partitionCount,
+      };
     const relative = relativeStartOf(place);
     if (relative !== undefined) {
       const text = `${relative.text} ${place.at === "time" ? "in" : "of"} each partition`;

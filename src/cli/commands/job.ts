@@ -140,7 +140,11 @@ export const JOB_COMMANDS: readonly Command[] = [
     async call(server, input, context) {
       const request = await readJob(server, input);
       const what = nameOf(request);
-      await context.confirm(`Cancel ${what}`, input.has("yes"));
+      if (!input.has("yes")) {
+        const { ended, state } = await jobOf(server.groups.getJob(request));
+        if (!ended || state === JobState.DEAD_LETTER)
+          await context.confirm(`Cancel ${what}`, false);
+      }
       const includeRunning = input.has("include-running");
       const canceling = server.groups.cancelJob({
         ...request,

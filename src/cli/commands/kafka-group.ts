@@ -1,6 +1,7 @@
 /* What the `group` commands do with a consumer group of Kafka's clients. */
 import { topicOfName } from "../../base/partitions.ts";
 import { visibleLine } from "../../base/visible-text.ts";
+import { planKafkaMove, printSkipped } from "../../client-core/move-plans.ts";
 import {
   GetKafkaGroupResponseSchema,
   KafkaMemberSchema,
@@ -168,6 +169,10 @@ async function members({ context, groups, names, title }: KafkaCall): Promise<vo
 }
 
 async function move({ context, groups, input, names, title }: KafkaCall): Promise<void> {
+  if (input.has("skip-unfinished"))
+    throw new UsageError(
+      "Cannot use --skip-unfinished with --kafka: a Kafka group has only one offset for each partition",
+    );
   const text = input.value("offset");
   if (text === undefined)
     throw new UsageError("Cannot move the group: specify the new position with --offset");
@@ -177,13 +182,17 @@ async function move({ context, groups, input, names, title }: KafkaCall): Promis
     ...names,
     topic: topicOfName(names.topic),
   });
-  await context.confirm(`Reset the offsets of ${title} to ${text}`, input.has("yes"));
-  const { partitions } = await groups.resetKafkaOffsets({ ...names, topicId, start });
+  const plan = await planKafkaMove(groups, { ...names, topicId, start });
+  const skipped = printSkipped(plan.skippedRecords, "record");
+  const skips = plan.skippedRecords === 0n ? "" : `, which skips ${skipped}`;
+  if (skips !== "")
+    await context.confirm(`Reset the offsets of ${title} to ${text}${skips}`, input.has("yes"));
+  const partitions = await plan.move();
   const rows = partitions.map(({ partition, offset }) => {
     const status = before[partition]?.status;
     return [partition, status === undefined ? "unknown" : status.committedOffset, offset];
   });
-  context.say(`Reset the offsets of ${title}`);
+  context.say(`Reset the offsets of ${title}${skips}`);
   context.print("", table(["PARTITION", "OLD OFFSET", "NEW OFFSET"], rows));
 }
 

@@ -50,7 +50,8 @@ export const QUEUE_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["queue", "retrying"],
-    summary: "List the jobs that await another attempt, with their last failure.",
+    summary:
+      "List the jobs that await another attempt or were rescheduled, with their last failure.",
     examples: {
       "proglog queue retrying orders mailer": "Show why each job failed, and when it runs again.",
       "proglog queue retrying orders mailer -o json": "Print the complete records and reasons.",
@@ -114,10 +115,8 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     async call(server, input, context) {
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
       const letters = await server.listAside(topic, group);
-      await context.confirm(
-        `Cancel ${plural(letters.length, "dead letter")} of consumer group ${group} of topic ${topic}`,
-        input.has("yes"),
-      );
+      const what = `Cancel ${plural(letters.length, "dead letter")} of consumer group ${group} of topic ${topic}`;
+      if (letters.length > 0) await context.confirm(what, input.has("yes"));
       context.say(`Canceled ${plural(await skip(server, topic, group, letters), "dead letter")}`);
     },
   }),

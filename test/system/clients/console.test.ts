@@ -333,6 +333,7 @@ describe("the console", () => {
     await dialog.locator("input:focus").waitFor();
     await page.keyboard.type("end");
     await page.keyboard.press("Enter");
+    await page.getByRole("button", { name: /^Skip [\d,]+ unfinished jobs$/ }).click();
     await dialog.getByText("The group was moved and continues at offset 20004.").waitFor();
     await dialog.getByText("The group is at offset 20004.").waitFor();
     await dialog.getByRole("button", { name: "Close" }).click();
@@ -615,6 +616,7 @@ describe("the console", () => {
     await button("Reset offsets…").click();
     await page.getByLabel("New position").fill("end");
     await dialogButton("Reset").click();
+    await button("Skip 6 records").click();
     await page.getByText("the new position in 2 partitions").waitFor();
     await page.keyboard.press("Escape");
     await page.getByRole("row", { name: "partition 1 0 3 3" }).waitFor();
@@ -796,6 +798,7 @@ describe("the console", () => {
     await button("Move…").click();
     await dialog.getByLabel("New position").fill("end");
     await dialogButton("Move").click();
+    await page.getByRole("button", { name: /^Skip \d+ unfinished jobs?$/ }).click();
     await dialog.getByText("the new position in 40 partitions").waitFor();
     await dialog.getByLabel("New position").fill("1");
     await dialog.getByLabel("Partition").fill("37");

@@ -2241,6 +2241,7 @@ type ResetKafkaOffsetsRequest struct {
 	//	*ResetKafkaOffsetsRequest_AppendTimeUnixUs
 	Start         isResetKafkaOffsetsRequest_Start `protobuf_oneof:"start"`
 	Partitions    []*MovedPartition                `protobuf:"bytes,7,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	ValidateOnly  bool                             `protobuf:"varint,8,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2337,6 +2338,13 @@ func (x *ResetKafkaOffsetsRequest) GetPartitions() []*MovedPartition {
 	return nil
 }
 
+func (x *ResetKafkaOffsetsRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 type isResetKafkaOffsetsRequest_Start interface {
 	isResetKafkaOffsetsRequest_Start()
 }
@@ -2360,10 +2368,11 @@ func (*ResetKafkaOffsetsRequest_LastRecords) isResetKafkaOffsetsRequest_Start() 
 func (*ResetKafkaOffsetsRequest_AppendTimeUnixUs) isResetKafkaOffsetsRequest_Start() {}
 
 type ResetKafkaOffsetsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Partitions    []*MovedPartition      `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Partitions     []*MovedPartition      `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	SkippedRecords *uint64                `protobuf:"varint,2,opt,name=skipped_records,json=skippedRecords,proto3,oneof" json:"skipped_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ResetKafkaOffsetsResponse) Reset() {
@@ -2401,6 +2410,13 @@ func (x *ResetKafkaOffsetsResponse) GetPartitions() []*MovedPartition {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *ResetKafkaOffsetsResponse) GetSkippedRecords() uint64 {
+	if x != nil && x.SkippedRecords != nil {
+		return *x.SkippedRecords
+	}
+	return 0
 }
 
 type DeleteKafkaOffsetsRequest struct {
@@ -3491,6 +3507,8 @@ type MoveGroupRequest struct {
 	Start             isMoveGroupRequest_Start `protobuf_oneof:"start"`
 	TopicId           uint64                   `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	IncludePartitions bool                     `protobuf:"varint,8,opt,name=include_partitions,json=includePartitions,proto3" json:"include_partitions,omitempty"`
+	SkipUnfinished    bool                     `protobuf:"varint,9,opt,name=skip_unfinished,json=skipUnfinished,proto3" json:"skip_unfinished,omitempty"`
+	ValidateOnly      bool                     `protobuf:"varint,10,opt,name=validate_only,json=validateOnly,proto3" json:"validate_only,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -3587,6 +3605,20 @@ func (x *MoveGroupRequest) GetIncludePartitions() bool {
 	return false
 }
 
+func (x *MoveGroupRequest) GetSkipUnfinished() bool {
+	if x != nil {
+		return x.SkipUnfinished
+	}
+	return false
+}
+
+func (x *MoveGroupRequest) GetValidateOnly() bool {
+	if x != nil {
+		return x.ValidateOnly
+	}
+	return false
+}
+
 type isMoveGroupRequest_Start interface {
 	isMoveGroupRequest_Start()
 }
@@ -3614,6 +3646,7 @@ type MoveGroupResponse struct {
 	Offset          uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
 	InFlightRecords uint32                 `protobuf:"varint,2,opt,name=in_flight_records,json=inFlightRecords,proto3" json:"in_flight_records,omitempty"`
 	Partitions      []*MovedPartition      `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	SkippedRecords  *uint64                `protobuf:"varint,4,opt,name=skipped_records,json=skippedRecords,proto3,oneof" json:"skipped_records,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3667,6 +3700,13 @@ func (x *MoveGroupResponse) GetPartitions() []*MovedPartition {
 		return x.Partitions
 	}
 	return nil
+}
+
+func (x *MoveGroupResponse) GetSkippedRecords() uint64 {
+	if x != nil && x.SkippedRecords != nil {
+		return *x.SkippedRecords
+	}
+	return 0
 }
 
 type MovedPartition struct {
@@ -6332,7 +6372,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x03(\x05R\n" +
 	"partitions\x12-\n" +
-	"\x12assignment_unknown\x18\x06 \x01(\bR\x11assignmentUnknown\"\x96\x02\n" +
+	"\x12assignment_unknown\x18\x06 \x01(\bR\x11assignmentUnknown\"\xbb\x02\n" +
 	"\x18ResetKafkaOffsetsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x19\n" +
@@ -6342,12 +6382,15 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x13append_time_unix_us\x18\x06 \x01(\x03H\x00R\x10appendTimeUnixUs\x12:\n" +
 	"\n" +
 	"partitions\x18\a \x03(\v2\x1a.proglog_go.MovedPartitionR\n" +
-	"partitionsB\a\n" +
-	"\x05start\"W\n" +
+	"partitions\x12#\n" +
+	"\rvalidate_only\x18\b \x01(\bR\fvalidateOnlyB\a\n" +
+	"\x05start\"\x99\x01\n" +
 	"\x19ResetKafkaOffsetsResponse\x12:\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1a.proglog_go.MovedPartitionR\n" +
-	"partitions\"b\n" +
+	"partitions\x12,\n" +
+	"\x0fskipped_records\x18\x02 \x01(\x04H\x00R\x0eskippedRecords\x88\x01\x01B\x12\n" +
+	"\x10_skipped_records\"b\n" +
 	"\x19DeleteKafkaOffsetsRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x19\n" +
@@ -6440,7 +6483,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12.\n" +
-	"\x06leader\x18\x04 \x01(\v2\x16.proglog_go.LeaderHintR\x06leader\"\x81\x02\n" +
+	"\x06leader\x18\x04 \x01(\v2\x16.proglog_go.LeaderHintR\x06leader\"\xcf\x02\n" +
 	"\x10MoveGroupRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x18\n" +
@@ -6448,14 +6491,19 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\flast_records\x18\x04 \x01(\x04H\x00R\vlastRecords\x12/\n" +
 	"\x13append_time_unix_us\x18\x05 \x01(\x03H\x00R\x10appendTimeUnixUs\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12-\n" +
-	"\x12include_partitions\x18\b \x01(\bR\x11includePartitionsB\a\n" +
-	"\x05start\"\x93\x01\n" +
+	"\x12include_partitions\x18\b \x01(\bR\x11includePartitions\x12'\n" +
+	"\x0fskip_unfinished\x18\t \x01(\bR\x0eskipUnfinished\x12#\n" +
+	"\rvalidate_only\x18\n" +
+	" \x01(\bR\fvalidateOnlyB\a\n" +
+	"\x05start\"\xd5\x01\n" +
 	"\x11MoveGroupResponse\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12*\n" +
 	"\x11in_flight_records\x18\x02 \x01(\rR\x0finFlightRecords\x12:\n" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x1a.proglog_go.MovedPartitionR\n" +
-	"partitions\"F\n" +
+	"partitions\x12,\n" +
+	"\x0fskipped_records\x18\x04 \x01(\x04H\x00R\x0eskippedRecords\x88\x01\x01B\x12\n" +
+	"\x10_skipped_records\"F\n" +
 	"\x0eMovedPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\x9a\x03\n" +
@@ -7003,11 +7051,13 @@ func file_proglog_go_group_service_proto_init() {
 		(*ResetKafkaOffsetsRequest_LastRecords)(nil),
 		(*ResetKafkaOffsetsRequest_AppendTimeUnixUs)(nil),
 	}
+	file_proglog_go_group_service_proto_msgTypes[24].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[40].OneofWrappers = []any{
 		(*MoveGroupRequest_Offset)(nil),
 		(*MoveGroupRequest_LastRecords)(nil),
 		(*MoveGroupRequest_AppendTimeUnixUs)(nil),
 	}
+	file_proglog_go_group_service_proto_msgTypes[41].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[43].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[52].OneofWrappers = []any{}
 	file_proglog_go_group_service_proto_msgTypes[53].OneofWrappers = []any{}

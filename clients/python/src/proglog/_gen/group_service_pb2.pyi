@@ -444,7 +444,7 @@ class KafkaMember(_message.Message):
     def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., assignment_unknown: bool = ...) -> None: ...
 
 class ResetKafkaOffsetsRequest(_message.Message):
-    __slots__ = ("topic", "group", "topic_id", "offset", "last_records", "append_time_unix_us", "partitions")
+    __slots__ = ("topic", "group", "topic_id", "offset", "last_records", "append_time_unix_us", "partitions", "validate_only")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
@@ -452,6 +452,7 @@ class ResetKafkaOffsetsRequest(_message.Message):
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
     APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     topic_id: int
@@ -459,13 +460,16 @@ class ResetKafkaOffsetsRequest(_message.Message):
     last_records: int
     append_time_unix_us: int
     partitions: _containers.RepeatedCompositeFieldContainer[MovedPartition]
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ...) -> None: ...
+    validate_only: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ..., validate_only: bool = ...) -> None: ...
 
 class ResetKafkaOffsetsResponse(_message.Message):
-    __slots__ = ("partitions",)
+    __slots__ = ("partitions", "skipped_records")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_RECORDS_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[MovedPartition]
-    def __init__(self, partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ...) -> None: ...
+    skipped_records: int
+    def __init__(self, partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ..., skipped_records: _Optional[int] = ...) -> None: ...
 
 class DeleteKafkaOffsetsRequest(_message.Message):
     __slots__ = ("topic", "group", "topic_id")
@@ -662,7 +666,7 @@ class UnavailablePartition(_message.Message):
     def __init__(self, partition: _Optional[int] = ..., reason: _Optional[str] = ..., error: _Optional[str] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ...) -> None: ...
 
 class MoveGroupRequest(_message.Message):
-    __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "include_partitions")
+    __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "include_partitions", "skip_unfinished", "validate_only")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -670,6 +674,8 @@ class MoveGroupRequest(_message.Message):
     APPEND_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    SKIP_UNFINISHED_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     topic: str
     group: str
     offset: int
@@ -677,17 +683,21 @@ class MoveGroupRequest(_message.Message):
     append_time_unix_us: int
     topic_id: int
     include_partitions: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., include_partitions: bool = ...) -> None: ...
+    skip_unfinished: bool
+    validate_only: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., include_partitions: bool = ..., skip_unfinished: bool = ..., validate_only: bool = ...) -> None: ...
 
 class MoveGroupResponse(_message.Message):
-    __slots__ = ("offset", "in_flight_records", "partitions")
+    __slots__ = ("offset", "in_flight_records", "partitions", "skipped_records")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     IN_FLIGHT_RECORDS_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    SKIPPED_RECORDS_FIELD_NUMBER: _ClassVar[int]
     offset: int
     in_flight_records: int
     partitions: _containers.RepeatedCompositeFieldContainer[MovedPartition]
-    def __init__(self, offset: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ...) -> None: ...
+    skipped_records: int
+    def __init__(self, offset: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ..., skipped_records: _Optional[int] = ...) -> None: ...
 
 class MovedPartition(_message.Message):
     __slots__ = ("partition", "offset")

@@ -1,0 +1,65 @@
+/* Asks the server what a move of a consumer group would skip, so that the CLI and the console can have it confirmed. */
+import type { Client } from "@connectrpc/connect";
+import type {
+  GroupService,
+  MovedPartition,
+  MoveGroupRequest,
+  MoveGroupResponse,
+  ResetKafkaOffsetsRequest,
+} from "../gen/proglog/v1/group_service_pb.ts";
+
+type Groups = Client<typeof GroupService>;
+
+export interface MovePlan<Result> {
+  /** It is undefined if the server could not count them. */
+  readonly skippedRecords: bigint | undefined;
+  /** It is undefined if the move has several partitions. */
+  readonly offset: bigint | undefined;
+  move(): Promise<Result>;
+}
+
+type Target<Request extends MoveGroupRequest | ResetKafkaOffsetsRequest> = Pick<
+  Request,
+  "topic" | "group" | "start"
+> & { readonly topicId?: bigint };
+
+/** In a single partition, the move does not skip records that are appended while the user decides. */
+export async function planMove(
+  groups: Pick<Groups, "moveGroup">,
+  target: Target<MoveGroupRequest> & { readonly skipUnfinished?: boolean },
+): Promise<MovePlan<MoveGroupResponse>> {
+  const request = { ...target, includePartitions: true };
+  const { offset, partitions, skippedRecords } = await groups.moveGroup({
+    ...request,
+    validateOnly: true,
+  });
+  const isSingle = partitions.length === 0;
+  const skips = skippedRecords !== 0n;
+  const isPinned = isSingle && (skips || target.start.case === "lastRecords");
+  const confirmed = { start: { case: "offset", value: offset }, skipUnfinished: skips } as const;
+  return {
+    skippedRecords,
+    offset: isSingle ? offset : undefined,
+    move: () => groups.moveGroup({ ...request, ...(isPinned && confirmed) }),
+  };
+}
+
+/** As {@link planMove}, for a group of Kafka's clients. It commits exactly the offsets that were counted. */
+export async function planKafkaMove(
+  groups: Pick<Groups, "resetKafkaOffsets">,
+  { start, ...names }: Target<ResetKafkaOffsetsRequest>,
+): Promise<MovePlan<readonly MovedPartition[]>> {
+  const request = { ...names, start, validateOnly: true };
+  const { partitions, skippedRecords } = await groups.resetKafkaOffsets(request);
+  return {
+    skippedRecords,
+    offset: partitions.length === 1 ? partitions[0]?.offset : undefined,
+    move: async () => (await groups.resetKafkaOffsets({ ...names, partitions })).partitions,
+  };
+}
+
+/** Returns a phrase such as "3 unfinished jobs". */
+export function printSkipped(count: bigint | undefined, noun: string): string {
+  if (count === undefined) return `an unknown number of ${noun}s`;
+  return `${count.toLocaleString("en")} ${noun}${count === 1n ? "" : "s"}`;
+}
