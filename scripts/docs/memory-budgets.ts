@@ -103,8 +103,7 @@ const STATE_RULES = `### Dead letters
 
 One topic can use seven eighths of what the others leave of both budgets. A partition can always use 32 KiB of each, and at
 most 40 MiB for dead letters and 8 MiB for their reasons. With 256 MiB, a topic has room for a million dead letters that block
-keys, or seven million that do not. \`proglog_group_discarded_aside_records_total\` counts discards. To rule them out, set
-\`--max-dead-letters 1000000000\`.
+keys, or seven million that do not.
 
 Every upload to the archive contains all dead letters of its partition, so resolve large numbers of them soon. A restore or
 a snapshot holds several copies for a moment, which needs 512 MiB for a million that block keys.

@@ -146,8 +146,7 @@ export const NODE_BUDGETS = {
   dead_letters: {
     of: "deadLetterBytesMax",
     holds: "Dead letters: about 4 bytes each, or 22 to 28 for one that blocks its key",
-    whenFull:
-      "The group discards its oldest dead letters, even if it holds retention. It stops instead if one of them blocks a key, or if `max-dead-letters` is set.",
+    whenFull: "The group stops until you resolve some of them.",
   },
   dead_letter_reasons: {
     of: "deadLetterBytesMax",
