@@ -59,13 +59,13 @@ export interface CreateRequest extends GroupRequest, StartRequest {
   readonly settings: GroupSettings;
 }
 
-/** A caller that may only read a topic must not stop its retention. */
+/** A caller that manages a topic may set up a queue together with its retention. */
 const TO_CREATE: Rule<CreateRequest> = {
   ...TO_ALL_LEADERS,
   resourceOf: ({ topic, settings }) => ({
     kind: "topic",
     topic,
-    action: settings.holdsRetention ? "manage" : undefined,
+    orAction: settings.holdsRetention ? "manage" : undefined,
   }),
 };
 

@@ -395,10 +395,10 @@ function undecided(method: string): ProglogError {
 function neededNarrowAction(
   caller: Caller,
   needs: AccessRule,
-  { action, topic }: TopicResource,
+  { topic }: TopicResource,
 ): NarrowAction | undefined {
   if (needs.needs !== "topic" && needs.needs !== "sight") return undefined;
-  if (needs.narrow === undefined || action !== undefined) return undefined;
+  if (needs.narrow === undefined) return undefined;
   const isWide =
     needs.needs === "topic" ? mayDo(caller, needs.action, topic) : hasWideAction(caller, topic);
   return isWide || caller.grants.patternsOf(needs.narrow, topic).length === 0
@@ -432,8 +432,11 @@ function refusalFor(
     case "topic":
     case "some topic": {
       const { action } = needs;
-      if (resource !== undefined)
-        return refusalOf(caller, resource.action ?? action, resource.topic);
+      if (resource !== undefined) {
+        const { orAction, topic } = resource;
+        if (orAction !== undefined && mayDo(caller, orAction, topic)) return undefined;
+        return refusalOf(caller, action, topic);
+      }
       const { grants, policy } = caller;
       const { narrow = action, orAction = action } = needs;
       const mayBe =

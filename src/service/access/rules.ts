@@ -25,8 +25,8 @@ export interface TopicClaim {
 export interface TopicResource {
   readonly kind: "topic";
   readonly topic: string;
-  /** The action that this request needs in place of its method's. */
-  readonly action?: WideAction | undefined;
+  /** Another action than its method's that is enough for this request. */
+  readonly orAction?: WideAction | undefined;
   /**
    * Says what the request uses of the topic. Without it, the narrow action of the method is not enough.
    * @throws why the request is invalid
@@ -50,7 +50,7 @@ export type AccessRule =
   | {
       readonly needs: "topic";
       readonly action: WideAction;
-      /** The action that some requests need instead: their resource names it. */
+      /** The action that is enough for some requests: their resource names it. */
       readonly orAction?: WideAction;
       /** The action that is enough too, if it is granted on everything that the request uses. */
       readonly narrow?: NarrowAction;
@@ -290,7 +290,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "kafka/DeleteShareGroupOffsets": KAFKA_GROUP,
   // What those APIs do with the consumer group in one topic, with the rules of the same RPCs.
   "kafka/GetGroup": GROUP_SIGHT,
-  "kafka/CreateGroup": { ...CHANGE_GROUP, orAction: "manage" },
+  "kafka/CreateGroup": CHANGE_GROUP,
   "kafka/MoveGroup": CHANGE_GROUP,
   "kafka/UpdateGroup": MANAGE,
   "kafka/DeleteGroup": MANAGE,

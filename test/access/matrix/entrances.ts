@@ -1,7 +1,6 @@
 import type { DescMethod } from "@bufbuild/protobuf";
 import { encodeText } from "../../../src/base/bytes.ts";
 import { FollowService } from "../../../src/gen/proglog/v1/follow_service_pb.ts";
-import { GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { ACCESS_RULES } from "../../../src/service/access/rules.ts";
 import { STREAM_VERBS } from "../../../src/streams/stream-server.ts";
@@ -198,11 +197,6 @@ export const PREFIX_METHODS = [...KEY_METHODS, LogService.method.listKeys];
 /** Every method of every generated service, every verb of `/streams`, and every page that the server can serve. */
 export const ENTRANCES: readonly Entrance[] = [
   ...SERVICES.flatMap(({ methods }) => methods.map((method) => ofMethod(method))),
-  {
-    ...ofMethod(GroupService.method.createGroup, () => ({ settings: { holdsRetention: true } })),
-    name: "proglog.v1.GroupService/CreateGroup with holds_retention",
-    rule: "manage",
-  },
   ...KEY_METHODS.map(ofKeyedRead),
   ...PREFIX_METHODS.map(ofPrefixRead),
   ...STREAM_VERBS.map((verb) => ofStream(verb, /PUT|DELETE/.test(verb) ? "/NEW" : `/${KEY}`)),
