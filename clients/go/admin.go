@@ -251,8 +251,7 @@ func (g *Group) change(ctx context.Context, r *retrier, c *call, include *bool) 
 // Create creates the consumer group at a position, which cannot be a cursor. It fails with [ReasonGroupExists] if the
 // group exists. If that error has [Error.MayBeDone], an attempt of this call may have created it.
 //
-// The group's retries last only 15 seconds, unless you raise [GroupSettings.MaxAttempts]. Use it only to choose the
-// position or [GroupSettings.Order]. Otherwise use [Client.CreateQueue], whose retries last a day.
+// Use it only to choose the position or [GroupSettings.Order]. Otherwise use [Client.CreateQueue].
 func (g *Group) Create(ctx context.Context, from Position, settings GroupSettings) (GroupInfo, error) {
 	info, err := g.create(ctx, g.topic.client.retrier(false), from, settings)
 	return info, err.orNil()
@@ -283,8 +282,7 @@ func (g *Group) create(ctx context.Context, r *retrier, from Position, settings 
 
 // Ensure creates the consumer group unless it exists. An existing group keeps its position and its settings.
 //
-// As with [Group.Create], retries last only 15 seconds by default. Use it only to choose the position or the order.
-// Otherwise use [Client.CreateQueue], whose retries last a day.
+// Use it only to choose the position or the order. Otherwise use [Client.CreateQueue].
 func (g *Group) Ensure(ctx context.Context, from Position, settings GroupSettings) error {
 	if _, err := g.Create(ctx, from, settings); !errors.Is(err, ReasonGroupExists) {
 		return err

@@ -14,10 +14,9 @@ import (
 )
 
 const (
-	queueRetryFor       = 24 * time.Hour
-	queueRetryDelay     = time.Second
-	queueOpenRecordsMax = 10_000
-	queueDecodeGrace    = 15 * time.Minute
+	queueRetryFor = 24 * time.Hour
+	// It is the server's default, from which the number of attempts is derived.
+	queueRetryDelay = time.Second
 	// These are limits of the server.
 	retryDelayMax = 10 * time.Minute
 	attemptsMax   = 10_000
@@ -45,11 +44,10 @@ type QueueOptions struct {
 	Lease time.Duration
 	// Retention removes finished jobs that are older. An unfinished job is kept, and with it the later jobs of its
 	// partition. So is a dead letter: for this long after its failure, or while it blocks its key.
-	// Creating such a queue needs the permission "manage". By default, all jobs are kept.
+	// By default, all jobs are kept.
 	Retention time.Duration
 	// DecodeGrace is the age up to which a job that a worker cannot decode is left for a newer one, as by [UnknownJob].
-	// The default is 15 minutes if AfterDeadLetter is set, and otherwise 0, which allows five attempts.
-	// It needs feature level 18.
+	// The default is 15 minutes. With 0, such a job gets five attempts.
 	DecodeGrace *time.Duration
 	// MaxConcurrency is how many jobs may run at once, and MaxRate how many may start in any RatePeriod, in all workers
 	// together. They are divided among the partitions. By default, there is no limit.
@@ -78,8 +76,7 @@ func (o QueueOptions) check() *Error {
 
 func (o QueueOptions) groupSettings() GroupSettings {
 	settings := GroupSettings{
-		MaxAttempts: new(attemptsFor(o.RetryFor)), RetryDelay: new(queueRetryDelay),
-		MaxOpenRecords: new(queueOpenRecordsMax), Lease: unlessZero(o.Lease), DecodeGrace: o.DecodeGrace,
+		MaxAttempts: new(attemptsFor(o.RetryFor)), Lease: unlessZero(o.Lease), DecodeGrace: o.DecodeGrace,
 		HoldsRetention: unlessZero(o.Retention > 0), DeadLetterHold: unlessZero(o.Retention),
 		MaxConcurrency: unlessZero(o.MaxConcurrency), MaxRate: unlessZero(o.MaxRate), RatePeriod: unlessZero(o.RatePeriod),
 	}
@@ -140,9 +137,6 @@ func (g *Group) createQueue(ctx context.Context, options QueueOptions, lacksTopi
 		}
 	}
 	settings := options.groupSettings()
-	if settings.ContinuePastDeadLetters != nil {
-		settings.DecodeGrace = cmp.Or(settings.DecodeGrace, new(queueDecodeGrace))
-	}
 	err := g.Ensure(ctx, FromStart(), settings)
 	if errors.Is(err, ReasonFeatureLevelLow) || errors.Is(err, ReasonFieldUnknown) {
 		settings.DecodeGrace, settings.DeadLetterHold = nil, nil

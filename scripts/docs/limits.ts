@@ -79,10 +79,10 @@ export function limitsPage(): string {
 }
 
 function adjustable(
-  rule: { readonly fallback: number; readonly max: number },
+  rule: { readonly fallback: number; readonly initial?: number; readonly max: number },
   print = count,
 ): string {
-  return `${print(rule.fallback)} by default, at most ${print(rule.max)}`;
+  return `${print(rule.initial ?? rule.fallback)} by default, at most ${print(rule.max)}`;
 }
 
 function flag(name: SettingName, print = count): string {
@@ -164,7 +164,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Member ID | ${range(field("ReceiveRequest", "member"))} characters |
 | Members of a consumer group that hold records at the same time | ${MEMBERS_MAX} |
 | Lease duration | ${time(GROUP.leaseMs.fallback)} by default, from ${range(GROUP.leaseMs, time)} (\`lease\`) |
-| Failed attempts before a record is dead-lettered | ${adjustable(GROUP.attemptsMax)} (\`max_attempts\`) |
+| Failed attempts before a record is dead-lettered | Enough for a day by default, at most ${GROUP.attemptsMax.max} (\`max_attempts\`) |
 | Expired leases in isolation before a record is dead-lettered | ${adjustable(GROUP.expiriesMax)} (\`max_expiries\`) |
 | Automatic delay between attempts | Starts at ${time(GROUP.retryDelayMs.fallback)} by default (\`retry_delay\`), and doubles up to ${time(RETRY_DELAY_MS_MAX)} |
 | Delay that a member can request for a record | ${time(DELAY_MS_MAX)} |

@@ -183,7 +183,7 @@ const TABLE = {
   GROUP_NOT_FOUND: {
     code: "not_found",
     when: "The topic has no consumer group with this name.",
-    fix: "Create it with `proglog queue create` or `createQueue`, whose retries last a day. With CreateGroup, set `max_attempts`.",
+    fix: "Create it with `proglog queue create`, `createQueue` or CreateGroup.",
     metadata: ["topic", "group"],
   },
   GROUP_EXISTS: {

@@ -1,5 +1,10 @@
 /* The back-off of a consumer group, for the server and for the clients that explain or choose its settings. */
 
+import { DAY_MS } from "./units.ts";
+
+/** How long a new consumer group retries a record by default. */
+export const RETRY_FOR_MS = DAY_MS;
+
 /** The limit on the exponential back-off between attempts. */
 export const RETRY_DELAY_MS_MAX = 600_000;
 

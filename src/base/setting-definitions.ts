@@ -29,6 +29,8 @@ export interface SettingDefinition {
   readonly orZero?: true;
   /** The default, unless the server's configuration overrides it. */
   readonly fallback: number;
+  /** The default of a new consumer group, which stores it. Only groups from before 0.22.0 then use the fallback. */
+  readonly initial?: number;
   /** The feature level without which it cannot be set. The default is 1. */
   readonly level?: number;
   /** It cannot be changed after creation. */
@@ -336,6 +338,7 @@ export const GROUP_SETTINGS = {
     help: "How long a member has to acknowledge the records that it receives. `proglog consume` renews the lease while it works.",
     hint: "How long a member has to acknowledge the records that it receives.",
   },
+  /** A new group stores a number that depends on its delay (`topics/groups/initial-settings.ts`). */
   attemptsMax: {
     tag: 3,
     field: "max_attempts",
@@ -343,7 +346,8 @@ export const GROUP_SETTINGS = {
     min: 1,
     max: ATTEMPTS_MAX,
     fallback: 5,
-    help: "Number of failed attempts after which a record is dead-lettered (set aside).",
+    hidesFallback: true,
+    help: "Number of failed attempts after which a record is dead-lettered (set aside). By default, there are enough to last a day, or 5 if --retry-delay is 0.",
     hint: "Failed attempts after which a record becomes a dead letter.",
   },
   retryDelayMs: {
@@ -363,6 +367,8 @@ export const GROUP_SETTINGS = {
     min: 1,
     max: 10_000,
     fallback: 1_000,
+    // Records that await a retry count as open, and at the limit the group delivers no new ones.
+    initial: 10_000,
     isAdvanced: true,
     help: "Maximum number of pending (open) records: those in flight or waiting for a retry.",
     hint: "Maximum number of records in flight or awaiting a retry.",
@@ -404,6 +410,7 @@ export const GROUP_SETTINGS = {
     field: "holds_retention",
     ...SWITCH,
     fallback: 0,
+    initial: 1,
     canRemoveRecords: true,
     help: "Prevent retention from removing records that the group has not yet processed.",
     hint: "Keep records from retention until this group has processed them.",
@@ -436,6 +443,7 @@ export const GROUP_SETTINGS = {
     min: 0,
     max: 7 * DAY_MS,
     fallback: 0,
+    initial: 15 * 60_000,
     level: 18,
     isAdvanced: true,
     help: "How long after its append workers leave a record that they cannot decode for a newer worker. After that, it counts as a failed attempt.",

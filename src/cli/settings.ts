@@ -86,11 +86,11 @@ function printField(
 }
 
 function printFallback(
-  { kind, choices, fallback }: SettingDefinition,
+  { kind, choices, fallback, initial = fallback }: SettingDefinition,
   { type }: ValueType,
 ): string {
   if (kind === "character") return "none";
-  return choices?.[fallback] ?? type.print(kind === "switch" ? fallback === 1 : fallback);
+  return choices?.[initial] ?? type.print(kind === "switch" ? initial === 1 : initial);
 }
 
 /**

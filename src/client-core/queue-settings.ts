@@ -3,11 +3,8 @@ import { retriesLastMs } from "../base/retries.ts";
 import { printDuration } from "../base/units.ts";
 import type { CallFailure } from "./servers.ts";
 
+/** The server's default, from which the number of attempts is derived. */
 export const QUEUE_RETRY_DELAY_MS = 1_000;
-/** Jobs that await a retry count as open, and at the limit the group delivers no new ones. */
-export const QUEUE_OPEN_RECORDS_MAX = 10_000;
-/** It applies only if the call chooses what follows a dead letter, which released programs do not. */
-export const QUEUE_DECODE_GRACE_MS = 15 * 60_000;
 export const AFTER_DEAD_LETTER = ["continue", "block"] as const;
 
 const NEEDS_LEVEL = " (a setting of feature level 18)";

@@ -1,30 +1,21 @@
-import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
+import { durationMs } from "@bufbuild/protobuf/wkt";
 import { ATTEMPTS_MAX, attemptsFor, retriesLastMs } from "../base/retries.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import type { GroupSettings } from "../gen/proglog/v1/group_service_pb.ts";
 import { age, count } from "./text.ts";
 
 const HOUR_MS = 3_600_000;
-const { retryDelayMs, attemptsMax, openMax } = GROUP_SETTINGS;
 
-/** The settings of a job queue. Records that await a retry are pending, so it allows as many of those as possible. */
 function retryingFor(ms: number) {
-  return {
-    retryDelay: durationFromMs(retryDelayMs.fallback),
-    maxAttempts: attemptsFor(retryDelayMs.fallback, ms) ?? ATTEMPTS_MAX,
-    maxOpenRecords: openMax.max,
-  };
+  return { maxAttempts: attemptsFor(GROUP_SETTINGS.retryDelayMs.fallback, ms) ?? ATTEMPTS_MAX };
 }
 
 /** The settings for a new group, by how long its retries last. The first is preselected. */
-export const RETRY_CHOICES = new Map<string, Partial<ReturnType<typeof retryingFor>>>([
-  ["1 day (recommended for jobs)", retryingFor(24 * HOUR_MS)],
+export const RETRY_CHOICES = new Map<string, { readonly maxAttempts?: number }>([
+  ["1 day (the default)", {}],
   ["7 days", retryingFor(7 * 24 * HOUR_MS)],
   ["1 hour", retryingFor(HOUR_MS)],
-  [
-    `${retriesLastMs(retryDelayMs.fallback, attemptsMax.fallback) / 1_000} seconds (the server's default)`,
-    { maxAttempts: attemptsMax.fallback },
-  ],
+  ["15 seconds", retryingFor(15_000)],
 ]);
 
 /** Says how long a group with these effective settings retries a record. */

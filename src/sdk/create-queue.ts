@@ -1,11 +1,9 @@
-import { ATTEMPTS_MAX, attemptsFor, retriesLastMs } from "../base/retries.ts";
+import { ATTEMPTS_MAX, attemptsFor, RETRY_FOR_MS, retriesLastMs } from "../base/retries.ts";
 import { DAY_MS } from "../base/units.ts";
 import {
   AFTER_DEAD_LETTER,
   groupWarning,
   mayLackSetting,
-  QUEUE_DECODE_GRACE_MS,
-  QUEUE_OPEN_RECORDS_MAX,
   QUEUE_RETRY_DELAY_MS,
   retentionWarning,
 } from "../client-core/queue-settings.ts";
@@ -45,8 +43,6 @@ export async function createQueue(
   const create = (ofLevel18: object) =>
     admin.createGroup(topic, group, {
       maxAttempts: wanted.attemptsMax,
-      retryDelay: QUEUE_RETRY_DELAY_MS,
-      maxOpenRecords: QUEUE_OPEN_RECORDS_MAX,
       ifExists: "keep",
       ...defined({
         continuePastDeadLetters: wanted.continues,
@@ -58,10 +54,9 @@ export async function createQueue(
         ...ofLevel18,
       }),
     });
-  const defaultGraceMs = wanted.continues === undefined ? undefined : QUEUE_DECODE_GRACE_MS;
   const createGroup = () =>
     create({
-      decodeGrace: wanted.decodeGraceMs ?? defaultGraceMs,
+      decodeGrace: wanted.decodeGraceMs,
       deadLetterHold: wanted.deadLetterHoldMs,
     }).catch((error: LogError) => {
       if (!mayLackSetting(error)) throw error;
@@ -121,7 +116,7 @@ function readOptions(options: QueueOptions) {
   };
   const msOf = (name: "retryFor" | "lease" | "retention" | "decodeGrace" | "ratePeriod") =>
     options[name] === undefined ? undefined : Math.ceil(toMs(options[name], name));
-  const retryForMs = msOf("retryFor") ?? DAY_MS;
+  const retryForMs = msOf("retryFor") ?? RETRY_FOR_MS;
   const attemptsMax = attemptsFor(QUEUE_RETRY_DELAY_MS, retryForMs);
   if (attemptsMax === undefined) {
     const days = Math.floor(retriesLastMs(QUEUE_RETRY_DELAY_MS, ATTEMPTS_MAX) / DAY_MS);

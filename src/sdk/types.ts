@@ -401,8 +401,7 @@ export interface RunOptions {
    * Creates the consumer group at this position if it does not exist yet. An existing group keeps its position. Without
    * this option, `run` fails with `GROUP_NOT_FOUND` if the group does not exist.
    *
-   * @deprecated Use `log.createQueue`, whose retries last a day. Those of this group last only 15 seconds. For another
-   *   position than the start, use `createGroup` of `proglog/admin`.
+   * @deprecated Use `log.createQueue`. For another position than the start, use `createGroup` of `proglog/admin`.
    */
   readonly from?: "start" | "end" | number | Date;
   /**
@@ -718,12 +717,12 @@ export interface QueueOptions {
   /**
    * Finished jobs are removed once they are older than this. An unfinished job is kept, and with it the later jobs of
    * its partition. So is a dead letter: for this long after its failure, or while it blocks its key.
-   * Creating such a queue needs the permission `manage`. By default, all jobs are kept.
+   * By default, all jobs are kept.
    */
   readonly retention?: Duration;
   /**
    * Up to this age, a job that a worker cannot decode is left for a newer worker, and uses no attempt. Defaults to 15
-   * minutes if `afterDeadLetter` is given, and otherwise to 0, which allows five attempts. It needs feature level 18.
+   * minutes. With 0, it gets five attempts.
    */
   readonly decodeGrace?: Duration;
   /** How long a job that keeps failing is retried before it becomes a dead letter. Defaults to one day. */

@@ -4,6 +4,7 @@ import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import { refusalError, refuse } from "../topics/errors.ts";
 import type { Settlement } from "../topics/groups/commands.ts";
 import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
+import { clearingToInitial, withInitialSettings } from "../topics/groups/initial-settings.ts";
 import { isWideGroupName } from "../topics/names.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
 import {
@@ -71,9 +72,10 @@ const TO_CREATE: Rule<CreateRequest> = {
 
 export const CREATE_GROUP = operation(TO_CREATE, async (node, request: CreateRequest, caller) => {
   const topic = node.topicOf(request);
+  const { featureLevel } = node.view.access;
   if (isWideGroupName(request.group)) {
     const what = "create a consumer group whose name has capitals or more than 64 characters";
-    needLevel(node.view.access.featureLevel, LEVELS.shareGroups, what);
+    needLevel(featureLevel, LEVELS.shareGroups, what);
   }
   const { partition } = topic;
   if (partition !== undefined && request.settings.order === ORDER_TOTAL)
@@ -87,7 +89,8 @@ export const CREATE_GROUP = operation(TO_CREATE, async (node, request: CreateReq
     },
   );
   const { groups } = unlessGrowing(topic, { partition });
-  return await groups.create(request.group, offset, request.settings);
+  const settings = withInitialSettings(request.settings, featureLevel);
+  return await groups.create(request.group, offset, settings);
 });
 
 /** The error that a topic or a partition with that name has for such a consumer group. */
@@ -157,8 +160,10 @@ export interface UpdateRequest extends GroupRequest {
 }
 
 export const UPDATE_GROUP = operation(TO_ALL_LEADERS, async (node, request: UpdateRequest) => {
-  const { group, changes, cleared } = request;
-  return await unlessGrowing(node.topicOf(request)).groups.update(group, changes, cleared);
+  const { groups } = unlessGrowing(node.topicOf(request));
+  const present = groups.settingsOf(request.group) ?? {};
+  const { changes, cleared } = clearingToInitial(request, present, node.view.access.featureLevel);
+  return await groups.update(request.group, changes, cleared);
 });
 
 export const DELETE_GROUP = operation(TO_ALL_LEADERS, (node, request: GroupRequest) =>

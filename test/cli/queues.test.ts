@@ -49,7 +49,7 @@ test("a topic can be created with exactly one partition", async () => {
 
 test("--retry-for sets the attempts from the delay that is in effect", async () => {
   for (const [command, said, code] of [
-    ["create default a", /Retries last 15s \(5 attempts\)/],
+    ["create default a", /Retries last 24h \(154 attempts\)/],
     ["create default b --retry-for 1h --retry-delay 10m", /60m \(7 attempts\)/],
     ["update default b --retry-for 21m", /30m \(4 attempts\)/],
     ["update default b --retry-for 1m --reset retry-delay", /63s \(7 attempts\)/],

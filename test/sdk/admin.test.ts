@@ -156,7 +156,12 @@ test("dead letters are listed with their records, retried and skipped", async ()
   assert.equal((await admin.listDeadLetters("poison", "g", { limit: 2 })).length, 2);
   const { deadLetters, members, reachedLimit, ownSettings } = await admin.getGroup("poison", "g");
   assert.deepEqual([deadLetters, members.length, reachedLimit], [3, 1, undefined]);
-  assert.deepEqual(ownSettings, { maxAttempts: 1 });
+  assert.deepEqual(ownSettings, {
+    maxAttempts: 1,
+    maxOpenRecords: 10_000,
+    holdsRetention: true,
+    decodeGrace: 900_000,
+  });
   const full = await admin.updateGroup("poison", "g", { maxDeadLetters: 3 });
   assert.equal(full.reachedLimit, "maxDeadLetters");
 

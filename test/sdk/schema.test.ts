@@ -138,6 +138,7 @@ test("an invalid record stops a reader, unless it asks to be told, and a group d
   await createAdmin(log).createGroup("mixed", "g", {
     order: "total",
     continuePastDeadLetters: true,
+    decodeGrace: 0,
   });
   const stop = new AbortController();
   const handled: number[] = [];

@@ -1,5 +1,8 @@
 // Generated from src/base/retries.ts by "npm run generate". Do not edit.
 /* The back-off of a consumer group, for the server and for the clients that explain or choose its settings. */
+import { DAY_MS } from "./units.js";
+/** How long a new consumer group retries a record by default. */
+export const RETRY_FOR_MS = DAY_MS;
 /** The limit on the exponential back-off between attempts. */
 export const RETRY_DELAY_MS_MAX = 600_000;
 /** The highest `max_attempts` of a consumer group. */

@@ -2,11 +2,8 @@
 /** The settings of a job queue, for `createQueue` and `proglog queue create`. */
 import { retriesLastMs } from "../base/retries.js";
 import { printDuration } from "../base/units.js";
+/** The server's default, from which the number of attempts is derived. */
 export const QUEUE_RETRY_DELAY_MS = 1_000;
-/** Jobs that await a retry count as open, and at the limit the group delivers no new ones. */
-export const QUEUE_OPEN_RECORDS_MAX = 10_000;
-/** It applies only if the call chooses what follows a dead letter, which released programs do not. */
-export const QUEUE_DECODE_GRACE_MS = 15 * 60_000;
 export const AFTER_DEAD_LETTER = ["continue", "block"];
 const NEEDS_LEVEL = " (a setting of feature level 18)";
 /** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */

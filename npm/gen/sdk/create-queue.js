@@ -1,7 +1,7 @@
 // Generated from src/sdk/create-queue.ts by "npm run generate". Do not edit.
-import { ATTEMPTS_MAX, attemptsFor, retriesLastMs } from "../base/retries.js";
+import { ATTEMPTS_MAX, attemptsFor, RETRY_FOR_MS, retriesLastMs } from "../base/retries.js";
 import { DAY_MS } from "../base/units.js";
-import { AFTER_DEAD_LETTER, groupWarning, mayLackSetting, QUEUE_DECODE_GRACE_MS, QUEUE_OPEN_RECORDS_MAX, QUEUE_RETRY_DELAY_MS, retentionWarning, } from "../client-core/queue-settings.js";
+import { AFTER_DEAD_LETTER, groupWarning, mayLackSetting, QUEUE_RETRY_DELAY_MS, retentionWarning, } from "../client-core/queue-settings.js";
 import { createAdmin } from "./admin.js";
 import { checkKnown, invalid, toChoice, toCount, toMs } from "./input.js";
 import { report } from "./logging.js";
@@ -27,8 +27,6 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
     const admin = createAdmin(log);
     const create = (ofLevel18) => admin.createGroup(topic, group, {
         maxAttempts: wanted.attemptsMax,
-        retryDelay: QUEUE_RETRY_DELAY_MS,
-        maxOpenRecords: QUEUE_OPEN_RECORDS_MAX,
         ifExists: "keep",
         ...defined({
             continuePastDeadLetters: wanted.continues,
@@ -40,9 +38,8 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
             ...ofLevel18,
         }),
     });
-    const defaultGraceMs = wanted.continues === undefined ? undefined : QUEUE_DECODE_GRACE_MS;
     const createGroup = () => create({
-        decodeGrace: wanted.decodeGraceMs ?? defaultGraceMs,
+        decodeGrace: wanted.decodeGraceMs,
         deadLetterHold: wanted.deadLetterHoldMs,
     }).catch((error) => {
         if (!mayLackSetting(error))
@@ -97,7 +94,7 @@ function readOptions(options) {
         return limit;
     };
     const msOf = (name) => options[name] === undefined ? undefined : Math.ceil(toMs(options[name], name));
-    const retryForMs = msOf("retryFor") ?? DAY_MS;
+    const retryForMs = msOf("retryFor") ?? RETRY_FOR_MS;
     const attemptsMax = attemptsFor(QUEUE_RETRY_DELAY_MS, retryForMs);
     if (attemptsMax === undefined) {
         const days = Math.floor(retriesLastMs(QUEUE_RETRY_DELAY_MS, ATTEMPTS_MAX) / DAY_MS);

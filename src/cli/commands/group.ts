@@ -1,5 +1,7 @@
 import { create } from "@bufbuild/protobuf";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { RETRY_FOR_MS } from "../../base/retries.ts";
+import { printDuration } from "../../base/units.ts";
 import { planMove, printSkipped } from "../../client-core/move-plans.ts";
 import {
   type AsideRecord,
@@ -75,9 +77,9 @@ export const GROUP_COMMANDS: readonly Command[] = [
     words: ["group", "create"],
     summary: "Create a consumer group with a chosen start or order.",
     examples: {
-      "proglog group create orders billing --offset end --retry-for 1d":
-        "Deliver only new records, and retry a failed one for a day.",
-      "proglog group create orders audit --order total --retry-for 1d":
+      "proglog group create orders billing --offset end --retry-for 1h":
+        "Deliver only new records, and retry a failed one for an hour.",
+      "proglog group create orders audit --order total":
         "Start at the oldest retained record, and deliver all records in order.",
     },
     arguments: [TOPIC_ARGUMENT, { name: "GROUP", help: "Name of the new consumer group." }],
@@ -88,11 +90,11 @@ export const GROUP_COMMANDS: readonly Command[] = [
         { fallback: "start" },
       ),
       ...GROUP_SETTINGS.flags,
-      RETRY_FOR_FLAG,
+      { ...RETRY_FOR_FLAG, fallback: printDuration(RETRY_FOR_MS) },
       OUTPUT_FLAG,
     ],
     details: [
-      "Use this command only for --offset, --order or --kafka. Otherwise use `proglog queue create`, whose retries last a day instead of 15 seconds.",
+      "Use this command only for --offset, --order or --kafka. Otherwise use `proglog queue create`, which also creates the topic, and can be repeated.",
       `A consumer group name has ${GROUP_NAME.form}.`,
       "On a partitioned topic, the group spans all partitions. Its --offset must be start, end or a time, and its order cannot be total. If a partition is unavailable, repeat the command to complete the group.",
       "To join the group from the command line, run `proglog consume TOPIC --group GROUP`. Applications use GroupService.",

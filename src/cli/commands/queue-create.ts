@@ -1,14 +1,13 @@
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
+import { RETRY_FOR_MS } from "../../base/retries.ts";
 import { TOPIC_SETTINGS as TOPIC_DEFINITIONS } from "../../base/setting-definitions.ts";
-import { DAY_MS, printDuration } from "../../base/units.ts";
+import { printDuration } from "../../base/units.ts";
 import {
   AFTER_DEAD_LETTER,
   groupWarning,
   mayLackSetting,
-  QUEUE_DECODE_GRACE_MS,
-  QUEUE_OPEN_RECORDS_MAX,
   QUEUE_RETRY_DELAY_MS,
   retentionWarning,
 } from "../../client-core/queue-settings.ts";
@@ -35,7 +34,7 @@ import { GROUP_SETTINGS, TOPIC_SETTINGS } from "../settings.ts";
 import { getGroup } from "./group.ts";
 
 const POLICY = choice(...AFTER_DEAD_LETTER);
-const LIMIT_FLAGS = ["max-concurrency", "max-rate", "rate-period"];
+const SETTING_FLAGS = ["lease", "decode-grace", "max-concurrency", "max-rate", "rate-period"];
 
 export const QUEUE_CREATE: Command = serverCommand({
   words: ["queue", "create"],
@@ -56,14 +55,8 @@ export const QUEUE_CREATE: Command = serverCommand({
       "Whether the later jobs of a dead letter's key run, or wait until it is retried or canceled.",
       { type: POLICY, fallback: "block" },
     ),
-    { ...RETRY_FOR_FLAG, fallback: printDuration(DAY_MS) },
-    ...GROUP_SETTINGS.flags.filter(({ name }) => name === "lease" || LIMIT_FLAGS.includes(name)),
-    ...GROUP_SETTINGS.flags
-      .filter(({ name }) => name === "decode-grace")
-      .map((one) => ({
-        ...one,
-        fallback: `${printDuration(QUEUE_DECODE_GRACE_MS)} with --after-dead-letter, otherwise 0`,
-      })),
+    { ...RETRY_FOR_FLAG, fallback: printDuration(RETRY_FOR_MS) },
+    ...GROUP_SETTINGS.flags.filter(({ name }) => SETTING_FLAGS.includes(name)),
     flag(
       "--retention DURATION",
       "Remove finished jobs that are older than this. An unfinished job is kept, and with it the later jobs of its partition. So is a dead letter: for this long after its failure, or while it blocks its key. By default, all jobs are kept.",
@@ -73,7 +66,7 @@ export const QUEUE_CREATE: Command = serverCommand({
   ],
   details: [
     "The command creates only what is missing, so any number of processes can run it at every start. It never changes an existing topic or group, but warns if they differ from the flags, or if the group's retries are shorter.",
-    `The group starts at the oldest record, with --retry-delay ${printDuration(QUEUE_RETRY_DELAY_MS)} and --max-open-records ${QUEUE_OPEN_RECORDS_MAX}. With --retention, it also has that --dead-letter-hold, and --holds-retention on, which needs the permission \`manage\`. To change it later, use \`proglog queue update\`.`,
+    "The group starts at the oldest record. With --retention, it also has that --dead-letter-hold. To change it later, use `proglog queue update`.",
   ],
   async call(server, input, context) {
     const [topic, name] = [input.argument("TOPIC"), input.argument("GROUP")];
@@ -96,12 +89,8 @@ export const QUEUE_CREATE: Command = serverCommand({
           settings: found?.settings ?? own,
           includePartitions: true,
         });
-      const defaultGrace =
-        settings.continuePastAside === undefined
-          ? undefined
-          : durationFromMs(QUEUE_DECODE_GRACE_MS);
-      const { decodeGrace = defaultGrace, deadLetterHold: _, ...older } = settings;
-      const creation = createGroup({ ...settings, decodeGrace }).catch((thrown) => {
+      const { decodeGrace: _grace, deadLetterHold: _hold, ...older } = settings;
+      const creation = createGroup(settings).catch((thrown) => {
         if (!mayLackSetting(failureOf(thrown))) throw thrown;
         return createGroup(older);
       });
@@ -128,7 +117,7 @@ export const QUEUE_CREATE: Command = serverCommand({
 });
 
 function readFlags(input: CommandInput) {
-  const retryForMs = readRetryFor(input) ?? DAY_MS;
+  const retryForMs = readRetryFor(input) ?? RETRY_FOR_MS;
   const retentionMs = input.read("retention", duration(TOPIC_DEFINITIONS.retentionAgeMs));
   const policy = input.read("after-dead-letter", POLICY);
   const [topicSettings, settings] = [TOPIC_SETTINGS.read(input), GROUP_SETTINGS.read(input)];
@@ -139,9 +128,7 @@ function readFlags(input: CommandInput) {
       `--max-concurrency and --max-rate are divided among the partitions, so they must be at least ${partitions}`,
     );
   }
-  settings.retryDelay = durationFromMs(QUEUE_RETRY_DELAY_MS);
   settings.maxAttempts = attemptsToLast(retryForMs, QUEUE_RETRY_DELAY_MS);
-  settings.maxOpenRecords = QUEUE_OPEN_RECORDS_MAX;
   if (policy !== undefined) settings.continuePastAside = policy === "continue";
   if (retentionMs !== undefined) topicSettings.retentionAge = durationFromMs(retentionMs);
   if (retentionMs) {

@@ -36,7 +36,7 @@ export const QUEUE_UPDATE: Command = serverCommand({
     ...CHANGEABLE_FLAGS.map((one) =>
       one.name === POLICY_SETTING ? { ...one, successor: "after-dead-letter" } : one,
     ),
-    resetFlag("Restore a setting to the default of a consumer group.", CHANGEABLE_FLAGS),
+    resetFlag("Restore a setting to its default.", CHANGEABLE_FLAGS),
     OUTPUT_FLAG,
   ],
   async call(server, input, context) {

@@ -65,11 +65,13 @@ export class BackingGroups {
     const [existing] = outcomes.flatMap((one) => (one.error ? [] : [one.value]));
     if (existing === undefined) requireAllExcept(outcomes, "GROUP_NOT_FOUND");
     if (!outcomes.some(({ error }) => error?.reason === "GROUP_NOT_FOUND")) return;
+    const settings =
+      existing?.settings ?? settingsOfNewGroup(configs, this.#call.service.kafka.hasQueueRules);
     const request = {
       topic,
       group: this.#group,
-      settings:
-        existing?.settings ?? settingsOfNewGroup(configs, this.#call.service.kafka.hasQueueRules),
+      // As in Kafka, retention does not wait for a group that any consumer creates by subscribing.
+      settings: { holdsRetention: 0, ...settings },
       start: startOf(configs, this.#call.server.clock.wallUs(), existing?.createTimeUs),
     };
     requireAllExcept(

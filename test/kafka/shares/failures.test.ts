@@ -55,6 +55,17 @@ test("failures in share groups", async (t) => {
     },
   );
 
+  await t.test(
+    "a group that a consumer creates has Kafka's attempts and holds no retention",
+    async () => {
+      await fill("implicit", ["a"]);
+      await (await start("implicit")).member.fetch();
+      const { stdout } = await server.run(["group", "get", "implicit", "implicit", "-o", "json"]);
+      const { maxAttempts, holdsRetention } = JSON.parse(`${stdout}`).effectiveSettings;
+      assert.deepEqual([maxAttempts, holdsRetention], [5, false]);
+    },
+  );
+
   await t.test("the group's concurrency and rate apply to share consumers", async () => {
     await fill("limited", ["a", "b", "c", "d"]);
     const group = { topic: "limited", group: "limited" };

@@ -362,10 +362,7 @@ describe("the console", () => {
     await save("max-attempts", "");
     await page.getByText("The settings were saved.").waitFor();
     const { group } = await groups.getGroup({ topic: "orders", group: "billing" });
-    assert.deepEqual(
-      [group?.settings?.maxAttempts, group?.settings?.maxAsideRecords],
-      [undefined, 2],
-    );
+    assert.deepEqual([group?.settings?.maxAttempts, group?.settings?.maxAsideRecords], [154, 2]);
   });
 
   test("a chart begins with the server's history, and works without one", async () => {

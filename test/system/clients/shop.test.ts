@@ -75,7 +75,7 @@ const SHOPS: readonly Shop[] = [
 
 const LINES_MAX = 40;
 const ORDER_COUNT = 30;
-/** The default group gives up after the fifth attempt, which comes after 15 seconds. */
+/** The fifth attempt comes after 15 seconds. */
 const OUTAGE_ATTEMPTS = 5;
 const PATIENCE = { deadlineMs: 180_000 };
 

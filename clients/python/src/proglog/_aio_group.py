@@ -27,7 +27,7 @@ class Group(GroupHandle[V]):
     """A handle to a consumer group. See `proglog.Group`."""
 
     @overload
-    @deprecated("Use `Log.create_queue`, which retries for a day. `start` retries for 15 seconds.")
+    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
     async def run(
         self,
         handler: Callable[[Delivery[V]], Awaitable[object]],
@@ -52,7 +52,7 @@ class Group(GroupHandle[V]):
         await self._run(lambda records: handler(records[0]), None, options)
 
     @overload
-    @deprecated("Use `Log.create_queue`, which retries for a day. `start` retries for 15 seconds.")
+    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
     async def run_batches(
         self,
         handler: Callable[[list[Delivery[V]]], Awaitable[object]],

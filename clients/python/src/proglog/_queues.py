@@ -17,8 +17,6 @@ DAY = 86_400
 _FIRST_DELAY_SECONDS = 1
 _DELAY_SECONDS_MAX = 600
 _ATTEMPTS_MAX = 10_000
-_OPEN_RECORDS = 10_000
-_DECODE_GRACE_SECONDS = 900
 _FLAGS = {
     "continue_past_dead_letters": "after-dead-letter",
     "lease": "lease",
@@ -83,7 +81,6 @@ class QueuePlan:
             raise ValueError(
                 f'after_dead_letter must be "continue" or "block", not {after_dead_letter!r}'
             )
-        self._default_grace = None if after_dead_letter is None else _DECODE_GRACE_SECONDS
         if after_dead_letter is not None:
             self._chosen["continue_past_dead_letters"] = after_dead_letter == "continue"
         for name, duration in (("lease", lease), ("decode_grace", decode_grace)):
@@ -137,13 +134,7 @@ class QueuePlan:
                 await asyncio.wrap_future(transport.warn("%s", warning))
 
     async def _create_group(self, group: GroupAdmin) -> None:
-        settings = {
-            "retry_delay": _FIRST_DELAY_SECONDS,
-            "max_attempts": self._attempts,
-            "max_open_records": _OPEN_RECORDS,
-            "decode_grace": self._default_grace,
-            **self._chosen,
-        }
+        settings = {"max_attempts": self._attempts, **self._chosen}
         try:
             await group.create("start", "keep", settings)
         except LogError as error:

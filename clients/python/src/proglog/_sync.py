@@ -138,11 +138,9 @@ class Log(Handle):
             lease: How long the jobs of a worker that has died wait. The default is 30 seconds.
             retention: Finished jobs are removed once they are older than this. An unfinished job is
                 kept, and with it the later jobs of its partition. So is a dead letter: for this
-                long after its failure, or while it blocks its key. Creating such a
-                queue needs the permission `manage`. By default, all jobs are kept.
+                long after its failure, or while it blocks its key. By default, all jobs are kept.
             decode_grace: Up to this age, a job that a worker cannot decode is left for a newer one,
-                and uses no attempt. The default is 15 minutes if `after_dead_letter` is given, and
-                otherwise 0, which allows five attempts. It needs feature level 18.
+                and uses no attempt. The default is 15 minutes. With 0, it gets five attempts.
             max_concurrency: How many jobs may run at once, in all workers together. Like
                 `max_rate`, it is divided among the partitions. By default, there is no limit.
             max_rate: How many jobs may start in any `rate_period`, in all workers together.
@@ -575,8 +573,7 @@ class Topic(TopicHandle[V]):
     ) -> Group[V]:
         """Create a consumer group that begins at `start`. One that exists keeps its position.
 
-        Its retries last only 15 seconds, unless you raise `max_attempts`. Use it only to choose
-        `start` or `order`. Otherwise use `Log.create_queue`, whose retries last a day.
+        Use it only to choose `start` or `order`. Otherwise use `Log.create_queue`.
         """
         group = self.group(name)
         self._client.call(group._admin.create(start, if_exists, settings)).result()

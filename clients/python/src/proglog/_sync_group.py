@@ -25,7 +25,7 @@ class Group(GroupHandle[V]):
     """A handle to a consumer group: workers that share the records of a topic."""
 
     @overload
-    @deprecated("Use `Log.create_queue`, which retries for a day. `start` retries for 15 seconds.")
+    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
     def run(
         self,
         handler: Callable[[Delivery[V]], object],
@@ -55,7 +55,7 @@ class Group(GroupHandle[V]):
         self._run(lambda records: handler(records[0]), None, options)
 
     @overload
-    @deprecated("Use `Log.create_queue`, which retries for a day. `start` retries for 15 seconds.")
+    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
     def run_batches(
         self,
         handler: Callable[[list[Delivery[V]]], object],

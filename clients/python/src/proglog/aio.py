@@ -539,8 +539,7 @@ class Topic(TopicHandle[V]):
     ) -> Group[V]:
         """Create a consumer group that begins at `start`. One that exists keeps its position.
 
-        Its retries last only 15 seconds, unless you raise `max_attempts`. Use it only to choose
-        `start` or `order`. Otherwise use `Log.create_queue`, whose retries last a day.
+        Use it only to choose `start` or `order`. Otherwise use `Log.create_queue`.
         """
         group = self.group(name)
         await self._client.call_async(group._admin.create(start, if_exists, settings))

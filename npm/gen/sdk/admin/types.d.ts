@@ -8,11 +8,11 @@ export interface GroupSettings {
     readonly order?: "per-key" | "total" | "none";
     /** How long a member may hold a record without renewing it. Defaults to 30 seconds. */
     readonly lease?: Duration;
-    /** The number of failed attempts after which a record is dead-lettered. Defaults to 5. */
+    /** The number of failed attempts after which a record is dead-lettered. Defaults to enough for a day, or to 5 if `retryDelay` is 0. */
     readonly maxAttempts?: number;
     /** The delay after the first failed attempt, which doubles with each further one. Defaults to 1 second. */
     readonly retryDelay?: Duration;
-    /** The most records that are in flight or await redelivery. Defaults to 1,000. */
+    /** The most records that are in flight or await redelivery. Defaults to 10,000. */
     readonly maxOpenRecords?: number;
     /** The number of dead letters at which the group stops. By default, only memory limits them. */
     readonly maxDeadLetters?: number;
@@ -20,13 +20,13 @@ export interface GroupSettings {
     readonly maxBlockedKeys?: number;
     /** Delivers the later records of a key that has a dead letter. Defaults to false. */
     readonly continuePastDeadLetters?: boolean;
-    /** Keeps retention from removing records that the group has not processed. Defaults to false. */
+    /** Keeps retention from removing records that the group has not processed. Defaults to true. */
     readonly holdsRetention?: boolean;
     /** Stops deliveries. Records in flight can finish, and appends continue. Defaults to false. */
     readonly paused?: boolean;
     /** The number of crashes of its worker after which an isolated record is dead-lettered. Defaults to 3. */
     readonly maxExpiries?: number;
-    /** How long workers leave a record that they cannot decode for a newer worker. Defaults to 0. */
+    /** How long workers leave a record that they cannot decode for a newer worker. Defaults to 15 minutes. */
     readonly decodeGrace?: Duration;
     /** How long a dead letter that blocks no key holds retention. Defaults to 0, which means no limit. */
     readonly deadLetterHold?: Duration;
@@ -119,7 +119,7 @@ export interface GroupInfo extends GroupProgress {
     readonly createTime: Date | undefined;
     /** The settings in effect, including defaults. */
     readonly settings: Reported<GroupSettings>;
-    /** The settings that were set for this group. */
+    /** The settings that this group has stored, which include some defaults. */
     readonly ownSettings: Reported<GroupSettings>;
     /** The group in each partition. Present only for a partitioned topic. */
     readonly partitions?: readonly GroupPartition[];
@@ -298,8 +298,7 @@ export interface Admin {
         readonly partition?: number;
     }): Promise<number>;
     /**
-     * Creates a consumer group whose retries last only 15 seconds, unless you raise `maxAttempts`. Use it only to choose
-     * `from` or `order`. Otherwise use `log.createQueue`, whose retries last a day.
+     * Creates a consumer group. Use it only to choose `from` or `order`. Otherwise use `log.createQueue`.
      * @param options `from` defaults to `"start"`
      */
     createGroup(topic: string, group: string, options?: GroupSettings & CreateOptions & {

@@ -46,7 +46,7 @@ export type Group = Message<"proglog.v1.Group"> & {
   createTime?: Timestamp | undefined;
 
   /**
-   * Settings that were set explicitly for this group. Unset fields use the default.
+   * Settings that this group has stored. Unset fields use the default.
    *
    * @generated from field: proglog.v1.GroupSettings settings = 4;
    */
@@ -233,7 +233,10 @@ export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
   messageDesc(file_proglog_v1_group_service, 2);
 
 /**
- * GroupSettings holds the settings of one consumer group. Unset fields use the default.
+ * GroupSettings holds the settings of one consumer group. Unset fields use the default. A group
+ * stores the defaults of `max_attempts`, `max_open_records`, `holds_retention` and `decode_grace`
+ * when it is created, or when they are reset. Where a group from before 0.22.0 has not stored
+ * them, they are 5, 1,000, false and 0.
  *
  * @generated from message proglog.v1.GroupSettings
  */
@@ -255,7 +258,8 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Number of failed attempts after which a record is dead-lettered: 1 to 10,000. The default
-   * is 5. The last attempt is delivered on its own, so that a record is never dead-lettered
+   * is enough to last a day with the group's `retry_delay` at that time, or 5 if that is 0.
+   * The last attempt is delivered on its own, so that a record is never dead-lettered
    * because of another record. An expired lease counts as an attempt, but not as the last of
    * several: see `max_expiries`.
    *
@@ -273,7 +277,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * Maximum number of pending records, which are records in flight or awaiting redelivery: 1 to
-   * 10,000. The default is 1,000. At the limit, no new records are delivered. Records queued
+   * 10,000. The default is 10,000. At the limit, no new records are delivered. Records queued
    * behind dead letters use less than a quarter of the limit; beyond that, their keys are
    * tracked as blocked keys instead, as far as `max_keys_behind` allows. A limited number of
    * records with a retry delay of 1 s or more count against neither limit.
@@ -310,7 +314,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
 
   /**
    * If true, retention does not remove records until the group has processed them, unless
-   * the disk is full. TrimTopic ignores this setting. The default is false.
+   * the disk is full. TrimTopic ignores this setting. The default is true.
    *
    * @generated from field: optional bool holds_retention = 9;
    */
@@ -335,7 +339,7 @@ export type GroupSettings = Message<"proglog.v1.GroupSettings"> & {
   /**
    * How long after its append workers postpone a record that they cannot decode, so that a
    * newer worker can take it: 0 to 7 days. After that, it counts as a failed attempt. The
-   * default is 0.
+   * default is 15 min.
    *
    * @generated from field: google.protobuf.Duration decode_grace = 12;
    */
@@ -4252,9 +4256,8 @@ export const UnknownCauseSchema: GenEnum<UnknownCause> = /*@__PURE__*/
  */
 export const GroupService: GenService<{
   /**
-   * CreateGroup creates a consumer group that begins reading at `start`. Its retries last only
-   * 15 seconds, unless `settings.max_attempts` is raised. `proglog queue create` raises it, so
-   * that they last a day.
+   * CreateGroup creates a consumer group that begins reading at `start`. By default, it retries
+   * a record for a day, and retention waits for it.
    *
    * Errors:
    * - ALREADY_EXISTS (GROUP_EXISTS)

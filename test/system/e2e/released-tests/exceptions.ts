@@ -13,4 +13,35 @@ export interface Exception {
 
 export const SCENARIOS_FILE = "test/system/clients/scenarios.test.ts";
 
-export const EXCEPTIONS: readonly Exception[] = [];
+const GROUP_DEFAULTS = {
+  version: "0.21.0",
+  upgradeNote: "New consumer groups hold retention, and retry for a day.",
+};
+
+export const EXCEPTIONS: readonly Exception[] = [
+  {
+    ...GROUP_DEFAULTS,
+    file: SCENARIOS_FILE,
+    name: "failing jobs: createQueue applies its options, and names the commands for a queue that differs",
+    error: /Step .*getGroup.*released/s,
+  },
+  {
+    ...GROUP_DEFAULTS,
+    file: SCENARIOS_FILE,
+    name: "failing jobs: without a grace, a job that cannot be decoded does not use all of its attempts",
+    error: /Step .*listDeadLetters/s,
+  },
+  {
+    ...GROUP_DEFAULTS,
+    file: "test/cli/queues.test.ts",
+    name: "--retry-for sets the attempts from the delay that is in effect",
+    error: /Retries last 24h/,
+  },
+  {
+    ...GROUP_DEFAULTS,
+    // It cannot be loaded, because it imports one of the warnings that these defaults have replaced.
+    file: "test/cli/setting-risks.test.ts",
+    name: "test/cli/setting-risks.test.ts",
+    error: /test failed/,
+  },
+];

@@ -127,23 +127,19 @@ export const FAILING_JOBS: readonly Scenario[] = [
       { op: "createQueue", client: "app", ...OPTIONS },
       { op: "createQueue", ...OPTIONS },
       { op: "createQueue" },
-      { op: "createQueue", group: "released" },
-      {
-        admin: "getGroup",
-        args: ["$topic", "released"],
-        until: { settings: { continuePastDeadLetters: false, decodeGrace: 0 } },
-      },
-      { op: "createQueue", group: "plain", afterDeadLetter: "block" },
+      { op: "createQueue", group: "plain" },
       logged(),
       { op: "createQueue", group: "plain", ...OPTIONS, retentionMs: 40_000 },
       logged(
-        "proglog queue update \\S+ plain --after-dead-letter continue --lease 7s --decode-grace 0s? --holds-retention on --dead-letter-hold 40s --max-concurrency 3 --max-rate 600 --rate-period 30s",
+        "proglog queue update \\S+ plain --after-dead-letter continue --lease 7s --decode-grace 0s? --dead-letter-hold 40s --max-concurrency 3 --max-rate 600 --rate-period 30s",
         "proglog queue update \\S+ plain --retention 40s",
       ),
       {
         admin: "getGroup",
         args: ["$topic", "plain"],
-        until: { settings: { continuePastDeadLetters: false, decodeGrace: 900_000 } },
+        until: {
+          settings: { continuePastDeadLetters: false, decodeGrace: 900_000, holdsRetention: true },
+        },
       },
       { op: "getTopic", ok: { retentionAgeMs: 50_000 } },
     ],
@@ -219,7 +215,7 @@ export const FAILING_JOBS: readonly Scenario[] = [
   },
   {
     name: "failing jobs: without a grace, a job that cannot be decoded does not use all of its attempts",
-    group: { lease: "1h", retryDelay: 0, maxAttempts: 154 },
+    group: { lease: "1h", retryDelay: 0, maxAttempts: 154, decodeGrace: 0 },
     steps: [
       { given: plain('{"id":"new"}') },
       { op: "work", isTyped: true, start: "worker" },

@@ -116,7 +116,7 @@ class SettingsActor implements Actor {
     await this.#insist("create the group", () =>
       groups.createGroup({
         ...groupOf(TOPIC),
-        settings: GROUP_FIELDS.toMessage(this.#group),
+        settings: GROUP_FIELDS.toMessage(withoutDefaultHold(this.#group)),
       }),
     );
   }
@@ -154,17 +154,19 @@ class SettingsActor implements Actor {
 
   async #update(topic: TopicValues, group = this.#group): Promise<void> {
     const topicChanges = changesOf(this.#settings, topic);
-    const settings = GROUP_FIELDS.toMessage(changesOf(this.#group, group));
+    const groupChanges = changesOf(this.#group, group);
     // The codec is removed together with compression.
     if (topicChanges.compression === 0)
       this.#kafkaConfigs = this.#kafkaConfigs.filter((one) => !one.startsWith("compression.type="));
     [this.#settings, this.#group] = [topic, group];
     this.#note();
     if (Object.keys(topicChanges).length > 0) await this.#updateTopic(topicChanges);
-    if (Object.keys(settings).length > 0)
-      await this.#insist("update the group", () =>
-        this.#rpc.groups.updateGroup({ ...groupOf(TOPIC), settings }),
-      );
+    if (Object.keys(groupChanges).length === 0) return;
+    const settings = GROUP_FIELDS.toMessage(withoutDefaultHold(groupChanges));
+    const updateMask = GROUP_FIELDS.toUpdateMask(groupChanges, []);
+    await this.#insist("update the group", () =>
+      this.#rpc.groups.updateGroup({ ...groupOf(TOPIC), settings, updateMask }),
+    );
   }
 
   #updateTopic(changes: Partial<TopicValues>): Promise<void> {
@@ -384,4 +386,10 @@ class SettingsActor implements Actor {
 
 function groupOf(topic: string) {
   return { topic, group: GROUP, includePartitions: true };
+}
+
+/** A group that is to hold retention gets that by default: when it is created, or when the setting is cleared. */
+function withoutDefaultHold(values: Partial<GroupValues>): Partial<GroupValues> {
+  const { holdsRetention, ...others } = values;
+  return holdsRetention === 1 ? others : values;
 }
