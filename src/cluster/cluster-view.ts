@@ -5,7 +5,7 @@ import type { FailureTolerance } from "../base/failure-tolerance.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
-import type { Waiting } from "../topics/topics.ts";
+import type { Waiting } from "../topics/reads.ts";
 import type { KafkaCluster } from "./kafka/kafka-cluster.ts";
 import type { ClusterTransactions } from "./transactions/cluster-transactions.ts";
 import type { TransactionSummary } from "./transactions/messages.ts";

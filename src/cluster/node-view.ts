@@ -22,7 +22,7 @@ import {
 import { refusalError, topicNotFound } from "../topics/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
 import { type PartitionedTopic, partitionRequired } from "../topics/partitioning.ts";
-import type { Waiting } from "../topics/topics.ts";
+import type { Waiting } from "../topics/reads.ts";
 import type {
   ClusterStatus,
   ClusterSurvey,

@@ -20,6 +20,7 @@ import { needLevelOfSettings } from "../topics/levels.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
 import type { PartitionHandle } from "../topics/partition-handle.ts";
 import { partitionOf, withLayout } from "../topics/partitioning.ts";
+import type { Waiting } from "../topics/reads.ts";
 import {
   effectiveSettings,
   type StoredSettingName,
@@ -35,7 +36,6 @@ import type {
   TopicInfo,
   TopicPage,
   Topics,
-  Waiting,
 } from "../topics/topics.ts";
 import type { Archiver } from "./backup/archiver.ts";
 import { ClusterBackups } from "./backup/backups.ts";

@@ -2,6 +2,7 @@ import { hasReason, ProglogError } from "../base/errors.ts";
 import { LEVELS, needLevel } from "../base/features.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import { refusalError, refuse } from "../topics/errors.ts";
+import type { MemberCall, MoveOptions, ReceiveResult } from "../topics/groups/calls.ts";
 import type { Settlement } from "../topics/groups/commands.ts";
 import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
 import { clearingToInitial, withInitialSettings } from "../topics/groups/initial-settings.ts";
@@ -13,13 +14,7 @@ import {
   type GroupSettings,
   ORDER_TOTAL,
 } from "../topics/settings.ts";
-import type {
-  MemberCall,
-  MoveOptions,
-  PartitionGroups,
-  ReceiveResult,
-  TopicInfo,
-} from "../topics/topics.ts";
+import type { PartitionGroups, TopicInfo } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import {
@@ -33,8 +28,17 @@ import { resolveFirstPosition, resolvePosition } from "./log/positions.ts";
 import type { StartRequest } from "./log/selection.ts";
 import { preferCommitted } from "./log/stable-offset.ts";
 import type { NodeSource } from "./node-source.ts";
-import type { Operation, PageRequest, Rule, TopicRequest } from "./operation.ts";
-import { FROM_LEADER, operation, TO_ALL_LEADERS, TO_LEADER, withUse } from "./operation.ts";
+import {
+  FROM_LEADER,
+  type Operation,
+  operation,
+  type PageRequest,
+  type Rule,
+  TO_ALL_LEADERS,
+  TO_LEADER,
+  type TopicRequest,
+  withUse,
+} from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 import { receiveReserved } from "./reserved-receive.ts";
 import { unlessGrowing } from "./routing/partition-router.ts";

@@ -2,13 +2,21 @@
 import { rethrowBug } from "../base/bugs.ts";
 import { printJobId } from "../base/job-identity.ts";
 import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/jobs/job.ts";
-import type { PartitionJobs, StoredRecord } from "../topics/topics.ts";
+import type { StoredRecord } from "../topics/reads.ts";
+import type { PartitionJobs } from "../topics/topics.ts";
 import { wideUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
 import { TO_SETTLE, useOfGroup } from "./groups.ts";
 import { CONSUME_WAIT_MS_MAX } from "./limits.ts";
-import type { Operation, Rule, TopicRequest } from "./operation.ts";
-import { FROM_LEADER, operation, TO_LEADER, withUse } from "./operation.ts";
+import {
+  FROM_LEADER,
+  type Operation,
+  operation,
+  type Rule,
+  TO_LEADER,
+  type TopicRequest,
+  withUse,
+} from "./operation.ts";
 
 type JobRequest = TopicRequest & JobAddress;
 

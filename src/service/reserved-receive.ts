@@ -1,5 +1,7 @@
 /* Reserves the memory of a response before a consumer group leases records for it. */
-import type { Partition, ReceiveCall, ReceiveResult } from "../topics/topics.ts";
+
+import type { ReceiveCall, ReceiveResult } from "../topics/groups/calls.ts";
+import type { Partition } from "../topics/topics.ts";
 import { DeliveryReservation } from "./admission/delivery-reservation.ts";
 import type { RequestContext } from "./context.ts";
 import { STREAM_RESERVE_BYTES } from "./limits.ts";

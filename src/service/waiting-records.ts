@@ -1,11 +1,18 @@
 /* The operations on records that consumer groups cannot deliver now: dead letters, retries and delayed records. */
 import { Serial } from "../base/serial.ts";
 import { KIB } from "../base/units.ts";
-import type { Partition, StoredRecord } from "../topics/topics.ts";
+import type { StoredRecord } from "../topics/reads.ts";
+import type { Partition } from "../topics/topics.ts";
 import type { RequestContext } from "./context.ts";
 import { checkOffsets, type GroupRequest } from "./groups.ts";
-import type { Operation, PageRequest, TopicRequest } from "./operation.ts";
-import { FROM_LEADER, operation, TO_LEADER } from "./operation.ts";
+import {
+  FROM_LEADER,
+  type Operation,
+  operation,
+  type PageRequest,
+  TO_LEADER,
+  type TopicRequest,
+} from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 
 /** A page ends before its records and reasons exceed this size, unless it has only one item. */

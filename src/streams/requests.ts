@@ -5,10 +5,9 @@ import { KIB, parseDuration } from "../base/units.ts";
 import { fieldText, type HttpHeaders } from "../http/stream.ts";
 import { idOfIdempotencyKey } from "../service/log/idempotency-key.ts";
 import { fieldError } from "../service/request-errors.ts";
-import type { RecordOptions } from "../topics/topics.ts";
+import type { RecordOptions } from "../topics/appends.ts";
 import { isJson } from "./json-syntax.ts";
-import type { ProducerPlace, StreamPlace } from "./state.ts";
-import { STATE_PREFIX } from "./state.ts";
+import { type ProducerPlace, STATE_PREFIX, type StreamPlace } from "./state.ts";
 import { incompleteBytes } from "./text.ts";
 
 /** Appended bytes of a stream become records of this size at most: below what every topic takes by default. */

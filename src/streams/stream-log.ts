@@ -7,12 +7,10 @@ import type { RequestContext } from "../service/context.ts";
 import { CONSUME_BYTES_MAX, HEARTBEAT_MS_DEFAULT } from "../service/limits.ts";
 import { APPEND } from "../service/log/append.ts";
 import { LOOK_UP } from "../service/log/latest.ts";
-import type { ReadRequest } from "../service/log/read.ts";
-import { READ } from "../service/log/read.ts";
+import { READ, type ReadRequest } from "../service/log/read.ts";
 import type { RemoteLog } from "../service/log/remote-log.ts";
 import type { Selection } from "../service/log/selection.ts";
-import type { RecordSlice, ResponseSizes } from "../service/log/slices.ts";
-import { measureStored } from "../service/log/slices.ts";
+import { measureStored, type RecordSlice, type ResponseSizes } from "../service/log/slices.ts";
 import { TAIL } from "../service/log/tail.ts";
 import type { Operation, TopicRequest } from "../service/operation.ts";
 import {
@@ -21,23 +19,24 @@ import {
   partitionOfKeys,
 } from "../service/routing/partition-choice.ts";
 import type { Service } from "../service/service.ts";
-import type { TopicBounds } from "../service/topics.ts";
-import { GET_BOUNDS } from "../service/topics.ts";
+import { GET_BOUNDS, type TopicBounds } from "../service/topics.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
+import type { RecordOptions } from "../topics/appends.ts";
 import type { PartitionedTopic } from "../topics/partitioning.ts";
-import type { RecordFields } from "../topics/record.ts";
-import { encodeRecords, isTombstone, valueOfRecord } from "../topics/record.ts";
-import type { Acknowledgement, RecordOptions } from "../topics/topics.ts";
+import { encodeRecords, isTombstone, type RecordFields, valueOfRecord } from "../topics/record.ts";
+import type { Acknowledgement } from "../topics/topics.ts";
 import { looksLikeJson } from "./requests.ts";
-import type { Known, StreamPlace, StreamState } from "./state.ts";
 import {
   asCopied,
   asCopiedProducer,
   decodeEviction,
   decodeState,
+  type Known,
   mayBeEvicted,
   producerKeyOf,
   STATE_PREFIX,
+  type StreamPlace,
+  type StreamState,
 } from "./state.ts";
 
 /** A record of a stream. An empty value marks an end. */

@@ -7,10 +7,11 @@ import type { RequestContext, ServerContext } from "../service/context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../service/limits.ts";
 import { heldByTransaction } from "../service/log/stable-offset.ts";
 import { fieldError } from "../service/request-errors.ts";
+import type { RecordOptions } from "../topics/appends.ts";
 import { idOfRecord } from "../topics/names.ts";
 import type { RecordFields } from "../topics/record.ts";
 import { serverHeaderBytes } from "../topics/server-headers.ts";
-import type { Acknowledgement, RecordOptions } from "../topics/topics.ts";
+import type { Acknowledgement } from "../topics/topics.ts";
 import { CopiedProducers, needsCheck } from "./copied-producers.ts";
 import { LateReservation } from "./late-reservation.ts";
 import {
@@ -26,19 +27,23 @@ import {
   piecesOfBytes,
   printOffset,
 } from "./requests.ts";
-import type { Known, ProducerPlace, StateInBatch, StreamPlace, StreamState } from "./state.ts";
 import {
   decodeState,
   encodeState,
   evictionOf,
   isClosed,
+  type Known,
   lastOf,
   mayBeEvicted,
   mayStartAnywhere,
   notFound,
+  type ProducerPlace,
   precedesCopy,
   STATE_GROWTH,
   STATE_PREFIX,
+  type StateInBatch,
+  type StreamPlace,
+  type StreamState,
   standingOf,
   tailOf,
   withProducer,

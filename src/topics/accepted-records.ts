@@ -5,9 +5,9 @@ import type { RecordSpans } from "../base/bytes.ts";
 import { assert, InvariantError, messageOf } from "../base/errors.ts";
 import { convertStored } from "../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../storage/batches/stored-batch.ts";
+import type { DuplicateRecord } from "./appends.ts";
 import type { AppendCommand } from "./batches.ts";
 import type { CommandOutcome } from "./partition-state.ts";
-import type { DuplicateRecord } from "./topics.ts";
 
 /** Records that are appended together. */
 export interface NewRecords extends RecordSpans<Uint32Array> {

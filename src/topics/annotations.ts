@@ -1,6 +1,6 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { bytesOf, type Decoded, FLAG, INTEGER, listOf, struct } from "../base/codec.ts";
-import type { DuplicateRecord } from "./topics.ts";
+import type { DuplicateRecord } from "./appends.ts";
 
 /** Bytes of the hash of a record's key and ID. */
 export const ID_HASH_BYTES = 16;

@@ -20,7 +20,7 @@ import type { AllocatePayload } from "../raft/payloads.ts";
 import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { readStoredBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
 import { BATCH_ANNOTATIONS, type BatchAnnotations, checkAnnotations } from "./annotations.ts";
-import type { KafkaProducerBatch, ProducerBatch } from "./topics.ts";
+import type { KafkaProducerBatch, ProducerBatch } from "./appends.ts";
 import { ENLISTMENT, type Enlistment } from "./transactions/commands.ts";
 
 /**

@@ -2,7 +2,7 @@ import type { Abortable } from "../base/abortable.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import { RecordLayout } from "../storage/record-layout.ts";
-import type { RecordSource } from "./topics.ts";
+import type { RecordSource } from "./reads.ts";
 
 /** The offsets that share an entry of the index. A search reads at most one such range again. */
 const RANGE_OFFSETS = 8_192;

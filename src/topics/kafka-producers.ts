@@ -2,6 +2,7 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import { FLAG, INTEGER, listOf, struct, TEXT } from "../base/codec.ts";
 import { assert } from "../base/errors.ts";
 import { TRANSACTIONAL_SUFFIX } from "../storage/batches/kafka-format.ts";
+import type { KafkaProducerBatch } from "./appends.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { FinishedProducers, type ProducerPosition, SEQUENCE_END } from "./finished-producers.ts";
 import {
@@ -15,7 +16,6 @@ import {
 import { clientIdOf, ownerOf } from "./producer-owners.ts";
 import { PRODUCERS_MAX, ProducerSlots } from "./producer-slots.ts";
 import type { AppendedBatch, Verdict } from "./producers.ts";
-import type { KafkaProducerBatch } from "./topics.ts";
 import type { TransactionTable } from "./transactions/table.ts";
 
 /** The memory of a producer with all its batches. `test/kafka/groups/memory.test.ts` measures it. */

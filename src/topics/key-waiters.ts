@@ -10,7 +10,7 @@ import {
   type KeyHash,
   toNumber,
 } from "./key-hash.ts";
-import type { WaitingReader } from "./topics.ts";
+import type { WaitingReader } from "./reads.ts";
 
 export const NOTHING_TO_END = () => {};
 

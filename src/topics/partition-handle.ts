@@ -14,9 +14,11 @@ import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
+import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./appends.ts";
 import type { UnchangedHashes } from "./batches.ts";
 import type { PartitionChanges } from "./changes.ts";
 import type { CommandOf, ProposedCommand } from "./commands.ts";
+import type { CompactionProgress, DeletionMarks } from "./compaction/progress.ts";
 import { checkRoomForCopies, DueTimes, refuseDelayedTombstones } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
 import { type DelayHost, Releaser } from "./delays/releaser.ts";
@@ -42,6 +44,18 @@ import {
 import { clientIdOf, ownedId } from "./producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
 import type { PartitionReader } from "./reader.ts";
+import type {
+  BatchReadLimits,
+  KeyedRecords,
+  KeySelector,
+  PartitionStatus,
+  PartitionView,
+  ReadLimits,
+  RecordRun,
+  StartPlace,
+  Waiting,
+  WaitingReader,
+} from "./reads.ts";
 import { clientTimeBytesOf } from "./record.ts";
 import { hasArchivedName } from "./restore.ts";
 import { ArchivedKafkaBatches, confirmRetry } from "./restored-retries.ts";
@@ -49,28 +63,7 @@ import { Schedules } from "./schedules/schedules.ts";
 import { type AnnotatedBatch, annotateBatch } from "./server-headers.ts";
 import type { StoredSettingName, TopicSettings } from "./settings.ts";
 import { TemporaryProducers } from "./temporary-producers.ts";
-import type {
-  Acknowledgement,
-  Appending,
-  BatchReadLimits,
-  CompactionProgress,
-  DeduplicationStatus,
-  DeletionMarks,
-  KafkaProducerBatch,
-  KeyedRecords,
-  KeySelector,
-  Partition,
-  PartitionStatus,
-  PartitionView,
-  ProduceBatch,
-  ReadLimits,
-  RecordRun,
-  StartPlace,
-  TopicInfo,
-  UnchangedKeys,
-  Waiting,
-  WaitingReader,
-} from "./topics.ts";
+import type { Acknowledgement, Appending, Partition, ProduceBatch, TopicInfo } from "./topics.ts";
 import { PartitionUsage } from "./usage.ts";
 
 /** These limits exceed what any server can be configured to accept. */

@@ -42,6 +42,7 @@ import {
   type PartitionCommand,
   type ProposedCommand,
 } from "./commands.ts";
+import type { CompactionProgress, DeletionMarks } from "./compaction/progress.ts";
 import { Compactor, newBytesOf } from "./compactor.ts";
 import { Compressor } from "./compression.ts";
 import { ConflictWindow } from "./conflict-window.ts";
@@ -61,6 +62,7 @@ import { refusalOfCommand } from "./levels.ts";
 import { decodeNextOffset, decodePartitionData } from "./partition-data.ts";
 import { type CommandOutcome, PartitionState } from "./partition-state.ts";
 import { PartitionReader, type StoredPartition } from "./reader.ts";
+import type { PartitionStatus } from "./reads.ts";
 import { ReceivedCopy, type UnfinishedCopy } from "./received-copy.ts";
 import type { RecentRecords } from "./recent-records.ts";
 import { restoredMarksBefore } from "./restore.ts";
@@ -68,7 +70,6 @@ import { isSegmentOld, type RetainedSegment, segmentBytesOf } from "./retention.
 import { ServedCopies } from "./served-copies.ts";
 import { type EffectiveSettings, effectiveSettings } from "./settings.ts";
 import { SizeMeter } from "./size-meter.ts";
-import type { CompactionProgress, DeletionMarks, PartitionStatus } from "./topics.ts";
 import { CutHooks } from "./transactions/cut-hooks.ts";
 import { AbortedEraser } from "./transactions/eraser.ts";
 

@@ -2,6 +2,7 @@ import { assert, InvariantError } from "../base/errors.ts";
 import { hasKafkaSchedule } from "../base/kafka-schedule.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { forEachAppended } from "./annotations.ts";
+import type { DeduplicationStatus, DuplicateRecord, ProducerBatch } from "./appends.ts";
 import type { AppendCommand, UnchangedHashes } from "./batches.ts";
 import type { CommandOf, PartitionCommand } from "./commands.ts";
 import { type Erasure, erasureAfter } from "./delays/erasure.ts";
@@ -42,7 +43,6 @@ import {
   TOPIC_SETTING_TABLE,
   type TopicSettings,
 } from "./settings.ts";
-import type { DeduplicationStatus, DuplicateRecord, ProducerBatch } from "./topics.ts";
 import {
   applyTransactionCommand,
   refusalOfAppend,

@@ -1,11 +1,11 @@
 import { type ByteReader, type ByteWriter, MalformedBytesError } from "../base/bytes.ts";
 import { assert, type MetadataValues } from "../base/errors.ts";
 import type { Reason } from "../base/reasons.ts";
+import type { ProducerBatch } from "./appends.ts";
 import { type Refusal, refuse } from "./errors.ts";
 import { clientIdOf } from "./producer-owners.ts";
 import { ProducerSlots } from "./producer-slots.ts";
 import type { KnownProducers } from "./temporary-producers.ts";
-import type { ProducerBatch } from "./topics.ts";
 
 /** Batches of a producer whose answers are remembered, so that a retry gets the first answer. */
 export const IN_FLIGHT_MAX = 32;

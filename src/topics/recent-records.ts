@@ -5,6 +5,7 @@ import { firstNotBefore } from "../base/search.ts";
 import { KIB } from "../base/units.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
 import type { EncodedBatch } from "../storage/frame.ts";
+import type { ReadLimits, RecordRun } from "./reads.ts";
 import {
   EntryBlock,
   frameStartOf,
@@ -12,7 +13,6 @@ import {
   PackedBlock,
   type RecentBlock,
 } from "./recent-blocks.ts";
-import type { ReadLimits, RecordRun } from "./topics.ts";
 
 /** A packed block takes at most this part of a topic's memory, and a packed entry this part of the largest block. */
 const PACKED_PART_MAX = 1 / 4;

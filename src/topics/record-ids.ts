@@ -12,9 +12,9 @@ import { assert } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { sha256 } from "../platform/sha256.ts";
 import { type BatchAnnotations, ID_HASH_BYTES } from "./annotations.ts";
+import type { DeduplicationStatus, DuplicateRecord } from "./appends.ts";
 import { earliestTimeUs, type IdClock } from "./id-clock.ts";
 import { findKey, type RecordKey } from "./key-hash.ts";
-import type { DeduplicationStatus, DuplicateRecord } from "./topics.ts";
 
 /** The IDs that a topic remembers. Outcomes depend on this number and the next, so they never change. */
 export const RECORD_IDS_MAX = 100_000;

@@ -2,13 +2,14 @@ import { bytesEqual, EMPTY_BYTES, type RecordSpans } from "../base/bytes.ts";
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
+import type { KafkaProducerBatch, ProducerBatch } from "./appends.ts";
 import { refuse } from "./errors.ts";
 import { SEQUENCE_END } from "./finished-producers.ts";
 import { ID_BASE_MIN } from "./id-base.ts";
 import type { CommandOutcome } from "./partition-state.ts";
 import type { AppendedBatch } from "./producers.ts";
 import { withoutServerHeaders } from "./record.ts";
-import type { KafkaProducerBatch, Partition, ProducerBatch } from "./topics.ts";
+import type { Partition } from "./topics.ts";
 
 type Records = Pick<Partition, "readRun">;
 

@@ -5,7 +5,7 @@ import { firstNotBefore } from "../base/search.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
 import { newRunArrays } from "../storage/frame-run.ts";
 import { NO_RECORDS } from "./batches.ts";
-import type { RecordRun } from "./topics.ts";
+import type { RecordRun } from "./reads.ts";
 
 export const HIDDEN = -1;
 

@@ -1,21 +1,33 @@
 import type { Abortable } from "../base/abortable.ts";
 import type { RecordSpans } from "../base/bytes.ts";
-import type { Span } from "../base/environment.ts";
-import type { ProglogError } from "../base/errors.ts";
 import type { Freshness } from "../base/freshness.ts";
-import type { CompactedExtent } from "../storage/log-types.ts";
-import type { BatchLimits } from "../storage/read-types.ts";
 import type { ArchivedBlock, CapturedPartition } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
-import type { BatchFrames } from "../storage/sparse-reader.ts";
+import type {
+  DeduplicationStatus,
+  DuplicateRecord,
+  KafkaProducerBatch,
+  ProducerBatch,
+  RecordOptions,
+  UnchangedKeys,
+} from "./appends.ts";
 import type { PartitionChanges } from "./changes.ts";
-import type { Waiting as DelayedRecord } from "./delays/schedule.ts";
+import type { CompactionProgress, DeletionMarks } from "./compaction/progress.ts";
+import type { PartitionDelays } from "./delays/releaser.ts";
 import type { GroupActivity } from "./groups/activity.ts";
-import type { Settlement } from "./groups/commands.ts";
+import type {
+  MemberCall,
+  MoveOptions,
+  MoveResult,
+  ReceiveCall,
+  ReceiveResult,
+  SettleResult,
+} from "./groups/calls.ts";
 import type { DeadLetter } from "./groups/dead-letters/listing.ts";
 import type { Failure } from "./groups/failures.ts";
 import type { Lag } from "./groups/lag.ts";
-import type { Delivered, Halt, HeldRecords } from "./groups/state.ts";
+import type { QuotaLimit } from "./groups/quota.ts";
+import type { Halt, HeldRecords } from "./groups/state.ts";
 import type {
   CancelCall,
   Job,
@@ -26,7 +38,15 @@ import type {
   SkipCall,
 } from "./jobs/job.ts";
 import type { PartitionOfTopic } from "./partitioning.ts";
-import type { ReadReserver, ReadWaiter } from "./read-waiter.ts";
+import type {
+  KeyedRecords,
+  KeySelector,
+  PartitionView,
+  ReadLimits,
+  RecordRun,
+  StoredRecord,
+  Waiting,
+} from "./reads.ts";
 import type { Schedules } from "./schedules/schedules.ts";
 import type {
   EffectiveGroupSettings,
@@ -38,7 +58,6 @@ import type {
 } from "./settings.ts";
 import type { Enlistment } from "./transactions/commands.ts";
 import type { TransactionTable } from "./transactions/table.ts";
-import type { PartitionUsage } from "./usage.ts";
 
 /**
  * Topics as the API sees them: the contract between `service/` and what lies below.
@@ -59,92 +78,6 @@ export interface TopicInfo {
   readonly settings: TopicSettings;
   /** The settings that apply, including defaults. */
   readonly effectiveSettings: EffectiveSettings;
-}
-
-/** The present state of a partition. */
-export interface PartitionStatus {
-  /** First offset that is kept. */
-  readonly firstOffset: number;
-  /** Where the topic ends for readers: the stable offset. It equals `firstOffset` when they have no record. */
-  readonly nextOffset: number;
-  /** Offset that the next record gets. It exceeds `nextOffset` only while a transaction is open. */
-  readonly logEndOffset: number;
-  /** Stores and indexes. */
-  readonly diskBytes: number;
-  /** About the same without compression. Estimates of memory must use this one. */
-  readonly decodedBytes: number;
-  /** Undefined when nothing was ever appended. */
-  readonly lastAppendTimeUs: number | undefined;
-}
-
-/** Which deletion marks of a topic have gone. */
-export interface DeletionMarks {
-  /** No record here is deleted by a mark below this offset. */
-  readonly cleanOffset: number;
-  /** Those below this one have gone, or will soon. */
-  readonly marksBefore: number;
-}
-
-/** How far the replica here is compacted. */
-export interface CompactionProgress extends CompactedExtent {
-  /** Older records of a key may be gone below this offset, here or at another replica. */
-  readonly endOffset: number;
-  /** Bytes of the records that are not compacted yet. */
-  readonly pendingBytes: number;
-  /** The replica may still have copies of delayed records that are to be erased. */
-  readonly isErasing?: boolean;
-}
-
-/** Which batch of which producer this is, so that a retry is appended once. */
-export interface ProducerBatch {
-  readonly id: string;
-  /** From {@link Partition.openProducer}. */
-  readonly epoch: number;
-  /** 0 for the first batch of an epoch, then one more each. */
-  readonly sequence: number;
-}
-
-/** As {@link ProducerBatch}, for an idempotent producer of Kafka's protocol; see `kafka-producers.ts`. */
-export interface KafkaProducerBatch {
-  readonly id: string;
-  readonly epoch: number;
-  /** The sequence number of the first record. */
-  readonly sequence: number;
-  /** The batch is the producer's oldest one in flight, so a topic that does not know the producer may continue here. */
-  readonly mayResume: boolean;
-}
-
-/** No record from `since` on may have one of these keys. */
-export interface UnchangedKeys {
-  /** At most the topic's next offset, and not before its window of `conflictWindowRecords`. */
-  readonly since: number;
-  /** 1 byte or more each. */
-  readonly keys: readonly Uint8Array[];
-}
-
-/** The ID and the due time of one record of a batch. At most one of `delayMs` and `notBeforeUs` is set. */
-export interface RecordOptions {
-  /** The position of the record in its batch. */
-  readonly index: number;
-  /** The record is not appended if one with the same key and ID was, within the topic's window. */
-  readonly id?: string | undefined;
-  readonly delayMs?: number | undefined;
-  readonly notBeforeUs?: number | undefined;
-}
-
-/** A record that was not appended, because the record at `offset` has the same key and ID. */
-export interface DuplicateRecord {
-  readonly index: number;
-  readonly offset: number;
-}
-
-/** See `DeduplicationStatus` in topic_service.proto. */
-export interface DeduplicationStatus {
-  readonly ids: number;
-  readonly idsMax: number;
-  readonly evictedIds: number;
-  /** Undefined while no ID within the configured window has been evicted. */
-  readonly shortenedWindowMs: number | undefined;
 }
 
 /** Records to append, all or none, and the conditions for that. */
@@ -191,75 +124,6 @@ export interface Acknowledgement {
   readonly hasLimitedGroup?: boolean | undefined;
 }
 
-/** Where a read begins. */
-export type StartPlace =
-  | { readonly at: "first" }
-  | { readonly at: "offset"; readonly offset: number }
-  /** So many records before the end, or the first one kept; 0: the end. */
-  | { readonly at: "last"; readonly count: number }
-  /** The first record appended at or after that time; the end if there is none. */
-  | { readonly at: "time"; readonly timeUs: number };
-
-/** How much one read may return. */
-export type BatchReadLimits = Pick<BatchLimits, "bytesMax" | "decompresses">;
-
-export interface ReadLimits {
-  /** 1 or more. */
-  readonly recordsMax: number;
-  /** Bytes as stored without compression; one record is returned whatever its size. */
-  readonly bytesMax: number;
-  /** Return nothing at or beyond this offset. */
-  readonly endOffset?: number | undefined;
-  /** The reader may call `giveBack` of a run when it has finished with it. */
-  readonly givesBack?: boolean | undefined;
-  /**
-   * Who waits if records must be indexed or repaired first. With "none", the read returns without those
-   * records, which suits a reader that holds others already. By default, it waits and keeps its memory.
-   */
-  readonly waiter?: ReadWaiter | "none" | undefined;
-  /**
-   * For a read that shares its reservation with others: it fails at a corrupt record without waiting, and passes on the
-   * repair that it has started. That resolves with true if the record can be read again.
-   */
-  readonly onRepair?: ((repair: Promise<boolean>) => void) | undefined;
-  /** A read by key stops searching at this monotonic time. The default is a second after it began. */
-  readonly dueMs?: number | undefined;
-}
-
-/**
- * Records in one buffer, without an object for each: the fast responses are made from it. It does not change after it
- * was returned (except as `isOwn` says). Readers at the same offset near the end of a topic get the same object, so
- * that they can share what is made from it (kept in a WeakMap).
- */
-export interface RecordRun {
-  /** How many records there are; the arrays below have that many entries or more. */
-  readonly count: number;
-  /** Holds the bodies; the bytes between them mean nothing to the reader. */
-  readonly bytes: Uint8Array;
-  /** Record `i` is `bytes.subarray(starts[i], ends[i])`. */
-  readonly starts: Uint32Array;
-  readonly ends: Uint32Array;
-  /** Offsets rising; gaps are records that were removed. */
-  readonly offsets: Float64Array;
-  readonly appendTimesUs: Float64Array;
-  /** Where to read next; past removed records, so also when there are no records. */
-  readonly resumeOffset: number;
-  /** True when it was made for this reader alone, which may overwrite `bytes`: records from disk. */
-  readonly isOwn?: boolean;
-  /** See `FrameRun`. Reading these offsets at once needs no further I/O or decompression. */
-  readonly decoded?: { readonly first: number; readonly end: number } | undefined;
-  /** Releases the memory of the run, which must not be used afterwards. */
-  readonly giveBack?: (() => void) | undefined;
-}
-
-/** A reader that waits for records. Exactly one of the two methods is called, once. */
-export interface WaitingReader {
-  /** The record has been appended. Called for many readers in a row: return soon, and do not throw. */
-  wake(): void;
-  /** The record will not be appended: the topic was deleted, or the server stops. */
-  fail(error: ProglogError): void;
-}
-
 export interface TopicPage {
   readonly topics: readonly TopicInfo[];
   /** True when there are topics after the last one of this page. */
@@ -269,18 +133,6 @@ export interface TopicPage {
 export interface DeletedTopic {
   /** The names of the partitions whose last changes the continuous archive may lack. */
   readonly unarchivedPartitions: string[];
-}
-
-export interface Waiting {
-  /** When the caller gives up, the write rejects with its reason, and `outcome` in the metadata. */
-  readonly caller?: Abortable | undefined;
-  /** The step of a trace that it is done for. */
-  readonly span?: Span | undefined;
-}
-
-export interface Resolving extends Waiting {
-  /** It covers the records that are read to count the last ones of a key or prefix. */
-  readonly reserver?: ReadReserver;
 }
 
 export interface Appending extends Waiting {
@@ -596,76 +448,6 @@ export interface Partition extends PartitionView {
   readStored(offset: number, limits: ReadLimits): Promise<RecordRun>;
 }
 
-/** Which keys a read wants. */
-export interface KeySelector {
-  /** An empty one selects all records. */
-  readonly key: Uint8Array;
-  readonly isPrefix?: boolean | undefined;
-  /** The caller's grant covers only keys that begin with so many bytes of the prefix, so it may not search among others. */
-  readonly grantedBytes?: number | undefined;
-}
-
-/** All the ways to read a topic at one isolation level. */
-export interface PartitionView extends RecordSource {
-  /**
-   * Reads the stored batches that begin at `offset`, if there are any, and if a reader may see all of their records. The
-   * caller gives them back.
-   */
-  readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames>;
-  /** The records with this key; with an empty one, all of them. @throws WRONG_PARTITION */
-  ofKey(key: Uint8Array): KeyedRecords;
-}
-
-/** Records that can be read, and waited for. */
-export interface RecordSource {
-  /** Counts what is appended; readers count what they give to clients. */
-  readonly usage: PartitionUsage;
-  status(): PartitionStatus;
-  /** True if it is known to have been restored under the name that it had in the backup. */
-  readonly hasArchivedName?: boolean;
-  /**
-   * Resolves when everything that was acknowledged before the call is applied here. An offset that is out of range then is
-   * out of range on every replica. Later reads are linearizable if they also wait as in `service/log/stable-offset.ts`.
-   * @throws NOT_LEADER, NO_QUORUM, TOPIC_NOT_FOUND, CANCELED, DEADLINE_EXCEEDED
-   */
-  confirm(options?: Waiting): Promise<void>;
-  /** The offset where a read begins. @throws OFFSET_OUT_OF_RANGE for an offset outside [first, log end] */
-  resolve(start: StartPlace, options?: Resolving): Promise<number>;
-  /**
-   * Reads records that are still in memory, at once: for readers at the end of the topic.
-   * @returns undefined when the record at `offset` is not in memory (then use {@link readRun}), or
-   *   there is none yet; a run of records otherwise, which may be shared with other readers
-   */
-  readTail(offset: number, limits: ReadLimits): RecordRun | undefined;
-  /**
-   * Reads records from `offset` on, without waiting for more. They come from one place, such as one file, so there
-   * may be more than it returns.
-   * @throws OFFSET_OUT_OF_RANGE; STORE_CORRUPT (metadata `topic`, `offset`) when the record at `offset` is damaged:
-   *   records before a damaged one are returned first
-   */
-  readRun(offset: number, limits: ReadLimits): Promise<RecordRun>;
-  /** False when there is no record at or after `offset` yet: then wait. Cheap. */
-  mayHaveFrom(offset: number): boolean;
-  /**
-   * Wakes `reader` once when the record at `offset` can be read: at once if that is so already.
-   * @param endOffset where the reader ends, if it does
-   * @returns a function that ends the wait; nothing is called afterwards
-   */
-  whenAppended(offset: number, reader: WaitingReader, endOffset?: number): () => void;
-}
-
-/**
- * The records of a topic with one key or prefix. Where the topic was never read by key, its records must be searched once. So a read
- * may return none although there are more: it returns after a second at the latest.
- */
-export interface KeyedRecords extends RecordSource {
-  /**
-   * Reads records below `before`, newest first. Their offsets fall, and `resumeOffset` is the `before` of the next call:
-   * 0 when there are no older ones.
-   */
-  readBack(before: number, limits: ReadLimits): Promise<RecordRun>;
-}
-
 /** A group and how far it is. */
 export interface GroupInfo {
   /** It is present only on request. */
@@ -680,13 +462,6 @@ export interface GroupInfo {
 export interface GroupMember {
   readonly name: string;
   readonly inFlightRecords: number;
-}
-
-/** A record with its place in the topic. */
-export interface StoredRecord {
-  readonly offset: number;
-  readonly appendTimeUs: number;
-  readonly bytes: Uint8Array;
 }
 
 /** See `GroupStatus` in group_service.proto. */
@@ -720,78 +495,6 @@ export interface GroupProgress extends Lag {
   readonly blockingJob?: string | undefined;
 }
 
-/** A call of a member. */
-export interface MemberCall {
-  readonly group: string;
-  readonly member: string;
-  /** 0: repetitions are not recognized. */
-  readonly sequence: number;
-  readonly settlements: readonly Settlement[];
-}
-
-export interface ReceiveCall extends MemberCall {
-  /** 1 or more. */
-  readonly recordsMax: number;
-  readonly bytesMax: number;
-  readonly waitMs: number;
-  /** See `WaitingMember`. */
-  readonly takesOnePerLane?: boolean;
-  /** The call ends after one round of the dispatcher. Otherwise it outlasts `waitMs` while a backlog may have records for it. */
-  readonly triesOnce?: boolean;
-  /** If it has no room for the first record, the call ends without records: see `PartitionGroups.neededBytes`. */
-  readonly memory?: ResponseMemory | undefined;
-}
-
-/** The memory for the records of one response. */
-export interface ResponseMemory {
-  /** Reserves this many bytes in total, without waiting. @returns false if there is no room */
-  reserve(bytes: number): boolean;
-  /** Gives back all but `keptBytes`, because the call has to wait for records. */
-  release(keptBytes?: number): void;
-}
-
-/** What came of settlements. */
-export interface SettleResult {
-  /** Some of those that came too late, and how many there were. */
-  readonly lost: readonly number[];
-  readonly lostCount: number;
-  /** See `SettleResponse.canceled_offsets`. It is absent if there are none. */
-  readonly canceled?: readonly number[];
-  /** Because of one of them, a lease continues without being extended. */
-  readonly isRenewalRefused?: boolean;
-  /** Of leases that were renewed, counted from the call. */
-  readonly leaseEndsAfterMs: number | undefined;
-}
-
-/** The records of a delivery, without an object for each. */
-export interface ReceivedRecords {
-  readonly parts: readonly RunPart[];
-  /** Of each record of all parts: 1 for the first attempt. */
-  readonly attempts: readonly number[];
-}
-
-/** Records that follow one another in a run: those from number `first` to below `end`. */
-export interface RunPart {
-  readonly run: RecordRun;
-  readonly first: number;
-  readonly end: number;
-}
-
-export interface Received {
-  readonly records: ReceivedRecords;
-  /** Undefined when there are no records. */
-  readonly delivered: Delivered | undefined;
-  /** Nothing is left to deliver, nor in flight. */
-  readonly allSettled: boolean;
-}
-
-export interface ReceiveResult {
-  readonly settled: SettleResult;
-  readonly received: Received;
-  /** Of what was received, counted from the call; undefined when there is nothing. */
-  readonly leaseEndsAfterMs: number | undefined;
-}
-
 /** A record that was set aside. */
 export interface AsideRecord extends Failure {
   readonly offset: number;
@@ -802,19 +505,6 @@ export interface AsideRecord extends Failure {
 export interface RetryingRecord extends AsideRecord {
   readonly dueTimeUs: number;
 }
-
-/** The delayed records of one topic that are not due yet. */
-export interface PartitionDelays {
-  /** Returns up to `limit` of them, from `fromOffset` on. */
-  list(fromOffset: number, limit: number): readonly DelayedRecord[];
-  /** @returns undefined if the record was removed or is corrupt */
-  readRecord(offset: number): Promise<StoredRecord | undefined>;
-  /** @returns how many of them were still waiting. @throws FEATURE_LEVEL_LOW, and what {@link Partition.trim} throws */
-  cancel(offsets: readonly number[]): Promise<number>;
-}
-
-/** The settings of a consumer group that limit all of its members together. */
-export type QuotaLimit = "concurrencyMax" | "rateMax";
 
 /** The records of one topic as jobs. The methods of `GroupService` with the same names state the rules and the errors. */
 export interface PartitionJobs {
@@ -831,20 +521,6 @@ export interface PartitionJobs {
   identityAt(offset: number): Promise<string | undefined>;
   /** @returns undefined if the record was removed, is corrupt or is not committed */
   readRecord(offset: number): Promise<StoredRecord | undefined>;
-}
-
-/** See `MoveGroupRequest` in group_service.proto. */
-export interface MoveOptions {
-  readonly skipsUnfinished?: boolean | undefined;
-  readonly validateOnly?: boolean | undefined;
-  /** The target was given as a time. If that has resolved to the end, the caller did not ask to skip the backlog. */
-  readonly isToTime?: boolean;
-}
-
-/** See `MoveGroupResponse` in group_service.proto. */
-export interface MoveResult {
-  readonly inFlightRecords: number;
-  readonly skippedRecords: number | undefined;
 }
 
 /**

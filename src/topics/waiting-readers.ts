@@ -1,6 +1,6 @@
 import type { ProglogError } from "../base/errors.ts";
 import { NOTHING_TO_END } from "./key-waiters.ts";
-import type { WaitingReader } from "./topics.ts";
+import type { WaitingReader } from "./reads.ts";
 
 interface Wait {
   readonly offset: number;

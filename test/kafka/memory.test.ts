@@ -14,7 +14,7 @@ import { Failures } from "../../src/service/failures.ts";
 import { ClientTimeIndex } from "../../src/topics/client-times.ts";
 import { PartitionHandle } from "../../src/topics/partition-handle.ts";
 import { PartitionReader } from "../../src/topics/reader.ts";
-import type { RecordRun } from "../../src/topics/topics.ts";
+import type { RecordRun } from "../../src/topics/reads.ts";
 import { eventually } from "../support/eventually.ts";
 import { batchOf, fetchFrom, produce, withChecksum } from "./support/batches.ts";
 import { startKafka } from "./support/server.ts";

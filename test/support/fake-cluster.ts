@@ -23,7 +23,7 @@ import type {
 } from "../../src/cluster/cluster-view.ts";
 import type { MemberState } from "../../src/metadata/members.ts";
 import { refusalError } from "../../src/topics/errors.ts";
-import type { Waiting } from "../../src/topics/topics.ts";
+import type { Waiting } from "../../src/topics/reads.ts";
 
 const HERE: PartitionRoute = { kind: "here", term: 1 };
 

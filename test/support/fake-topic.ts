@@ -6,7 +6,18 @@ import { ProglogError } from "../../src/base/errors.ts";
 import { FreshnessState } from "../../src/base/freshness.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { PartitionChanges } from "../../src/topics/changes.ts";
+import type { CompactionProgress } from "../../src/topics/compaction/progress.ts";
 import { checkProducerId } from "../../src/topics/names.ts";
+import type {
+  KeyedRecords,
+  KeySelector,
+  PartitionStatus,
+  ReadLimits,
+  RecordRun,
+  StartPlace,
+  Waiting,
+  WaitingReader,
+} from "../../src/topics/reads.ts";
 import {
   DEFAULT_TOPIC_SETTINGS,
   effectiveSettings,
@@ -14,19 +25,10 @@ import {
 } from "../../src/topics/settings.ts";
 import type {
   Acknowledgement,
-  CompactionProgress,
-  KeyedRecords,
-  KeySelector,
   Partition,
   PartitionGroups,
-  PartitionStatus,
   ProduceBatch,
-  ReadLimits,
-  RecordRun,
-  StartPlace,
   TopicInfo,
-  Waiting,
-  WaitingReader,
 } from "../../src/topics/topics.ts";
 import { TransactionTable } from "../../src/topics/transactions/table.ts";
 import { PartitionUsage } from "../../src/topics/usage.ts";

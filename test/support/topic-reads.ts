@@ -1,9 +1,4 @@
-import type {
-  PartitionView,
-  ReadLimits,
-  RecordRun,
-  RecordSource,
-} from "../../src/topics/topics.ts";
+import type { PartitionView, ReadLimits, RecordRun, RecordSource } from "../../src/topics/reads.ts";
 
 /** A record by itself: what tests compare. */
 export interface StoredRecord {

@@ -1,4 +1,4 @@
-import type { UnchangedKeys } from "../../src/topics/topics.ts";
+import type { UnchangedKeys } from "../../src/topics/appends.ts";
 
 /**
  * What conditions over keys say of a topic, looked up in its whole history. How far they can look back never moves back:

@@ -6,8 +6,8 @@ import { spansOf } from "../../src/base/bytes.ts";
 import { type Offset, toOffset } from "../../src/base/units.ts";
 import { encodeBatch } from "../../src/storage/frame.ts";
 import { decodeFrames } from "../../src/storage/frame-run.ts";
+import type { ReadLimits, RecordRun } from "../../src/topics/reads.ts";
 import { RecentRecords, RecentRecordsMemory } from "../../src/topics/recent-records.ts";
-import type { ReadLimits, RecordRun } from "../../src/topics/topics.ts";
 import fc from "../support/fast-check.ts";
 
 const MANY: ReadLimits = { recordsMax: 1_000_000, bytesMax: 1_000_000_000 };

@@ -37,6 +37,7 @@ import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts
 import { needLevelOfBlock, needLevelOfState } from "../../topics/levels.ts";
 import { PartitionState } from "../../topics/partition-state.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
+import type { Waiting } from "../../topics/reads.ts";
 import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/record-sizes.ts";
 import {
   partitionSourcePrefix,
@@ -61,7 +62,6 @@ import type {
   StatePiece,
   TopicBackups,
   TopicInfo,
-  Waiting,
 } from "../../topics/topics.ts";
 import { captureStable } from "../../topics/transactions/stable-state.ts";
 import type { LocalNode } from "../local-node.ts";

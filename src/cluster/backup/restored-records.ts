@@ -14,7 +14,8 @@ import {
   type SummedRange,
 } from "../../storage/record-checksum.ts";
 import { outOfRange, refusalError, refuse } from "../../topics/errors.ts";
-import type { RangeVerdict, Waiting } from "../../topics/topics.ts";
+import type { Waiting } from "../../topics/reads.ts";
+import type { RangeVerdict } from "../../topics/topics.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 
 /**

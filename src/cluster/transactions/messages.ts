@@ -14,8 +14,8 @@ import {
   TEXT,
   wordOf,
 } from "../../base/codec.ts";
+import type { RecordOptions } from "../../topics/appends.ts";
 import { TRANSACTION_SETTLEMENT } from "../../topics/groups/commands.ts";
-import type { RecordOptions } from "../../topics/topics.ts";
 import {
   PENDING_OFFSET,
   TRANSACTION_KEY,

@@ -1,6 +1,7 @@
 /* The coordinator's view of what a native transaction does in one partition. */
+
+import type { UnchangedKeys } from "../../topics/appends.ts";
 import { findKey, type RecordKey } from "../../topics/key-hash.ts";
-import type { UnchangedKeys } from "../../topics/topics.ts";
 import type { TransactionPart } from "./cluster-transactions.ts";
 
 /** See `TransactionPart.readOnly`. */

@@ -9,7 +9,6 @@ import {
   ReceiveRequestSchema,
   type Settlement as SettlementMessage,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import type { Receipt, ReceiveRequest } from "../../service/groups.ts";
 import {
   CREATE_GROUP,
   DELETE_GROUP,
@@ -17,6 +16,8 @@ import {
   LIST_GROUPS,
   MOVE_GROUP,
   RECEIVE,
+  type Receipt,
+  type ReceiveRequest,
   SETTLE,
   UPDATE_GROUP,
 } from "../../service/groups.ts";
@@ -25,8 +26,9 @@ import type { TopicRequest } from "../../service/operation.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import type { GroupActivity } from "../../topics/groups/activity.ts";
 import type { Settlement } from "../../topics/groups/commands.ts";
+import type { QuotaLimit } from "../../topics/groups/quota.ts";
 import type { Halt } from "../../topics/groups/state.ts";
-import type { GroupInfo, QuotaLimit } from "../../topics/topics.ts";
+import type { GroupInfo } from "../../topics/topics.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";
 import {
   pageOf,

@@ -1,7 +1,10 @@
 /* The methods of GroupService for dead letters, records that await a retry, and delayed records. */
 import { fromBinary, toBinary } from "@bufbuild/protobuf";
-import type { RetryAsideRequest, SkipAsideRequest } from "../../gen/proglog/v1/group_service_pb.ts";
-import { GroupService } from "../../gen/proglog/v1/group_service_pb.ts";
+import {
+  GroupService,
+  type RetryAsideRequest,
+  type SkipAsideRequest,
+} from "../../gen/proglog/v1/group_service_pb.ts";
 import {
   type ConsumedRecord,
   ConsumedRecordSchema,
@@ -21,7 +24,8 @@ import {
   recordPageKey,
   SKIP_DEAD_LETTERS,
 } from "../../service/waiting-records.ts";
-import type { AsideRecord, StoredRecord } from "../../topics/topics.ts";
+import type { StoredRecord } from "../../topics/reads.ts";
+import type { AsideRecord } from "../../topics/topics.ts";
 import {
   type Page,
   pageOf,

@@ -4,7 +4,7 @@ import { KIB } from "../../base/units.ts";
 import { appendTimeMsOf } from "../../storage/batches/to-kafka.ts";
 import { ClientTimeIndex, type TimedOffset } from "../../topics/client-times.ts";
 import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { PartitionStatus, PartitionView, StartPlace } from "../../topics/topics.ts";
+import type { PartitionStatus, PartitionView, StartPlace } from "../../topics/reads.ts";
 import { ANY_PART, WHOLE_TOPIC } from "../access/topic-use.ts";
 import { preferCommitted } from "../log/stable-offset.ts";
 import { AT_LEADER_ONLY, operation, type TopicRequest, withUse } from "../operation.ts";

@@ -3,6 +3,7 @@ import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { KeptBatch } from "../../storage/batches/kept-batch.ts";
+import type { RecordOptions } from "../../topics/appends.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
 import {
   dropServerHeaders,
@@ -10,12 +11,11 @@ import {
   HAS_SERVER_HEADER,
   recordInvalid,
 } from "../../topics/record.ts";
-import type { Acknowledgement, ProduceBatch, RecordOptions } from "../../topics/topics.ts";
+import type { Acknowledgement, ProduceBatch } from "../../topics/topics.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
 import { ANY_PART, type TopicUse } from "../access/topic-use.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits, UNCHANGED_KEYS_MAX } from "../limits.ts";
-import type { Operation, TopicRequest } from "../operation.ts";
-import { operation, TO_LEADER, withUse } from "../operation.ts";
+import { type Operation, operation, TO_LEADER, type TopicRequest, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfBatch } from "./append-partition.ts";
 import { appendBatch, useOfCheckedBatch } from "./narrow-append.ts";

@@ -3,15 +3,15 @@ import { Alarm } from "../../base/alarm.ts";
 import type { Clock } from "../../base/environment.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import type { Partition, RecordRun, RecordSource, WaitingReader } from "../../topics/topics.ts";
+import type { RecordRun, RecordSource, WaitingReader } from "../../topics/reads.ts";
+import type { Partition } from "../../topics/topics.ts";
 import type { ResponseShare } from "../admission/response-budget.ts";
 import type { ReadingContext } from "../context.ts";
 import { KEPT_BYTES_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
 import { staleReplica } from "../routing/errors.ts";
 import type { DeletionWatch } from "./deletion-watch.ts";
 import type { EarlyHeartbeats } from "./early-heartbeats.ts";
-import type { RecordSlice, SliceLimits } from "./slices.ts";
-import { emptySlice, sliceOf } from "./slices.ts";
+import { emptySlice, type RecordSlice, type SliceLimits, sliceOf } from "./slices.ts";
 
 export interface CursorOptions {
   readonly offset: number;

@@ -1,10 +1,8 @@
 import { fallBackTo } from "../../base/bugs.ts";
 import { hasReason } from "../../base/errors.ts";
-import type { RecordSource } from "../../topics/topics.ts";
-import type { CursorOptions } from "./cursor.ts";
-import { ReadCursor } from "./cursor.ts";
-import type { RecordSlice, SliceLimits } from "./slices.ts";
-import { emptySlice, joinSlices, sliceOf } from "./slices.ts";
+import type { RecordSource } from "../../topics/reads.ts";
+import { type CursorOptions, ReadCursor } from "./cursor.ts";
+import { emptySlice, joinSlices, type RecordSlice, type SliceLimits, sliceOf } from "./slices.ts";
 
 interface LongPollOptions extends Pick<CursorOptions, "limits" | "context" | "share" | "replica"> {
   /** How long to wait for a first record when there is none. */

@@ -1,16 +1,11 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason } from "../../base/errors.ts";
 import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
+import type { UnchangedKeys } from "../../topics/appends.ts";
 import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
 import { findKey, type RecordKey } from "../../topics/key-hash.ts";
 import { isTombstone } from "../../topics/record.ts";
-import type {
-  Acknowledgement,
-  Appending,
-  Partition,
-  ProduceBatch,
-  UnchangedKeys,
-} from "../../topics/topics.ts";
+import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
 
 /* The appends of callers that have `append` but not `produce`. */

@@ -1,17 +1,17 @@
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type {
-  KeyedRecords,
-  KeySelector,
-  Partition,
-  RecordSource,
-  StartPlace,
-} from "../../topics/topics.ts";
+import type { KeyedRecords, KeySelector, RecordSource, StartPlace } from "../../topics/reads.ts";
+import type { Partition } from "../../topics/topics.ts";
 import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
-import type { ConsistentRead, Rule, TopicRequest } from "../operation.ts";
-import { FROM_REPLICA, withUse } from "../operation.ts";
+import {
+  type ConsistentRead,
+  FROM_REPLICA,
+  type Rule,
+  type TopicRequest,
+  withUse,
+} from "../operation.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import type { ResponseSizes } from "./slices.ts";
 import {

@@ -1,4 +1,4 @@
-import type { KeyedRecords } from "../../topics/topics.ts";
+import type { KeyedRecords } from "../../topics/reads.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_BYTES_MAX, STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
 import type { Operation } from "../operation.ts";
@@ -7,8 +7,13 @@ import { ReadCursor } from "./cursor.ts";
 import { DeletionWatch } from "./deletion-watch.ts";
 import { EarlyHeartbeats } from "./early-heartbeats.ts";
 import { readNewestFirst } from "./newest-first.ts";
-import type { Selection } from "./selection.ts";
-import { BY_SELECTION, keyedRecordsOf, resolveStart, sourceOf } from "./selection.ts";
+import {
+  BY_SELECTION,
+  keyedRecordsOf,
+  resolveStart,
+  type Selection,
+  sourceOf,
+} from "./selection.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
 
 export interface TailRequest extends Selection {

@@ -9,7 +9,7 @@ import type {
   TopicNeed,
 } from "../../cluster/cluster-view.ts";
 import { checkKnownTopicName } from "../../topics/names.ts";
-import type { Waiting } from "../../topics/topics.ts";
+import type { Waiting } from "../../topics/reads.ts";
 import { type Margin, marginOf } from "../admission/deadlines.ts";
 import type { RequestContext } from "../context.ts";
 import type { Target } from "../operation.ts";

@@ -11,9 +11,9 @@ import type { RescheduleCall } from "../jobs/job.ts";
 import { findKey, type RecordKey } from "../key-hash.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
-import type { PartitionDelays, RecordRun, StoredRecord } from "../topics.ts";
+import type { RecordRun, StoredRecord } from "../reads.ts";
 import { cancellationOf, copyOf, newTimeOf } from "./copies.ts";
-import type { Waiting } from "./schedule.ts";
+import type { Waiting as DelayedRecord, Waiting } from "./schedule.ts";
 
 /** The limits of one release. A single record may be larger. */
 const RELEASE_RECORDS_MAX = 1_000;
@@ -318,4 +318,14 @@ function nearbyEnd(due: readonly Waiting[], first: number): number {
     end = offset + 1;
   }
   return end;
+}
+
+/** The delayed records of one topic that are not due yet. */
+export interface PartitionDelays {
+  /** Returns up to `limit` of them, from `fromOffset` on. */
+  list(fromOffset: number, limit: number): readonly DelayedRecord[];
+  /** @returns undefined if the record was removed or is corrupt */
+  readRecord(offset: number): Promise<StoredRecord | undefined>;
+  /** @returns how many of them were still waiting. @throws FEATURE_LEVEL_LOW, and what {@link Partition.trim} throws */
+  cancel(offsets: readonly number[]): Promise<number>;
 }

@@ -5,8 +5,8 @@ import type { RecordKey } from "../key-hash.ts";
 import { ALWAYS_WAIT, NEVER_WAIT, type Tombstones, type WaitForIndex } from "../keys/tombstones.ts";
 import type { PartitionState } from "../partition-state.ts";
 import type { ErasedRecords } from "../reader.ts";
+import type { ReadLimits, RecordRun } from "../reads.ts";
 import { emptyRun, HIDDEN, packed, select } from "../runs.ts";
-import type { ReadLimits, RecordRun } from "../topics.ts";
 import { findErasable, NOT_ERASABLE } from "./point.ts";
 
 /** A filtered read has at most so many records, because each costs a search that may need no I/O. */

@@ -17,6 +17,7 @@ import { rescheduledJobs } from "../jobs/status.ts";
 import { waitMsOf } from "../jobs/waiting.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
 import type { CommandOutcome } from "../partition-state.ts";
+import type { StoredRecord } from "../reads.ts";
 import { countOverdue } from "../schedules/status.ts";
 import {
   type EffectiveGroupSettings,
@@ -34,19 +35,19 @@ import type {
   GroupInfo,
   GroupMember,
   GroupProgress,
+  PartitionGroups,
+  RetryingRecord,
+} from "../topics.ts";
+import { type GroupActivity, LIVE_MS } from "./activity.ts";
+import type {
   MemberCall,
   MoveOptions,
   MoveResult,
-  PartitionGroups,
-  QuotaLimit,
   ReceiveCall,
   Received,
   ReceiveResult,
-  RetryingRecord,
   SettleResult,
-  StoredRecord,
-} from "../topics.ts";
-import { type GroupActivity, LIVE_MS } from "./activity.ts";
+} from "./calls.ts";
 import { CANCELED_LISTED_MAX } from "./cancel-notices.ts";
 import {
   OUTCOME_DONE,
@@ -74,7 +75,7 @@ import { countSkipped, keepsJobs } from "./moves.ts";
 import { awaitsRetry, type OpenRecord } from "./open-record.ts";
 import { PassedCounter } from "./passed-counter.ts";
 import { SETTLE_MS_MAX } from "./poll-queue.ts";
-import { checkDivisible } from "./quota.ts";
+import { checkDivisible, type QuotaLimit } from "./quota.ts";
 import { NOTHING_RECEIVED, readRecord } from "./received.ts";
 import { firstLeaseEnd, withoutShortening } from "./renewals.ts";
 import { POSTPONED_MS_MIN } from "./retry-rules.ts";

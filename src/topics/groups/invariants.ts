@@ -18,7 +18,8 @@
  * Invariant 8 needs the record's key, which the leader reads only for the response.
  */
 import { InvariantError } from "../../base/errors.ts";
-import type { RecordRun, RunPart } from "../topics.ts";
+import type { RecordRun } from "../reads.ts";
+import type { RunPart } from "./calls.ts";
 import { type DeliverCommand, firstFrom, type LanePick } from "./commands.ts";
 import type { Lane } from "./lane.ts";
 import type { LaneReader } from "./lane-reader.ts";

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import type { RecordRun } from "../topics.ts";
+import type { RecordRun } from "../reads.ts";
 import { firstFrom } from "./commands.ts";
 import type { Lane } from "./lane.ts";
 import type { LaneReader } from "./lane-reader.ts";

@@ -1,8 +1,8 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import { HASHED_RECORDS, hashRecordKeys, KEYLESS } from "../key-hash.ts";
+import type { RecordRun } from "../reads.ts";
 import { ORDER_PER_KEY, ORDER_TOTAL } from "../settings.ts";
-import type { RecordRun } from "../topics.ts";
 import { type Lane, TOTAL_LANE } from "./lane.ts";
 
 /** Returns the lane of the record at index `at` of a run. */

@@ -1,7 +1,7 @@
 /* Decides on the leader what a move of a consumer group does with the unfinished jobs before its target, and counts them. */
 import { pause } from "../../base/pause.ts";
 import { isCanceled, isUndelivered } from "../jobs/progress.ts";
-import type { MoveOptions } from "../topics.ts";
+import type { MoveOptions } from "./calls.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { ASIDE } from "./open-record.ts";
 import { countPassed } from "./passed-counter.ts";

@@ -2,8 +2,9 @@
 
 import { firstNotBefore } from "../../base/search.ts";
 import { MIB } from "../../base/units.ts";
+import type { RecordRun } from "../reads.ts";
 import { isSerial } from "../settings.ts";
-import type { RecordRun, ResponseMemory } from "../topics.ts";
+import type { ResponseMemory } from "./calls.ts";
 import type { DeliverCommand, LanePick, SinglePicks } from "./commands.ts";
 import type { SuspectSelector } from "./isolation.ts";
 import type { Lane } from "./lane.ts";

@@ -1,5 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
-import type { Received } from "../topics.ts";
+import type { Received } from "./calls.ts";
 import type { WaitingMember } from "./picker.ts";
 
 /** One Receive request. A retry is another request with the same member and sequence number. */

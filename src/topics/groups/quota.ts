@@ -16,7 +16,7 @@ import { pause } from "../../base/pause.ts";
 import { GROUP_SETTINGS } from "../../base/setting-definitions.ts";
 import { DAY_MS } from "../../base/units.ts";
 import type { GroupSettings } from "../settings.ts";
-import type { QuotaLimit, Received } from "../topics.ts";
+import type { Received } from "./calls.ts";
 import type { LedGroups } from "./led-groups.ts";
 import type { GroupState } from "./state.ts";
 import { type Refill, TokenBucket } from "./token-bucket.ts";
@@ -212,3 +212,6 @@ export class Quota {
     return Math.max(0, this.#groups.clock.wallUs() - timeUs) / 1_000;
   }
 }
+
+/** The settings of a consumer group that limit all of its members together. */
+export type QuotaLimit = "concurrencyMax" | "rateMax";

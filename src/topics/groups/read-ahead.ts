@@ -2,7 +2,7 @@
 
 import { spansOf } from "../../base/bytes.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
-import type { RecordRun, StoredRecord } from "../topics.ts";
+import type { RecordRun, StoredRecord } from "../reads.ts";
 import type { BacklogMemory } from "./backlog-memory.ts";
 import type { Lane } from "./lane.ts";
 import type { LaneIndex } from "./lane-index.ts";

@@ -1,5 +1,5 @@
 import type { ProglogError } from "../../base/errors.ts";
-import type { WaitingReader } from "../topics.ts";
+import type { WaitingReader } from "../reads.ts";
 import { planPacking } from "./dead-letters/planner.ts";
 import type { Isolation } from "./isolation.ts";
 import type { LedGroups } from "./led-groups.ts";

@@ -4,16 +4,9 @@ import { elementAt, hasReason } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import type { ReadWaiter } from "../read-waiter.ts";
 import type { PartitionReader } from "../reader.ts";
+import type { ReadLimits, RecordRun, StoredRecord } from "../reads.ts";
 import { narrowed } from "../runs.ts";
-import type {
-  ReadLimits,
-  ReceiveCall,
-  Received,
-  ReceivedRecords,
-  RecordRun,
-  RunPart,
-  StoredRecord,
-} from "../topics.ts";
+import type { ReceiveCall, Received, ReceivedRecords, RunPart } from "./calls.ts";
 import { OUTCOME_DONE, OUTCOME_FAILED, OUTCOME_RELEASED, type Settlement } from "./commands.ts";
 import type { Delivered } from "./state.ts";
 

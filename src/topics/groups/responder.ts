@@ -1,4 +1,5 @@
-import type { Received, RecordRun } from "../topics.ts";
+import type { RecordRun } from "../reads.ts";
+import type { Received } from "./calls.ts";
 import type { LedGroups } from "./led-groups.ts";
 import type { WaitingMember } from "./picker.ts";
 import type { ReadAhead } from "./read-ahead.ts";

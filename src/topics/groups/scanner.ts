@@ -1,6 +1,6 @@
 import type { ReadWaiter } from "../read-waiter.ts";
+import type { RecordRun } from "../reads.ts";
 import { narrowed } from "../runs.ts";
-import type { RecordRun } from "../topics.ts";
 import type { DeliverCommand } from "./commands.ts";
 import type { LaneIndex } from "./lane-index.ts";
 import { type LaneReader, laneReader } from "./lane-reader.ts";

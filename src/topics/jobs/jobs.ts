@@ -20,21 +20,22 @@ import type { GroupsHandle } from "../groups/groups.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
 import { IN_FLIGHT } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
-import type { PartitionJobs, StoredRecord } from "../topics.ts";
+import type { StoredRecord } from "../reads.ts";
+import type { PartitionJobs } from "../topics.ts";
 import { listBlocking } from "./blocking.ts";
 import { cancelDelayedJobs, skipJobs } from "./bulk-cancellation.ts";
 import type { JobChange } from "./commands.ts";
-import type {
-  CancelCall,
-  ChangeCall,
-  Job,
-  JobAddress,
-  JobCaller,
-  JobState,
-  RescheduleCall,
-  SkipCall,
+import {
+  type CancelCall,
+  type ChangeCall,
+  hasEnded,
+  type Job,
+  type JobAddress,
+  type JobCaller,
+  type JobState,
+  type RescheduleCall,
+  type SkipCall,
 } from "./job.ts";
-import { hasEnded } from "./job.ts";
 import { identityAt, type JobPlace, locate, readJobRecord } from "./locator.ts";
 import { jobAt, openJob } from "./status.ts";
 import { JobWaiters } from "./waiters.ts";

@@ -14,9 +14,9 @@ import { findKey, hashOfKey, type KeyHash } from "../key-hash.ts";
 import { hashOfOriginal } from "../keys/indexed-hashes.ts";
 import type { KeyQuery } from "../keys/key-file.ts";
 import type { PartitionMachine } from "../partition-machine.ts";
+import type { RecordRun, StoredRecord } from "../reads.ts";
 import { select } from "../runs.ts";
 import { ORDER_TOTAL } from "../settings.ts";
-import type { RecordRun, StoredRecord } from "../topics.ts";
 import type { JobAddress, JobCaller } from "./job.ts";
 
 /** The offsets that one search of the key index returns. */

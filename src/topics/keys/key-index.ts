@@ -8,8 +8,8 @@ import { HASHED_RECORDS, type HashRecords, KEYLESS, type KeyHash } from "../key-
 import { KeyWaiters } from "../key-waiters.ts";
 import type { PartitionState } from "../partition-state.ts";
 import type { PartitionReader } from "../reader.ts";
+import type { RecordRun } from "../reads.ts";
 import { emptyRun } from "../runs.ts";
-import type { RecordRun } from "../topics.ts";
 import { KeyEntries } from "./key-entries.ts";
 import type { KeyQuery } from "./key-file.ts";
 import type { KeyFiles, StoredKeyFile } from "./key-files.ts";

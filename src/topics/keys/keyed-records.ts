@@ -20,7 +20,6 @@ import { waitFor } from "../../base/wait.ts";
 import { prefixNotIndexed } from "../errors.ts";
 import type { PartitionState } from "../partition-state.ts";
 import type { PartitionReader } from "../reader.ts";
-import { emptyRun } from "../runs.ts";
 import type {
   KeyedRecords,
   KeySelector,
@@ -32,7 +31,8 @@ import type {
   StartPlace,
   Waiting,
   WaitingReader,
-} from "../topics.ts";
+} from "../reads.ts";
+import { emptyRun } from "../runs.ts";
 import type { PartitionUsage } from "../usage.ts";
 import type { KeyQuery } from "./key-file.ts";
 import type { KeyMatches } from "./key-index.ts";

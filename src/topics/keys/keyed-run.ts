@@ -2,7 +2,7 @@
 
 import { isCopy } from "../delays/copies.ts";
 import { findKey, type RecordKey } from "../key-hash.ts";
-import type { KeySelector, ReadLimits, RecordRun } from "../topics.ts";
+import type { KeySelector, ReadLimits, RecordRun } from "../reads.ts";
 
 /** Shared by all calls, which are synchronous. */
 const found: RecordKey = { start: 0, end: 0, isDeletion: false };

@@ -3,7 +3,7 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hashRecordKeys, type KeyHash } from "../key-hash.ts";
 import type { KeyWaiters } from "../key-waiters.ts";
-import type { RecordRun } from "../topics.ts";
+import type { RecordRun } from "../reads.ts";
 import { BLOCK_RECORDS, KeyBlock } from "./block.ts";
 
 /**

@@ -1,12 +1,12 @@
 /* Stages the effects of a native transaction in a participant, and carries them out at its commit. This is deterministic. */
 
 import { type BatchAnnotations, forEachAppended } from "../annotations.ts";
+import type { DuplicateRecord } from "../appends.ts";
 import { type Refusal, refuse } from "../errors.ts";
 import type { TransactionSettlement } from "../groups/commands.ts";
 import { planHold } from "../groups/strict-settlement.ts";
 import type { PartitionData } from "../partition-data.ts";
 import { RECORD_IDS_MAX } from "../record-ids.ts";
-import type { DuplicateRecord } from "../topics.ts";
 import type { TransactionCommand, TransactionKey } from "./commands.ts";
 import { exceeded, pending } from "./errors.ts";
 import type { Effects, StagedEffects } from "./staged.ts";

@@ -1,4 +1,5 @@
 import { isRunning, type Machine } from "../../../src/testing/sim-machine.ts";
+import type { ReceiveResult } from "../../../src/topics/groups/calls.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -6,7 +7,6 @@ import {
   OUTCOME_RENEWED,
   type Settlement,
 } from "../../../src/topics/groups/commands.ts";
-import type { ReceiveResult } from "../../../src/topics/topics.ts";
 import { type CheckedRecord, GroupChecker } from "../../support/group-checker.ts";
 import { integerFrom } from "../../support/prng.ts";
 import { ClientCalls, handleOf } from "./client-calls.ts";

@@ -9,6 +9,7 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
+import type { ReceiveCall, ReceiveResult } from "../../../src/topics/groups/calls.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -16,7 +17,6 @@ import {
   type Settlement,
 } from "../../../src/topics/groups/commands.ts";
 import { PartitionReader } from "../../../src/topics/reader.ts";
-import type { ReceiveCall, ReceiveResult } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { type Life, startNode, texts } from "../../support/simulated/node.ts";

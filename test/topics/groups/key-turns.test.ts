@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
+import type { Received } from "../../../src/topics/groups/calls.ts";
 import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { KeyTurns } from "../../../src/topics/groups/key-turns.ts";
 import { PendingSettlements } from "../../../src/topics/groups/pending-settlements.ts";
 import { GroupState } from "../../../src/topics/groups/state.ts";
 import { PartitionReader } from "../../../src/topics/reader.ts";
 import { effectiveGroupSettings, ORDER_TOTAL } from "../../../src/topics/settings.ts";
-import type { Received } from "../../../src/topics/topics.ts";
 import { type Queue, restartQueue, startQueue } from "./leader-queue.ts";
 
 const LIMITED = { concurrencyMax: 2 };

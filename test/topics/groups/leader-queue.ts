@@ -1,7 +1,7 @@
 import type { TestContext } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import type { Received } from "../../../src/topics/groups/calls.ts";
 import type { GroupSettings } from "../../../src/topics/settings.ts";
-import type { Received } from "../../../src/topics/topics.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { type Life, startNode } from "../../support/simulated/node.ts";

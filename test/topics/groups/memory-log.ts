@@ -1,6 +1,6 @@
 import type { Lane } from "../../../src/topics/groups/lane.ts";
 import type { LaneIndex } from "../../../src/topics/groups/lane-index.ts";
-import type { RecordRun } from "../../../src/topics/topics.ts";
+import type { RecordRun } from "../../../src/topics/reads.ts";
 
 /** Records that are nothing but a key, and the lane that it is in. */
 export class MemoryLog {

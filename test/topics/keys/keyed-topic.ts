@@ -11,8 +11,6 @@ import { PartitionKeyedRecords } from "../../../src/topics/keys/keyed-records.ts
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
 import { PartitionMachine } from "../../../src/topics/partition-machine.ts";
 import { PartitionState } from "../../../src/topics/partition-state.ts";
-import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/recent-records.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import type {
   PartitionStatus,
   ReadLimits,
@@ -20,7 +18,9 @@ import type {
   RecordSource,
   StartPlace,
   WaitingReader,
-} from "../../../src/topics/topics.ts";
+} from "../../../src/topics/reads.ts";
+import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/recent-records.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
 import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
 import { PartitionUsage } from "../../../src/topics/usage.ts";
 import { checkedOptions } from "../../storage/fixture.ts";

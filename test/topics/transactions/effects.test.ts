@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
+import type { RecordOptions } from "../../../src/topics/appends.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { PartitionState } from "../../../src/topics/partition-state.ts";
-import type { RecordOptions } from "../../../src/topics/topics.ts";
 import type { TransactionCommand } from "../../../src/topics/transactions/commands.ts";
 import { withTransactionsEnded } from "../../../src/topics/transactions/cut-state.ts";
 import { keyed } from "../../support/keyed-records.ts";

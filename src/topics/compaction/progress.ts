@@ -1,0 +1,19 @@
+import type { CompactedExtent } from "../../storage/log-types.ts";
+
+/** Which deletion marks of a topic have gone. */
+export interface DeletionMarks {
+  /** No record here is deleted by a mark below this offset. */
+  readonly cleanOffset: number;
+  /** Those below this one have gone, or will soon. */
+  readonly marksBefore: number;
+}
+
+/** How far the replica here is compacted. */
+export interface CompactionProgress extends CompactedExtent {
+  /** Older records of a key may be gone below this offset, here or at another replica. */
+  readonly endOffset: number;
+  /** Bytes of the records that are not compacted yet. */
+  readonly pendingBytes: number;
+  /** The replica may still have copies of delayed records that are to be erased. */
+  readonly isErasing?: boolean;
+}
