@@ -83,3 +83,6 @@ export async function findTime(
   }
   return found;
 }
+
+/** A restore can bring any number, and `Schedule` stores twice the difference of two times. */
+export const DUE_MS_MAX = 2 ** 43;

@@ -4,7 +4,6 @@ import {
   ByteReader,
   ByteWriter,
   checkFits,
-  EMPTY_BYTES,
   encodeText,
   MalformedBytesError,
   type RecordSpans,
@@ -21,6 +20,7 @@ import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { readStoredBatch, type StoredBatch } from "../storage/batches/stored-batch.ts";
 import { BATCH_ANNOTATIONS, type BatchAnnotations, checkAnnotations } from "./annotations.ts";
 import type { KafkaProducerBatch, ProducerBatch } from "./appends.ts";
+import { NO_PLACES } from "./runs.ts";
 import { ENLISTMENT, type Enlistment } from "./transactions/commands.ts";
 
 /**
@@ -65,8 +65,6 @@ export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 export const CONDITIONS_ALL = CONDITIONS_OF_STORED | HAS_TRANSACTION;
 
 const NO_CONDITIONS = Uint8Array.of(0);
-const NO_PLACES = new Uint32Array(0);
-export const NO_RECORDS = { bytes: EMPTY_BYTES, starts: NO_PLACES, ends: NO_PLACES, count: 0 };
 
 const UTF8_DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 

@@ -34,7 +34,6 @@ import {
   CONDITIONS_OF_KEYS,
   CONDITIONS_OF_STORED,
   encodeBatches,
-  NO_RECORDS,
 } from "./batches.ts";
 import { ERASURE_RANGE } from "./delays/erasure.ts";
 import {
@@ -46,6 +45,7 @@ import {
 import { JOB_EFFECTS } from "./jobs/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "./kafka-offsets.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
+import { NO_RECORDS } from "./runs.ts";
 import { SCHEDULE_REGISTRATION } from "./schedules/table.ts";
 import { levelOfSettings, type StoredSettingName, TOPIC_SETTING_TABLE } from "./settings.ts";
 import {

@@ -2,7 +2,6 @@ import { type ByteReader, type ByteWriter, encodeText } from "../base/bytes.ts";
 import { type Decoded, INTEGER, listOf, optional, struct, TEXT } from "../base/codec.ts";
 import { assert } from "../base/errors.ts";
 import { MIB } from "../base/units.ts";
-import type { PendingOffset } from "./transactions/commands.ts";
 
 /** The consumer groups of Kafka's protocol that may have an offset in one partition. */
 export const KAFKA_GROUPS_MAX = 4_096;
@@ -179,3 +178,14 @@ export function kafkaLagOf(
 function bytesOf(stored: Pick<StoredKafkaOffset, "group" | "metadata"> | undefined): number {
   return stored === undefined ? 0 : encodeText(stored.group + stored.metadata).length;
 }
+
+/** An offset of a Kafka group that takes effect with its transaction. For `term` and `sequence`, see `CommitStamp`. */
+export const PENDING_OFFSET = struct({
+  group: TEXT,
+  term: INTEGER,
+  sequence: INTEGER,
+  offset: INTEGER,
+  metadata: TEXT,
+});
+
+export type PendingOffset = Decoded<typeof PENDING_OFFSET>;

@@ -1,20 +1,12 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import {
-  type ByteReader,
-  ByteWriter,
-  EMPTY_BYTES,
-  MalformedBytesError,
-  readU32,
-  readU48,
-} from "../base/bytes.ts";
+import { type ByteReader, ByteWriter, MalformedBytesError, readU32 } from "../base/bytes.ts";
 import { assert } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
-import { sha256 } from "../platform/sha256.ts";
 import { type BatchAnnotations, ID_HASH_BYTES } from "./annotations.ts";
 import type { DeduplicationStatus, DuplicateRecord } from "./appends.ts";
 import { earliestTimeUs, type IdClock } from "./id-clock.ts";
-import { findKey, type RecordKey } from "./key-hash.ts";
+import { RELAY_OWNER } from "./id-hashes.ts";
 
 /** The IDs that a topic remembers. Outcomes depend on this number and the next, so they never change. */
 export const RECORD_IDS_MAX = 100_000;
@@ -28,29 +20,8 @@ const HASH_WORDS = ID_HASH_BYTES / 4;
 const SALT = crypto.getRandomValues(new Uint32Array(HASH_WORDS));
 
 /** Shared by all calls, which are synchronous. */
-const hashed = new ByteWriter();
+const written = new ByteWriter();
 const sought = new Uint32Array(HASH_WORDS);
-const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-
-/** The first 128 bits of SHA-256 over `[key length varint][the key, or its SHA-256 above 1,024 bytes][ID]`. */
-export function hashOfId(record: Uint8Array, id: Uint8Array): Uint8Array {
-  const hasKey = findKey(record, 0, record.length, key);
-  const bytes = hasKey ? record.subarray(key.start, key.end) : EMPTY_BYTES;
-  hashed.reset().varint(bytes.length);
-  hashed.raw(bytes.length > LONG_KEY_BYTES ? sha256(bytes) : bytes).raw(id);
-  return sha256(hashed.bytes).subarray(0, ID_HASH_BYTES);
-}
-
-/** A longer key is hashed separately, so that the shared buffer stays small. */
-const LONG_KEY_BYTES = 1_024;
-
-/** Is added to the owner of a relay's IDs. Only the leader interprets it, so it needs no feature level. */
-const RELAY_OWNER = 2 ** 48;
-
-/** The number under which a writer's IDs are counted. A collision affects only the order of eviction. */
-export function ownerOf(writer: string, isRelay = false): number {
-  return readU48(sha256(writer), 0) + (isRelay ? RELAY_OWNER : 0);
-}
 
 /** The record that first had an ID. */
 export interface RememberedId {
@@ -235,7 +206,7 @@ export class RecordIdTable {
     for (let at = restored.#first; at < restored.#end; at += 1) {
       const id = restored.#at(at);
       if (id.offset < endOffset) continue;
-      this.add(restored.#writeHash(hashed.reset(), at).bytes, id);
+      this.add(restored.#writeHash(written.reset(), at).bytes, id);
     }
     if (restored.#evictedCount === 0 || restored.#at(restored.#first).offset <= endOffset) return;
     // There were more later IDs than a table holds.

@@ -8,10 +8,10 @@ import { SEQUENCE_END } from "./finished-producers.ts";
 import { ID_BASE_MIN } from "./id-base.ts";
 import type { CommandOutcome } from "./partition-state.ts";
 import type { AppendedBatch } from "./producers.ts";
+import type { RecordSource } from "./reads.ts";
 import { withoutServerHeaders } from "./record.ts";
-import type { Partition } from "./topics.ts";
 
-type Records = Pick<Partition, "readRun">;
+type Records = Pick<RecordSource, "readRun">;
 
 /**
  * Checks the outcome of a batch whose epoch was issued before the topic was restored.

@@ -1,10 +1,9 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /* Derives runs from other runs, for the views that hide some of a topic's records. */
-import { spansOf } from "../base/bytes.ts";
+import { EMPTY_BYTES, spansOf } from "../base/bytes.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { copyBytes } from "../platform/copy-bytes.ts";
 import { newRunArrays } from "../storage/frame-run.ts";
-import { NO_RECORDS } from "./batches.ts";
 import type { RecordRun } from "./reads.ts";
 
 export const HIDDEN = -1;
@@ -79,3 +78,6 @@ export function narrowed(run: RecordRun, wanted: ArrayLike<number>): RecordRun {
   }
   return { ...copy, bytes, count, resumeOffset };
 }
+
+export const NO_PLACES = new Uint32Array(0);
+export const NO_RECORDS = { bytes: EMPTY_BYTES, starts: NO_PLACES, ends: NO_PLACES, count: 0 };

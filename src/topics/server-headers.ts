@@ -2,8 +2,8 @@ import { ByteWriter, EMPTY_BYTES, encodeText, type RecordSpans } from "../base/b
 import { HEADER_NAME_TAG, HEADER_VALUE_TAG, RECORD_HEADERS_TAG } from "../gen/fields.ts";
 import type { BatchAnnotations } from "./annotations.ts";
 import type { RecordOptions } from "./appends.ts";
+import { hashOfId, ownerOf } from "./id-hashes.ts";
 import { headerOf } from "./record.ts";
-import { hashOfId, ownerOf } from "./record-ids.ts";
 
 /*
  * The headers that the leader adds to records. They follow all fields that the client sent. An append cannot set them,

@@ -8,10 +8,11 @@ import { ByteReader, ByteWriter, encodeText, spansOf } from "../../src/base/byte
 import { hasReason, type ProglogError } from "../../src/base/errors.ts";
 import { makeRandom } from "../../src/testing/random.ts";
 import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
+import { hashOfId } from "../../src/topics/id-hashes.ts";
 import { PartitionState } from "../../src/topics/partition-state.ts";
 import { ownerFor } from "../../src/topics/producer-owners.ts";
 import { encodeRecords, valueOfRecord } from "../../src/topics/record.ts";
-import { hashOfId, RECORD_IDS_MAX, RecordIdTable } from "../../src/topics/record-ids.ts";
+import { RECORD_IDS_MAX, RecordIdTable } from "../../src/topics/record-ids.ts";
 import type { ProduceBatch } from "../../src/topics/topics.ts";
 import { contentOf, restoreAll, sourceOf } from "../archive/local-topics.ts";
 import { MemoryStore } from "../archive/memory-store.ts";

@@ -16,8 +16,8 @@ import {
 } from "../../base/codec.ts";
 import type { RecordOptions } from "../../topics/appends.ts";
 import { TRANSACTION_SETTLEMENT } from "../../topics/groups/commands.ts";
+import { PENDING_OFFSET } from "../../topics/kafka-offsets.ts";
 import {
-  PENDING_OFFSET,
   TRANSACTION_KEY,
   TRANSACTIONAL_PRODUCER,
   USED_TOPIC,

@@ -6,9 +6,6 @@ import { firstNotBefore } from "../../base/search.ts";
 
 const CHUNK_RECORDS = 1_024;
 
-/** A restore can bring any number, and `Schedule` stores twice the difference of two times. */
-export const DUE_MS_MAX = 2 ** 43;
-
 const NEVER = Number.POSITIVE_INFINITY;
 
 /** A delayed record that has not been released yet. */

@@ -1,8 +1,8 @@
 import { ifSound } from "../../storage/errors.ts";
 import { listDeadLetters } from "../groups/dead-letters/listing.ts";
-import type { GroupsHandle } from "../groups/groups.ts";
 import { ASIDE, awaitsRetry } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
+import type { SkippingGroups } from "../jobs/bulk-cancellation.ts";
 import type { KeyErasure } from "./point.ts";
 
 /** The dead letters of one consumer group that a round reads. The other topics wait meanwhile. */
@@ -21,10 +21,10 @@ interface Search extends KeyErasure {
  * the tombstone and the later records of their keys. A consumer group drops other erased records when it would deliver them.
  */
 export class ErasedJobs {
-  readonly #groups: GroupsHandle;
+  readonly #groups: SkippingGroups;
   readonly #searches = new WeakMap<GroupState, Search>();
 
-  constructor(groups: GroupsHandle) {
+  constructor(groups: SkippingGroups) {
     this.#groups = groups;
   }
 

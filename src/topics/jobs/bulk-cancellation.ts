@@ -6,17 +6,22 @@
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import type { Releaser } from "../delays/releaser.ts";
-import type { GroupsHandle } from "../groups/groups.ts";
 import type { LedGroups } from "../groups/led-groups.ts";
 import type { JobCaller, SkipCall } from "./job.ts";
 import { appendedOffsetOf, hasCancellation } from "./locator.ts";
 import { isCanceled } from "./progress.ts";
 
+/** The consumer groups of a partition on its leader, with their method of `PartitionGroups` that skips records. */
+export interface SkippingGroups {
+  readonly led: LedGroups;
+  skipAside(group: string, offsets: readonly number[], includesRetrying?: boolean): Promise<number>;
+}
+
 /** Forgetting an ID searches all older ones, so only this many share an entry. */
 const IDS_AT_ONCE = 50;
 
 export async function skipJobs(
-  groups: GroupsHandle,
+  groups: SkippingGroups,
   delays: Releaser,
   { group, offsets, includesRetrying }: SkipCall,
   caller: JobCaller,

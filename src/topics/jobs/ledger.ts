@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import { FLAG, INTEGER, optional, struct } from "../../base/codec.ts";
-import { DUE_MS_MAX } from "../delays/schedule.ts";
+import { DUE_MS_MAX } from "../append-times.ts";
 import type { Lane } from "../groups/lane.ts";
 import { type Ending, Endings } from "./endings.ts";
 

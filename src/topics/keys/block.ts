@@ -1,24 +1,13 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
-import { SystemRandom } from "../../platform/runtime.ts";
+import { spread } from "../hash-slots.ts";
 import { type hashRecordKeys, KEYLESS } from "../key-hash.ts";
 
 /** Most records of a block: their places fit into 16 bits, and the table into a processor's second cache. */
 export const BLOCK_RECORDS = 2 ** 15;
 
 const BLOCK_RECORDS_MIN = 2 ** 8;
-
-/** Differs between processes, so that keys that collide cannot be chosen. No result depends on it. */
-const SEED = new SystemRandom().safeInteger();
-const SEED_HIGH = Math.floor(SEED / 2 ** 32) | 1;
-const SEED_LOW = SEED | 1;
-
-/** Selects the slot of a hash in a table in memory: by its low bits. */
-export function spread(high: number, low: number): number {
-  const mixed = Math.imul(low, SEED_LOW) + Math.imul(high, SEED_HIGH);
-  return mixed ^ (mixed >>> 16);
-}
 
 /** Adding a record to the table costs as much as comparing so many hashes. */
 const INDEX_WORTH = 16;

@@ -14,6 +14,7 @@ import {
 } from "../../base/codec.ts";
 import { type CommandFormat, type CommandFormats, LEVELS } from "../../base/features.ts";
 import { TRANSACTION_SETTLEMENT } from "../groups/commands.ts";
+import { PENDING_OFFSET } from "../kafka-offsets.ts";
 
 /** The ID of the partition that coordinates a transaction, and a number that this partition never uses again. */
 export const TRANSACTION_KEY = struct({ coordinatorId: INTEGER, number: INTEGER });
@@ -64,17 +65,6 @@ export const ENLISTMENT: Codec<Enlistment> = {
     return flags & USES_RESERVE ? { key, opening, usesReserve: true } : { key, opening };
   },
 };
-
-/** An offset of a Kafka group that takes effect with its transaction. For `term` and `sequence`, see `CommitStamp`. */
-export const PENDING_OFFSET = struct({
-  group: TEXT,
-  term: INTEGER,
-  sequence: INTEGER,
-  offset: INTEGER,
-  metadata: TEXT,
-});
-
-export type PendingOffset = Decoded<typeof PENDING_OFFSET>;
 
 /** A topic to which a transactional ID has appended, or in which it has committed offsets if `isSource` is set. */
 export const USED_TOPIC = struct({ topic: TEXT, isSource: FLAG });

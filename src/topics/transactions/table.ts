@@ -3,10 +3,9 @@ import { codecOf, INTEGER, listOf, optional, struct, TEXT } from "../../base/cod
 import { assert } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { Refusal } from "../errors.ts";
+import { PENDING_OFFSET, type PendingOffset } from "../kafka-offsets.ts";
 import {
   type Enlistment,
-  PENDING_OFFSET,
-  type PendingOffset,
   TRANSACTION_KEY,
   TRANSACTIONAL_PRODUCER,
   type TransactionalProducer,
