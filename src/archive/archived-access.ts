@@ -1,8 +1,8 @@
 /* Decides whether an archive has the tokens and grants that protected its records. */
 
+import { archivedTopics } from "./archived-topics.ts";
 import { type FoundList, findList, lastClusterSequence } from "./cluster-archive.ts";
 import { lastReceipt, wasListOpen } from "./list-receipts.ts";
-import { archivedTopics } from "./restore.ts";
 import type { ArchiveStore } from "./store.ts";
 
 export interface AccessLack {

@@ -1,9 +1,9 @@
 import { encodeText } from "../base/bytes.ts";
 import { HOUR_MS } from "../base/units.ts";
+import { archivedTopicIds } from "./archived-topics.ts";
 import { folderOf, padded } from "./heads.ts";
 import { UNUSED_MS } from "./partition-archive.ts";
 import { VERIFIED_NAME } from "./read-back.ts";
-import { archivedTopicIds } from "./restore.ts";
 import { versionsOf } from "./status-objects.ts";
 import { type ArchiveStore, type StoredObject, unlessRefused } from "./store.ts";
 

@@ -5,8 +5,8 @@
 import { encodeText } from "../base/bytes.ts";
 import { hasReason, type ProglogError } from "../base/errors.ts";
 import { DAY_MS } from "../base/units.ts";
+import { archivedClusters, archivedTopicIds } from "./archived-topics.ts";
 import { padded } from "./heads.ts";
-import { archivedClusters, archivedTopicIds } from "./restore.ts";
 import { type ArchiveStore, isStoreFailure, unlessRefused } from "./store.ts";
 
 const NEW_ARCHIVE_RETENTION_MS = 7 * DAY_MS;

@@ -2,10 +2,10 @@
 
 import { hasReason } from "../base/errors.ts";
 import { ownIdOf } from "../base/generations.ts";
+import { archivedTopicIds } from "./archived-topics.ts";
 import { folderOf } from "./heads.ts";
 import { type ArchivedTopic, PartitionArchive } from "./partition-archive.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
-import { archivedTopicIds } from "./restore.ts";
 import type { ArchiveStore } from "./store.ts";
 import { deletionTimeUs } from "./topic-choice.ts";
 

@@ -4,12 +4,12 @@ import { forEachOf } from "../base/for-each.ts";
 import { ownIdOf, topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
 import { type AccessLack, findAccess } from "./archived-access.ts";
+import { archivedTopicIds } from "./archived-topics.ts";
 import { clusterHeadsOf, topicOf } from "./cluster-archive.ts";
 import type { VerifiedCuts } from "./cuts/verify-cuts.ts";
 import { folderOf, padded } from "./heads.ts";
 import { loadVerification, type Verification } from "./read-back.ts";
 import { findRestorableTimes, type RestorableTimes } from "./restorable-times.ts";
-import { archivedTopicIds } from "./restore.ts";
 import { type ArchiveStore, hasObject } from "./store.ts";
 import { checkClusterLists, type Damage, PartitionCheck } from "./verify.ts";
 

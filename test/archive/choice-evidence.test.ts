@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { archivedTopics } from "../../src/archive/archived-topics.ts";
 import { findList } from "../../src/archive/cluster-archive.ts";
 import { PartitionArchive } from "../../src/archive/partition-archive.ts";
 import { wholeTopics } from "../../src/archive/partitioned-topics.ts";
-import { archivedTopics } from "../../src/archive/restore.ts";
 import { TopicChoice } from "../../src/archive/topic-choice.ts";
 import { ownIdOf } from "../../src/base/generations.ts";
 import type { CapturedPartition } from "../../src/storage/record-block.ts";

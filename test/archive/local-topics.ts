@@ -1,7 +1,6 @@
+import { archivedClusters, archivedTopics } from "../../src/archive/archived-topics.ts";
 import type { PartitionSource } from "../../src/archive/partition-source.ts";
 import {
-  archivedClusters,
-  archivedTopics,
   type RestoredPartition,
   type RestoreTarget,
   restoreTopic,

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { archivedTopics } from "../../src/archive/archived-topics.ts";
 import { wholeTopics } from "../../src/archive/partitioned-topics.ts";
 import type { RestoreSteps } from "../../src/archive/record-transfer.ts";
 import {
-  archivedTopics,
   type RestoreOptions,
   type RestoreTarget,
   restoreTopic,

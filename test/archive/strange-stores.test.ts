@@ -2,8 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { archivedClusters, archivedTopics } from "../../src/archive/archived-topics.ts";
 import { PartitionArchive } from "../../src/archive/partition-archive.ts";
-import { archivedClusters, archivedTopics, restoreTopic } from "../../src/archive/restore.ts";
+import { restoreTopic } from "../../src/archive/restore.ts";
 import type { StoredObject } from "../../src/archive/store.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { startNode, texts } from "../support/simulated/node.ts";

@@ -1,6 +1,6 @@
 import { hasReason } from "../../base/errors.ts";
+import { archivedTopicIds } from "../archived-topics.ts";
 import { readHashed } from "../hashed-objects.ts";
-import { archivedTopicIds } from "../restore.ts";
 import type { ArchiveStore } from "../store.ts";
 import { type CheckOptions, type Damage, whyOf } from "../verify.ts";
 import { ArchivedCut, type CutMember, cutHeads, statesDirectory } from "./archived-cuts.ts";

@@ -1,7 +1,7 @@
+import { archivedTopicIds } from "../archived-topics.ts";
 import { UNREADABLE, unlessCorrupt } from "../damaged-objects.ts";
 import { originalOf } from "../hashed-objects.ts";
 import { UNUSED_MS } from "../partition-archive.ts";
-import { archivedTopicIds } from "../restore.ts";
 import { type ArchiveStore, unlessRefused } from "../store.ts";
 import { ArchivedCut, cutHeads, statesDirectory } from "./archived-cuts.ts";
 import { SERIES_MS_MAX } from "./cut-writer.ts";

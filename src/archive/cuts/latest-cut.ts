@@ -1,7 +1,7 @@
+import { archivedTopics } from "../archived-topics.ts";
 import { findList } from "../cluster-archive.ts";
 import type { ArchivedTopic } from "../partition-archive.ts";
 import { membersOf, wholeTopics } from "../partitioned-topics.ts";
-import { archivedTopics } from "../restore.ts";
 import type { ArchiveStore } from "../store.ts";
 import { TopicChoice } from "../topic-choice.ts";
 import { CutChoice } from "./cut-choice.ts";

@@ -1,10 +1,10 @@
 import { realpath } from "node:fs/promises";
 import { dirname, isAbsolute, relative, resolve, sep } from "node:path";
+import { archivedTopics } from "../../archive/archived-topics.ts";
 import { backUpCluster, listedTopics, topicOf } from "../../archive/cluster-archive.ts";
 import { CutWriter } from "../../archive/cuts/cut-writer.ts";
 import type { PartitionSource } from "../../archive/partition-source.ts";
 import { markDeleted } from "../../archive/purge.ts";
-import { archivedTopics } from "../../archive/restore.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import type { BackedUpPartition } from "../../archive/upload.ts";
 import { type LogFields, SILENT_LOGGER } from "../../base/environment.ts";

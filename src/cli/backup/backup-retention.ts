@@ -1,4 +1,4 @@
-import { archivedTopicIds } from "../../archive/restore.ts";
+import { archivedTopicIds } from "../../archive/archived-topics.ts";
 import {
   type ArchiveRetention,
   establishRetention,

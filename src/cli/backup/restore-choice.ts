@@ -8,9 +8,9 @@
  * 3. Its name, unless that leaves several topics.
  */
 
+import { archivedClusters, archivedTopics } from "../../archive/archived-topics.ts";
 import { isContinuous } from "../../archive/identity.ts";
 import { membersOf, type WholeTopic, wholeTopics } from "../../archive/partitioned-topics.ts";
-import { archivedClusters, archivedTopics } from "../../archive/restore.ts";
 import { isContinuation } from "../../archive/restore-source.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import type { ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";

@@ -1,6 +1,6 @@
+import { archivedClusters } from "../../archive/archived-topics.ts";
 import { type VerifiedCuts, verifyCuts } from "../../archive/cuts/verify-cuts.ts";
 import type { RestorableSpan } from "../../archive/restorable-times.ts";
-import { archivedClusters } from "../../archive/restore.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { type Damage, describeDamage } from "../../archive/verify.ts";
 import {

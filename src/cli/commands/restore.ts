@@ -1,4 +1,5 @@
 import { findAccess } from "../../archive/archived-access.ts";
+import { archivedClusters, archivedTopics } from "../../archive/archived-topics.ts";
 import { type FoundList, findList } from "../../archive/cluster-archive.ts";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { hasTransactions } from "../../archive/cuts/cut-choice.ts";
@@ -10,12 +11,7 @@ import {
   type WholeTopic,
   wholeTopics,
 } from "../../archive/partitioned-topics.ts";
-import {
-  archivedClusters,
-  archivedTopics,
-  type RestoredPartition,
-  restoreTopic,
-} from "../../archive/restore.ts";
+import { type RestoredPartition, restoreTopic } from "../../archive/restore.ts";
 import { restorePartitions } from "../../archive/restore-partitions.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { type ChosenTopic, type OmittedTopic, TopicChoice } from "../../archive/topic-choice.ts";

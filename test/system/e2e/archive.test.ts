@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { archivedClusters, archivedTopics } from "../../../src/archive/restore.ts";
+import { archivedClusters, archivedTopics } from "../../../src/archive/archived-topics.ts";
 import { openStore } from "../../../src/archive/target.ts";
 import { Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../../../src/gen/proglog/v1/record_pb.ts";
