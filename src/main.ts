@@ -7,7 +7,7 @@ async function run(args: readonly string[]): Promise<number> {
   // This may start the program again, so the rest of it is loaded afterwards.
   if (args[0] === "serve") await enlargeThreadPool();
   const { main } = await import("./cli/run.ts");
-  const { EXIT } = await import("./cli/errors.ts");
+  const { EXIT } = await import("./base/command-errors.ts");
   // A promise that nobody settles would end the process with 0, as if all were well.
   process.on("beforeExit", () => {
     try {

@@ -1,8 +1,8 @@
 import { parseArgs } from "node:util";
+import { UsageError } from "../base/command-errors.ts";
 import { DAY_MS } from "../base/units.ts";
 import { choice, duration, integer, type SettingType } from "../server/setting-types.ts";
 import type { CommandContext } from "./context.ts";
-import { UsageError } from "./errors.ts";
 import { commandHint, flagHint } from "./related-commands.ts";
 import {
   argumentHint,

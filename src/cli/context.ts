@@ -2,10 +2,11 @@ import { once } from "node:events";
 import { writeSync } from "node:fs";
 import { createInterface } from "node:readline/promises";
 import { isatty } from "node:tty";
+import { CommandError, EXIT, UsageError } from "../base/command-errors.ts";
 import { visibleText } from "../base/visible-text.ts";
 import type { Settings } from "../server/settings.ts";
 import { connect } from "./client/transport.ts";
-import { CommandError, EXIT, InterruptedError, UsageError } from "./errors.ts";
+import { InterruptedError } from "./errors.ts";
 import { Output } from "./output.ts";
 
 const CLEAR_LINE = "\r\u001b[K";

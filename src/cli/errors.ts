@@ -1,9 +1,11 @@
 import { Code, ConnectError } from "@connectrpc/connect";
+import { CommandError, EXIT, UsageError } from "../base/command-errors.ts";
 import { InvariantError, isNoSpace, ProglogError, platformCode } from "../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../base/reasons.ts";
 import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
+import type { Failure } from "../client-core/failure.ts";
 import { describeMissingPermission } from "../platform/permissions.ts";
 import {
   describePlatformError,
@@ -13,24 +15,8 @@ import {
   stateOf,
 } from "../platform/platform-errors.ts";
 import { SettingError } from "../server/load-settings.ts";
-import { type Failure, failureOf } from "./client/failure.ts";
+import { failureOf } from "./client/failure.ts";
 import { type NamedQueue, queueRemedy } from "./queue-remedies.ts";
-
-/** The command line is wrong. Exit code 2. */
-export class UsageError extends Error {
-  override readonly name = "UsageError";
-}
-
-/** A failure that its message explains in full. Exit code 1 unless given. */
-export class CommandError extends Error {
-  override readonly name = "CommandError";
-  readonly exitCode: number;
-
-  constructor(message: string, options: { exitCode?: number; cause?: unknown } = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
-    this.exitCode = options.exitCode ?? 1;
-  }
-}
 
 /** The command was interrupted by a signal. Nothing more is printed. */
 export class InterruptedError extends Error {
@@ -41,19 +27,6 @@ export class InterruptedError extends Error {
 export class OutputClosedError extends Error {
   override readonly name = "OutputClosedError";
 }
-
-/** The exit codes. Scripts depend on them. */
-export const EXIT = {
-  fine: 0,
-  failed: 1,
-  usage: 2,
-  notFound: 3,
-  refused: 4,
-  unavailable: 5,
-  notAllowed: 6,
-  bug: 70,
-  interrupted: 130,
-} as const;
 
 /** The meanings, for help and docs/reference/cli.md. */
 export const EXIT_MEANINGS: readonly (readonly [number, string])[] = [

@@ -1,4 +1,5 @@
 import { apiHelp } from "../base/api-help.ts";
+import { UsageError } from "../base/command-errors.ts";
 import {
   type Command,
   currentFlags,
@@ -11,7 +12,7 @@ import {
   shownName,
   spellingsOf,
 } from "./command.ts";
-import { EXIT_MEANINGS, UsageError } from "./errors.ts";
+import { EXIT_MEANINGS } from "./errors.ts";
 
 /* The pages of `proglog help`. */
 

@@ -1,10 +1,11 @@
 import { write } from "node:fs";
 import { promisify } from "node:util";
+import { CommandError } from "../base/command-errors.ts";
 import { platformCode } from "../base/errors.ts";
 import { visibleText } from "../base/visible-text.ts";
 import { stateOf, withSystemCode } from "../platform/platform-errors.ts";
 import { watchPipeReader } from "../platform/process.ts";
-import { CommandError, OutputClosedError } from "./errors.ts";
+import { OutputClosedError } from "./errors.ts";
 
 const BUFFER_BYTES = 256 * 1024;
 

@@ -1,3 +1,4 @@
+import { CommandError, EXIT, UsageError } from "../base/command-errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import {
   allPartitions,
@@ -12,7 +13,6 @@ import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
 import { integer } from "../server/setting-types.ts";
 import { failureOf } from "./client/failure.ts";
 import type { CommandInput } from "./command.ts";
-import { CommandError, EXIT, UsageError } from "./errors.ts";
 import { itemsOf, type ServerConnection } from "./server-connection.ts";
 
 /* How commands find out that a topic is partitioned, and how they select and name its partitions. */

@@ -1,4 +1,5 @@
 import { create, toBinary } from "@bufbuild/protobuf";
+import { UsageError } from "../base/command-errors.ts";
 import { didYouMean, isBase64 } from "../base/text.ts";
 import { visibleLine } from "../base/visible-text.ts";
 import { ConsumedRecord, clientTimeUsOf } from "../client-core/consumed-record.ts";
@@ -8,7 +9,6 @@ import {
   ConsumedRecordSchema,
 } from "../gen/proglog/v1/record_pb.ts";
 import type { Decoded } from "../schemas/framing.ts";
-import { UsageError } from "./errors.ts";
 import type { Output } from "./output.ts";
 import { LineError } from "./produce/line-splitter.ts";
 import { printTime } from "./time.ts";

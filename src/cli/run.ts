@@ -1,3 +1,4 @@
+import { EXIT } from "../base/command-errors.ts";
 import { STOP_SIGNALS } from "../platform/signals.ts";
 import { exitProcess, QUOTAS } from "../platform/thread-pool.ts";
 import { protectTlsClients } from "../platform/tls-clients.ts";
@@ -13,7 +14,7 @@ import {
 import { commandsFor } from "./command-table.ts";
 import { versionCommand } from "./commands/version.ts";
 import { CommandContext, type CommandObserver, type StandardStreams } from "./context.ts";
-import { EXIT, endingOf, portAdvice, withoutConnectionStrings } from "./errors.ts";
+import { endingOf, portAdvice, withoutConnectionStrings } from "./errors.ts";
 import { helpText } from "./help.ts";
 import { followLauncher, followTest } from "./launched.ts";
 

@@ -1,4 +1,5 @@
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
+import { CommandError, UsageError } from "../base/command-errors.ts";
 import { isWildcard, parseHostPort, splitList } from "../base/text.ts";
 import { withoutSecrets } from "../base/url-secrets.ts";
 import type { CallFailure } from "../client-core/servers.ts";
@@ -13,8 +14,7 @@ import { findAdministratorToken, readSecretLines, secretLinesOf } from "../serve
 import { isLoopback, loadSettings, SettingError } from "../server/load-settings.ts";
 import { choice } from "../server/setting-types.ts";
 import { type NamedFile, readCertificates, readKeyPair } from "../server/tls-files.ts";
-import type { Place } from "./client/failover.ts";
-import { failover } from "./client/failover.ts";
+import { failover, type Place } from "./client/failover.ts";
 import { CONNECTION_LOST, failureOf } from "./client/failure.ts";
 import { healthChecks } from "./client/health-checks.ts";
 import { type LeaderAccess, leaderRouting, type WriteRoute } from "./client/leader-routing.ts";
@@ -28,7 +28,7 @@ import {
   readValue,
 } from "./command.ts";
 import type { CommandContext } from "./context.ts";
-import { CommandError, endingOf, exitCodeOf, InterruptedError, UsageError } from "./errors.ts";
+import { endingOf, exitCodeOf, InterruptedError } from "./errors.ts";
 import { findMeantName } from "./misspelled-names.ts";
 import type { Flags } from "./shell-command.ts";
 

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { EXIT } from "../../src/cli/errors.ts";
+import { EXIT } from "../../src/base/command-errors.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";

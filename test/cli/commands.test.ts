@@ -2,13 +2,13 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { UsageError } from "../../src/base/command-errors.ts";
 import {
   type Command,
   GLOBAL_FLAGS,
   parseCommandLine,
   type Request,
 } from "../../src/cli/command.ts";
-import { UsageError } from "../../src/cli/errors.ts";
 import { helpText } from "../../src/cli/help.ts";
 import { COMMANDS } from "../../src/cli/main.ts";
 import { runCli } from "../support/in-process/cli.ts";

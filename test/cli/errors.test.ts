@@ -1,16 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code, ConnectError } from "@connectrpc/connect";
+import { CommandError, UsageError } from "../../src/base/command-errors.ts";
 import { InvariantError, ProglogError } from "../../src/base/errors.ts";
 import { REASONS, type Reason } from "../../src/base/reasons.ts";
 import { failureOf } from "../../src/cli/client/failure.ts";
 import {
-  CommandError,
   EXIT_MEANINGS,
   endingOf,
   InterruptedError,
   OutputClosedError,
-  UsageError,
 } from "../../src/cli/errors.ts";
 import { ErrorInfoSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
 

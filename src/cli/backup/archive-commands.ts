@@ -2,11 +2,12 @@
 
 import type { ArchiveStore } from "../../archive/store.ts";
 import { openStore } from "../../archive/target.ts";
+import { EXIT, UsageError } from "../../base/command-errors.ts";
 import { MIB } from "../../base/units.ts";
 import { relieveMemory } from "../../platform/memory-relief.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import type { CommandContext } from "../context.ts";
-import { EXIT, endingOf, UsageError } from "../errors.ts";
+import { endingOf } from "../errors.ts";
 import type { TopicTurn } from "./topic-progress.ts";
 
 export const ARCHIVE_HELP = "A local directory, or an S3 bucket as s3://BUCKET/PREFIX.";

@@ -11,6 +11,7 @@ import { CONCURRENT_PARTITIONS_MAX } from "../../archive/partitioned-topics.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
 import { type BackedUpPartition, backUpTopic } from "../../archive/upload.ts";
 import { decodeWith } from "../../base/codec.ts";
+import { EXIT } from "../../base/command-errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
@@ -26,7 +27,7 @@ import {
 } from "../../topics/transactions/cut.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
-import { EXIT, endingOf } from "../errors.ts";
+import { endingOf } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printTime } from "../time.ts";
 import { remoteTopic, repeating } from "./backup-client.ts";

@@ -5,9 +5,10 @@ import {
   type RetentionRequest,
 } from "../../archive/retention.ts";
 import type { ArchiveStore } from "../../archive/store.ts";
+import { EXIT } from "../../base/command-errors.ts";
 import { printDuration } from "../../base/units.ts";
 import type { CommandContext } from "../context.ts";
-import { EXIT, endingOf } from "../errors.ts";
+import { endingOf } from "../errors.ts";
 
 /** The retention of one run of `proglog backup`, which learns the cluster's ID only from its first topic. */
 export type BackupRetention = (clusterId: string) => Promise<ArchiveRetention>;

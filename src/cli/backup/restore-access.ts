@@ -3,8 +3,8 @@
 import { AccessState } from "../../access/access-state.ts";
 import type { ArchivedAccess } from "../../archive/archived-access.ts";
 import { ByteReader, MalformedBytesError } from "../../base/bytes.ts";
+import { CommandError } from "../../base/command-errors.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError } from "../errors.ts";
 import { NOW_CLOSED } from "../first-grant.ts";
 import { plural } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";

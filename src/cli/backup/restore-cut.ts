@@ -13,10 +13,10 @@ import { membersOf, type WholeTopic } from "../../archive/partitioned-topics.ts"
 import type { RestoredPartition } from "../../archive/restore.ts";
 import type { RestoreSource } from "../../archive/restore-source.ts";
 import { findSplit } from "../../archive/transaction-cuts.ts";
+import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { hasReason } from "../../base/errors.ts";
 import { printNames } from "../../base/text.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT } from "../errors.ts";
 import { printTime } from "../time.ts";
 import { type ClusterRequest, findTarget, isDeleted, renamed } from "./restore-choice.ts";
 import { describeSplit } from "./restore-report.ts";

@@ -1,11 +1,13 @@
 /* Selects the commands that help when the restore of a topic has failed. */
 
 import type { WholeTopic } from "../../archive/partitioned-topics.ts";
+import { CommandError } from "../../base/command-errors.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
+import type { Failure } from "../../client-core/failure.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
-import { type Failure, failureOf } from "../client/failure.ts";
-import { CommandError, endingOf } from "../errors.ts";
+import { failureOf } from "../client/failure.ts";
+import { endingOf } from "../errors.ts";
 import { printTime } from "../time.ts";
 import { advise } from "./remedies.ts";
 import { type ClusterRequest, findTarget, lineFor, sourceTopicOf } from "./restore-choice.ts";

@@ -1,19 +1,8 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { REASONS, type Reason } from "../../base/reasons.ts";
-import { type CallFailure, isOutcomeOpen } from "../../client-core/servers.ts";
+import type { Failure } from "../../client-core/failure.ts";
+import { isOutcomeOpen } from "../../client-core/servers.ts";
 import { ErrorInfoSchema } from "../../gen/google/rpc/error_details_pb.ts";
-
-/** A failed call, in the terms of the server's own table of reasons. */
-export interface Failure extends CallFailure {
-  readonly code: Code;
-  /** Undefined when the error did not come from a proglog server: a lost connection, a proxy. */
-  readonly reason: Reason | undefined;
-  readonly metadata: Readonly<Record<string, string>>;
-  /** No server has seen the call: no connection could be made. */
-  readonly isUnsent: boolean;
-  /** By `outcome` in the metadata, or what its absence means. */
-  readonly mayBeDone: boolean;
-}
 
 /** The message of a connection that ended without a word. */
 export const CONNECTION_LOST = "connection lost";

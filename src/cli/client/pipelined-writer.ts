@@ -7,15 +7,15 @@ import type { Clock } from "../../base/environment.ts";
 import { waitFor } from "../../base/wait.ts";
 import { BatchQueue, isRefusal } from "../../client-core/append/batch-queue.ts";
 import type { ProducerEpoch } from "../../client-core/append/producer-state.ts";
+import type { Failure } from "../../client-core/failure.ts";
 import type { Leader } from "../../client-core/leaders.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
-import type { UnchangedKeys } from "../../client-core/produce-request.ts";
-import { encodeRequest } from "../../client-core/produce-request.ts";
+import { encodeRequest, type UnchangedKeys } from "../../client-core/produce-request.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
 import { isUnavailable } from "../../client-core/servers.ts";
 import { PRODUCE_STREAM_REQUEST_BATCHES_NUMBER } from "../../gen/fields.ts";
 import { LogService, type ProduceResponse } from "../../gen/proglog/v1/log_service_pb.ts";
-import { type Failure, failureOf } from "./failure.ts";
+import { failureOf } from "./failure.ts";
 import { IS_WAITING } from "./health-checks.ts";
 import type { WriteRoute } from "./leader-routing.ts";
 

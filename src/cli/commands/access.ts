@@ -1,4 +1,5 @@
 import { durationFromMs, timestampMs } from "@bufbuild/protobuf/wkt";
+import { UsageError } from "../../base/command-errors.ts";
 import { splitList } from "../../base/text.ts";
 import { DAY_MS, printSize } from "../../base/units.ts";
 import {
@@ -17,7 +18,6 @@ import {
 import { duration, integer, size } from "../../server/setting-types.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { UsageError } from "../errors.ts";
 import { withLockoutWarning } from "../first-grant.ts";
 import { columns, plural, protoJson, protoLines, table } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";

@@ -11,12 +11,12 @@ import {
   verifyLists,
   verifyTopics,
 } from "../../archive/verify-archive.ts";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { printFirst } from "../../base/text.ts";
 import { ARCHIVE_HELP, withStore } from "../backup/archive-commands.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 import {
   type Cell,
   type Progress,

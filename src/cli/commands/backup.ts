@@ -10,6 +10,7 @@ import type { ArchiveStore } from "../../archive/store.ts";
 import { describeHeld } from "../../archive/transaction-cuts.ts";
 import { type BackedUpPartition, backUpTopic } from "../../archive/upload.ts";
 import { describeDamage } from "../../archive/verify.ts";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { DAY_MS } from "../../base/units.ts";
@@ -25,7 +26,7 @@ import { BACKUP_STEPS, type BackupProgress, withProgress } from "../backup/topic
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
+import { endingOf } from "../errors.ts";
 import { plural } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 

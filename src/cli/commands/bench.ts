@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { mkdir, readdir, rm } from "node:fs/promises";
 import { join, resolve } from "node:path";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { PARTITION_COUNT_MAX, partitionName } from "../../base/partitions.ts";
 import { GIB, MIB, printDuration, printSize } from "../../base/units.ts";
@@ -12,7 +13,7 @@ import { UNSYNCED_NAME } from "../../storage/layout.ts";
 import { connect } from "../client/transport.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, InterruptedError, UsageError } from "../errors.ts";
+import { InterruptedError } from "../errors.ts";
 import { columns, plural, printSizeRoughly, progressOf } from "../results.ts";
 import {
   SERVER_FLAGS,

@@ -1,4 +1,5 @@
 import { describeAllVerified, describeCut, MISSING_RETENTION } from "../../base/archive-status.ts";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { describeTolerance } from "../../base/failure-tolerance.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
@@ -27,7 +28,6 @@ import {
   YES_FLAG,
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { checkPartition, readPartition } from "../partitions.ts";
 import { columns, plural, protoJson, protoLines, table } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";

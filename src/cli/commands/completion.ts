@@ -1,3 +1,4 @@
+import { UsageError } from "../../base/command-errors.ts";
 import {
   type ArgumentSpec,
   COMPLETE_WORD,
@@ -16,7 +17,6 @@ import {
   tokensOf,
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { UsageError } from "../errors.ts";
 import { SERVER_FLAGS, withServer } from "../server-connection.ts";
 
 const SHELLS = ["bash", "zsh", "fish"] as const;

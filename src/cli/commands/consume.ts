@@ -1,4 +1,5 @@
 import { Code, ConnectError } from "@connectrpc/connect";
+import { UsageError } from "../../base/command-errors.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { printDuration } from "../../base/units.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
@@ -25,7 +26,7 @@ import {
 } from "../consume/selection.ts";
 import { type Message, openReader, type TopicReader } from "../consume/topic-reader.ts";
 import type { CommandContext } from "../context.ts";
-import { OutputClosedError, UsageError } from "../errors.ts";
+import { OutputClosedError } from "../errors.ts";
 import { addressOf, readPartition } from "../partitions.ts";
 import {
   copyOf,

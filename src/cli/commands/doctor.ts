@@ -5,6 +5,7 @@ import { request as requestHttps } from "node:https";
 import { resolve } from "node:path";
 import { TLSSocket } from "node:tls";
 import { describeAllVerified, MISSING_RETENTION } from "../../base/archive-status.ts";
+import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { messageOf } from "../../base/errors.ts";
 import { parseHostPort, printFirst, splitList } from "../../base/text.ts";
 import { GIB, MIB } from "../../base/units.ts";
@@ -35,7 +36,7 @@ import { readNodeFile } from "../../storage/node-file.ts";
 import type { TransportTls } from "../client/transport.ts";
 import { type Command, type CommandInput, commandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, InterruptedError } from "../errors.ts";
+import { InterruptedError } from "../errors.ts";
 import { columns, plural, printSizeRoughly } from "../results.ts";
 import {
   readServers,

@@ -1,4 +1,5 @@
 import { create } from "@bufbuild/protobuf";
+import { UsageError } from "../../base/command-errors.ts";
 import { partitionName, topicOfName } from "../../base/partitions.ts";
 import { RETRY_FOR_MS } from "../../base/retries.ts";
 import { printDuration } from "../../base/units.ts";
@@ -29,7 +30,6 @@ import {
   type StartPlace,
 } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
-import { UsageError } from "../errors.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
 import { countRecords, plural, protoJson, protoLines } from "../results.ts";
 import {

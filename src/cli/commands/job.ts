@@ -1,6 +1,7 @@
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { workerOfMember } from "../../base/member-names.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
@@ -17,7 +18,6 @@ import {
   YES_FLAG,
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { addressOf, readPartition } from "../partitions.ts";
 import { protoJson } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";

@@ -1,4 +1,6 @@
 /* What the `group` commands do with a consumer group of Kafka's clients. */
+
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { visibleLine } from "../../base/visible-text.ts";
 import { planKafkaMove, printSkipped } from "../../client-core/move-plans.ts";
@@ -12,7 +14,6 @@ import { failureOf } from "../client/failure.ts";
 import { type Command, type CommandInput, flag } from "../command.ts";
 import { parseStartPlace, type StartPlace } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { addressOf, readPartition } from "../partitions.ts";
 import { plural, protoJson, protoLines, table } from "../results.ts";
 import { RETRY_FOR_FLAG } from "../retries.ts";

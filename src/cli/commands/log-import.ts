@@ -1,5 +1,6 @@
 import { realpath } from "node:fs/promises";
 import { basename, join } from "node:path";
+import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { printFirst } from "../../base/text.ts";
 import { toOffset } from "../../base/units.ts";
@@ -18,7 +19,7 @@ import { partitionOf } from "../../topics/partitioning.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, exitCodeOf, InterruptedError, withFix } from "../errors.ts";
+import { exitCodeOf, InterruptedError, withFix } from "../errors.ts";
 import { ErasedKeys } from "../import/erased-keys.ts";
 import { decidedEndByJournal, decidedEndOf, describeUndecided } from "../import/outcomes.ts";
 import type { ImportedRecord } from "../import/target.ts";

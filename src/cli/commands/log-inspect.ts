@@ -1,4 +1,5 @@
 import { printPartitions } from "../../archive/partitioned-topics.ts";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { hasReason } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { toOffset } from "../../base/units.ts";
@@ -12,7 +13,6 @@ import { readNodeFile } from "../../storage/node-file.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
 import { partitionOf } from "../../topics/partitioning.ts";
 import { COUNT, type Command, OUTPUT_FLAG, readValue } from "../command.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 import {
   type DataFolder,
   DIR_ARGUMENT,

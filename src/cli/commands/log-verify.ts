@@ -1,3 +1,4 @@
+import { EXIT } from "../../base/command-errors.ts";
 import { hasReason, platformCode } from "../../base/errors.ts";
 import { toOffset, toPosition } from "../../base/units.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
@@ -18,7 +19,6 @@ import { Segment } from "../../storage/segment.ts";
 import { ENTRY_BYTES, listSegmentFiles, type StoreSize } from "../../storage/segment-index.ts";
 import { rebuildIndex } from "../../storage/segment-repair.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
-import { EXIT } from "../errors.ts";
 import {
   type DataFolder,
   DIR_ARGUMENT,

@@ -1,9 +1,9 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { platformCode } from "../../base/errors.ts";
 import { stateOf } from "../../platform/platform-errors.ts";
 import { type Command, flag } from "../command.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 
 /**
  * Returns the public protos, their buf.yaml and the buf templates, by relative path with "/" as the separator.

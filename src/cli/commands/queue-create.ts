@@ -1,6 +1,7 @@
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
+import { UsageError } from "../../base/command-errors.ts";
 import { RETRY_FOR_MS } from "../../base/retries.ts";
 import { TOPIC_SETTINGS as TOPIC_DEFINITIONS } from "../../base/setting-definitions.ts";
 import { printDuration } from "../../base/units.ts";
@@ -19,7 +20,6 @@ import {
 import { choice, duration } from "../../server/setting-types.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
-import { UsageError } from "../errors.ts";
 import { getTopic } from "../partitions.ts";
 import { plural, protoJson } from "../results.ts";
 import {

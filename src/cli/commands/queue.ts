@@ -1,8 +1,8 @@
 import { Code } from "@connectrpc/connect";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { AsideRecordSchema, DelayedRecordSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 import { listGroups } from "../partitions.ts";
 import { plural } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";

@@ -1,9 +1,11 @@
+import { CommandError, UsageError } from "../../base/command-errors.ts";
 import { MIB } from "../../base/units.ts";
 import { relieveMemory } from "../../platform/memory-relief.ts";
 import { SystemClock } from "../../platform/runtime.ts";
 import { duration, OPTIONAL_HOST_PORT } from "../../server/setting-types.ts";
+import { failureOf } from "../client/failure.ts";
 import { type Command, flag, readValue } from "../command.ts";
-import { CommandError, UsageError } from "../errors.ts";
+import { withFix } from "../errors.ts";
 import { readDatabaseAddress } from "../relay/database-address.ts";
 import { createTableSql, DEFAULT_TABLE } from "../relay/schema.ts";
 import { SERVER_FLAGS, tokenOf, withServer } from "../server-connection.ts";
@@ -83,7 +85,8 @@ export const relayCommand: Command = {
     // Other commands do not load the driver.
     const { Relay } = await import("../relay/relay.ts");
     const { serveProbe } = await import("../relay/probe.ts");
-    await withServer(input, context, async (server) => {
+    await withServer(input, context, async (connection) => {
+      const server = { ...connection, failureOf, withFix };
       const { timeoutMs, signal: stop } = server.callOptions;
       if (timeoutMs === 0) throw new UsageError("Cannot use --timeout 0: a relay needs a limit");
       const say = (message: string) => context.say(message);

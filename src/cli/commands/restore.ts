@@ -21,6 +21,7 @@ import {
   unlistedEnd,
   unreadableTopics,
 } from "../../archive/unreadable-topics.ts";
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { hasReason } from "../../base/errors.ts";
 import { topicIdsOf } from "../../base/generations.ts";
 import { parsePartitionName, partitionName, topicOfName } from "../../base/partitions.ts";
@@ -52,7 +53,7 @@ import { TargetCluster } from "../backup/target-cluster.ts";
 import { RESTORE_STEPS, type TopicTurn, withProgress } from "../backup/topic-progress.ts";
 import { COUNT, type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, endingOf, UsageError } from "../errors.ts";
+import { endingOf } from "../errors.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 import { printTime, time } from "../time.ts";
 

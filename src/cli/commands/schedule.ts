@@ -1,6 +1,6 @@
+import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { type Schedule, ScheduleSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { type Command, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
-import { CommandError, EXIT } from "../errors.ts";
 import { protoLines, table } from "../results.ts";
 import { itemsOf, serverCommand } from "../server-connection.ts";
 import { printSecond } from "../status/job-reports.ts";

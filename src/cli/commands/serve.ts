@@ -1,4 +1,5 @@
 import { setTimeout as pause } from "node:timers/promises";
+import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { platformCode } from "../../base/errors.ts";
 import { withoutSecrets } from "../../base/url-secrets.ts";
@@ -26,7 +27,7 @@ import {
   OUTPUT_FLAG,
   readValue,
 } from "../command.ts";
-import { CommandError, EXIT, endingOf } from "../errors.ts";
+import { endingOf } from "../errors.ts";
 import { openFolder } from "../offline/data-folder.ts";
 import { table } from "../results.ts";
 

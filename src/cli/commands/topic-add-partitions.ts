@@ -1,3 +1,4 @@
+import { CommandError, UsageError } from "../../base/command-errors.ts";
 import { PARTITION_COUNT_MAX } from "../../base/partitions.ts";
 import {
   AddPartitionsResponseSchema,
@@ -6,7 +7,7 @@ import {
 import { choice, integer } from "../../server/setting-types.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, OUTPUT_FLAG } from "../command.ts";
-import { CommandError, exitCodeOf, UsageError } from "../errors.ts";
+import { exitCodeOf } from "../errors.ts";
 import { plural, protoJson } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";
 

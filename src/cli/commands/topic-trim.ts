@@ -1,10 +1,11 @@
+import { CommandError, UsageError } from "../../base/command-errors.ts";
 import { namePartitions, partitionName } from "../../base/partitions.ts";
 import { mayHaveGaps, printRecordCount } from "../../client-core/removals.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, YES_FLAG } from "../command.ts";
 import { findExactPlace, parseStartPlace, type StartPlace } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, exitCodeOf, UsageError, withFix } from "../errors.ts";
+import { exitCodeOf, withFix } from "../errors.ts";
 import {
   addressOf,
   forEachPartition,

@@ -5,9 +5,11 @@ import {
   describeUnarchived,
   describeVerified,
 } from "../../base/archive-status.ts";
+import { CommandError, UsageError } from "../../base/command-errors.ts";
 import { describeErasure } from "../../base/erasure-status.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { printSize } from "../../base/units.ts";
+import type { Failure } from "../../client-core/failure.ts";
 import { countAll, printRecordCount, recordCountOf } from "../../client-core/removals.ts";
 import { type Replica, ReplicaSchema } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { type Group, GroupSchema } from "../../gen/proglog/v1/group_service_pb.ts";
@@ -21,7 +23,7 @@ import {
   TopicSchema,
   type TopicStatus,
 } from "../../gen/proglog/v1/topic_service_pb.ts";
-import { type Failure, failureOf } from "../client/failure.ts";
+import { failureOf } from "../client/failure.ts";
 import {
   type Command,
   type CommandInput,
@@ -32,7 +34,6 @@ import {
   YES_FLAG,
 } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, UsageError } from "../errors.ts";
 import { addressOf, forEachPartition, getTopic, listGroups, readPartition } from "../partitions.ts";
 import { confirmRemoval } from "../removals.ts";
 import {

@@ -1,4 +1,5 @@
 import { create } from "@bufbuild/protobuf";
+import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { ABORT_WARNING, describeUnreached } from "../../base/transaction-texts.ts";
 import { visibleLine } from "../../base/visible-text.ts";
 import {
@@ -6,7 +7,6 @@ import {
   TransactionListSchema,
 } from "../../gen/proglog/v1/transaction_service_pb.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
-import { CommandError, EXIT } from "../errors.ts";
 import { addressOf, readPartition } from "../partitions.ts";
 import { plural, protoLines } from "../results.ts";
 import { serverCommand } from "../server-connection.ts";

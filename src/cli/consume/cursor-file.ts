@@ -1,9 +1,9 @@
 import { readFileSync, writeFileSync } from "node:fs";
+import { CommandError } from "../../base/command-errors.ts";
 import { platformCode } from "../../base/errors.ts";
 import { type Cursor, parseCursor } from "../../client-core/cursor.ts";
 import { renameNow } from "../../platform/node-file-system.ts";
 import { stateOf } from "../../platform/platform-errors.ts";
-import { CommandError } from "../errors.ts";
 
 /** The file is replaced at most this often while records arrive. */
 const SAVE_MS = 1_000;

@@ -1,3 +1,4 @@
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { ProglogError } from "../../base/errors.ts";
 import type { Decoder } from "../../schemas/decoder.ts";
 import { type Decoded, schemaIdOf } from "../../schemas/framing.ts";
@@ -6,7 +7,6 @@ import { fetchSchema, type RegistryOptions } from "../../server/schema-registry.
 import { BASE_URL } from "../../server/setting-types.ts";
 import { type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, UsageError } from "../errors.ts";
 import type { DecodedParts } from "../record-formats.ts";
 import { plural } from "../results.ts";
 

@@ -1,6 +1,7 @@
 import { isUtf8 } from "node:buffer";
 import { type ChildProcess, spawn } from "node:child_process";
 import { onAbort } from "../../base/abortable.ts";
+import { UsageError } from "../../base/command-errors.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { requirePermission } from "../../platform/permissions.ts";
 import { HAS_PROCESS_GROUPS, killTree, stopTree } from "../../platform/process-tree.ts";
@@ -12,7 +13,6 @@ import {
   lacksProgram,
 } from "../../platform/windows-shell.ts";
 import type { StandardStreams } from "../context.ts";
-import { UsageError } from "../errors.ts";
 import { printTime } from "../time.ts";
 import type { Handler, Job, JobFailure } from "./handler.ts";
 

@@ -1,6 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { onAbort } from "../../base/abortable.ts";
+import { CommandError } from "../../base/command-errors.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import {
   namePartitions,
@@ -26,7 +27,7 @@ import {
 import { SystemClock } from "../../platform/runtime.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, OutputClosedError } from "../errors.ts";
+import { OutputClosedError } from "../errors.ts";
 import { type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural } from "../results.ts";
 import { firstDelayMsOf } from "../retries.ts";

@@ -1,9 +1,9 @@
+import { UsageError } from "../../base/command-errors.ts";
 import { splitList } from "../../base/text.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
 import { duration, integer } from "../../server/setting-types.ts";
 import { type CommandInput, flag, readValue } from "../command.ts";
 import type { CommandContext } from "../context.ts";
-import { UsageError } from "../errors.ts";
 import { isOnThisMachine, readSecrets } from "../server-connection.ts";
 import { commandHandler } from "./exec.ts";
 import type { Handler } from "./handler.ts";

@@ -1,11 +1,12 @@
 import { Code } from "@connectrpc/connect";
+import { CommandError } from "../../base/command-errors.ts";
 import { newestFirst } from "../../base/newest-first.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, exitCodeOf, withFix } from "../errors.ts";
+import { exitCodeOf, withFix } from "../errors.ts";
 import { CALLS_AT_ONCE, checkPartition, layoutIn } from "../partitions.ts";
 import { type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";

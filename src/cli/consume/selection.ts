@@ -1,11 +1,11 @@
 import { isUtf8 } from "node:buffer";
 import { Code, ConnectError } from "@connectrpc/connect";
+import { UsageError } from "../../base/command-errors.ts";
 import { isBase64 } from "../../base/text.ts";
 import { PREFIX_IGNORED, SELECTION_IGNORED, type Selection } from "../../client-core/reader.ts";
 import { ReadConsistency, ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import { type CommandInput, type FlagSpec, flag, readValue } from "../command.ts";
-import { UsageError } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { time } from "../time.ts";
 

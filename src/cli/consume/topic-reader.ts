@@ -1,8 +1,8 @@
+import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { partitionName, partitionOfKey, partitionWithId } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { afterGrowth, type Cursor, formatCursor, parseCursor } from "../../client-core/cursor.ts";
 import {
-  type MergedMessage,
   PartitionedReader,
   type PartitionedReadOptions,
 } from "../../client-core/partitioned-reader.ts";
@@ -14,7 +14,7 @@ import { SystemClock } from "../../platform/runtime.ts";
 import { connectCalls, consumeCall } from "../client/connect-calls.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError, EXIT, exitCodeOf, UsageError, withFix } from "../errors.ts";
+import { exitCodeOf, withFix } from "../errors.ts";
 import { checkPartition, type Layout, layoutIn } from "../partitions.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
 import { warnIfHeldBack } from "./held-back.ts";

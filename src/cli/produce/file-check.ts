@@ -1,6 +1,7 @@
 /* The first pass over a file. It appends nothing, so that the user can correct an error and repeat the whole command. */
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { concat } from "../../base/bytes.ts";
+import { CommandError } from "../../base/command-errors.ts";
 import { KIB, printDuration } from "../../base/units.ts";
 import { encodedBytes } from "../../client-core/records.ts";
 import type { TopicSettings } from "../../gen/proglog/v1/topic_service_pb.ts";
@@ -14,7 +15,6 @@ import {
 } from "../../topics/record.ts";
 import { serverHeaderBytes } from "../../topics/server-headers.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError } from "../errors.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { Input, isRegularFile } from "./input.ts";
 import { LineError, RecordRefusedError, recordTooLarge } from "./line-splitter.ts";

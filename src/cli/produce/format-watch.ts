@@ -1,4 +1,4 @@
-import { CommandError } from "../errors.ts";
+import { CommandError } from "../../base/command-errors.ts";
 import { SAMPLE_LINES } from "./csv.ts";
 import { hasHeader } from "./csv-layout.ts";
 import { LineSplitter } from "./line-splitter.ts";

@@ -1,10 +1,10 @@
 import { constants, createReadStream, fstatSync, statSync } from "node:fs";
 import { access, stat } from "node:fs/promises";
 import type { Readable } from "node:stream";
+import { CommandError } from "../../base/command-errors.ts";
 import { platformCode } from "../../base/errors.ts";
 import { describeUnreadable, stateOf } from "../../platform/platform-errors.ts";
 import type { CommandContext } from "../context.ts";
-import { CommandError } from "../errors.ts";
 import { InputEncodingError, withoutMark } from "./input-encoding.ts";
 
 /** Bytes read at once from a file. A pipe gives at most 64 KiB. */

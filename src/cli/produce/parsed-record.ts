@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
+import { CommandError } from "../../base/command-errors.ts";
 import type { RecordMeta } from "../../client-core/records.ts";
-import { CommandError } from "../errors.ts";
 import { LineError } from "./line-splitter.ts";
 
 /* What the parsers of CSV, NDJSON and kcat's output have in common. */

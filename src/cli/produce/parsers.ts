@@ -1,6 +1,6 @@
+import { UsageError } from "../../base/command-errors.ts";
 import { choice, integer } from "../../server/setting-types.ts";
 import { type CommandInput, flag } from "../command.ts";
-import { UsageError } from "../errors.ts";
 import { CsvParser } from "./csv.ts";
 import { jsonLinesParser, parseKcatLine, parseNdjsonLine } from "./json-lines.ts";
 import type { InputParser, ParserOutput } from "./parsed-record.ts";

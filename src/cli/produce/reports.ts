@@ -1,6 +1,6 @@
 import { namePartitions } from "../../base/partitions.ts";
+import type { Failure } from "../../client-core/failure.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
-import type { Failure } from "../client/failure.ts";
 import type { WriteError, WriteSummary } from "../client/pipelined-writer.ts";
 import { printKey } from "../consume/selection.ts";
 import { withFix } from "../errors.ts";

@@ -1,12 +1,13 @@
+import { CommandError } from "../../base/command-errors.ts";
 import type { Clock } from "../../base/environment.ts";
 import { elementAt } from "../../base/errors.ts";
 import { partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
 import { nextTurn, TurnLength } from "../../client-core/append/partition-chooser.ts";
+import type { Failure } from "../../client-core/failure.ts";
 import type { PartitionLayout } from "../../client-core/partition-layout.ts";
 import { BatchEncoder, type RecordFrame } from "../../client-core/records.ts";
-import type { Failure } from "../client/failure.ts";
 import {
   PipelinedWriter,
   type PipelinedWriterOptions,
@@ -14,7 +15,6 @@ import {
   type WriteError,
 } from "../client/pipelined-writer.ts";
 import { printKey } from "../consume/selection.ts";
-import { CommandError } from "../errors.ts";
 import { BatchOptions, type OptionFields } from "./batch-options.ts";
 import { RecordRefusedError } from "./line-splitter.ts";
 

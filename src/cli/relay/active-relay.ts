@@ -16,12 +16,12 @@ import { Backoff } from "../../base/backoff.ts";
 import type { Clock } from "../../base/environment.ts";
 import { waitFor } from "../../base/wait.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
-import type { ServerConnection } from "../server-connection.ts";
 import { Appender, type Destination, type Outage } from "./appender.ts";
 import { DelayLimits } from "./delay-limits.ts";
 import { type Outbox, PAGE_BYTES, PAGE_ROWS, type Row, type RowIdentity } from "./outbox.ts";
 import { Outcomes } from "./outcomes.ts";
 import { problemOf } from "./records.ts";
+import type { RelayServer } from "./relay-server.ts";
 import { RetryPass } from "./retry-pass.ts";
 
 /** The longest wait between two statements. A batch that takes longer continues beside the next rounds. */
@@ -41,7 +41,7 @@ const LOCKED_ROWS_MAX = 2 * PAGE_ROWS;
 const RESERVED_ROWS = 2 * PAGE_ROWS;
 
 export interface RelayOptions {
-  readonly server: ServerConnection;
+  readonly server: RelayServer;
   readonly clock: Clock;
   readonly pollMs: number;
   readonly timeoutMs: number;

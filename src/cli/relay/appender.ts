@@ -1,14 +1,13 @@
-import { ConnectError } from "@connectrpc/connect";
+import { type CallOptions, ConnectError } from "@connectrpc/connect";
 import { partitionName, partitionOfId, partitionOfKey } from "../../base/partitions.ts";
 import type { Reason } from "../../base/reasons.ts";
+import type { Failure } from "../../client-core/failure.ts";
 import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
-import { type Failure, failureOf } from "../client/failure.ts";
-import { withFix } from "../errors.ts";
-import type { ServerConnection } from "../server-connection.ts";
 import type { DelayLimits } from "./delay-limits.ts";
 import type { Outbox, Row } from "./outbox.ts";
 import type { Outcomes } from "./outcomes.ts";
 import { bytesOf, recordIdOf, recordsOf } from "./records.ts";
+import type { RelayServer } from "./relay-server.ts";
 
 /** A batch can be refused for these reasons although some of its rows are acceptable. */
 const ROW_REASONS: readonly (Reason | undefined)[] = [
@@ -51,19 +50,14 @@ interface Producer {
  * therefore fences requests that could arrive much later: those of an earlier relay, and those that timed out.
  */
 export class Appender {
-  readonly #server: ServerConnection;
+  readonly #server: RelayServer;
   readonly #outbox: Outbox;
   readonly #delays: DelayLimits;
-  readonly #options: ServerConnection["callOptions"];
+  readonly #options: CallOptions;
   readonly #layouts = new Map<string, PartitionLayout>();
   readonly #producers = new Map<string, Producer>();
 
-  constructor(
-    server: ServerConnection,
-    outbox: Outbox,
-    delays: DelayLimits,
-    options: ServerConnection["callOptions"],
-  ) {
+  constructor(server: RelayServer, outbox: Outbox, delays: DelayLimits, options: CallOptions) {
     this.#delays = delays;
     this.#server = server;
     this.#outbox = outbox;
@@ -100,14 +94,15 @@ export class Appender {
     } catch (thrown) {
       if (!(thrown instanceof ConnectError)) throw thrown;
       this.#producers.delete(to.name);
-      const failure = failureOf(thrown);
+      const failure = this.#server.failureOf(thrown);
       if (this.#updateLayout(to, failure) || failure.reason === "PRODUCER_UNKNOWN") return;
       if (failure.reason !== "TOPIC_NOT_FOUND") {
         const isUnconfirmed = producer !== undefined && failure.mayBeDone;
         const isPermanent = !failure.isRetryable;
         return { message: this.#describe(thrown), isUnconfirmed, isPermanent };
       }
-      if (producer === undefined) for (const row of rows) outcomes.hold(row, refusalOf(failure));
+      if (producer === undefined)
+        for (const row of rows) outcomes.hold(row, refusalOf(this.#server, failure));
       return undefined;
     }
   }
@@ -147,7 +142,7 @@ export class Appender {
       producer.sequence += 1n;
       for (const row of rows) outcomes.append(row);
     } catch (thrown) {
-      const failure = failureOf(thrown);
+      const failure = this.#server.failureOf(thrown);
       if (failure.mayBeDone || !ROW_REASONS.includes(failure.reason)) throw thrown;
       const distant = this.#delays.learn(rows, failure);
       if (distant.size > 0) {
@@ -155,7 +150,7 @@ export class Appender {
         const others = rows.filter((row) => !distant.has(row));
         return await this.#send(to, producer, others, outcomes);
       }
-      if (rows.length === 1) return outcomes.refuse(first, refusalOf(failure));
+      if (rows.length === 1) return outcomes.refuse(first, refusalOf(this.#server, failure));
       const half = rows.length >> 1;
       await this.#send(to, producer, rows.slice(0, half), outcomes);
       await this.#send(to, producer, rows.slice(half), outcomes);
@@ -188,9 +183,9 @@ function withLeastPermission(message: string): string {
   );
 }
 
-function refusalOf({ message: original, reason, metadata }: Failure): string {
+function refusalOf(server: RelayServer, { message: original, reason, metadata }: Failure): string {
   const message = withLeastPermission(original).replace("record 0", "the row");
   // The advice for these reasons is about command lines and versions.
   if (reason?.endsWith("_INVALID")) return message;
-  return withFix(message, reason, metadata).join(". ");
+  return server.withFix(message, reason, metadata).join(". ");
 }

@@ -2,7 +2,6 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { messageOf } from "../../base/errors.ts";
 import { waitFor } from "../../base/wait.ts";
 import { Action } from "../../gen/proglog/v1/access_service_pb.ts";
-import { failureOf } from "../client/failure.ts";
 import { type RelayOptions, WAIT_MS_MAX } from "./active-relay.ts";
 
 const APPENDING: readonly Action[] = [Action.APPEND, Action.PRODUCE, Action.ADMIN];
@@ -54,7 +53,7 @@ export class ServerWatch {
         return this.#fail(`"${name}" may not append to any topic. ${advice}`, true, startMs);
       }
     } catch (thrown) {
-      const { code, reason } = failureOf(thrown);
+      const { code, reason } = server.failureOf(thrown);
       // A relay that has used up its rate limit is appending.
       if (reason !== "RATE_LIMITED") {
         const named = thrown instanceof ConnectError ? server.naming(thrown) : thrown;
@@ -75,7 +74,7 @@ export class ServerWatch {
     try {
       await server.log.produce({}, { timeoutMs, signal });
     } catch (thrown) {
-      const { code } = failureOf(thrown);
+      const { code } = server.failureOf(thrown);
       if (REFUSALS.includes(code)) return true;
       if (code !== Code.InvalidArgument) throw thrown;
     }

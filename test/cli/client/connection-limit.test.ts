@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createClient } from "@connectrpc/connect";
+import { EXIT } from "../../../src/base/command-errors.ts";
 import { failureOf } from "../../../src/cli/client/failure.ts";
 import { connect } from "../../../src/cli/client/transport.ts";
-import { EXIT, exitCodeOf } from "../../../src/cli/errors.ts";
+import { exitCodeOf } from "../../../src/cli/errors.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { openPort, RawConnection } from "../../support/in-process/ports.ts";
 

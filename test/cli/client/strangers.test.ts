@@ -4,8 +4,9 @@ import { createServer as createHttp2 } from "node:http2";
 import { type AddressInfo, createServer, type Server } from "node:net";
 import { test } from "node:test";
 import { Code, createClient } from "@connectrpc/connect";
-import { type Failure, failureOf } from "../../../src/cli/client/failure.ts";
+import { failureOf } from "../../../src/cli/client/failure.ts";
 import { connect } from "../../../src/cli/client/transport.ts";
+import type { Failure } from "../../../src/client-core/failure.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 
 // Goal: whoever names a wrong port or scheme is told so, not what the library met.

@@ -1,5 +1,6 @@
 import { setTimeout as pause } from "node:timers/promises";
-import { type Failure, failureOf } from "../../../src/cli/client/failure.ts";
+import { failureOf } from "../../../src/cli/client/failure.ts";
+import type { Failure } from "../../../src/client-core/failure.ts";
 import type { ClusterNode, NodeClients } from "../../support/child-process/cluster-node.ts";
 import { integerFrom } from "../../support/prng.ts";
 

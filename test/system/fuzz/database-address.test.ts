@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { UsageError } from "../../../src/cli/errors.ts";
+import { UsageError } from "../../../src/base/command-errors.ts";
 import { readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
 import fc from "../../support/fast-check.ts";
 

@@ -1,6 +1,7 @@
+import { EXIT } from "../../../../src/base/command-errors.ts";
 import { parseCommandLine } from "../../../../src/cli/command.ts";
 import { CommandContext } from "../../../../src/cli/context.ts";
-import { EXIT, endingOf } from "../../../../src/cli/errors.ts";
+import { endingOf } from "../../../../src/cli/errors.ts";
 import { COMMANDS } from "../../../../src/cli/main.ts";
 import type { ActorContext } from "./actor-context.ts";
 import { type Host, TIMEOUT_MS } from "./cluster.ts";

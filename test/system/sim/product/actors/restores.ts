@@ -1,5 +1,5 @@
+import { EXIT } from "../../../../../src/base/command-errors.ts";
 import { partitionName } from "../../../../../src/base/partitions.ts";
-import { EXIT } from "../../../../../src/cli/errors.ts";
 import { printTime } from "../../../../../src/cli/time.ts";
 import type { Feature, Saved } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";

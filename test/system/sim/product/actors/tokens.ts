@@ -1,6 +1,6 @@
 import { createClient } from "@connectrpc/connect";
 import type { Log } from "proglog";
-import { EXIT } from "../../../../../src/cli/errors.ts";
+import { EXIT } from "../../../../../src/base/command-errors.ts";
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
 import { Action } from "../../../../../src/gen/proglog/v1/access_service_pb.ts";
 import { TransactionService } from "../../../../../src/gen/proglog/v1/transaction_service_pb.ts";
