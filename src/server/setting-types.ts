@@ -1,4 +1,3 @@
-import { parseTarget } from "../archive/target.ts";
 import {
   type HostPort,
   isWildcard,
@@ -9,8 +8,6 @@ import {
 import { isTopicName } from "../base/topic-names.ts";
 import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
 import { withoutSecrets } from "../base/url-secrets.ts";
-import { checkPath } from "../platform/platform-errors.ts";
-import { ZONE } from "../topics/names.ts";
 
 /** How the values of a setting or flag are written. */
 export interface SettingType<T> {
@@ -128,18 +125,10 @@ export const TOGGLE: SettingType<boolean> = {
 export const ON_OFF: SettingType<boolean> = { ...TOGGLE, placeholder: "on|off" };
 
 /** Any text; empty means that it is not set. */
-function text(placeholder: string, parse = (value: string) => value): SettingType<string> {
+export function text(placeholder: string, parse = (value: string) => value): SettingType<string> {
   return { placeholder, parse, print: (value) => value };
 }
 
-/** A short name of letters, digits and `._-`; empty means that it is not set. */
-export const LABEL = text("NAME", (value) => {
-  const name = value.trim();
-  if (ZONE.pattern.test(name)) return name;
-  throw new RangeError(
-    `"${value}" is not a valid name; use up to 64 characters from A-Z a-z 0-9 . _ -`,
-  );
-});
 /** The name of a file; empty means that it is not set. */
 export const FILE: SettingType<string> = { ...text("FILE"), holds: "path" };
 
@@ -151,12 +140,6 @@ export function word(placeholder: string): SettingType<string> {
   });
 }
 
-/** A folder or a bucket; empty: none. */
-export const ARCHIVE_PLACE = text("DIR|s3://BUCKET/PREFIX", (value) => {
-  if (value !== "") parseTarget(value);
-  return value;
-});
-
 /** An address to which paths are appended. The error does not repeat it, because it may contain a password. */
 export const BASE_URL = text("URL", (raw) => {
   const value = raw.trim();
@@ -166,18 +149,6 @@ export const BASE_URL = text("URL", (raw) => {
   );
 });
 
-/** Where keys are published, or a file with them. */
-export const FILE_OR_URL = text("FILE|URL", (raw) => {
-  const value = raw.trim();
-  if (!/^[a-z][a-z0-9+.-]*:\/\//i.test(value)) {
-    checkPath(value);
-    return value;
-  }
-  const url = URL.canParse(value) ? new URL(value) : undefined;
-  const isHere = /^(?:localhost$|\[::1\]$|127\.)/.test(url?.hostname ?? "");
-  if (url?.protocol === "https:" || (url?.protocol === "http:" && isHere)) return value;
-  throw new RangeError(`"${withoutSecrets(value)}" is not a secure URL; use https://`);
-});
 /** The name of a folder; it cannot be empty. */
 export const FOLDER: SettingType<string> = {
   ...FILE,

@@ -1,21 +1,19 @@
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { DAY_MS, GIB, HOUR_MS, KIB, MIB } from "../base/units.ts";
 import type { TopicSettingName } from "../topics/settings.ts";
+import { ARCHIVE_PLACE, FILE_OR_URL, LABEL } from "./location-types.ts";
 import {
-  ARCHIVE_PLACE,
   BASE_URL,
   BOOTSTRAP_COUNT,
   choice,
   DIALLED,
   duration,
   FILE,
-  FILE_OR_URL,
   FOLDER,
   HOST_NAMES,
   HOST_PORT,
   HTTP_URL,
   integer,
-  LABEL,
   type Limits,
   ON_OFF,
   OPTIONAL_HOST_PORT,
