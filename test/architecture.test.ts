@@ -170,17 +170,17 @@ test("imports follow the layers in ARCHITECTURE.md", async () => {
 /** The modules below the service whose values a front end may use: names, limits and formats, but no state. */
 const FRONT_END_MAY_USE = new Set([
   ...[
-    "topics/names.ts",
-    "topics/kafka-configs.ts",
-    "topics/settings.ts",
-    "topics/record.ts",
-    "topics/key-hash.ts",
+    "topics/definitions/names.ts",
+    "topics/definitions/kafka-configs.ts",
+    "topics/definitions/settings.ts",
+    "topics/records/record.ts",
+    "topics/records/key-hash.ts",
   ],
   ...[
     "topics/groups/commands.ts",
-    "topics/partitioning.ts",
+    "topics/records/partitioning.ts",
     "topics/schedules/limits.ts",
-    "topics/server-headers.ts",
+    "topics/records/server-headers.ts",
     "storage/batches/from-kafka.ts",
     "storage/batches/kafka-format.ts",
     "storage/batches/kept-batch.ts",
@@ -188,7 +188,7 @@ const FRONT_END_MAY_USE = new Set([
     "storage/batches/to-kafka.ts",
     "storage/frame.ts",
     "storage/record-block.ts",
-    "topics/jobs/job.ts",
+    "topics/groups/jobs/job.ts",
     "metadata/members.ts",
   ],
 ]);
@@ -340,21 +340,21 @@ const UNFILTERED_READERS = {
   "service/log/positions.ts": "It finds the offset of a time, and returns no record.",
   "service/log/selection.ts": "It finds the offset of a time, and returns no record.",
   "service/log/stable-offset.ts": "It finds the keys for which a read must wait.",
-  "topics/compactor.ts": "It rewrites files, and consults the aborted ranges itself.",
-  "topics/delays/releaser.ts": "A delayed record can become due behind an open transaction.",
-  "topics/erasure/erased-jobs.ts":
+  "topics/cleanup/compactor.ts": "It rewrites files, and consults the aborted ranges itself.",
+  "topics/delivery/releaser.ts": "A delayed record can become due behind an open transaction.",
+  "topics/jobs/erased-jobs.ts":
     "A job can follow an open transaction. It only tests whether a record exists.",
   "topics/erasure/key-eraser.ts": "It rewrites files, which also have aborted records.",
-  "topics/jobs/locator.ts":
+  "topics/delivery/job-locator.ts":
     "A job can follow an open transaction. It returns only committed records.",
-  "topics/reader.ts": "It is the filter.",
-  "topics/partition-machine.ts": "The key index and the conflict window cover all records.",
-  "topics/size-meter.ts": "It adds up the sizes of frames.",
+  "topics/reading/reader.ts": "It is the filter.",
+  "topics/replica/partition-machine.ts": "The key index and the conflict window cover all records.",
+  "topics/cleanup/size-meter.ts": "It adds up the sizes of frames.",
   "topics/partition-handle.ts":
     "It provides the view, and compares retries with their first attempts.",
   "topics/topics.ts": "It declares the view.",
-  "topics/transactions/eraser.ts": "It finds the aborted records that the files still have.",
-  "topics/transactions/stable-state.ts": "It finds the due copies that a backup omits.",
+  "topics/erasure/aborted-eraser.ts": "It finds the aborted records that the files still have.",
+  "topics/backup/stable-state.ts": "It finds the due copies that a backup omits.",
 };
 
 test("only the listed files read a topic without the filter of transactions", async () => {

@@ -28,7 +28,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/streams/json-syntax.ts": 1,
     "src/streams/requests.ts": 1,
     "src/streams/state.ts": 1,
-    "src/topics/record.ts": 1,
+    "src/topics/records/record.ts": 1,
   },
   "Another caller awaits the same promise, or the work reports its own failure": {
     "src/archive/record-transfer.ts": 1,
@@ -53,7 +53,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/storage/open-segments.ts": 2,
     "src/storage/segment-file.ts": 2,
     "src/streams/late-reservation.ts": 1,
-    "src/topics/groups/groups.ts": 2,
+    "src/topics/groups-handle.ts": 2,
     "src/topics/keys/keyed-records.ts": 1,
   },
   "A request or a later step does the same work, and gets the error": {
@@ -62,7 +62,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/service/access/guard.ts": 1,
     "src/service/log/cursor.ts": 2,
     "src/streams/writer.ts": 1,
-    "src/topics/commands.ts": 1,
+    "src/topics/state/commands.ts": 1,
     "src/topics/keys/key-files.ts": 7,
     "src/topics/keys/key-index.ts": 4,
   },

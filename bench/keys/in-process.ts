@@ -24,7 +24,7 @@ import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { processIdentity } from "../../src/platform/process.ts";
 import { SystemClock, SystemRandom } from "../../src/platform/runtime.ts";
 import { openRaftCore } from "../../src/server/raft-core.ts";
-import type { ReadLimits } from "../../src/topics/reads.ts";
+import type { ReadLimits } from "../../src/topics/records/reads.ts";
 import type { Partition } from "../../src/topics/topics.ts";
 import { KeyedTopic } from "../../test/topics/keys/keyed-topic.ts";
 import { median, ratioOf } from "../rpc/rounds.ts";

@@ -27,14 +27,24 @@ import * as calls from "../../src/service/limits.ts";
 import { LISTED_TRANSACTIONS } from "../../src/service/transactions/administration.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import * as streams from "../../src/streams/requests.ts";
+import {
+  GROUP_NAME,
+  PRODUCER_ID,
+  RECORD_ID_LENGTH_MAX,
+  TOPIC_NAME_LENGTH,
+} from "../../src/topics/definitions/names.ts";
+import { OLD_ASIDE_MAX } from "../../src/topics/definitions/settings.ts";
 import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
-import { FENCING_SCOPES_MAX } from "../../src/topics/fencing.ts";
 import {
   REASON_BYTES_MAX,
   REASONS_LENGTH_MAX,
   SHORT_REASON_BYTES_MAX,
   SHORT_REASONS_LENGTH_MAX,
 } from "../../src/topics/groups/failures.ts";
+import {
+  KAFKA_GROUPS_MAX,
+  KAFKA_OFFSETS_BYTES_MAX,
+} from "../../src/topics/groups/kafka-offsets.ts";
 import { MEMBERS_MAX } from "../../src/topics/groups/members.ts";
 import {
   GROUPS_MAX,
@@ -43,26 +53,19 @@ import {
   SHARED_MAX,
 } from "../../src/topics/groups/shared-limits.ts";
 import { POSTPONED_MAX, SHARED_POSTPONED_MAX } from "../../src/topics/groups/state/data.ts";
-import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../src/topics/kafka-offsets.ts";
 import { PREFIX_DEPTH_MAX } from "../../src/topics/keys/indexed-hashes.ts";
-import {
-  GROUP_NAME,
-  PRODUCER_ID,
-  RECORD_ID_LENGTH_MAX,
-  TOPIC_NAME_LENGTH,
-} from "../../src/topics/names.ts";
 import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/partition-handle.ts";
-import { CONFLICT_BYTES_MAX } from "../../src/topics/partition-machine.ts";
-import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
-import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
-import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
-import { SCHEDULE_LIMITS } from "../../src/topics/schedules/limits.ts";
-import { COPY_OVERHEAD_BYTES } from "../../src/topics/server-headers.ts";
-import { OLD_ASIDE_MAX } from "../../src/topics/settings.ts";
+import { FENCING_SCOPES_MAX } from "../../src/topics/producers/fencing.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
+import { IN_FLIGHT_MAX } from "../../src/topics/producers/producers.ts";
+import { RECORD_IDS_MAX } from "../../src/topics/producers/record-ids.ts";
 import {
   TEMPORARY_PRODUCERS_MAX,
   TEMPORARY_PRODUCERS_MIN,
-} from "../../src/topics/temporary-producers.ts";
+} from "../../src/topics/producers/temporary-producers.ts";
+import { COPY_OVERHEAD_BYTES } from "../../src/topics/records/server-headers.ts";
+import { CONFLICT_BYTES_MAX } from "../../src/topics/replica/partition-machine.ts";
+import { SCHEDULE_LIMITS } from "../../src/topics/schedules/limits.ts";
 import { COMMIT_ID_LIFETIME_MS, COMMIT_IDS_MAX } from "../../src/topics/transactions/decisions.ts";
 import {
   OPEN_TRANSACTIONS_MAX,

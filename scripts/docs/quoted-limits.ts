@@ -10,10 +10,10 @@ import { HTTP_LIMITS } from "../../src/http/limits.ts";
 import * as calls from "../../src/service/limits.ts";
 import { RECORD_BYTES_MAX } from "../../src/storage/scan.ts";
 import { MESSAGES_MAX } from "../../src/streams/writer.ts";
-import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
-import { IN_FLIGHT_MAX } from "../../src/topics/producers.ts";
-import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
-import { ABORTED_RANGES_KEPT } from "../../src/topics/transactions/eraser.ts";
+import { ABORTED_RANGES_KEPT } from "../../src/topics/erasure/aborted-eraser.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
+import { IN_FLIGHT_MAX } from "../../src/topics/producers/producers.ts";
+import { RECORD_IDS_MAX } from "../../src/topics/producers/record-ids.ts";
 import { bytes, field, range, serverSetting, size, text, time } from "./quantities.ts";
 
 const RECORD_SIZE = size(TOPIC.maxRecordBytes.fallback);

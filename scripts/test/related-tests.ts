@@ -1,6 +1,6 @@
 /**
  * Selects the tests that are related to a change. The directories of `test/` mirror those of `src/`, and `test/scripts/`
- * mirrors `scripts/`. For a change of `src/topics/groups/dispatcher.ts`, the tests run in this order:
+ * mirrors `scripts/`. For a change of `src/topics/delivery/dispatcher.ts`, the tests run in this order:
  *
  * 1. test files that changed themselves;
  * 2. tests in `test/topics/groups/`, first those that import the changed file or are named after it;

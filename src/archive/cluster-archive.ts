@@ -1,7 +1,7 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
 import type { Generations } from "../base/generations.ts";
 import { parsePartitionName } from "../base/partitions.ts";
-import { topicIdOf } from "../topics/partitioning.ts";
+import { topicIdOf } from "../topics/records/partitioning.ts";
 import { damagedObject } from "./damaged-objects.ts";
 import { folderOf, Heads } from "./heads.ts";
 import { lastReceipt, putReceipt, shouldHaveList } from "./list-receipts.ts";

@@ -1,7 +1,7 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import type { RecordBlock } from "../storage/record-block.ts";
-import { type KeyErasure, NO_KEY_ERASURE } from "../topics/erasure/point.ts";
-import { PartitionState } from "../topics/partition-state.ts";
+import { type KeyErasure, NO_KEY_ERASURE } from "../topics/state/erasure-point.ts";
+import { PartitionState } from "../topics/state/partition-state.ts";
 
 /**
  * Compaction, or the erasure of deleted keys, had removed records from `first` on before the archive read them. The records

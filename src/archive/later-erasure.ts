@@ -1,10 +1,10 @@
 /*
  * A restore to a time between two backups takes its state from the earlier one, but also restores later tombstones. The
  * archive may still have the records that those have erased. So the state gets the erasure point of the later backup, and
- * the restored topic hides and erases these records as it does for any other restore (`topics/erasure/point.ts`).
+ * the restored topic hides and erases these records as it does for any other restore (`topics/state/erasure-point.ts`).
  */
 
-import { decodePartitionData, encodePartitionData } from "../topics/partition-data.ts";
+import { decodePartitionData, encodePartitionData } from "../topics/state/partition-data.ts";
 import { orderOf } from "./compacted-ranges.ts";
 import type { ArchivedState } from "./heads.ts";
 

@@ -11,7 +11,7 @@ import { ProglogError } from "../base/errors.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { ownIdOf } from "../base/generations.ts";
 import { partitionName } from "../base/partitions.ts";
-import { partitionSourcePrefix } from "../topics/restore.ts";
+import { partitionSourcePrefix } from "../topics/state/restore-point.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./heads.ts";
 import { PartitionArchive } from "./partition-archive.ts";

@@ -8,7 +8,7 @@
  */
 
 import { MalformedBytesError } from "../base/bytes.ts";
-import { PartitionState } from "../topics/partition-state.ts";
+import { PartitionState } from "../topics/state/partition-state.ts";
 import type { ArchivedTopic } from "./partition-archive.ts";
 import type { WholeTopic } from "./partitioned-topics.ts";
 

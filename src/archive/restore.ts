@@ -1,7 +1,7 @@
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
-import { PartitionState, UNKNOWN_KEYS } from "../topics/partition-state.ts";
-import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/restore.ts";
+import { PartitionState, UNKNOWN_KEYS } from "../topics/state/partition-state.ts";
+import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/state/restore-point.ts";
 import type { ArchivedCut } from "./cuts/archived-cuts.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./heads.ts";

@@ -5,16 +5,16 @@
 
 import { bytesEqual, MalformedBytesError } from "../base/bytes.ts";
 import { madeByNewer } from "../base/errors.ts";
-import type { GroupCommand } from "../topics/groups/commands.ts";
-import { type Group, NO_CLOCK } from "../topics/groups/table.ts";
-import { PartitionState, UNKNOWN_KEYS } from "../topics/partition-state.ts";
-import { withLayout } from "../topics/partitioning.ts";
 import {
   effectiveGroupSettings,
   GROUP_SETTING_TABLE,
   TOPIC_SETTING_TABLE,
   type TopicSettings,
-} from "../topics/settings.ts";
+} from "../topics/definitions/settings.ts";
+import type { GroupCommand } from "../topics/groups/commands.ts";
+import { type Group, NO_CLOCK } from "../topics/groups/table.ts";
+import { withLayout } from "../topics/records/partitioning.ts";
+import { PartitionState, UNKNOWN_KEYS } from "../topics/state/partition-state.ts";
 import type { ArchivedState, ArchiveHead } from "./heads.ts";
 
 type SharedGroup = Pick<Group, "name" | "settings" | "createTimeUs">;

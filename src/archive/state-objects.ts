@@ -1,7 +1,7 @@
 import { concat, MalformedBytesError } from "../base/bytes.ts";
 import { hasReason } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
-import { PartitionState } from "../topics/partition-state.ts";
+import { PartitionState } from "../topics/state/partition-state.ts";
 import { damagedObject, UNREADABLE, unlessCorrupt } from "./damaged-objects.ts";
 import {
   deleteHashed,

@@ -1,7 +1,7 @@
 import { ProglogError } from "../base/errors.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { printTime } from "../base/units.ts";
-import { DEFAULT_TOPIC_NAME } from "../topics/names.ts";
+import { DEFAULT_TOPIC_NAME } from "../topics/definitions/names.ts";
 import type { ArchivedCluster } from "./cluster-archive.ts";
 import { clusterLists } from "./cluster-archive.ts";
 import { folderOf } from "./heads.ts";

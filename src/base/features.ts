@@ -2,7 +2,7 @@
  * Feature levels determine what the servers of a cluster may write, so that the older ones can read it (ADR 14).
  *
  * Each replicated command and each section of a snapshot declares its level beside its tag. `Replica.propose` refuses a
- * command above the level in force, and `topics/levels.ts` does the same for restored data. Other code asks for the
+ * command above the level in force, and `topics/state/levels.ts` does the same for restored data. Other code asks for the
  * level only to choose an older format, or to refuse a request before it has any effect.
  */
 

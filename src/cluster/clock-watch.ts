@@ -1,7 +1,7 @@
 import type { Clock, Logger } from "../base/environment.ts";
 import { HOUR_MS } from "../base/units.ts";
-import { TIME_AHEAD_US_MAX } from "../topics/append-times.ts";
-import { clusterAheadUs } from "../topics/delays/releaser.ts";
+import { clusterAheadUs } from "../topics/delivery/releaser.ts";
+import { TIME_AHEAD_US_MAX } from "../topics/records/append-times.ts";
 
 /** Two clocks that differ by more than this disagree. */
 const FAR_US = TIME_AHEAD_US_MAX;

@@ -1,7 +1,7 @@
 /* Finds out whether a partitioned topic has a consumer group with a concurrency or rate limit (ADR 27). */
 import { ProglogError } from "../base/errors.ts";
 import { partitionName } from "../base/partitions.ts";
-import type { PartitionedTopic } from "../topics/partitioning.ts";
+import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import { callServer } from "./kafka/peer-calls.ts";
 import type { LocalNode } from "./local-node.ts";
 import { holdersOf } from "./partition-leaders.ts";

@@ -7,7 +7,7 @@ import type { FileSystem } from "../platform/file-system.ts";
 import type { ProcessIdentity } from "../platform/process.ts";
 import type { RaftCore } from "../raft/core.ts";
 import { DEFAULT_RAFT_LIMITS, type RaftLimits } from "../raft/raft-node.ts";
-import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../topics/definitions/settings.ts";
 import type { NodeNetwork } from "./peers/peers.ts";
 
 export interface NodeOptions {

@@ -19,10 +19,10 @@ import {
   planRebalance,
   serverNotFound,
 } from "../metadata/rebalance.ts";
-import { refusalError, topicNotFound } from "../topics/errors.ts";
-import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
-import { type PartitionedTopic, partitionRequired } from "../topics/partitioning.ts";
-import type { Waiting } from "../topics/reads.ts";
+import { refusalError, topicNotFound } from "../topics/definitions/errors.ts";
+import { CLUSTER_TOPIC_NAME } from "../topics/definitions/names.ts";
+import { type PartitionedTopic, partitionRequired } from "../topics/records/partitioning.ts";
+import type { Waiting } from "../topics/records/reads.ts";
 import type {
   ClusterStatus,
   ClusterSurvey,

@@ -14,19 +14,24 @@ import {
 } from "../metadata/catalogue-topics.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
 import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
-import { refusalError, refuse, topicNotFound, topicRestoring } from "../topics/errors.ts";
-import { kafkaConfigsOf } from "../topics/kafka-configs.ts";
-import { needLevelOfSettings } from "../topics/levels.ts";
-import { checkKnownTopicName, checkTopicName } from "../topics/names.ts";
-import type { PartitionHandle } from "../topics/partition-handle.ts";
-import { partitionOf, withLayout } from "../topics/partitioning.ts";
-import type { Waiting } from "../topics/reads.ts";
+import {
+  refusalError,
+  refuse,
+  topicNotFound,
+  topicRestoring,
+} from "../topics/definitions/errors.ts";
+import { kafkaConfigsOf } from "../topics/definitions/kafka-configs.ts";
+import { checkKnownTopicName, checkTopicName } from "../topics/definitions/names.ts";
 import {
   effectiveSettings,
   type StoredSettingName,
   TOPIC_SETTING_TABLE,
   type TopicSettings,
-} from "../topics/settings.ts";
+} from "../topics/definitions/settings.ts";
+import type { PartitionHandle } from "../topics/partition-handle.ts";
+import { partitionOf, withLayout } from "../topics/records/partitioning.ts";
+import type { Waiting } from "../topics/records/reads.ts";
+import { needLevelOfSettings } from "../topics/state/levels.ts";
 import type {
   DeletedTopic,
   Growth,

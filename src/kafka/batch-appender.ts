@@ -17,8 +17,8 @@ import {
 } from "../storage/batches/from-kafka.ts";
 import { keepBatch } from "../storage/batches/kept-batch.ts";
 import { KEPT_BYTES_MIN } from "../storage/batches/stored-batch.ts";
-import type { KafkaProducerBatch } from "../topics/appends.ts";
-import { isValidHeaderName } from "../topics/record.ts";
+import type { KafkaProducerBatch } from "../topics/records/appends.ts";
+import { isValidHeaderName } from "../topics/records/record.ts";
 import { BatchGrowth } from "./batch-growth.ts";
 import type { KafkaCall } from "./call.ts";
 import type { FirstBatches } from "./first-batches.ts";

@@ -1,5 +1,5 @@
 import type { Clock } from "../base/environment.ts";
-import type { KafkaProducerBatch } from "../topics/appends.ts";
+import type { KafkaProducerBatch } from "../topics/records/appends.ts";
 
 /** The most producers whose failed batches are remembered, each in one partition. */
 const FAILURES_MAX = 10_000;

@@ -2,7 +2,7 @@ import { ACCESS_COMMAND, levelOfAccessCommand } from "../access/access-state.ts"
 import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
 import { type Codec, FLAG, INTEGER, kindOfTag, type OfKind, struct, TEXT } from "../base/codec.ts";
 import { type CommandFormat, type CommandFormats, LEVELS } from "../base/features.ts";
-import { levelOfSettings } from "../topics/settings.ts";
+import { levelOfSettings } from "../topics/definitions/settings.ts";
 import { SERVER_ARCHIVE } from "./archive-state.ts";
 import { KAFKA_GROUP_CHANGE } from "./kafka-groups.ts";
 import { MEMBER_ADDRESS } from "./member-addresses.ts";

@@ -5,9 +5,9 @@ import { topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName, topicOfName } from "../base/partitions.ts";
 import { firstNotBefore } from "../base/search.ts";
 import { isServerTopic } from "../base/topic-names.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
-import { type PartitionedTopic, partitionOf } from "../topics/partitioning.ts";
-import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "../topics/settings.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../topics/definitions/names.ts";
+import { GROUP_SETTING_TABLE, TOPIC_SETTING_TABLE } from "../topics/definitions/settings.ts";
+import { type PartitionedTopic, partitionOf } from "../topics/records/partitioning.ts";
 import type { TopicFilter } from "../topics/topics.ts";
 import { PLACEMENT } from "./members.ts";
 

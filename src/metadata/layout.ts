@@ -1,6 +1,6 @@
 import { LEVELS } from "../base/features.ts";
 import { parsePartitionName } from "../base/partitions.ts";
-import { CLUSTER_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
+import { CLUSTER_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/definitions/names.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "./catalogue-state.ts";
 import type { CatalogueEntry } from "./catalogue-topics.ts";
 import type { Member, PartitionPlacement } from "./members.ts";

@@ -1,4 +1,4 @@
-import { TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../topics/definitions/names.ts";
 import { CATALOGUE_PARTITION_ID } from "./catalogue-state.ts";
 import type { ClusterLayout, PlannedPartition } from "./layout.ts";
 import { isSamePlacement, type WantedPlace } from "./members.ts";

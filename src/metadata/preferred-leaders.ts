@@ -1,4 +1,4 @@
-import { partitionOf } from "../topics/partitioning.ts";
+import { partitionOf } from "../topics/records/partitioning.ts";
 import type { CatalogueState } from "./catalogue-state.ts";
 import type { CatalogueEntry } from "./catalogue-topics.ts";
 import { scatter, smallest } from "./placement-model.ts";

@@ -1,5 +1,5 @@
 import { ProglogError } from "../base/errors.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../topics/definitions/names.ts";
 import { CATALOGUE_PARTITION_ID } from "./catalogue-state.ts";
 import type { ClusterLayout, PlannedPartition } from "./layout.ts";
 import { type PartitionPlan, type PlaceProposal, planPartition, proposalOf } from "./placement.ts";

@@ -10,10 +10,10 @@ import {
   partitionName,
 } from "../base/partitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
-import { type Refusal, refuse } from "../topics/errors.ts";
-import { DEFAULT_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/names.ts";
-import { withLayout } from "../topics/partitioning.ts";
-import { TOPIC_SETTING_TABLE } from "../topics/settings.ts";
+import { type Refusal, refuse } from "../topics/definitions/errors.ts";
+import { DEFAULT_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/definitions/names.ts";
+import { TOPIC_SETTING_TABLE } from "../topics/definitions/settings.ts";
+import { withLayout } from "../topics/records/partitioning.ts";
 import { type CatalogueEntry, FIRST_GROUPS, type TopicTable } from "./catalogue-topics.ts";
 import { newPartition, type PartitionPlacement, PLACES, type WantedPlace } from "./members.ts";
 

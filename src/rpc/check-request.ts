@@ -38,7 +38,7 @@ import {
   RECORD_ID_LENGTH_MAX,
   TOPIC_NAME_LENGTH,
   ZONE,
-} from "../topics/names.ts";
+} from "../topics/definitions/names.ts";
 import { SCHEDULE_LIMITS } from "../topics/schedules/limits.ts";
 import { toMilliseconds, unknownFieldError } from "./fields.ts";
 import { decodeRequest } from "./protobuf.ts";

@@ -3,7 +3,7 @@
 import { parseTarget } from "../archive/target.ts";
 import { withoutSecrets } from "../base/url-secrets.ts";
 import { checkPath } from "../platform/platform-errors.ts";
-import { ZONE } from "../topics/names.ts";
+import { ZONE } from "../topics/definitions/names.ts";
 import { text } from "./setting-types.ts";
 
 /** A short name of letters, digits and `._-`; empty means that it is not set. */

@@ -1,6 +1,6 @@
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { DAY_MS, GIB, HOUR_MS, KIB, MIB } from "../base/units.ts";
-import type { TopicSettingName } from "../topics/settings.ts";
+import type { TopicSettingName } from "../topics/definitions/settings.ts";
 import { ARCHIVE_PLACE, FILE_OR_URL, LABEL } from "./location-types.ts";
 import {
   BASE_URL,

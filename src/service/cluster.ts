@@ -10,7 +10,7 @@ import type {
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import { behindOf } from "../cluster/status/problems.ts";
 import type { MemberState } from "../metadata/members.ts";
-import { checkKnownTopicName } from "../topics/names.ts";
+import { checkKnownTopicName } from "../topics/definitions/names.ts";
 import type { PageRequest, Rule, TopicRequest } from "./operation.ts";
 import { ANYWHERE, operation, TO_CATALOGUE, TO_LEADER } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";

@@ -5,7 +5,7 @@ import type { Clock, Logger, Span } from "../base/environment.ts";
 import { ProglogError, withOutcome } from "../base/errors.ts";
 import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
-import type { ReadWaiter } from "../topics/read-waiter.ts";
+import type { ReadWaiter } from "../topics/records/read-waiter.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
 import type { FairTurns } from "./access/fair-turns.ts";
 import { UNDECIDED } from "./access/request-access.ts";

@@ -1,19 +1,19 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
 import { LEVELS, needLevel } from "../base/features.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
-import { refusalError, refuse } from "../topics/errors.ts";
-import type { MemberCall, MoveOptions, ReceiveResult } from "../topics/groups/calls.ts";
-import type { Settlement } from "../topics/groups/commands.ts";
-import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
-import { clearingToInitial, withInitialSettings } from "../topics/groups/initial-settings.ts";
-import { isWideGroupName } from "../topics/names.ts";
-import type { PartitionedTopic } from "../topics/partitioning.ts";
+import { refusalError, refuse } from "../topics/definitions/errors.ts";
+import { isWideGroupName } from "../topics/definitions/names.ts";
 import {
   type EffectiveGroupSettings,
   type GroupSettingName,
   type GroupSettings,
   ORDER_TOTAL,
-} from "../topics/settings.ts";
+} from "../topics/definitions/settings.ts";
+import type { MemberCall, MoveOptions, ReceiveResult } from "../topics/delivery/calls.ts";
+import type { Settlement } from "../topics/groups/commands.ts";
+import { REASON_BYTES_MAX, shortReason } from "../topics/groups/failures.ts";
+import { clearingToInitial, withInitialSettings } from "../topics/groups/initial-settings.ts";
+import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import type { PartitionGroups, TopicInfo } from "../topics/topics.ts";
 import { type TopicUse, WHOLE_TOPIC } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";

@@ -1,8 +1,8 @@
 /* The operations on one job. */
 import { rethrowBug } from "../base/bugs.ts";
 import { printJobId } from "../base/job-identity.ts";
-import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/jobs/job.ts";
-import type { StoredRecord } from "../topics/reads.ts";
+import type { CancelCall, Job, JobAddress, RescheduleCall } from "../topics/groups/jobs/job.ts";
+import type { StoredRecord } from "../topics/records/reads.ts";
 import type { PartitionJobs } from "../topics/topics.ts";
 import { wideUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";

@@ -1,6 +1,6 @@
 import { encodeText } from "../base/bytes.ts";
 import { MIB } from "../base/units.ts";
-import { topicNotFound } from "../topics/errors.ts";
+import { topicNotFound } from "../topics/definitions/errors.ts";
 import { topicResource } from "./access/rules.ts";
 import { toCount } from "./limits.ts";
 import { ANYWHERE, operation, type TopicRequest } from "./operation.ts";

@@ -1,6 +1,6 @@
 import type { PartitionAddress, TopicNeed } from "../cluster/cluster-view.ts";
-import { CLUSTER_TOPIC_NAME } from "../topics/names.ts";
-import type { PartitionedTopic } from "../topics/partitioning.ts";
+import { CLUSTER_TOPIC_NAME } from "../topics/definitions/names.ts";
+import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
 import type { Resource } from "./access/rules.ts";
 import { NO_TOPIC, topicResource } from "./access/rules.ts";

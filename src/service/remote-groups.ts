@@ -1,5 +1,5 @@
 /* The operations on consumer groups for front ends other than RPC, with results that another server can report too. */
-import type { GroupSettings } from "../topics/settings.ts";
+import type { GroupSettings } from "../topics/definitions/settings.ts";
 import {
   CREATE_GROUP,
   type CreateRequest,

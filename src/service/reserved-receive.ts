@@ -1,6 +1,6 @@
 /* Reserves the memory of a response before a consumer group leases records for it. */
 
-import type { ReceiveCall, ReceiveResult } from "../topics/groups/calls.ts";
+import type { ReceiveCall, ReceiveResult } from "../topics/delivery/calls.ts";
 import type { Partition } from "../topics/topics.ts";
 import { DeliveryReservation } from "./admission/delivery-reservation.ts";
 import type { RequestContext } from "./context.ts";

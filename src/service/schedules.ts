@@ -1,6 +1,6 @@
 /* The operations on the stored schedules of recurring jobs (ADR 70). */
 import { elementAt } from "../base/errors.ts";
-import { hasEnded } from "../topics/jobs/job.ts";
+import { hasEnded } from "../topics/groups/jobs/job.ts";
 import { keyOfSchedule, scheduledTimeOf } from "../topics/schedules/occurrences.ts";
 import { type Definition, isSameDefinition, type Occurrence } from "../topics/schedules/table.ts";
 import type { Partition } from "../topics/topics.ts";

@@ -3,14 +3,14 @@ import { InvariantError } from "../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../base/features.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
-import { topicNotFound } from "../topics/errors.ts";
+import { topicNotFound } from "../topics/definitions/errors.ts";
 import {
   checkNotGrown,
   firstIdOf,
   type PartitionedTopic,
   type PartitionOfTopic,
   partitionRequired,
-} from "../topics/partitioning.ts";
+} from "../topics/records/partitioning.ts";
 import type { Change, RequestContext } from "./context.ts";
 import { KafkaDirectory } from "./kafka/directory.ts";
 import type { NodeSource } from "./node-source.ts";

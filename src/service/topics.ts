@@ -1,6 +1,6 @@
 import { mayKnow } from "../access/caller.ts";
 import type { TopicNeed } from "../cluster/cluster-view.ts";
-import type { StoredSettingName, TopicSettings } from "../topics/settings.ts";
+import type { StoredSettingName, TopicSettings } from "../topics/definitions/settings.ts";
 import type { Growth } from "../topics/topics.ts";
 import { ANY_PART } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";

@@ -1,7 +1,7 @@
 import type { Tracer } from "../base/environment.ts";
 import { parsePartitionName, topicOfName } from "../base/partitions.ts";
 import { REASONS } from "../base/reasons.ts";
-import { traceparentOf } from "../topics/record.ts";
+import { traceparentOf } from "../topics/records/record.ts";
 import type { RequestContext } from "./context.ts";
 import type { RecordSlice } from "./log/slices.ts";
 

@@ -1,7 +1,7 @@
 /* The operations on records that consumer groups cannot deliver now: dead letters, retries and delayed records. */
 import { Serial } from "../base/serial.ts";
 import { KIB } from "../base/units.ts";
-import type { StoredRecord } from "../topics/reads.ts";
+import type { StoredRecord } from "../topics/records/reads.ts";
 import type { Partition } from "../topics/topics.ts";
 import type { RequestContext } from "./context.ts";
 import { checkOffsets, type GroupRequest } from "./groups.ts";

@@ -48,7 +48,7 @@ export interface CapturedPartition {
   readonly topicsMade: number;
   /** As `PartitionState.encode` gives it. */
   readonly state: Uint8Array;
-  /** The sizes that retention uses (`topics/record-sizes.ts`). A server before version 0.12.0 reports none. */
+  /** The sizes that retention uses (`topics/state/record-sizes.ts`). A server before version 0.12.0 reports none. */
   readonly sizes?: Uint8Array;
   /** All servers of the cluster can read archives with lists of parts. */
   readonly hasPartLists: boolean;

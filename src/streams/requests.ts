@@ -5,7 +5,7 @@ import { KIB, parseDuration } from "../base/units.ts";
 import { fieldText, type HttpHeaders } from "../http/stream.ts";
 import { idOfIdempotencyKey } from "../service/log/idempotency-key.ts";
 import { fieldError } from "../service/request-errors.ts";
-import type { RecordOptions } from "../topics/appends.ts";
+import type { RecordOptions } from "../topics/records/appends.ts";
 import { isJson } from "./json-syntax.ts";
 import { type ProducerPlace, STATE_PREFIX, type StreamPlace } from "./state.ts";
 import { incompleteBytes } from "./text.ts";

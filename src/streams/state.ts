@@ -1,8 +1,8 @@
 import { encodeText } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import { STREAM_STATE_PREFIX } from "../base/partitions.ts";
-import { hashOfKey, toNumber } from "../topics/key-hash.ts";
-import type { RecordFields } from "../topics/record.ts";
+import { hashOfKey, toNumber } from "../topics/records/key-hash.ts";
+import type { RecordFields } from "../topics/records/record.ts";
 
 /**
  * The state of a stream. It is the value of a record of its own, whose key is that of the stream with

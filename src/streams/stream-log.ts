@@ -21,9 +21,14 @@ import {
 import type { Service } from "../service/service.ts";
 import { GET_BOUNDS, type TopicBounds } from "../service/topics.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
-import type { RecordOptions } from "../topics/appends.ts";
-import type { PartitionedTopic } from "../topics/partitioning.ts";
-import { encodeRecords, isTombstone, type RecordFields, valueOfRecord } from "../topics/record.ts";
+import type { RecordOptions } from "../topics/records/appends.ts";
+import type { PartitionedTopic } from "../topics/records/partitioning.ts";
+import {
+  encodeRecords,
+  isTombstone,
+  type RecordFields,
+  valueOfRecord,
+} from "../topics/records/record.ts";
 import type { Acknowledgement } from "../topics/topics.ts";
 import { looksLikeJson } from "./requests.ts";
 import {

@@ -14,36 +14,34 @@ import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
-import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./appends.ts";
-import type { UnchangedHashes } from "./batches.ts";
-import type { PartitionChanges } from "./changes.ts";
-import type { CommandOf, ProposedCommand } from "./commands.ts";
-import type { CompactionProgress, DeletionMarks } from "./compaction/progress.ts";
+import { ArchivedKafkaBatches, confirmRetry } from "./backup/restored-retries.ts";
+import type { CompactionProgress, DeletionMarks } from "./cleanup/progress.ts";
+import { cannotLookBack, refusalError, refuse, topicRestoring } from "./definitions/errors.ts";
+import { idBaseOf } from "./definitions/id-base.ts";
+import { checkProducerId, isTemporaryProducerId } from "./definitions/names.ts";
+import type { StoredSettingName, TopicSettings } from "./definitions/settings.ts";
 import { checkRoomForCopies, DueTimes, refuseDelayedTombstones } from "./delays/due-times.ts";
 import type { ErasureRange } from "./delays/erasure.ts";
-import { type DelayHost, Releaser } from "./delays/releaser.ts";
-import { cannotLookBack, refusalError, refuse, topicRestoring } from "./errors.ts";
-import type { DeadLetterMemory } from "./groups/dead-letters/planner.ts";
-import { GroupsHandle } from "./groups/groups.ts";
-import type { GroupBugListener, OtherPartitions } from "./groups/led-groups.ts";
-import { LossCount } from "./groups/loss-count.ts";
-import { idBaseOf } from "./id-base.ts";
-import { JobsHandle } from "./jobs/jobs.ts";
-import { hashOfKey, toNumber } from "./key-hash.ts";
+import type { DeadLetterMemory } from "./delivery/dead-letter-planner.ts";
+import type { GroupBugListener, OtherPartitions } from "./delivery/led-groups.ts";
+import { LossCount } from "./delivery/loss-count.ts";
+import { type DelayHost, Releaser } from "./delivery/releaser.ts";
+import { GroupsHandle } from "./groups-handle.ts";
+import { JobsHandle } from "./jobs-handle.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
-import { checkProducerId, isTemporaryProducerId } from "./names.ts";
-import type { PartitionMachine } from "./partition-machine.ts";
-import type { CommandOutcome } from "./partition-state.ts";
+import { clientIdOf, ownedId } from "./producers/producer-owners.ts";
+import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers/producers.ts";
+import { TemporaryProducers } from "./producers/temporary-producers.ts";
+import type { PartitionReader } from "./reading/reader.ts";
+import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./records/appends.ts";
+import { hashOfKey, toNumber } from "./records/key-hash.ts";
 import {
   checkKeyBelongs,
   checkRecordsBelong,
   type PartitionOfTopic,
   partitionOf,
   withLayout,
-} from "./partitioning.ts";
-import { clientIdOf, ownedId } from "./producer-owners.ts";
-import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers.ts";
-import type { PartitionReader } from "./reader.ts";
+} from "./records/partitioning.ts";
 import type {
   BatchReadLimits,
   KeyedRecords,
@@ -55,16 +53,18 @@ import type {
   StartPlace,
   Waiting,
   WaitingReader,
-} from "./reads.ts";
-import { clientTimeBytesOf } from "./record.ts";
-import { hasArchivedName } from "./restore.ts";
-import { ArchivedKafkaBatches, confirmRetry } from "./restored-retries.ts";
+} from "./records/reads.ts";
+import { clientTimeBytesOf } from "./records/record.ts";
+import { type AnnotatedBatch, annotateBatch } from "./records/server-headers.ts";
+import { PartitionUsage } from "./records/usage.ts";
+import type { PartitionChanges } from "./replica/changes.ts";
+import type { PartitionMachine } from "./replica/partition-machine.ts";
 import { Schedules } from "./schedules/schedules.ts";
-import { type AnnotatedBatch, annotateBatch } from "./server-headers.ts";
-import type { StoredSettingName, TopicSettings } from "./settings.ts";
-import { TemporaryProducers } from "./temporary-producers.ts";
+import type { UnchangedHashes } from "./state/batches.ts";
+import type { CommandOf, ProposedCommand } from "./state/commands.ts";
+import type { CommandOutcome } from "./state/partition-state.ts";
+import { hasArchivedName } from "./state/restore-point.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch, TopicInfo } from "./topics.ts";
-import { PartitionUsage } from "./usage.ts";
 
 /** These limits exceed what any server can be configured to accept. */
 const BATCH_BYTES_MAX = 1024 * MIB;
@@ -120,7 +120,7 @@ export class PartitionHandle implements Partition {
   readonly groups: GroupsHandle;
   readonly jobs: JobsHandle;
   readonly changes: PartitionChanges;
-  /** See `id-base.ts`. */
+  /** See `definitions/id-base.ts`. */
   readonly idBase: number;
   partition: PartitionOfTopic | undefined;
   isGrowing = false;

@@ -3,18 +3,15 @@ import type { RecordSpans } from "../base/bytes.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { ArchivedBlock, CapturedPartition } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
+import type { CompactionProgress, DeletionMarks } from "./cleanup/progress.ts";
 import type {
-  DeduplicationStatus,
-  DuplicateRecord,
-  KafkaProducerBatch,
-  ProducerBatch,
-  RecordOptions,
-  UnchangedKeys,
-} from "./appends.ts";
-import type { PartitionChanges } from "./changes.ts";
-import type { CompactionProgress, DeletionMarks } from "./compaction/progress.ts";
-import type { PartitionDelays } from "./delays/releaser.ts";
-import type { GroupActivity } from "./groups/activity.ts";
+  EffectiveGroupSettings,
+  EffectiveSettings,
+  GroupSettingName,
+  GroupSettings,
+  StoredSettingName,
+  TopicSettings,
+} from "./definitions/settings.ts";
 import type {
   MemberCall,
   MoveOptions,
@@ -22,12 +19,12 @@ import type {
   ReceiveCall,
   ReceiveResult,
   SettleResult,
-} from "./groups/calls.ts";
+} from "./delivery/calls.ts";
+import type { QuotaLimit } from "./delivery/quota.ts";
+import type { PartitionDelays } from "./delivery/releaser.ts";
+import type { GroupActivity } from "./groups/activity.ts";
 import type { DeadLetter } from "./groups/dead-letters/listing.ts";
 import type { Failure } from "./groups/failures.ts";
-import type { Lag } from "./groups/lag.ts";
-import type { QuotaLimit } from "./groups/quota.ts";
-import type { Halt, HeldRecords } from "./groups/state.ts";
 import type {
   CancelCall,
   Job,
@@ -36,8 +33,18 @@ import type {
   JobCounts,
   RescheduleCall,
   SkipCall,
-} from "./jobs/job.ts";
-import type { PartitionOfTopic } from "./partitioning.ts";
+} from "./groups/jobs/job.ts";
+import type { Lag } from "./groups/lag.ts";
+import type { Halt, HeldRecords } from "./groups/state.ts";
+import type {
+  DeduplicationStatus,
+  DuplicateRecord,
+  KafkaProducerBatch,
+  ProducerBatch,
+  RecordOptions,
+  UnchangedKeys,
+} from "./records/appends.ts";
+import type { PartitionOfTopic } from "./records/partitioning.ts";
 import type {
   KeyedRecords,
   KeySelector,
@@ -46,16 +53,9 @@ import type {
   RecordRun,
   StoredRecord,
   Waiting,
-} from "./reads.ts";
+} from "./records/reads.ts";
+import type { PartitionChanges } from "./replica/changes.ts";
 import type { Schedules } from "./schedules/schedules.ts";
-import type {
-  EffectiveGroupSettings,
-  EffectiveSettings,
-  GroupSettingName,
-  GroupSettings,
-  StoredSettingName,
-  TopicSettings,
-} from "./settings.ts";
 import type { Enlistment } from "./transactions/commands.ts";
 import type { TransactionTable } from "./transactions/table.ts";
 
@@ -138,7 +138,7 @@ export interface DeletedTopic {
 export interface Appending extends Waiting {
   /** The source of the batch. Its `writer` is read only when it is needed, and is undefined if it is not known. */
   readonly sender?: { readonly writer: string | undefined } | undefined;
-  /** The owner of the producer's ID (`producer-owners.ts`); undefined for the IDs that callers with `produce` share. */
+  /** The owner of the producer's ID (`producers/producer-owners.ts`); undefined for the IDs that callers with `produce` share. */
   readonly owner?: string | undefined;
 }
 
@@ -199,7 +199,7 @@ export interface RestoreProgress {
   readonly isDone: boolean;
 }
 
-/** How a restore ends; see `topics/commands.ts`. */
+/** How a restore ends; see `topics/state/commands.ts`. */
 export interface RestoreEnd {
   /** From feature level 12 on, earlier records are trimmed. */
   readonly startOffset?: number | undefined;
@@ -258,7 +258,7 @@ export interface BackupReader {
   readonly acceptsTransactions?: boolean;
 }
 
-/** A piece of an archived state; see `topics/commands.ts`. */
+/** A piece of an archived state; see `topics/state/commands.ts`. */
 export interface StatePiece {
   readonly stateId: string;
   readonly totalBytes: number;

@@ -10,7 +10,7 @@ import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService, type ProduceRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../../src/gen/proglog/v1/transaction_service_pb.ts";
-import { hashOfKey } from "../../src/topics/key-hash.ts";
+import { hashOfKey } from "../../src/topics/records/key-hash.ts";
 import { collect, failsWith, infoOf } from "../support/in-process/api.ts";
 import { bearer, type Grant } from "./matrix/callers.ts";
 import { GuardedCluster } from "./matrix/cluster.ts";

@@ -9,7 +9,7 @@ import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
 import { nodeOptions, SMALL, startNode, texts } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 import { contentOf, restoreAll, sourceOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

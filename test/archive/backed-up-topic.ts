@@ -6,9 +6,9 @@ import { restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { DAY_MS } from "../../src/base/units.ts";
-import type { TopicSettings } from "../../src/topics/settings.ts";
+import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 import { contentOf, sourceOf, targetOf } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

@@ -8,7 +8,7 @@ import { backUpTopic } from "../../src/archive/upload.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { Several } from "../support/simulated/cluster.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 import { contentOf, endingAt, sourceOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

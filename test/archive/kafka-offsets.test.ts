@@ -16,7 +16,7 @@ import type { NodeOptions } from "../../src/cluster/node-options.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { KafkaOffsetTable } from "../../src/topics/kafka-offsets.ts";
+import { KafkaOffsetTable } from "../../src/topics/groups/kafka-offsets.ts";
 import { commit, committed } from "../kafka/support/offsets.ts";
 import { makeRandom } from "../support/prng.ts";
 import { nodeOptions, texts } from "../support/simulated/node.ts";

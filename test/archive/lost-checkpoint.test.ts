@@ -8,7 +8,7 @@ import { restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/definitions/settings.ts";
 import { makeRandom } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { startNode, texts } from "../support/simulated/node.ts";

@@ -25,12 +25,12 @@ import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import type { FileSystem } from "../../src/platform/file-system.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
 import {
   ORDER_NONE,
   PARTITIONED_BY_CLIENT,
   type TopicSettings,
-} from "../../src/topics/settings.ts";
+} from "../../src/topics/definitions/settings.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { makeRandom } from "../support/prng.ts";
 import { nodeOptions, SMALL } from "../support/simulated/node.ts";

@@ -12,7 +12,7 @@ import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS, MIB } from "../../src/base/units.ts";
 import { archivedEndOf } from "../../src/cluster/backup/led-archive.ts";
 import { encodeBlock } from "../../src/storage/record-block.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 import { start, WEEK_MS } from "./backed-up-topic.ts";
 import { contentOf, targetOf } from "./local-topics.ts";
 

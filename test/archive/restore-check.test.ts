@@ -15,10 +15,10 @@ import { EMPTY_BYTES } from "../../src/base/bytes.ts";
 import { DAY_MS, HOUR_MS, MIB, printTime } from "../../src/base/units.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { decodeBlock, encodeBlock, type RecordBlock } from "../../src/storage/record-block.ts";
-import type { TopicSettings } from "../../src/topics/settings.ts";
+import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 import { startNode } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 import { contentOf, endingAt, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

@@ -5,7 +5,7 @@ import { underSameName } from "../../src/archive/restore.ts";
 import { isContinuation, parseSource, sourceOf } from "../../src/archive/restore-source.ts";
 import { emptyBlock } from "../../src/archive/slices.ts";
 import { ProglogError } from "../../src/base/errors.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 
 test("a source names its cluster, topic, time and exactness", () => {
   const source = sourceOf({ clusterId: "c", topicId: 3 }, 4, 1, 99, "a flaw");

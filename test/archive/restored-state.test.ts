@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { AbortSource } from "../../src/base/abortable.ts";
+import { ORDER_TOTAL } from "../../src/topics/definitions/settings.ts";
 import { OUTCOME_DONE } from "../../src/topics/groups/commands.ts";
-import { ORDER_TOTAL } from "../../src/topics/settings.ts";
 import type { Partition } from "../../src/topics/topics.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 import { contentOf, restoreAll, sourceOf, targetOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 

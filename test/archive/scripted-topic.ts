@@ -20,7 +20,7 @@ import {
   type CapturedPartition,
   encodeBlock,
 } from "../../src/storage/record-block.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 /** The fields of a topic that decide what its blocks contain. */

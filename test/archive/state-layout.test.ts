@@ -5,7 +5,7 @@ import { StateObjects } from "../../src/archive/state-objects.ts";
 import { concat, EMPTY_BYTES } from "../../src/base/bytes.ts";
 import { KIB } from "../../src/base/units.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 /** Each letter stands for a chunk of ten bytes. */

@@ -15,7 +15,7 @@ import {
   appendOpen,
 } from "../support/simulated/held-transactions.ts";
 import { nodeOptions, readAll, startNode, texts } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 import { start, WEEK_MS } from "./backed-up-topic.ts";
 import { restoreAll, sourceOf, topicsIn } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";

@@ -6,7 +6,7 @@ import { isContinuation } from "../../src/archive/restore-source.ts";
 import { SharedState } from "../../src/archive/shared-state.ts";
 import { StateObjects } from "../../src/archive/state-objects.ts";
 import { KIB } from "../../src/base/units.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 const STATE = {

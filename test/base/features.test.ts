@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
 import { FEATURE_LEVEL, FEATURES, LEVELS, needLevel } from "../../src/base/features.ts";
-import { levelOfSetting } from "../../src/topics/settings.ts";
+import { levelOfSetting } from "../../src/topics/definitions/settings.ts";
 
 test("what a cluster cannot do yet is refused with its level and the wanted one", () => {
   needLevel((level) => level <= 4, 4, "do it");

@@ -9,12 +9,12 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { emptyBlock } from "../../src/archive/slices.ts";
 import { KIB } from "../../src/base/units.ts";
 import { remoteTarget, remoteTopic } from "../../src/cli/backup/backup-client.ts";
-import { PRODUCER_ID } from "../../src/topics/names.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
-import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
+import { PRODUCER_ID } from "../../src/topics/definitions/names.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { applyCommand } from "../topics/apply-command.ts";
+import { applyCommand } from "../topics/state/apply-command.ts";
 
 // Goal: backups and restores by the command line alone. Method: a server with topics, and another one, empty.
 let dir = "";

@@ -8,7 +8,7 @@ import { extract } from "tar";
 import { remoteTarget } from "../../src/cli/backup/backup-client.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 
 const LINES = `${"a line that repeats ".repeat(10)}\n`.repeat(500);

@@ -9,7 +9,7 @@ import { KeyEraser } from "../../src/topics/erasure/key-eraser.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { appendAborted } from "../support/simulated/held-transactions.ts";
 import { startNode } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 
 /** Writes the data directory of a server that has erased the key `ann`. @returns the directory of its topic */
 async function writeStopped(dir: string, aborts: boolean): Promise<string> {

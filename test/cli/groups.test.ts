@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { GroupsHandle } from "../../src/topics/groups/groups.ts";
+import { GroupsHandle } from "../../src/topics/groups-handle.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";

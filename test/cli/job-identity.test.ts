@@ -7,7 +7,7 @@
 //
 //     records, lists and logs of the three libraries   system/clients/scenarios/cases/job-handles.ts
 //     spans                                            sdk/middleware.test.ts, and the tracing tests of Python and Go
-//     the server's log                                 topics/groups/dead-letters.test.ts
+//     the server's log                                 topics/delivery/dead-letters.test.ts
 //     the console                                      system/clients/console.test.ts
 import assert from "node:assert/strict";
 import { once } from "node:events";

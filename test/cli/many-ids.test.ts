@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RECORD_IDS_MAX } from "../../src/topics/record-ids.ts";
+import { RECORD_IDS_MAX } from "../../src/topics/producers/record-ids.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { startNodeApi } from "../support/in-process/node-api.ts";
 

@@ -9,7 +9,7 @@ import { propose } from "../../src/cluster/transactions/propose.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { appendAborted, appendOpen } from "../support/simulated/held-transactions.ts";
 import { startNode } from "../support/simulated/node.ts";
-import { toBody } from "../topics/compaction/mirror.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 
 /** Writes the data directory of a server that has stopped with an open transaction in `default`. */
 async function writeStopped(dir: string, crashes = false): Promise<string> {

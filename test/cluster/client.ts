@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { ProglogError } from "../../src/base/errors.ts";
-import type { TopicSettings } from "../../src/topics/settings.ts";
+import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import type { Partition } from "../../src/topics/topics.ts";
 import { integerFrom } from "../support/prng.ts";
 import type { Life } from "../support/simulated/node.ts";

@@ -7,7 +7,7 @@ import { ProglogError } from "../../src/base/errors.ts";
 import { ENTRY_COMMAND } from "../../src/raft/entries.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { encodeEntry } from "../../src/topics/commands.ts";
+import { encodeEntry } from "../../src/topics/state/commands.ts";
 import type { Partition, ProduceBatch } from "../../src/topics/topics.ts";
 import { keyed } from "../support/keyed-records.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
@@ -15,7 +15,7 @@ import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import { type Life, texts } from "../support/simulated/node.ts";
 import { flip, startOn, stoppedNode, withEntries } from "../support/simulated/stopped-node.ts";
 import { isAtLeast } from "../support/tier.ts";
-import { KeyTwin } from "../topics/key-twin.ts";
+import { KeyTwin } from "../topics/keys/key-twin.ts";
 import { refused } from "./refusals.ts";
 
 const LIVES = 8;

@@ -7,7 +7,7 @@ import { hasReason, type ProglogError } from "../../src/base/errors.ts";
 import { MIB } from "../../src/base/units.ts";
 import type { NodeSettings } from "../../src/cluster/node-options.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/definitions/settings.ts";
 import { makeRandom } from "../support/prng.ts";
 import { liveThrough, tryToStart } from "../support/simulated/crashes.ts";
 import {

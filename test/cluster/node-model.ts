@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { Node } from "../../src/cluster/node.ts";
 import type { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import type { TopicSettings } from "../../src/topics/settings.ts";
+import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import type { Acknowledgement, Partition } from "../../src/topics/topics.ts";
 import { textOf } from "../support/simulated/node.ts";
 import { readRecords } from "../support/topic-reads.ts";

@@ -4,7 +4,7 @@ import { hasReason } from "../../src/base/errors.ts";
 import { Node } from "../../src/cluster/node.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/definitions/settings.ts";
 import { makeRandom, SeededRandom } from "../support/prng.ts";
 import { nodeOptions, readAll, startNode, texts } from "../support/simulated/node.ts";
 import { recordsBeyond } from "../support/topic-reads.ts";

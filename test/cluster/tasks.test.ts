@@ -8,7 +8,7 @@ import type { LocalReplica } from "../../src/cluster/replicas/reconciler.ts";
 import { TaskRunner } from "../../src/cluster/task-runner.ts";
 import type { Joined } from "../../src/service/kafka/groups/classic-group.ts";
 import { Coordinator } from "../../src/service/kafka/groups/coordinator.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { ANYONE, joinRequest, NEVER } from "../kafka/groups/fake-cluster.ts";
 import { Several, type StartOptions } from "../support/simulated/cluster.ts";
 

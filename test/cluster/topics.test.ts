@@ -6,7 +6,7 @@ import { hasReason, ProglogError } from "../../src/base/errors.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../src/topics/definitions/settings.ts";
 import { FakeCall } from "../support/fake-call.ts";
 import { liveThrough } from "../support/simulated/crashes.ts";
 import { readAll, startNode, texts } from "../support/simulated/node.ts";

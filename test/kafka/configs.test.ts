@@ -8,8 +8,8 @@ import { extract } from "tar";
 import { LEVELS } from "../../src/base/features.ts";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/gen/messages.ts";
-import { KAFKA_CONFIG_NAMES } from "../../src/topics/kafka-configs.ts";
-import { levelOfSetting } from "../../src/topics/settings.ts";
+import { KAFKA_CONFIG_NAMES } from "../../src/topics/definitions/kafka-configs.ts";
+import { levelOfSetting } from "../../src/topics/definitions/settings.ts";
 import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 import {
   alter,

@@ -5,11 +5,11 @@ import { test } from "node:test";
 import { spansOf } from "../../src/base/bytes.ts";
 import { FirstBatches } from "../../src/kafka/first-batches.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
-import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
-import { KafkaProducerTable } from "../../src/topics/kafka-producers.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
-import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
-import { applyCommand } from "../topics/apply-command.ts";
+import { KafkaProducerTable } from "../../src/topics/producers/kafka-producers.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
+import { decodeEntry, encodeEntry } from "../../src/topics/state/commands.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
+import { applyCommand } from "../topics/state/apply-command.ts";
 
 /** Applies a batch through the format of entries. @returns its first offset, or why it is refused */
 function append(

@@ -12,7 +12,7 @@ import { encodeBatches, encodeGap, measureBatch } from "../../src/kafka/records/
 import type { Decompressed } from "../../src/platform/codecs/decompress.ts";
 import { sliceOf } from "../../src/service/log/slices.ts";
 import { convertRecords } from "../../src/storage/batches/from-kafka.ts";
-import { findRecordFault } from "../../src/topics/record.ts";
+import { findRecordFault } from "../../src/topics/records/record.ts";
 import fc from "../support/fast-check.ts";
 import { batchOf, readBatches } from "./support/batches.ts";
 

@@ -10,9 +10,9 @@ import {
   LIST_GROUPS,
   SHARE_GROUP_DESCRIBE,
 } from "../../src/kafka/gen/messages.ts";
-import { Picker } from "../../src/topics/groups/picker.ts";
-import type { Poll } from "../../src/topics/groups/poll.ts";
-import { Responder } from "../../src/topics/groups/responder.ts";
+import { Picker } from "../../src/topics/delivery/picker.ts";
+import type { Poll } from "../../src/topics/delivery/poll.ts";
+import { Responder } from "../../src/topics/delivery/responder.ts";
 import { eventually } from "../support/eventually.ts";
 import { alter, createTopic, describe } from "./support/admin.ts";
 import { batchOf, produce } from "./support/batches.ts";

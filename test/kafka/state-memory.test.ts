@@ -9,11 +9,11 @@ import { PRODUCER_IDLE_MS } from "../../src/cluster/memory/producer-memory.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import { SWEEP_MS } from "../../src/cluster/transactions/sweeper.ts";
 import { TRANSACTIONAL_SUFFIX } from "../../src/storage/batches/kafka-format.ts";
-import { FINISHED_PRODUCER_BYTES } from "../../src/topics/finished-producers.ts";
-import { KAFKA_PRODUCER_BYTES, RETRY_MS } from "../../src/topics/kafka-producers.ts";
-import { PartitionState } from "../../src/topics/partition-state.ts";
-import { ownedId, ownerFor } from "../../src/topics/producer-owners.ts";
-import { PRODUCERS_MAX } from "../../src/topics/producer-slots.ts";
+import { FINISHED_PRODUCER_BYTES } from "../../src/topics/producers/finished-producers.ts";
+import { KAFKA_PRODUCER_BYTES, RETRY_MS } from "../../src/topics/producers/kafka-producers.ts";
+import { ownedId, ownerFor } from "../../src/topics/producers/producer-owners.ts";
+import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
+import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { commit } from "./support/offsets.ts";
 

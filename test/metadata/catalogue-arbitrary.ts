@@ -1,6 +1,6 @@
 import type { CatalogueCommand } from "../../src/metadata/catalogue-commands.ts";
 import type { ServerInfo, WantedPlace } from "../../src/metadata/members.ts";
-import type { TopicSettings } from "../../src/topics/settings.ts";
+import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import { accessCommands } from "../access/access-arbitrary.ts";
 import fc from "../support/fast-check.ts";
 

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { refusalError } from "../../src/topics/errors.ts";
-import { CLUSTER_TOPIC_NAME } from "../../src/topics/names.ts";
+import { refusalError } from "../../src/topics/definitions/errors.ts";
+import { CLUSTER_TOPIC_NAME } from "../../src/topics/definitions/names.ts";
 import { serverOf } from "./catalogue-arbitrary.ts";
 import { PlacementWorld } from "./placement-world.ts";
 

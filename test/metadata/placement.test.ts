@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { WantedPlace } from "../../src/metadata/members.ts";
 import { planTopic, replicaCountOf } from "../../src/metadata/placement.ts";
 import { planLeaders, planRebalance } from "../../src/metadata/rebalance.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../src/topics/definitions/names.ts";
 import fc from "../support/fast-check.ts";
 import { events, PlacementWorld, spreadOf } from "./placement-world.ts";
 

@@ -9,7 +9,7 @@ import {
 } from "../../src/metadata/misplacement.ts";
 import { planTopic } from "../../src/metadata/placement.ts";
 import { toleratedLosses } from "../../src/metadata/tolerated-losses.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../src/topics/definitions/names.ts";
 import fc from "../support/fast-check.ts";
 import { placesOf } from "./catalogue-arbitrary.ts";
 import { events, PlacementWorld } from "./placement-world.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { concat } from "../../src/base/bytes.ts";
 import { crc32 } from "../../src/platform/crc32.ts";
 import { SystemClock, SystemRandom } from "../../src/platform/runtime.ts";
-import { decodeEntry, encodeEntry } from "../../src/topics/commands.ts";
+import { decodeEntry, encodeEntry } from "../../src/topics/state/commands.ts";
 import fc from "../support/fast-check.ts";
 
 test("crc32() gives the check value of the standard", () => {

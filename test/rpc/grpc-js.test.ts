@@ -6,7 +6,7 @@ import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/prot
 import * as grpc from "@grpc/grpc-js";
 import { Health } from "../../src/gen/health/v1/health_pb.ts";
 import { type ConsumeStreamResponse, LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import { recordOfValue } from "../../src/topics/record.ts";
+import { recordOfValue } from "../../src/topics/records/record.ts";
 import { makeCertificates } from "../support/certificates.ts";
 import { eventually } from "../support/eventually.ts";
 import { type Method, marshal, toConnectError } from "../support/grpc-js.ts";

@@ -12,8 +12,8 @@ import {
   SettingError,
 } from "../../src/server/load-settings.ts";
 import { envNameOf, SETTING_NAMES, settingOf } from "../../src/server/settings.ts";
-import type { TopicSettingName } from "../../src/topics/settings.ts";
-import { TOPIC_SETTING_TABLE } from "../../src/topics/settings.ts";
+import type { TopicSettingName } from "../../src/topics/definitions/settings.ts";
+import { TOPIC_SETTING_TABLE } from "../../src/topics/definitions/settings.ts";
 
 function failure(run: () => unknown): string {
   try {

@@ -22,7 +22,7 @@ import { DeadlineWatch } from "../../src/service/admission/deadlines.ts";
 import { ResponseBudget, type ResponseShare } from "../../src/service/admission/response-budget.ts";
 import type { Entrance } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
-import { recordOfValue } from "../../src/topics/record.ts";
+import { recordOfValue } from "../../src/topics/records/record.ts";
 import { eventually } from "../support/eventually.ts";
 import { clientsOf, collect, failsWith, LEAN, startApi, WAYS } from "../support/in-process/api.ts";
 import { connect2 } from "../support/in-process/ports.ts";

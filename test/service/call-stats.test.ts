@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Histogram } from "../../src/base/environment.ts";
 import { CallStats } from "../../src/service/stats.ts";
-import { recordOfValue } from "../../src/topics/record.ts";
+import { recordOfValue } from "../../src/topics/records/record.ts";
 import { eventually } from "../support/eventually.ts";
 import { clientsOf, failsWith, startApi, text, WAYS } from "../support/in-process/api.ts";
 

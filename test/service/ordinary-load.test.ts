@@ -17,7 +17,7 @@ import { METADATA } from "../../src/kafka/gen/messages.ts";
 import { SystemRandom } from "../../src/platform/runtime.ts";
 import { RequestContext } from "../../src/service/context.ts";
 import type { RequestLimits } from "../../src/service/limits.ts";
-import { Responder } from "../../src/topics/groups/responder.ts";
+import { Responder } from "../../src/topics/delivery/responder.ts";
 import { PartitionHandle } from "../../src/topics/partition-handle.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
 import { eventually } from "../support/eventually.ts";

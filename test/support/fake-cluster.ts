@@ -22,8 +22,8 @@ import type {
   TopicNeed,
 } from "../../src/cluster/cluster-view.ts";
 import type { MemberState } from "../../src/metadata/members.ts";
-import { refusalError } from "../../src/topics/errors.ts";
-import type { Waiting } from "../../src/topics/reads.ts";
+import { refusalError } from "../../src/topics/definitions/errors.ts";
+import type { Waiting } from "../../src/topics/records/reads.ts";
 
 const HERE: PartitionRoute = { kind: "here", term: 1 };
 

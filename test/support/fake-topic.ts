@@ -5,9 +5,13 @@ import { bytesEqual, concat } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { FreshnessState } from "../../src/base/freshness.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
-import { PartitionChanges } from "../../src/topics/changes.ts";
-import type { CompactionProgress } from "../../src/topics/compaction/progress.ts";
-import { checkProducerId } from "../../src/topics/names.ts";
+import type { CompactionProgress } from "../../src/topics/cleanup/progress.ts";
+import { checkProducerId } from "../../src/topics/definitions/names.ts";
+import {
+  DEFAULT_TOPIC_SETTINGS,
+  effectiveSettings,
+  type TopicSettings,
+} from "../../src/topics/definitions/settings.ts";
 import type {
   KeyedRecords,
   KeySelector,
@@ -17,12 +21,9 @@ import type {
   StartPlace,
   Waiting,
   WaitingReader,
-} from "../../src/topics/reads.ts";
-import {
-  DEFAULT_TOPIC_SETTINGS,
-  effectiveSettings,
-  type TopicSettings,
-} from "../../src/topics/settings.ts";
+} from "../../src/topics/records/reads.ts";
+import { PartitionUsage } from "../../src/topics/records/usage.ts";
+import { PartitionChanges } from "../../src/topics/replica/changes.ts";
 import type {
   Acknowledgement,
   Partition,
@@ -31,7 +32,6 @@ import type {
   TopicInfo,
 } from "../../src/topics/topics.ts";
 import { TransactionTable } from "../../src/topics/transactions/table.ts";
-import { PartitionUsage } from "../../src/topics/usage.ts";
 import { listOf } from "./spans.ts";
 import type { ReadRecords, StoredRecord } from "./topic-reads.ts";
 

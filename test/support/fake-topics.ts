@@ -1,7 +1,7 @@
 import { ProglogError } from "../../src/base/errors.ts";
-import { checkKnownTopicName, checkTopicName } from "../../src/topics/names.ts";
-import type { StoredSettingName, TopicSettings } from "../../src/topics/settings.ts";
-import { TOPIC_SETTING_TABLE } from "../../src/topics/settings.ts";
+import { checkKnownTopicName, checkTopicName } from "../../src/topics/definitions/names.ts";
+import type { StoredSettingName, TopicSettings } from "../../src/topics/definitions/settings.ts";
+import { TOPIC_SETTING_TABLE } from "../../src/topics/definitions/settings.ts";
 import type {
   DeletedTopic,
   TopicFilter,

@@ -1,4 +1,9 @@
-import type { PartitionView, ReadLimits, RecordRun, RecordSource } from "../../src/topics/reads.ts";
+import type {
+  PartitionView,
+  ReadLimits,
+  RecordRun,
+  RecordSource,
+} from "../../src/topics/records/reads.ts";
 
 /** A record by itself: what tests compare. */
 export interface StoredRecord {

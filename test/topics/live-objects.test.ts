@@ -10,8 +10,8 @@ import { test } from "node:test";
 import { spansOf } from "../../src/base/bytes.ts";
 import { MIB, toOffset } from "../../src/base/units.ts";
 import { encodeBatch } from "../../src/storage/frame.ts";
-import { KafkaProducerTable } from "../../src/topics/kafka-producers.ts";
-import { RecentRecords, RecentRecordsMemory } from "../../src/topics/recent-records.ts";
+import { KafkaProducerTable } from "../../src/topics/producers/kafka-producers.ts";
+import { RecentRecords, RecentRecordsMemory } from "../../src/topics/reading/recent-records.ts";
 import { collectGarbage } from "../support/garbage.ts";
 
 const { heapStats } = createRequire(import.meta.url)("bun:jsc") as {

@@ -9,8 +9,8 @@ import { LogWriter } from "../../src/storage/log-writer.ts";
 import { Segment } from "../../src/storage/segment.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
-import { decodeEntry, encodeEntry, type ProposedCommand } from "../../src/topics/commands.ts";
-import { RecentRecords, RecentRecordsMemory } from "../../src/topics/recent-records.ts";
+import { RecentRecords, RecentRecordsMemory } from "../../src/topics/reading/recent-records.ts";
+import { decodeEntry, encodeEntry, type ProposedCommand } from "../../src/topics/state/commands.ts";
 import fc from "../support/fast-check.ts";
 import { makeRandom } from "../support/prng.ts";
 

@@ -23,7 +23,7 @@ import {
   BLOCK_BYTES_MAX,
   decompressBlock,
 } from "../../storage/record-block.ts";
-import { PartitionState } from "../../topics/partition-state.ts";
+import { PartitionState } from "../../topics/state/partition-state.ts";
 import { failureOf } from "../client/failure.ts";
 import { type ServerConnection, withLimits } from "../server-connection.ts";
 

@@ -17,7 +17,7 @@ import type { ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
 import type { UnreadablePartition } from "../../archive/unreadable-topics.ts";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
-import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
+import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { printTime } from "../time.ts";
 import { advise, type RestoreLine } from "./remedies.ts";
 import type { PresentTopic, TargetCluster } from "./target-cluster.ts";

@@ -5,7 +5,7 @@ import { CommandError } from "../../base/command-errors.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import type { Failure } from "../../client-core/failure.ts";
-import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
+import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { failureOf } from "../client/failure.ts";
 import { endingOf } from "../errors.ts";
 import { printTime } from "../time.ts";

@@ -11,7 +11,7 @@ import {
   GroupSchema,
   KafkaGroupSchema,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import { GROUP_NAME } from "../../topics/names.ts";
+import { GROUP_NAME } from "../../topics/definitions/names.ts";
 import { failureOf } from "../client/failure.ts";
 import {
   type Command,

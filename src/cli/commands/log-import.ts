@@ -14,8 +14,8 @@ import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../s
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
-import type { PartitionState } from "../../topics/partition-state.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { partitionOf } from "../../topics/records/partitioning.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";

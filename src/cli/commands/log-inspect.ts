@@ -10,8 +10,8 @@ import { checkFrame } from "../../storage/frame.ts";
 import { topicDir } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import { readNodeFile } from "../../storage/node-file.ts";
-import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { CLUSTER_TOPIC_NAME } from "../../topics/definitions/names.ts";
+import { partitionOf } from "../../topics/records/partitioning.ts";
 import { COUNT, type Command, OUTPUT_FLAG, readValue } from "../command.ts";
 import {
   type DataFolder,

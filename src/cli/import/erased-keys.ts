@@ -4,8 +4,8 @@ import { hasReason } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
 import { decodeRecord } from "../../storage/frame.ts";
 import type { Log } from "../../storage/log.ts";
-import { LatestOffsets } from "../../topics/compaction/latest-offsets.ts";
-import { findKey, type RecordKey } from "../../topics/key-hash.ts";
+import { LatestOffsets } from "../../topics/cleanup/latest-offsets.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 
 interface TombstoneRange {
   readonly from: number;

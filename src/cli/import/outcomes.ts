@@ -8,8 +8,8 @@ import { CommandError } from "../../base/command-errors.ts";
 import { hasJournalledTransaction } from "../../cluster/transactions/journalled.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { TRANSACTIONS_NAME } from "../../storage/layout.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
-import type { PartitionState } from "../../topics/partition-state.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 import type { DataFolder } from "../offline/data-folder.ts";
 
 /**

@@ -9,7 +9,7 @@ import {
   STATE_PREFIX,
   standingOf,
 } from "../../streams/state.ts";
-import { findKey, type RecordKey } from "../../topics/key-hash.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import type { ImportPositions } from "./positions.ts";
 
 const PREFIX = encodeText(STATE_PREFIX);

@@ -10,7 +10,7 @@ import { SystemClock } from "../../platform/runtime.ts";
 import { KEY_BYTES_MAX } from "../../streams/requests.ts";
 import type { StreamState } from "../../streams/state.ts";
 import { decodeState } from "../../streams/state.ts";
-import { withoutServerHeaders } from "../../topics/record.ts";
+import { withoutServerHeaders } from "../../topics/records/record.ts";
 import { failureOf } from "../client/failure.ts";
 import { PipelinedWriter, RETRY_MS } from "../client/pipelined-writer.ts";
 import { newProducerId, openProducer } from "../client/producers.ts";

@@ -6,7 +6,7 @@ import { partitionName, partitionOfKey } from "../../base/partitions.ts";
 import { RecordSchema } from "../../gen/proglog/v1/record_pb.ts";
 import { Partitioning } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { streamOfEviction } from "../../streams/state.ts";
-import { findKey, type RecordKey } from "../../topics/key-hash.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import { CopiedHeaders } from "../produce/copied-headers.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { type ImportedRecord, ImportTarget } from "./target.ts";

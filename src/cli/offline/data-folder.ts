@@ -18,7 +18,7 @@ import {
   TOPICS_DIR,
   topicDir,
 } from "../../storage/layout.ts";
-import { PartitionState } from "../../topics/partition-state.ts";
+import { PartitionState } from "../../topics/state/partition-state.ts";
 import type { ArgumentSpec } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 

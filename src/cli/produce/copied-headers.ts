@@ -1,6 +1,6 @@
 import type { RecordHeader } from "../../client-core/records.ts";
-import { isServerHeader } from "../../topics/record.ts";
-import { NOT_BEFORE_HEADER } from "../../topics/server-headers.ts";
+import { isServerHeader } from "../../topics/records/record.ts";
+import { NOT_BEFORE_HEADER } from "../../topics/records/server-headers.ts";
 import type { OptionFields } from "./batch-options.ts";
 
 /**

@@ -6,14 +6,14 @@ import { KIB, printDuration } from "../../base/units.ts";
 import { encodedBytes } from "../../client-core/records.ts";
 import type { TopicSettings } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
-import { RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
+import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
 import {
   clientTimeBytesOf,
   findRecordFault,
   HAS_SERVER_HEADER,
   isTombstone,
-} from "../../topics/record.ts";
-import { serverHeaderBytes } from "../../topics/server-headers.ts";
+} from "../../topics/records/record.ts";
+import { serverHeaderBytes } from "../../topics/records/server-headers.ts";
 import type { CommandContext } from "../context.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { Input, isRegularFile } from "./input.ts";

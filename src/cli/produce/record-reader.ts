@@ -1,5 +1,5 @@
 import { encodeFrame, type RecordFrame, type RecordHeader } from "../../client-core/records.ts";
-import { idOfRecord } from "../../topics/names.ts";
+import { idOfRecord } from "../../topics/definitions/names.ts";
 import { parseJsonRecord } from "../record-formats.ts";
 import { countRecords } from "../results.ts";
 import type { OptionFields } from "./batch-options.ts";

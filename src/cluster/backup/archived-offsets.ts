@@ -1,7 +1,7 @@
 import type { PartitionArchive } from "../../archive/partition-archive.ts";
 import { hasReason } from "../../base/errors.ts";
 import { waitFor } from "../../base/wait.ts";
-import type { ProposedCommand } from "../../topics/commands.ts";
+import type { ProposedCommand } from "../../topics/state/commands.ts";
 import type { ArchivedRange } from "../peers/peers.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { ArchiveMembership } from "./archive-membership.ts";

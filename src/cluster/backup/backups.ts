@@ -10,8 +10,8 @@
  * | 5 | `cli/backup/restore-choice.ts` | An ID, the source that the target has recorded, or the name and time (`archive/topic-choice.ts`) select each archived topic. |
  * | 6 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
  * | 7 | `archive/record-transfer.ts` | The blocks, and at the end the state, are sent to a topic that was created for the restore. |
- * | 8 | this file | The leader checks them (`topics/restore-limits.ts`), and proposes them as entries of the topic's partition. |
- * | 9 | `topics/restore-commands.ts`, `topics/partition-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
+ * | 8 | this file | The leader checks them (`topics/backup/restore-limits.ts`), and proposes them as entries of the topic's partition. |
+ * | 9 | `topics/state/restore-commands.ts`, `topics/state/partition-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
  * | 10 | `archive/restore-check.ts` | Before the state is sent, the leader reads the records back (`restored-records.ts`), and their checksums are compared with the archive's. |
  *
  * Each partition of a partitioned topic passes through these steps. `archive/restore-partitions.ts` combines them.
@@ -32,25 +32,26 @@ import {
   withSingleFrame,
 } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
-import type { ProposedCommand } from "../../topics/commands.ts";
-import { outOfRange, refusalError, topicRestoring } from "../../topics/errors.ts";
-import { needLevelOfBlock, needLevelOfState } from "../../topics/levels.ts";
-import { PartitionState } from "../../topics/partition-state.ts";
-import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/partitioning.ts";
-import type { Waiting } from "../../topics/reads.ts";
-import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/record-sizes.ts";
+import { checkRestoredBlock, checkRestoredState } from "../../topics/backup/restore-limits.ts";
+import { captureStable } from "../../topics/backup/stable-state.ts";
+import { outOfRange, refusalError, topicRestoring } from "../../topics/definitions/errors.ts";
+import {
+  type StoredSettingName,
+  TOPIC_SETTING_TABLE,
+  type TopicSettings,
+} from "../../topics/definitions/settings.ts";
+import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/records/partitioning.ts";
+import type { Waiting } from "../../topics/records/reads.ts";
+import type { ProposedCommand } from "../../topics/state/commands.ts";
+import { needLevelOfBlock, needLevelOfState } from "../../topics/state/levels.ts";
+import { PartitionState } from "../../topics/state/partition-state.ts";
+import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/state/record-sizes.ts";
 import {
   partitionSourcePrefix,
   type RestoredOutcome,
   STATE_BYTES_MAX,
   wholeState,
-} from "../../topics/restore.ts";
-import { checkRestoredBlock, checkRestoredState } from "../../topics/restore-limits.ts";
-import {
-  type StoredSettingName,
-  TOPIC_SETTING_TABLE,
-  type TopicSettings,
-} from "../../topics/settings.ts";
+} from "../../topics/state/restore-point.ts";
 import type {
   BackupReader,
   BegunRestore,
@@ -63,7 +64,6 @@ import type {
   TopicBackups,
   TopicInfo,
 } from "../../topics/topics.ts";
-import { captureStable } from "../../topics/transactions/stable-state.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import {

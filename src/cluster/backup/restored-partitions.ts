@@ -5,9 +5,9 @@
 
 import { ProglogError } from "../../base/errors.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
-import { partitionSourcePrefix } from "../../topics/restore.ts";
-import { PARTITIONED_BY_CLIENT, type TopicSettings } from "../../topics/settings.ts";
+import { PARTITIONED_BY_CLIENT, type TopicSettings } from "../../topics/definitions/settings.ts";
+import { partitionOf } from "../../topics/records/partitioning.ts";
+import { partitionSourcePrefix } from "../../topics/state/restore-point.ts";
 
 /** A partitioned topic needs a source, and no other topic has one. @throws FIELD_INVALID */
 export function checkTopicSource(topic: string, archived: TopicSettings, source: string): void {

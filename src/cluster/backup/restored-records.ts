@@ -13,8 +13,8 @@ import {
   SUMMED_OFFSETS_MAX,
   type SummedRange,
 } from "../../storage/record-checksum.ts";
-import { outOfRange, refusalError, refuse } from "../../topics/errors.ts";
-import type { Waiting } from "../../topics/reads.ts";
+import { outOfRange, refusalError, refuse } from "../../topics/definitions/errors.ts";
+import type { Waiting } from "../../topics/records/reads.ts";
 import type { RangeVerdict } from "../../topics/topics.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 

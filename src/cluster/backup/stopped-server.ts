@@ -9,7 +9,7 @@ import { MIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { OverlayFileSystem } from "../../platform/overlay-file-system.ts";
 import type { QuarantinedRange } from "../../storage/quarantine.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
 import { Node } from "../node.ts";
 import type { NodeOptions } from "../node-options.ts";

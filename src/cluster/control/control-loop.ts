@@ -35,7 +35,7 @@ import { countTopics } from "../../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import { planTopic } from "../../metadata/placement.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
-import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
+import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";

@@ -1,7 +1,7 @@
 import type { LogFields, Logger } from "../../base/environment.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "../../metadata/catalogue-state.ts";
 import { PreferredLeaders } from "../../metadata/preferred-leaders.ts";
-import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LeaderPlace } from "../cluster-view.ts";
 import type { LocalServer } from "../local-server.ts";
 import type { JoinAnswer, NodeNetwork } from "../peers/peers.ts";

@@ -3,7 +3,7 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import { planRepairs } from "../../metadata/misplacement.ts";
 import { type PlaceProposal, planChange } from "../../metadata/placement.ts";
 import { PlacementModel } from "../../metadata/placement-model.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { ServerReport } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";

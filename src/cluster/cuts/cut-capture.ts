@@ -1,8 +1,8 @@
 import { encodeWith } from "../../base/codec.ts";
-import { withLayout } from "../../topics/partitioning.ts";
+import { withTransactionsEnded } from "../../topics/backup/cut-state.ts";
+import { withLayout } from "../../topics/records/partitioning.ts";
 import type { TransactionKey } from "../../topics/transactions/commands.ts";
 import { CUT_STATE, type CutState, NOTHING_OMITTED } from "../../topics/transactions/cut.ts";
-import { withTransactionsEnded } from "../../topics/transactions/cut-state.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 
 /** The state that a partition had when this object was created. It is copied before its first change. */

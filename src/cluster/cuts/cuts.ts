@@ -7,7 +7,7 @@
  * | 2 | `cut-participant.ts` | Each server holds back the commands of transactions. |
  * | 3 | `cut-participant.ts` | Each server marks its partitions (`cut-capture.ts`), and resumes. |
  * | 4 | `combine-marks.ts` | The leaders are confirmed, and the coordinators' decisions are collected. |
- * | 5 | `topics/transactions/cut-state.ts` | When a captured state is read, its open transactions get these outcomes. |
+ * | 5 | `topics/backup/cut-state.ts` | When a captured state is read, its open transactions get these outcomes. |
  * | 6 | `archive/cuts/cut-writer.ts` | The states and the cut are written to the archive. |
  * | 7 | `archive/cuts/cut-choice.ts`, `cut-plan.ts` | A restore selects a cut, and the records of each partition. |
  */

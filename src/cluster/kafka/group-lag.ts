@@ -1,8 +1,8 @@
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { kafkaLagOf } from "../../topics/groups/kafka-offsets.ts";
+import { partitionOf } from "../../topics/records/partitioning.ts";
 import type { LocalNode } from "../local-node.ts";
 import { holdersOf } from "../partition-leaders.ts";
 import type {

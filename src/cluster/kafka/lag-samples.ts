@@ -1,7 +1,7 @@
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
-import type { PartitionState } from "../../topics/partition-state.ts";
-import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import { kafkaLagOf } from "../../topics/groups/kafka-offsets.ts";
+import { firstIdOf, partitionOf } from "../../topics/records/partitioning.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 import { HISTORY_LENGTH } from "../cluster-view.ts";
 import { intervalAt, Recent } from "../status/recent.ts";
 

@@ -5,9 +5,9 @@ import { pause } from "../../base/pause.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { KIB } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
-import { topicNotFound, topicRestoring } from "../../topics/errors.ts";
-import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../topics/kafka-offsets.ts";
-import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import { topicNotFound, topicRestoring } from "../../topics/definitions/errors.ts";
+import { KAFKA_GROUPS_MAX, KAFKA_OFFSETS_BYTES_MAX } from "../../topics/groups/kafka-offsets.ts";
+import { firstIdOf, partitionOf } from "../../topics/records/partitioning.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { PartitionLeaders } from "../partition-leaders.ts";
 import type {

@@ -5,7 +5,7 @@ import {
   compareHistories,
   compareRange,
   type History,
-} from "../../topics/history.ts";
+} from "../../topics/replica/history.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
 import { peerHistory } from "../replicas/peer-history.ts";

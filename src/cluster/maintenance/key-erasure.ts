@@ -5,9 +5,9 @@ import { toOffset } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { ifSound } from "../../storage/errors.ts";
-import { ErasedJobs } from "../../topics/erasure/erased-jobs.ts";
+import { ErasedJobs } from "../../topics/jobs/erased-jobs.ts";
 import { UNKNOWN, type WaitForIndex } from "../../topics/keys/tombstones.ts";
-import type { PartitionMachine } from "../../topics/partition-machine.ts";
+import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
 import type { KeyErasureStatus } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -27,7 +27,7 @@ interface Known {
   readonly jobs: ErasedJobs;
 }
 
-/** The leader's part in the erasure of deleted keys: see `topics/erasure/point.ts`. */
+/** The leader's part in the erasure of deleted keys: see `topics/state/erasure-point.ts`. */
 export class KeyErasurePlanner {
   readonly #node: LocalNode;
   readonly #archived: ArchivedOffsets;

@@ -1,9 +1,9 @@
+import { compareRange } from "../../topics/replica/history.ts";
 import {
   compareFingerprints,
   type Fingerprint,
   type FingerprintComparison,
-} from "../../topics/fingerprints.ts";
-import { compareRange } from "../../topics/history.ts";
+} from "../../topics/state/fingerprints.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
 import { peerHistory } from "../replicas/peer-history.ts";

@@ -4,19 +4,19 @@
  * | step | file | what happens |
  * | --- | --- | --- |
  * | 1 | this file | At each retention interval, `planCompaction` checks the compacted topics that this node leads. |
- * | 2 | `topics/compactor.ts` | `nextEnd` decides whether a compaction is due, and up to which offset. The leader proposes that offset. |
- * | 3 | `topics/partition-state.ts` | When the entry is applied, the offset becomes part of the topic's state on every replica. |
+ * | 2 | `topics/cleanup/compactor.ts` | `nextEnd` decides whether a compaction is due, and up to which offset. The leader proposes that offset. |
+ * | 3 | `topics/state/partition-state.ts` | When the entry is applied, the offset becomes part of the topic's state on every replica. |
  * | 4 | this file | `compactAll` compacts this node's replicas up to that offset. Four workers share a limited rate. |
- * | 5 | `topics/compactor.ts` | The compactor finds each key's latest record, in memory or in a spill file (`topics/compaction/`). |
+ * | 5 | `topics/cleanup/compactor.ts` | The compactor finds each key's latest record, in memory or in a spill file (`topics/cleanup/spill-file.ts`). |
  * | 6 | `storage/segment-rewrite.ts` | The records that remain are written to a new segment. |
  * | 7 | `../replicas/checkpointer.ts` | A checkpoint names the new files. Only then are the old files deleted. |
  *
- * The erasure of deleted keys shares these rounds and workers: see `topics/erasure/point.ts`.
+ * The erasure of deleted keys shares these rounds and workers: see `topics/state/erasure-point.ts`.
  *
- * Compression needs no decision of the leader. `compressAll` takes the segments that `topics/compression.ts` selects
+ * Compression needs no decision of the leader. `compressAll` takes the segments that `topics/cleanup/compression.ts` selects
  * through steps 6 and 7.
  *
- * `topics/served-copies.ts` limits how long a replica that copies from this one can delay these steps.
+ * `topics/replica/served-copies.ts` limits how long a replica that copies from this one can delay these steps.
  */
 
 import { hasReason, ProglogError } from "../../base/errors.ts";
@@ -27,11 +27,11 @@ import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { joinPath, SPILL_NAME, topicDir } from "../../storage/layout.ts";
 import type { SegmentInfo } from "../../storage/log-types.ts";
-import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/append-times.ts";
-import { type CompactionHost, nextEnd } from "../../topics/compactor.ts";
+import { type CompactionHost, nextEnd } from "../../topics/cleanup/compactor.ts";
+import { segmentBytesOf } from "../../topics/cleanup/retention.ts";
 import { nextErasure } from "../../topics/delays/erasure.ts";
-import { segmentBytesOf } from "../../topics/retention.ts";
-import { nextErasedEnd } from "../../topics/transactions/eraser.ts";
+import { nextErasedEnd } from "../../topics/erasure/aborted-eraser.ts";
+import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/records/append-times.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -311,7 +311,7 @@ export class Retention {
     return { cleanOffset: isClean ? endOffset : cleanOffset, marksBefore };
   }
 
-  /** See `topics/transactions/eraser.ts`. */
+  /** See `topics/erasure/aborted-eraser.ts`. */
   async #planErasure(
     replica: LocalReplica,
     reports: ReplicaReports,

@@ -16,7 +16,7 @@ import {
   topicDir,
 } from "../../storage/layout.ts";
 import { readNodeFile, writeNodeFile } from "../../storage/node-file.ts";
-import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { BugScope } from "../error-policy.ts";
 import type { LocalNode } from "../local-node.ts";
 import { readCopiedIndex } from "../replicas/copy-file.ts";

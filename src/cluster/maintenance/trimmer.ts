@@ -1,14 +1,14 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
 import { LEVELS } from "../../base/features.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
+import { trimByAge, trimBySize } from "../../topics/cleanup/retention.ts";
 import type { TrimCause } from "../../topics/partition-handle.ts";
 import {
   differsMuch,
   type RecordSizes,
   sizesWithin,
   totalBytesOf,
-} from "../../topics/record-sizes.ts";
-import { trimByAge, trimBySize } from "../../topics/retention.ts";
+} from "../../topics/state/record-sizes.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";

@@ -1,7 +1,7 @@
 import type { Clock } from "../../base/environment.ts";
 import { crc32 } from "../../platform/crc32.ts";
-import { applicationOf } from "../../topics/application-names.ts";
-import { RETRY_MS } from "../../topics/kafka-producers.ts";
+import { applicationOf } from "../../topics/definitions/application-names.ts";
+import { RETRY_MS } from "../../topics/producers/kafka-producers.ts";
 
 /** An application leaves an eighth of the room for producers to others, and a caller a sixteenth. */
 const APPLICATION_WEIGHT = 7;

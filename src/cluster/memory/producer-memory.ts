@@ -1,9 +1,9 @@
 import { ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS } from "../../base/features.ts";
-import type { ProposedCommand } from "../../topics/commands.ts";
-import { FINISHED_PRODUCER_BYTES } from "../../topics/finished-producers.ts";
-import { isTransactional, KAFKA_PRODUCER_BYTES } from "../../topics/kafka-producers.ts";
-import { PRODUCERS_MAX } from "../../topics/producer-slots.ts";
+import { FINISHED_PRODUCER_BYTES } from "../../topics/producers/finished-producers.ts";
+import { isTransactional, KAFKA_PRODUCER_BYTES } from "../../topics/producers/kafka-producers.ts";
+import { PRODUCERS_MAX } from "../../topics/producers/producer-slots.ts";
+import type { ProposedCommand } from "../../topics/state/commands.ts";
 import type { ErrorPolicy } from "../error-policy.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { ProducerArrivals, type SendingProducer } from "./producer-arrivals.ts";

@@ -2,7 +2,7 @@ import { Budget } from "../../base/budget.ts";
 import { NODE_BUDGETS, type NodeBudgetName, sizeOf } from "../../base/budget-table.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { printSize } from "../../base/units.ts";
-import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import { firstIdOf, partitionOf } from "../../topics/records/partitioning.ts";
 import type { NodeSettings } from "../node-options.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 

@@ -1,13 +1,13 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { type BudgetUse, type NodeBudgetName, usesOf } from "../../base/budget-table.ts";
 import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
-import { refusalError, refuse } from "../../topics/errors.ts";
+import { refusalError, refuse } from "../../topics/definitions/errors.ts";
+import { packedBytesOf } from "../../topics/delivery/dead-letter-planner.ts";
+import { ABORTED_RANGES_KEPT } from "../../topics/erasure/aborted-eraser.ts";
 import type { PackedBytes } from "../../topics/groups/dead-letters/packed-letters.ts";
-import { packedBytesOf } from "../../topics/groups/dead-letters/planner.ts";
-import { DEFERRED_BYTES } from "../../topics/jobs/ledger.ts";
-import type { PartitionState } from "../../topics/partition-state.ts";
+import { DEFERRED_BYTES } from "../../topics/groups/jobs/ledger.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 import { COMMIT_ID_BYTES, COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
-import { ABORTED_RANGES_KEPT } from "../../topics/transactions/eraser.ts";
 import { RANGE_BYTES } from "../../topics/transactions/table.ts";
 import { type CoordinatorMemory, createCoordinatorMemory } from "./coordinator-memory.ts";
 import { ProducerMemory } from "./producer-memory.ts";

@@ -12,8 +12,8 @@
 import { ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS } from "../../base/features.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { type Refusal, refusalError } from "../../topics/errors.ts";
-import type { PendingOffset } from "../../topics/kafka-offsets.ts";
+import { type Refusal, refusalError } from "../../topics/definitions/errors.ts";
+import type { PendingOffset } from "../../topics/groups/kafka-offsets.ts";
 import type { Enlistment, TransactionKey } from "../../topics/transactions/commands.ts";
 import { bytesOfOffsets, bytesOfOpen, RANGE_BYTES } from "../../topics/transactions/table.ts";
 import { ReserveQueues } from "./reserve-queues.ts";

@@ -2,7 +2,7 @@
 
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
 import { hasReason } from "../../base/errors.ts";
-import { FINGERPRINT } from "../../topics/fingerprints.ts";
+import { FINGERPRINT } from "../../topics/state/fingerprints.ts";
 import type { PeerCalls } from "./peers.ts";
 import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "./protocol.ts";
 

@@ -31,7 +31,7 @@ import {
   compareHistories,
   compareRange,
   type History,
-} from "../../topics/history.ts";
+} from "../../topics/replica/history.ts";
 import type { NodeContext } from "../context.ts";
 import { orDiskFull } from "../waiting.ts";
 import { applyRest } from "./apply-rest.ts";

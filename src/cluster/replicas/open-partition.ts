@@ -34,19 +34,23 @@ import {
 import { Log } from "../../storage/log.ts";
 import { emptyExtent, type LogExtent, type LogOptions } from "../../storage/log-types.ts";
 import { lastRecordBehind } from "../../storage/recovery.ts";
-import { decodeEntry, type PartitionCommand, type ProposedCommand } from "../../topics/commands.ts";
-import { restoredKeyErasure } from "../../topics/erasure/point.ts";
-import { ForgottenState } from "../../topics/forgotten.ts";
+import { idBaseOf } from "../../topics/definitions/id-base.ts";
+import { effectiveSettings } from "../../topics/definitions/settings.ts";
 import { NO_CLOCK } from "../../topics/groups/table.ts";
-import { idBaseOf } from "../../topics/id-base.ts";
 import { KeyFiles } from "../../topics/keys/key-files.ts";
-import { PartitionMachine } from "../../topics/partition-machine.ts";
-import { type CommandOutcome, PartitionState } from "../../topics/partition-state.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
-import { rebuildExtent } from "../../topics/rebuild.ts";
-import type { UnfinishedCopy } from "../../topics/received-copy.ts";
-import { RecentRecords } from "../../topics/recent-records.ts";
-import { effectiveSettings } from "../../topics/settings.ts";
+import { RecentRecords } from "../../topics/reading/recent-records.ts";
+import { partitionOf } from "../../topics/records/partitioning.ts";
+import { PartitionMachine } from "../../topics/replica/partition-machine.ts";
+import { rebuildExtent } from "../../topics/replica/rebuild.ts";
+import type { UnfinishedCopy } from "../../topics/replica/received-copy.ts";
+import {
+  decodeEntry,
+  type PartitionCommand,
+  type ProposedCommand,
+} from "../../topics/state/commands.ts";
+import { restoredKeyErasure } from "../../topics/state/erasure-point.ts";
+import { ForgottenState } from "../../topics/state/forgotten.ts";
+import { type CommandOutcome, PartitionState } from "../../topics/state/partition-state.ts";
 import type { NodeContext } from "../context.ts";
 import { insist } from "../waiting.ts";
 import { Checkpointer } from "./checkpointer.ts";

@@ -1,6 +1,6 @@
 import { hasReason } from "../../base/errors.ts";
 import type { Contradictor } from "../../raft/errors.ts";
-import type { History } from "../../topics/history.ts";
+import type { History } from "../../topics/replica/history.ts";
 import type { PeerCalls } from "../peers/peers.ts";
 import type { LocalEntry } from "./open-partition.ts";
 

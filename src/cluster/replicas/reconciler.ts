@@ -5,15 +5,19 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import { placeOn } from "../../metadata/members.ts";
 import type { LogContradictedError } from "../../raft/errors.ts";
 import type { Replica } from "../../raft/replica.ts";
-import type { ProposedCommand } from "../../topics/commands.ts";
-import { clusterAheadUs, type DelayHost } from "../../topics/delays/releaser.ts";
-import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
+import { topicNotFound, topicReplaced } from "../../topics/definitions/errors.ts";
+import { checkKnownTopicName, TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
+import { clusterAheadUs, type DelayHost } from "../../topics/delivery/releaser.ts";
 import type { PackedBytes } from "../../topics/groups/dead-letters/packed-letters.ts";
-import { checkKnownTopicName, TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
 import { PartitionHandle } from "../../topics/partition-handle.ts";
-import type { PartitionMachine } from "../../topics/partition-machine.ts";
-import type { CommandOutcome } from "../../topics/partition-state.ts";
-import { checkNotGrown, partitionOf, partitionRequired } from "../../topics/partitioning.ts";
+import {
+  checkNotGrown,
+  partitionOf,
+  partitionRequired,
+} from "../../topics/records/partitioning.ts";
+import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
+import type { ProposedCommand } from "../../topics/state/commands.ts";
+import type { CommandOutcome } from "../../topics/state/partition-state.ts";
 import type { NodeContext } from "../context.ts";
 import { orDiskFull } from "../waiting.ts";
 import type { CatalogueCheckpointer, CatalogueClient } from "./catalogue-replica.ts";

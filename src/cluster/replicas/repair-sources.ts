@@ -5,7 +5,7 @@ import { hasRecord } from "../../storage/frame.ts";
 import type { StoredFrames } from "../../storage/frame-run.ts";
 import type { LogQuarantine } from "../../storage/log-quarantine.ts";
 import { endOfFrames, expandBatches, expandRuns, hasRuns } from "../../storage/peer-frames.ts";
-import type { PartitionState } from "../../topics/partition-state.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 import type { NodeContext } from "../context.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
 

@@ -6,7 +6,7 @@ import { type StoredFrames, soundUpTo } from "../../storage/frame-run.ts";
 import { gapsIn } from "../../storage/gaps.ts";
 import type { Log } from "../../storage/log.ts";
 import { expandRuns } from "../../storage/peer-frames.ts";
-import type { RecordRepair } from "../../topics/reader.ts";
+import type { RecordRepair } from "../../topics/reading/reader.ts";
 import type { NodeContext } from "../context.ts";
 import {
   notAvailable,

@@ -1,5 +1,5 @@
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
-import type { PartitionMachine } from "../../topics/partition-machine.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
+import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import type { LocalReplica, Reconciler } from "./reconciler.ts";
 
 /** Whether a partition uses a feature. Only an applied entry, a snapshot or a first read by key may make a result true. */

@@ -4,7 +4,7 @@
  */
 import { waitFor } from "../../base/wait.ts";
 import type { ClusterLayout } from "../../metadata/layout.ts";
-import { DEFAULT_TOPIC_NAME } from "../../topics/names.ts";
+import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callerOf } from "../waiting.ts";
 import { WaitLog } from "./wait-log.ts";

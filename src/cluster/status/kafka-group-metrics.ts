@@ -2,7 +2,7 @@ import { encodeText } from "../../base/bytes.ts";
 import type { MetricInfo, Reading } from "../../base/environment.ts";
 import { visibleLine } from "../../base/visible-text.ts";
 import { crc32 } from "../../platform/crc32.ts";
-import { kafkaLagOf } from "../../topics/kafka-offsets.ts";
+import { kafkaLagOf } from "../../topics/groups/kafka-offsets.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 
 const GROUPS_MAX = 200;

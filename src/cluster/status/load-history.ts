@@ -1,5 +1,5 @@
 import { topicIdsOf } from "../../base/generations.ts";
-import { partitionOf } from "../../topics/partitioning.ts";
+import { partitionOf } from "../../topics/records/partitioning.ts";
 import type { History, Rates } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";

@@ -1,6 +1,6 @@
 import type { Histogram } from "../../base/environment.ts";
 import { topicOfName } from "../../base/partitions.ts";
-import type { PartitionUsage } from "../../topics/usage.ts";
+import type { PartitionUsage } from "../../topics/records/usage.ts";
 import type { Rates, ServerLoad, TopicRates } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";

@@ -14,7 +14,7 @@ import { type Lag, lagOf, oldestLaggingOf } from "../../topics/groups/lag.ts";
 import type { GroupState } from "../../topics/groups/state.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import { hasBlockers } from "../../topics/jobs/blocking.ts";
-import { firstIdOf, partitionOf } from "../../topics/partitioning.ts";
+import { firstIdOf, partitionOf } from "../../topics/records/partitioning.ts";
 import { countOverdue } from "../../topics/schedules/status.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ClusterStatus, ClusterView } from "../cluster-view.ts";

@@ -2,7 +2,7 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { ClusterLayout, PlannedPartition } from "../../metadata/layout.ts";
 import { misplacedTopics, misplacementTest } from "../../metadata/misplacement.ts";
 import { voterCountOf } from "../../metadata/placement.ts";
-import { CLUSTER_TOPIC_NAME } from "../../topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { Problem } from "../cluster-view.ts";
 import type { NodeView } from "../node-view.ts";
 

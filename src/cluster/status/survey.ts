@@ -4,7 +4,7 @@ import { LEVELS } from "../../base/features.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { waitFor } from "../../base/wait.ts";
-import { topicNotFound } from "../../topics/errors.ts";
+import { topicNotFound } from "../../topics/definitions/errors.ts";
 import type { Group } from "../../topics/groups/table.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import {

@@ -1,6 +1,6 @@
 import type { MetricInfo, MetricSource, Reading } from "../../base/environment.ts";
 import { topicOfName } from "../../base/partitions.ts";
-import type { PartitionState } from "../../topics/partition-state.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { ClusterTransactions } from "../transactions/cluster-transactions.ts";
 import { findOld, summarize } from "../transactions/descriptions.ts";

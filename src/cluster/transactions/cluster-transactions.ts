@@ -1,8 +1,8 @@
 /* Transactions as the service sees them (ADR 75). `transactions.ts` implements this. It authorizes nothing. */
 
 import type { Abortable } from "../../base/abortable.ts";
-import type { RecordOptions, UnchangedKeys } from "../../topics/appends.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
+import type { RecordOptions, UnchangedKeys } from "../../topics/records/appends.ts";
 import type {
   Enlistment,
   ProducerEpoch,

@@ -1,6 +1,6 @@
-import type { UnchangedKeys } from "../../topics/appends.ts";
-import { refusalError } from "../../topics/errors.ts";
+import { refusalError } from "../../topics/definitions/errors.ts";
 import { hashesOf } from "../../topics/partition-handle.ts";
+import type { UnchangedKeys } from "../../topics/records/appends.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { TransactionPart } from "./cluster-transactions.ts";
 

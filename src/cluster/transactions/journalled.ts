@@ -2,7 +2,7 @@ import { SILENT_LOGGER } from "../../base/environment.ts";
 import { Recovery } from "../../journal/recovery.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { ENTRY_COMMAND } from "../../raft/entries.ts";
-import { decodeEntry } from "../../topics/commands.ts";
+import { decodeEntry } from "../../topics/state/commands.ts";
 
 /**
  * Whether the journal of a data directory has transactional records of a partition. Nothing else shows them until the

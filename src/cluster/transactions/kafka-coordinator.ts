@@ -16,8 +16,8 @@ import { LEVELS, needLevel } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { planTopic } from "../../metadata/placement.ts";
-import { refusalError } from "../../topics/errors.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { refusalError } from "../../topics/definitions/errors.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type {
   ProducerEpoch,
   TransactionCommand,

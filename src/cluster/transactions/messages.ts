@@ -14,9 +14,9 @@ import {
   TEXT,
   wordOf,
 } from "../../base/codec.ts";
-import type { RecordOptions } from "../../topics/appends.ts";
 import { TRANSACTION_SETTLEMENT } from "../../topics/groups/commands.ts";
-import { PENDING_OFFSET } from "../../topics/kafka-offsets.ts";
+import { PENDING_OFFSET } from "../../topics/groups/kafka-offsets.ts";
+import type { RecordOptions } from "../../topics/records/appends.ts";
 import {
   TRANSACTION_KEY,
   TRANSACTIONAL_PRODUCER,

@@ -8,7 +8,7 @@
  * | 1 | `service/transactions/commit.ts` | The request is authorized, routed to the coordinator's leader, and split by partition. |
  * | 2 | `participant.ts` | Each partition checks its conditions and appends its records, which stay invisible. |
  * | 3 | `participant.ts` | The keys that are only read are checked after all appends. Of two transactions that each write what the other reads, one therefore fails. |
- * | 4 | `topics/transactions/apply.ts` | One command of the coordinator settles the deliveries and records the decision. A delegate first has their partition hold them, and step 5 settles them. |
+ * | 4 | `topics/state/transaction-rules.ts` | One command of the coordinator settles the deliveries and records the decision. A delegate first has their partition hold them, and step 5 settles them. |
  * | 5 | `completer.ts` | The partitions apply the decision, and the caller gets the response. |
  *
  * The coordinator stores nothing before step 4. If its leader fails earlier, the partitions ask the next leader, which does
@@ -18,11 +18,11 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
-import { refusalError, refuse } from "../../topics/errors.ts";
+import { refusalError, refuse } from "../../topics/definitions/errors.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import { findLost } from "../../topics/groups/strict-settlement.ts";
+import { refusalOfSettlement } from "../../topics/state/transaction-effects.ts";
 import type { TransactionKey } from "../../topics/transactions/commands.ts";
-import { refusalOfSettlement } from "../../topics/transactions/effects.ts";
 import { textOf } from "../../topics/transactions/table.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";

@@ -1,11 +1,11 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
-import type { UnchangedKeys } from "../../topics/appends.ts";
-import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { cannotLookBack, refusalError, refuse } from "../../topics/definitions/errors.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { hashesOf } from "../../topics/partition-handle.ts";
-import { checkKeyBelongs } from "../../topics/partitioning.ts";
+import type { UnchangedKeys } from "../../topics/records/appends.ts";
+import { checkKeyBelongs } from "../../topics/records/partitioning.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import type { LocalNode } from "../local-node.ts";

@@ -1,7 +1,7 @@
 /* The coordinator's view of what a native transaction does in one partition. */
 
-import type { UnchangedKeys } from "../../topics/appends.ts";
-import { findKey, type RecordKey } from "../../topics/key-hash.ts";
+import type { UnchangedKeys } from "../../topics/records/appends.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import type { TransactionPart } from "./cluster-transactions.ts";
 
 /** See `TransactionPart.readOnly`. */

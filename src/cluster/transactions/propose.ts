@@ -1,9 +1,9 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { assert } from "../../base/errors.ts";
-import type { ProposedCommand } from "../../topics/commands.ts";
-import { refusalError } from "../../topics/errors.ts";
-import type { PartitionState } from "../../topics/partition-state.ts";
-import type { TransactionOutcome } from "../../topics/transactions/apply.ts";
+import { refusalError } from "../../topics/definitions/errors.ts";
+import type { ProposedCommand } from "../../topics/state/commands.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
+import type { TransactionOutcome } from "../../topics/state/transaction-rules.ts";
 import type { TransactionCommand } from "../../topics/transactions/commands.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 

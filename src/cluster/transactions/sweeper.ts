@@ -1,4 +1,4 @@
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { COMMIT_ID_LIFETIME_MS } from "../../topics/transactions/decisions.ts";
 import type { OpenTransaction } from "../../topics/transactions/table.ts";
 import { TRANSACTIONAL_ID_LIFETIME_MS } from "../../topics/transactions/transactional-ids.ts";

@@ -3,7 +3,7 @@
  * `producer` means on, but our setting is off unless it is set. Below feature level 13 the config is only stored.
  */
 import type { TopicEnvironment } from "../../service/kafka/topics.ts";
-import type { TopicSettings } from "../../topics/settings.ts";
+import type { TopicSettings } from "../../topics/definitions/settings.ts";
 
 export const COMPRESSION_TYPE = "compression.type";
 

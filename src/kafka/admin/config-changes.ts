@@ -6,14 +6,14 @@ import {
   isKafkaConfigName,
   KAFKA_CONFIG_NAMES,
   type KafkaConfigName,
-} from "../../topics/kafka-configs.ts";
+} from "../../topics/definitions/kafka-configs.ts";
 import {
   effectiveSettings,
   type StoredSettingName,
   TOPIC_SETTING_TABLE,
   type TopicSettingName,
   type TopicSettings,
-} from "../../topics/settings.ts";
+} from "../../topics/definitions/settings.ts";
 import { COMPRESSION_TYPE, changeOfCompression, compressionFor } from "./compression-type.ts";
 import { ownValues } from "./config-descriptions.ts";
 import { CLEANUP_POLICY, CONFIGS, itemsOf, RETENTION_LIMITS } from "./config-table.ts";

@@ -3,8 +3,11 @@ import {
   cleanupPolicyOf,
   KAFKA_CONFIG_NAMES,
   type KafkaConfigName,
-} from "../../topics/kafka-configs.ts";
-import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../../topics/settings.ts";
+} from "../../topics/definitions/kafka-configs.ts";
+import {
+  DEFAULT_TOPIC_SETTINGS,
+  type EffectiveSettings,
+} from "../../topics/definitions/settings.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { COMPRESSION_TYPE, compressionFor, ownCompressionType } from "./compression-type.ts";
 import {

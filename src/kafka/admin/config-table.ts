@@ -6,8 +6,8 @@ import {
   DIRTY_RATIO_DEFAULT,
   type KafkaConfigName,
   SEGMENT_MS_DEFAULT,
-} from "../../topics/kafka-configs.ts";
-import type { EffectiveSettings, TopicSettingName } from "../../topics/settings.ts";
+} from "../../topics/definitions/kafka-configs.ts";
+import type { EffectiveSettings, TopicSettingName } from "../../topics/definitions/settings.ts";
 
 /* Kafka's topic settings ("configs"), and what each of them means here. docs/reference/kafka-settings.md explains it. */
 

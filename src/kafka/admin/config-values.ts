@@ -1,6 +1,9 @@
 import { shortened } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { type KafkaConfigName, kafkaConfigLengthMax } from "../../topics/kafka-configs.ts";
+import {
+  type KafkaConfigName,
+  kafkaConfigLengthMax,
+} from "../../topics/definitions/kafka-configs.ts";
 import { CONFIGS, type Config, itemsOf } from "./config-table.ts";
 
 /* The syntax of the values of configs. */

@@ -6,7 +6,7 @@ import {
   effectiveSettings,
   PARTITIONED_BY_CLIENT,
   type TopicSettings,
-} from "../../topics/settings.ts";
+} from "../../topics/definitions/settings.ts";
 import { uuidOf } from "../addressing.ts";
 import type { KafkaCall } from "../call.ts";
 import type { CreateTopicsRequest } from "../gen/messages.ts";

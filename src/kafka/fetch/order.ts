@@ -1,4 +1,4 @@
-import { TOPIC_NAME_LENGTH } from "../../topics/names.ts";
+import { TOPIC_NAME_LENGTH } from "../../topics/definitions/names.ts";
 
 /** The memory of a turn in addition to the characters of its key. */
 const TURN_BYTES = 96;

@@ -1,7 +1,7 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { KAFKA_CODES } from "../../base/kafka-errors.ts";
 import type { Fetched } from "../../service/kafka/fetch.ts";
-import type { ChangeWatcher, PartitionChanges } from "../../topics/changes.ts";
+import type { ChangeWatcher, PartitionChanges } from "../../topics/replica/changes.ts";
 import type { FetchRequest } from "../gen/messages.ts";
 
 const NO_REPLICA = -1;

@@ -9,7 +9,7 @@ import {
   MAGIC,
   TRANSACTIONAL_SUFFIX,
 } from "../../storage/batches/kafka-format.ts";
-import type { KafkaProducerBatch } from "../../topics/appends.ts";
+import type { KafkaProducerBatch } from "../../topics/records/appends.ts";
 
 /** A batch whose header and checksum are valid. */
 export interface Batch {

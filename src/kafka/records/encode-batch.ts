@@ -12,7 +12,7 @@ import {
   writeHeader,
   writeSelected,
 } from "../../storage/batches/to-kafka.ts";
-import type { RecordRun } from "../../topics/reads.ts";
+import type { RecordRun } from "../../topics/records/reads.ts";
 import { type Consumer, writeStored } from "./stored-batches.ts";
 
 /** What a record usually takes in a batch beyond its stored bytes. */

@@ -14,7 +14,7 @@ import {
 } from "../../service/remote-groups.ts";
 import { type PartitionOutcome, requireAll } from "../../service/routing/all-partitions.ts";
 import { type Attempt, SPANNED_PARTITION_BYTES } from "../../service/service.ts";
-import { type GroupSettings, OLD_ASIDE_MAX } from "../../topics/settings.ts";
+import { type GroupSettings, OLD_ASIDE_MAX } from "../../topics/definitions/settings.ts";
 import { change } from "../admin/items.ts";
 import { ITEM_BYTES } from "../api.ts";
 import type { KafkaCall } from "../call.ts";

@@ -8,7 +8,10 @@ import {
 } from "../../service/kafka/shares/coordination.ts";
 import { PREPARE_TOPIC } from "../../service/kafka/topics.ts";
 import type { RemoteGroups } from "../../service/remote-groups.ts";
-import { type EffectiveGroupSettings, effectiveGroupSettings } from "../../topics/settings.ts";
+import {
+  type EffectiveGroupSettings,
+  effectiveGroupSettings,
+} from "../../topics/definitions/settings.ts";
 import type { ConfigEntry } from "../admin/config-changes.ts";
 import { type ConfigDescription, SOURCES, TYPES } from "../admin/config-descriptions.ts";
 import type { KafkaCall } from "../call.ts";

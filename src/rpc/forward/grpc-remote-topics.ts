@@ -4,7 +4,7 @@ import type { RemoteTopics } from "../../service/remote-topics.ts";
 import { AttemptError } from "../../service/routing/errors.ts";
 import type { Attempt } from "../../service/service.ts";
 import type { CreateRequest, GrowRequest, UpdateRequest } from "../../service/topics.ts";
-import { DEFAULT_TOPIC_SETTINGS, effectiveSettings } from "../../topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS, effectiveSettings } from "../../topics/definitions/settings.ts";
 import type { DeletedTopic, TopicInfo } from "../../topics/topics.ts";
 import { readKafkaConfigs, toKafkaConfigsField } from "../messages/kafka-configs-field.ts";
 import { TOPIC_FIELDS } from "../messages/setting-fields.ts";

@@ -31,8 +31,8 @@ import { Durability } from "../../gen/proglog/v1/record_pb.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import { CONSUME_BYTES_MAX, CONSUME_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { Measure, MeasuredRun, RecordSlice } from "../../service/log/slices.ts";
-import type { RecordRun } from "../../topics/reads.ts";
-import { findRecordFault, headerCountOf } from "../../topics/record.ts";
+import type { RecordRun } from "../../topics/records/reads.ts";
+import { findRecordFault, headerCountOf } from "../../topics/records/record.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
 import type { Call } from "../calls/call.ts";
 import {

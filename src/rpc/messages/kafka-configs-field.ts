@@ -5,7 +5,7 @@ import {
   type KafkaConfigName,
   type KafkaConfigs,
   kafkaConfigsOf,
-} from "../../topics/kafka-configs.ts";
+} from "../../topics/definitions/kafka-configs.ts";
 
 /* The field `kafka_configs` of TopicService: `name=value` for a config that is set, and `name` for one that is removed. */
 

@@ -10,8 +10,8 @@ import {
 } from "../../gen/fields.ts";
 import type { AppendRequest } from "../../service/log/append.ts";
 import { fieldError } from "../../service/request-errors.ts";
-import type { RecordOptions } from "../../topics/appends.ts";
-import { idOfRecord } from "../../topics/names.ts";
+import { idOfRecord } from "../../topics/definitions/names.ts";
+import type { RecordOptions } from "../../topics/records/appends.ts";
 import { toDuration, unknownFieldError } from "../fields.ts";
 import { GROUP_DEPTH_MAX, type WireReader } from "../protobuf.ts";
 

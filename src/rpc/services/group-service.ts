@@ -24,9 +24,9 @@ import {
 import { CONSUME_BYTES_MAX, FORWARDED_JSON_BYTES_MAX } from "../../service/limits.ts";
 import type { TopicRequest } from "../../service/operation.ts";
 import { fieldError } from "../../service/request-errors.ts";
+import type { QuotaLimit } from "../../topics/delivery/quota.ts";
 import type { GroupActivity } from "../../topics/groups/activity.ts";
 import type { Settlement } from "../../topics/groups/commands.ts";
-import type { QuotaLimit } from "../../topics/groups/quota.ts";
 import type { Halt } from "../../topics/groups/state.ts";
 import type { GroupInfo } from "../../topics/topics.ts";
 import { checkKnownFields, readRequest } from "../check-request.ts";

@@ -10,7 +10,7 @@ import {
 import { CANCEL_JOB, GET_JOB, type JobResult, RESCHEDULE_JOB } from "../../service/jobs.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { LIST_BLOCKING, LIST_RUNNING } from "../../service/waiting-records.ts";
-import { hasEnded, type Job, type JobCounts } from "../../topics/jobs/job.ts";
+import { hasEnded, type Job, type JobCounts } from "../../topics/groups/jobs/job.ts";
 import { readPage, toMilliseconds } from "../fields.ts";
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";

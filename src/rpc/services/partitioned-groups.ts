@@ -19,7 +19,7 @@ import {
   type PartitionedTopic,
   partitionsNotAccepted,
   rangeOf,
-} from "../../topics/partitioning.ts";
+} from "../../topics/records/partitioning.ts";
 import { type Page, toTopicRequest, writePageToken } from "../fields.ts";
 import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
 

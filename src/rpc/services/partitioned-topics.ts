@@ -9,7 +9,7 @@ import {
 } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { requireAll } from "../../service/routing/all-partitions.ts";
 import type { SpanningRequest } from "../../service/service.ts";
-import { type PartitionedTopic, partitionsNotAccepted } from "../../topics/partitioning.ts";
+import { type PartitionedTopic, partitionsNotAccepted } from "../../topics/records/partitioning.ts";
 
 /* The responses of TopicService for a partitioned topic, made from those of its partitions. */
 

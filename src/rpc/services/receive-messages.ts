@@ -18,9 +18,9 @@ import {
 } from "../../gen/fields.ts";
 import { ReceiveResponseSchema } from "../../gen/proglog/v1/group_service_pb.ts";
 import { SETTLED_OFFSETS_MAX } from "../../service/limits.ts";
-import type { ReceivedRecords, ReceiveResult } from "../../topics/groups/calls.ts";
+import { ORDER_NONE } from "../../topics/definitions/settings.ts";
+import type { ReceivedRecords, ReceiveResult } from "../../topics/delivery/calls.ts";
 import { OUTCOME_DONE, type Settlement } from "../../topics/groups/commands.ts";
-import { ORDER_NONE } from "../../topics/settings.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import { ENVELOPE_HEADER_BYTES, EnvelopedBytes, writeHeader } from "../calls/envelope.ts";
 import { toDuration } from "../fields.ts";

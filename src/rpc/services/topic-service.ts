@@ -21,7 +21,7 @@ import {
   TRIM_TOPIC,
   UPDATE_TOPIC,
 } from "../../service/topics.ts";
-import type { DeduplicationStatus } from "../../topics/appends.ts";
+import type { DeduplicationStatus } from "../../topics/records/appends.ts";
 import type { TopicInfo } from "../../topics/topics.ts";
 import {
   pageOf,

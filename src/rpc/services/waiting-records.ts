@@ -24,7 +24,7 @@ import {
   recordPageKey,
   SKIP_DEAD_LETTERS,
 } from "../../service/waiting-records.ts";
-import type { StoredRecord } from "../../topics/reads.ts";
+import type { StoredRecord } from "../../topics/records/reads.ts";
 import type { AsideRecord } from "../../topics/topics.ts";
 import {
   type Page,

@@ -19,7 +19,7 @@ export interface RequestAccess {
   readonly resource: TopicResource | undefined;
   /** What the request uses of that topic; undefined unless the caller has only the narrow action of the method. */
   readonly narrowUse: TopicUse | undefined;
-  /** Set if the caller, or that of a forwarded request, has `append` but not `produce`: see `topics/producer-owners.ts`. */
+  /** Set if the caller, or that of a forwarded request, has `append` but not `produce`: see `topics/producers/producer-owners.ts`. */
   readonly producerOwner: string | undefined;
   /** See `KeySelector.grantedBytes`. It is set if the caller, or that of a forwarded request, reads a prefix with `read`. */
   readonly grantedBytes: number | undefined;

@@ -2,7 +2,7 @@ import { type Caller, quoted, refusal } from "../../access/caller.ts";
 import { matches, type NarrowAction, type WideAction } from "../../access/grants.ts";
 import { PATTERN_BYTES_MAX } from "../../access/key-patterns.ts";
 import type { ProglogError } from "../../base/errors.ts";
-import type { RecordOptions } from "../../topics/appends.ts";
+import type { RecordOptions } from "../../topics/records/appends.ts";
 
 /**
  * What a request uses of a topic. It is determined only for a caller that has just the narrow action of the method, and

@@ -1,4 +1,4 @@
-import type { ResponseMemory } from "../../topics/groups/calls.ts";
+import type { ResponseMemory } from "../../topics/delivery/calls.ts";
 import { type RequestContext, SMALL_RESPONSE_BYTES } from "../context.ts";
 
 /**

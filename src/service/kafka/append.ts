@@ -1,8 +1,8 @@
 import { hasReason } from "../../base/errors.ts";
 import type { Claim } from "../../cluster/transactions/messages.ts";
-import { refusalError, refuse } from "../../topics/errors.ts";
-import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import { ownedId } from "../../topics/producer-owners.ts";
+import { refusalError, refuse } from "../../topics/definitions/errors.ts";
+import { showsAppendTime } from "../../topics/definitions/kafka-configs.ts";
+import { ownedId } from "../../topics/producers/producer-owners.ts";
 import type { Acknowledgement, Partition } from "../../topics/topics.ts";
 import { ANY_PART, wideUse } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";

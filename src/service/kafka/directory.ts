@@ -3,7 +3,7 @@ import { LEVELS, needLevel } from "../../base/features.ts";
 import type { Freshness } from "../../base/freshness.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";
 import { storedShareTopics } from "./groups/share-group.ts";

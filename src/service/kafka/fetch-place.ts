@@ -1,7 +1,7 @@
 /* Decides whether this server serves a Fetch of one partition, or which one does (ADR 92). */
 import { pause } from "../../base/pause.ts";
-import { outOfRange } from "../../topics/errors.ts";
-import type { PartitionStatus } from "../../topics/reads.ts";
+import { outOfRange } from "../../topics/definitions/errors.ts";
+import type { PartitionStatus } from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import type { NodeSource } from "../node-source.ts";

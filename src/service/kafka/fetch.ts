@@ -8,9 +8,9 @@
  */
 import type { BatchFrame } from "../../storage/batches/batch-frame.ts";
 import type { StoredBatch } from "../../storage/batches/stored-batch.ts";
-import type { PartitionChanges } from "../../topics/changes.ts";
-import { showsAppendTime } from "../../topics/kafka-configs.ts";
-import type { PartitionStatus, PartitionView, RecordRun } from "../../topics/reads.ts";
+import { showsAppendTime } from "../../topics/definitions/kafka-configs.ts";
+import type { PartitionStatus, PartitionView, RecordRun } from "../../topics/records/reads.ts";
+import type { PartitionChanges } from "../../topics/replica/changes.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";

@@ -5,7 +5,7 @@ import { withDeadline } from "../../base/wait.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { KafkaBroker, KafkaPartition } from "../../cluster/kafka/kafka-cluster.ts";
 import type { TopicRequester } from "../../cluster/kafka/missing-topics.ts";
-import { topicNotFound } from "../../topics/errors.ts";
+import { topicNotFound } from "../../topics/definitions/errors.ts";
 import type { RequestContext } from "../context.ts";
 import { ANYWHERE, operation } from "../operation.ts";
 import { reachableBrokers, reachableIds } from "./reachable-brokers.ts";

@@ -2,7 +2,7 @@ import { ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { TopicPartition } from "../../cluster/kafka/committed-offsets.ts";
-import { topicNotFound } from "../../topics/errors.ts";
+import { topicNotFound } from "../../topics/definitions/errors.ts";
 
 export interface NamedPartition {
   readonly topic: string;

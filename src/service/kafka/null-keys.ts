@@ -1,6 +1,6 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
-import { hasKeyField } from "../../topics/record.ts";
+import { hasKeyField } from "../../topics/records/record.ts";
 
 /** A compacted topic refuses a batch. Its producer can send the other records again, if it learns which lack a key (KIP-467). */
 export class NullKeysError extends KafkaError {

@@ -1,11 +1,11 @@
 import type { RecordSpans } from "../../base/bytes.ts";
-import { findKey, type RecordKey } from "../../topics/key-hash.ts";
-import { idOfRecord } from "../../topics/names.ts";
+import { idOfRecord } from "../../topics/definitions/names.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import {
   offsetNeedsPartition,
   type PartitionedTopic,
   partitionRequired,
-} from "../../topics/partitioning.ts";
+} from "../../topics/records/partitioning.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
 import {
   ANY_PARTITION,

@@ -2,7 +2,7 @@ import { onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import { type PartitionedTopic, partitionRequired } from "../../topics/partitioning.ts";
+import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
 import type { Acknowledgement, Partition } from "../../topics/topics.ts";
 import { ANY_PART } from "../access/topic-use.ts";
 import { LARGE_MESSAGE_BYTES } from "../admission/intake.ts";

@@ -3,14 +3,14 @@ import type { PooledBuffer } from "../../base/buffer-pool.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { KeptBatch } from "../../storage/batches/kept-batch.ts";
-import type { RecordOptions } from "../../topics/appends.ts";
-import { RECORD_ID_LENGTH_MAX } from "../../topics/names.ts";
+import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
+import type { RecordOptions } from "../../topics/records/appends.ts";
 import {
   dropServerHeaders,
   findRecordFault,
   HAS_SERVER_HEADER,
   recordInvalid,
-} from "../../topics/record.ts";
+} from "../../topics/records/record.ts";
 import type { Acknowledgement, ProduceBatch } from "../../topics/topics.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
 import { ANY_PART, type TopicUse } from "../access/topic-use.ts";
@@ -22,7 +22,7 @@ import { appendBatch, useOfCheckedBatch } from "./narrow-append.ts";
 import { delayConflict } from "./stable-offset.ts";
 
 export interface AppendRequest extends TopicRequest, ProduceBatch {
-  /** Stored records (`topics/record.ts`), which have not been validated yet. {@link checkAppend} may replace them. */
+  /** Stored records (`topics/records/record.ts`), which have not been validated yet. {@link checkAppend} may replace them. */
   records: RecordSpans;
   /** The pooled buffer of a stream's records. The batch holds it, and releases it when it has been acknowledged. */
   readonly buffer?: PooledBuffer | undefined;

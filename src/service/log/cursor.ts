@@ -3,7 +3,7 @@ import { Alarm } from "../../base/alarm.ts";
 import type { Clock } from "../../base/environment.ts";
 import type { ProglogError } from "../../base/errors.ts";
 import { Wakeup } from "../../base/wakeup.ts";
-import type { RecordRun, RecordSource, WaitingReader } from "../../topics/reads.ts";
+import type { RecordRun, RecordSource, WaitingReader } from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { ResponseShare } from "../admission/response-budget.ts";
 import type { ReadingContext } from "../context.ts";

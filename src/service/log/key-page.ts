@@ -1,9 +1,9 @@
 import { spansOf } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
-import { findKey, type RecordKey } from "../../topics/key-hash.ts";
 import { SEARCH_MS_MAX } from "../../topics/keys/keyed-records.ts";
-import type { KeyedRecords, ReadLimits, RecordRun } from "../../topics/reads.ts";
-import { withoutValue } from "../../topics/record.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
+import type { KeyedRecords, ReadLimits, RecordRun } from "../../topics/records/reads.ts";
+import { withoutValue } from "../../topics/records/record.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_RESERVE_BYTES } from "../limits.ts";

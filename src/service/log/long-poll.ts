@@ -1,6 +1,6 @@
 import { fallBackTo } from "../../base/bugs.ts";
 import { hasReason } from "../../base/errors.ts";
-import type { RecordSource } from "../../topics/reads.ts";
+import type { RecordSource } from "../../topics/records/reads.ts";
 import { type CursorOptions, ReadCursor } from "./cursor.ts";
 import { emptySlice, joinSlices, type RecordSlice, type SliceLimits, sliceOf } from "./slices.ts";
 

@@ -1,10 +1,10 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import { hasReason } from "../../base/errors.ts";
 import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
-import type { UnchangedKeys } from "../../topics/appends.ts";
-import { cannotLookBack, refusalError, refuse } from "../../topics/errors.ts";
-import { findKey, type RecordKey } from "../../topics/key-hash.ts";
-import { isTombstone } from "../../topics/record.ts";
+import { cannotLookBack, refusalError, refuse } from "../../topics/definitions/errors.ts";
+import type { UnchangedKeys } from "../../topics/records/appends.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
+import { isTombstone } from "../../topics/records/record.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
 

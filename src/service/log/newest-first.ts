@@ -1,5 +1,5 @@
 import { elementAt } from "../../base/errors.ts";
-import type { KeyedRecords, RecordRun } from "../../topics/reads.ts";
+import type { KeyedRecords, RecordRun } from "../../topics/records/reads.ts";
 import type { MeasuredRun, RecordSlice, SliceLimits } from "./slices.ts";
 
 /** Records below `before` for one response, newest first. The next one begins at its `resumeOffset`, unless that is 0. */

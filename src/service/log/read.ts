@@ -1,7 +1,7 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type { ReadWaiter } from "../../topics/read-waiter.ts";
-import { valueOfRecord } from "../../topics/record.ts";
+import type { ReadWaiter } from "../../topics/records/read-waiter.ts";
+import { valueOfRecord } from "../../topics/records/record.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { WHOLE_TOPIC } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";

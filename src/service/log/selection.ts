@@ -1,7 +1,12 @@
 import { ProglogError } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type { KeyedRecords, KeySelector, RecordSource, StartPlace } from "../../topics/reads.ts";
+import type {
+  KeyedRecords,
+  KeySelector,
+  RecordSource,
+  StartPlace,
+} from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";

@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each record, and their indexes are below the count of records
-import type { ReadLimits, RecordRun } from "../../topics/reads.ts";
+import type { ReadLimits, RecordRun } from "../../topics/records/reads.ts";
 
 /** The size of a part of a run in a response. */
 export interface Measure {

@@ -1,4 +1,4 @@
-import type { KeyedRecords } from "../../topics/reads.ts";
+import type { KeyedRecords } from "../../topics/records/reads.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_BYTES_MAX, STREAM_RECORDS_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
 import type { Operation } from "../operation.ts";

@@ -1,6 +1,6 @@
 import { allPartitions, parsePartitionName } from "../../base/partitions.ts";
-import { topicNotFound, topicReplaced } from "../../topics/errors.ts";
-import { checkNotGrown } from "../../topics/partitioning.ts";
+import { topicNotFound, topicReplaced } from "../../topics/definitions/errors.ts";
+import { checkNotGrown } from "../../topics/records/partitioning.ts";
 import type { RequestContext } from "../context.ts";
 import { type GroupRequest, groupRefusal, useOfGroup } from "../groups.ts";
 import { CONSUME_WAIT_MS_MAX } from "../limits.ts";

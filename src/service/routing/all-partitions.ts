@@ -1,7 +1,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { allPartitions, namePartitions } from "../../base/partitions.ts";
-import type { PartitionedTopic } from "../../topics/partitioning.ts";
+import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
 
 /** The partitions that one request is sent to at the same time. */
 const CONCURRENCY = 64;

@@ -8,8 +8,8 @@ import type {
   PartitionRoute,
   TopicNeed,
 } from "../../cluster/cluster-view.ts";
-import { checkKnownTopicName } from "../../topics/names.ts";
-import type { Waiting } from "../../topics/reads.ts";
+import { checkKnownTopicName } from "../../topics/definitions/names.ts";
+import type { Waiting } from "../../topics/records/reads.ts";
 import { type Margin, marginOf } from "../admission/deadlines.ts";
 import type { RequestContext } from "../context.ts";
 import type { Target } from "../operation.ts";

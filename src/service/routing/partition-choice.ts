@@ -5,7 +5,7 @@ import {
   type PartitionedTopic,
   partitionRequired,
   shownKey,
-} from "../../topics/partitioning.ts";
+} from "../../topics/records/partitioning.ts";
 
 /** Any partition can take the request. */
 export const ANY_PARTITION = "any";

@@ -1,8 +1,12 @@
 import { hasReason, ProglogError, withMetadata } from "../../base/errors.ts";
 import { parsePartitionName, partitionName, partitionWithId } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
-import { topicReplaced } from "../../topics/errors.ts";
-import { checkNotGrown, firstIdOf, type PartitionedTopic } from "../../topics/partitioning.ts";
+import { topicReplaced } from "../../topics/definitions/errors.ts";
+import {
+  checkNotGrown,
+  firstIdOf,
+  type PartitionedTopic,
+} from "../../topics/records/partitioning.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { TopicRequest } from "../operation.ts";
 import { notLeader } from "./errors.ts";

@@ -56,7 +56,7 @@ export interface ConvertedRecords extends CheckedRecords {
 }
 
 /**
- * Converts Kafka's records into stored ones (`topics/record.ts`), without an object for each. An empty key is a field of
+ * Converts Kafka's records into stored ones (`topics/records/record.ts`), without an object for each. An empty key is a field of
  * length 0, a null value makes the record a tombstone, and the timestamp becomes the client time.
  * Stored batches are decoded with it, so the result for a batch must never change.
  * @param body the records of `batch`, decompressed

@@ -32,9 +32,9 @@ import {
 } from "../../base/bytes.ts";
 import { ORIGINAL_TIME_TAG } from "../../base/job-identity.ts";
 import { HEADER_NAME_TAG, HEADER_VALUE_TAG, RECORD_HEADERS_TAG } from "../../gen/fields.ts";
-import { DUE_MS_MAX } from "../append-times.ts";
-import { headerOf } from "../record.ts";
-import { COPY_OVERHEAD_BYTES, NOT_BEFORE_HEADER } from "../server-headers.ts";
+import { DUE_MS_MAX } from "../records/append-times.ts";
+import { headerOf } from "../records/record.ts";
+import { COPY_OVERHEAD_BYTES, NOT_BEFORE_HEADER } from "../records/server-headers.ts";
 
 const NOT_BEFORE_NAME = encodeText(NOT_BEFORE_HEADER);
 const COPY_NAME = "proglog-copy";

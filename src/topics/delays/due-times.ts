@@ -1,9 +1,9 @@
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { printDuration } from "../../base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
-import type { RecordOptions } from "../appends.ts";
-import { findKey, type RecordKey } from "../key-hash.ts";
-import { type AnnotatedBatch, COPY_OVERHEAD_BYTES } from "../server-headers.ts";
+import type { RecordOptions } from "../records/appends.ts";
+import { findKey, type RecordKey } from "../records/key-hash.ts";
+import { type AnnotatedBatch, COPY_OVERHEAD_BYTES } from "../records/server-headers.ts";
 
 /** Smaller steps back are taken for noise in the measurement of the cluster's clocks. */
 const NOISE_US_MAX = 1_000_000;

@@ -7,7 +7,7 @@
 import { type Decoded, INTEGER, listOf, struct } from "../../base/codec.ts";
 import type { FrameRun } from "../../storage/frame-run.ts";
 import type { GroupTable } from "../groups/table.ts";
-import { findKey, type RecordKey } from "../key-hash.ts";
+import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { type FoundCopy, findCopy, notBeforeOf } from "./copies.ts";
 import { Schedule } from "./schedule.ts";
 import type { DelayTable } from "./table.ts";

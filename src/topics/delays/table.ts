@@ -1,5 +1,5 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
-import { refuse } from "../errors.ts";
+import { refuse } from "../definitions/errors.ts";
 import { type FoundCopy, findCopy, notBeforeOf } from "./copies.ts";
 import { OffsetRanges } from "./offset-ranges.ts";
 import { Schedule } from "./schedule.ts";

@@ -1,8 +1,8 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /* The two views of a log with delayed records: readers see the originals, and consumer groups the copies (`copies.ts`). */
 
-import type { ReadLimits, RecordRun } from "../reads.ts";
-import { HIDDEN, packed, type Select, select } from "../runs.ts";
+import type { ReadLimits, RecordRun } from "../records/reads.ts";
+import { HIDDEN, packed, type Select, select } from "../records/runs.ts";
 import { type FoundCopy, findCopy, isCopy, notBeforeOf } from "./copies.ts";
 import type { DelayTable } from "./table.ts";
 

@@ -1,13 +1,13 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { Log } from "../../storage/log.ts";
-import type { RecordKey } from "../key-hash.ts";
 import { ALWAYS_WAIT, NEVER_WAIT, type Tombstones, type WaitForIndex } from "../keys/tombstones.ts";
-import type { PartitionState } from "../partition-state.ts";
-import type { ErasedRecords } from "../reader.ts";
-import type { ReadLimits, RecordRun } from "../reads.ts";
-import { emptyRun, HIDDEN, packed, select } from "../runs.ts";
-import { findErasable, NOT_ERASABLE } from "./point.ts";
+import type { ErasedRecords } from "../reading/reader.ts";
+import type { RecordKey } from "../records/key-hash.ts";
+import type { ReadLimits, RecordRun } from "../records/reads.ts";
+import { emptyRun, HIDDEN, packed, select } from "../records/runs.ts";
+import { findErasable, NOT_ERASABLE } from "../state/erasure-point.ts";
+import type { PartitionState } from "../state/partition-state.ts";
 
 /** A filtered read has at most so many records, because each costs a search that may need no I/O. */
 const RECORDS_MAX = 1_000;

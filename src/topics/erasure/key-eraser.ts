@@ -4,15 +4,15 @@ import { hasReason } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
-import { LatestOffsets } from "../compaction/latest-offsets.ts";
-import { type CompactionHost, hasGap, readPiece, repairing } from "../compactor.ts";
-import { hashOfKey, type KeyHash, type RecordKey } from "../key-hash.ts";
+import { type CompactionHost, hasGap, readPiece, repairing } from "../cleanup/compactor.ts";
+import { LatestOffsets } from "../cleanup/latest-offsets.ts";
 import { hashOfOriginal } from "../keys/indexed-hashes.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT, type Tombstones, UNKNOWN } from "../keys/tombstones.ts";
-import type { StoredPartition } from "../reader.ts";
+import type { StoredPartition } from "../reading/reader.ts";
+import { hashOfKey, type KeyHash, type RecordKey } from "../records/key-hash.ts";
+import { findErasable } from "../state/erasure-point.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
-import { findErasable } from "./point.ts";
 
 /** Tombstones that are listed at once. */
 const LISTED_MAX = 1_000;
@@ -46,7 +46,7 @@ interface EraserOptions {
   readonly mayReplace: () => boolean;
 }
 
-/** Removes the records that the topic has erased from the files of one replica. See `point.ts`. */
+/** Removes the records that the topic has erased from the files of one replica. See `state/erasure-point.ts`. */
 export class KeyEraser {
   readonly #topic: StoredPartition;
   readonly #options: EraserOptions;

@@ -14,14 +14,14 @@ import {
 } from "../../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
 import { LEVELS } from "../../base/features.ts";
-import { JOB_CHANGE, type JobChange } from "../jobs/commands.ts";
 import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
   levelOfGroupSettings,
-} from "../settings.ts";
+} from "../definitions/settings.ts";
 import type { PackedBytes } from "./dead-letters/packed-letters.ts";
+import { JOB_CHANGE, type JobChange } from "./jobs/commands.ts";
 import type { Lane } from "./lane.ts";
 
 /** Lanes are spread evenly, so 6 bytes are shorter than a varint. */
@@ -146,7 +146,7 @@ export interface CreateGroupCommand {
   readonly group: string;
   /** The number of topics that the cluster created before this one. */
   readonly topicsBefore: number;
-  /** Delivery ids continue above it: see `id-base.ts`. */
+  /** Delivery ids continue above it: see `definitions/id-base.ts`. */
   readonly idBase?: number | undefined;
   /** The initial position. */
   readonly offset: number;
@@ -179,7 +179,7 @@ type GroupChange =
   | { readonly kind: "delete-group"; readonly group: string }
   /** See `GroupState.leaveBehind`. */
   | { readonly kind: "leave-behind"; readonly group: string }
-  /** See `dead-letters/planner.ts`. */
+  /** See `delivery/dead-letter-planner.ts`. */
   | ({ readonly kind: "pack-dead-letters"; readonly group: string } & PackedBytes)
   | { readonly kind: "unpack-dead-letters"; readonly group: string; readonly count: number }
   /** Only advances the groups' clock. */

@@ -1,5 +1,5 @@
 /* The check of a delivery against the limits of its consumer group. Every replica makes it when it applies the delivery. */
-import type { EffectiveGroupSettings } from "../settings.ts";
+import type { EffectiveGroupSettings } from "../definitions/settings.ts";
 import type { DeliverCommand } from "./commands.ts";
 import type { LaneView } from "./lanes.ts";
 import type { Members } from "./members.ts";

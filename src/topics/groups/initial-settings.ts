@@ -5,7 +5,11 @@
 import { LEVELS } from "../../base/features.ts";
 import { attemptsFor, RETRY_FOR_MS } from "../../base/retries.ts";
 import { GROUP_SETTINGS, type SettingDefinition } from "../../base/setting-definitions.ts";
-import { GROUP_SETTING_TABLE, type GroupSettingName, type GroupSettings } from "../settings.ts";
+import {
+  GROUP_SETTING_TABLE,
+  type GroupSettingName,
+  type GroupSettings,
+} from "../definitions/settings.ts";
 
 interface Update {
   readonly changes: GroupSettings;

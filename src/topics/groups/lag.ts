@@ -1,7 +1,7 @@
 /* Figures that describe a consumer group's progress. They are derived from its state, and change nothing. */
 
-import { countCanceled, isCanceled } from "../jobs/progress.ts";
 import { listDeadLetters } from "./dead-letters/listing.ts";
+import { countCanceled, isCanceled } from "./jobs/progress.ts";
 import { ASIDE, isFollower, type OpenRecord, WAITING } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
 

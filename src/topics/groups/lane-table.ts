@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { spread } from "../hash-slots.ts";
+import { spread } from "../records/hash-slots.ts";
 import type { Lane } from "./lane.ts";
 
 /** The initial number of slots. The number is always a power of 2. */

@@ -11,7 +11,7 @@
  *
  * A consumer group reads its topic once, from its *position* on. When it finds a record whose lane is not free, it
  * *passes* the record: the position moves on, and the lane is *behind* (the manual says "a blocked key"). The state
- * keeps one offset for such a lane, from which the leader finds the passed records again (`lane-index.ts`).
+ * keeps one offset for such a lane, from which the leader finds the passed records again (`delivery/lane-index.ts`).
  */
 
 /** A number from 1 to 2^48 - 1, or 0 for a record without a lane. */

@@ -1,6 +1,6 @@
 import { LEVELS } from "../../base/features.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
-import { levelOfGroupSettings, OLD_ASIDE_MAX } from "../settings.ts";
+import { levelOfGroupSettings, OLD_ASIDE_MAX } from "../definitions/settings.ts";
 import { WAITING } from "./open-record.ts";
 import { levelOfSections } from "./state-sections.ts";
 import type { Group, GroupTable } from "./table.ts";

@@ -28,7 +28,7 @@ export class PassedTally {
 
   /**
    * It is undefined after a restore, and after retention has removed some passed records, until the leader has counted
-   * them in the log (`passed-counter.ts`).
+   * them in the log (`delivery/passed-counter.ts`).
    */
   get count(): number | undefined {
     const { count, isKnown } = this.#tally;

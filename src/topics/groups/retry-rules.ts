@@ -1,6 +1,6 @@
 /* What becomes of a record that comes back unfinished. Every replica applies these rules, so they must not change after a release. */
 import { retryDelayMs } from "../../base/retries.ts";
-import type { EffectiveGroupSettings } from "../settings.ts";
+import type { EffectiveGroupSettings } from "../definitions/settings.ts";
 import type { OpenRecord } from "./open-record.ts";
 import type { Suspicion } from "./suspects.ts";
 

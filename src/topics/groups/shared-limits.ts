@@ -3,7 +3,7 @@ import {
   type EffectiveGroupSettings,
   effectiveGroupSettings,
   type GroupSettings,
-} from "../settings.ts";
+} from "../definitions/settings.ts";
 import type { GroupState } from "./state.ts";
 
 interface Group {

@@ -1,10 +1,10 @@
-import type { JobLedger } from "../jobs/ledger.ts";
-import { type EffectiveGroupSettings, hasLongRatePeriod } from "../settings.ts";
+import { type EffectiveGroupSettings, hasLongRatePeriod } from "../definitions/settings.ts";
 import type { Outcomes } from "./activity.ts";
 import type { CancelRequests } from "./cancel-requests.ts";
 import type { DeliverCommand, SettleCommand } from "./commands.ts";
 import type { PackedBytes, PackedLetters } from "./dead-letters/packed-letters.ts";
 import { packLetters, unpackLetters } from "./dead-letters/packing.ts";
+import type { JobLedger } from "./jobs/ledger.ts";
 import type { LaneView } from "./lanes.ts";
 import type { Members } from "./members.ts";
 import { ASIDE, IN_FLIGHT, type OpenRecord, WAITING } from "./open-record.ts";
@@ -41,7 +41,7 @@ export type Halt = "moving" | "paused" | "aside" | "open" | "keys";
  *
  * Invariant: every record below `position` is finished, open, or a passed record of a lane that is behind.
  *
- * The leader picks the records of a delivery (`picker.ts`), because that needs the log. Settlements and expired leases
+ * The leader picks the records of a delivery (`delivery/picker.ts`), because that needs the log. Settlements and expired leases
  * can change the state before the delivery is applied, so {@link deliver} checks each lane again, and passes it if it is
  * no longer free. All other changes raise `revision`, which voids the delivery.
  */
@@ -199,7 +199,7 @@ export class GroupState {
 
   /**
    * Unless records are in flight, none has been since this time, by the leaders' wall clocks. It tells a new leader how much of
-   * the rate is left (`quota.ts`), and is kept only for a long period.
+   * the rate is left (`delivery/quota.ts`), and is kept only for a long period.
    */
   get lastRunUs(): number | undefined {
     return this.#data.lastRunUs;
@@ -435,7 +435,7 @@ export class GroupState {
 
   /**
    * Notes that retention has removed the records below `before`.
-   * @param total {@link overtaken} with the undelivered ones (`loss-count.ts`). Without it, the passed records of a lane count as one.
+   * @param total {@link overtaken} with the undelivered ones (`delivery/loss-count.ts`). Without it, the passed records of a lane count as one.
    */
   trim(before: number, total?: number): void {
     trim(this.#data, before, total);

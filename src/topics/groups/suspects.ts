@@ -7,7 +7,7 @@
  *   further expiries  Each divides that limit again. At a limit of 1, the suspect is *isolated*.
  *   while isolated    After `expiriesMax` more expiries, the record is a dead letter.
  *
- * This file has the replicated counts. The leader enforces the limits: see `isolation.ts`.
+ * This file has the replicated counts. The leader enforces the limits: see `delivery/isolation.ts`.
  */
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import { IN_FLIGHT, type OpenRecord, WAITING } from "./open-record.ts";

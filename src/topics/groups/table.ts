@@ -1,15 +1,14 @@
 import { type ByteReader, type ByteWriter, NewerFormatError } from "../../base/bytes.ts";
 import { assert } from "../../base/errors.ts";
-import { type Refusal, refuse } from "../errors.ts";
-import { IDS_LOST_MAX, idBaseAfter } from "../id-base.ts";
-import { changeJob, deliverJobs, type JobChanged, startLedger } from "../jobs/changes.ts";
+import { type Refusal, refuse } from "../definitions/errors.ts";
+import { IDS_LOST_MAX, idBaseAfter } from "../definitions/id-base.ts";
 import {
   effectiveGroupSettings,
   GROUP_SETTING_TABLE,
   type GroupSettings,
   hasQuota,
   QUEUE_SETTING_NAMES,
-} from "../settings.ts";
+} from "../definitions/settings.ts";
 import type {
   CreateGroupCommand,
   GroupCommand,
@@ -17,6 +16,7 @@ import type {
   TransactionSettlement,
 } from "./commands.ts";
 import { neededFrom } from "./dead-letters/retention.ts";
+import { changeJob, deliverJobs, type JobChanged, startLedger } from "./jobs/changes.ts";
 import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
 import { type Delivered, type GroupCounters, GroupState, type Settled } from "./state.ts";
@@ -348,7 +348,7 @@ export class GroupTable {
    * @param topicsBefore see `CreateGroupCommand`
    * @param nextOffset the topic's end. A consumer group beyond it continues there. In a state of version 1, which has no
    * canceled jobs, it restarts at its oldest unfinished record instead.
-   * @param idBase see `id-base.ts`; undefined below feature level 8
+   * @param idBase see `definitions/id-base.ts`; undefined below feature level 8
    * @param clockUs the time of the restore, until which the lost topic may have run jobs
    */
   restored(topicsBefore: number, nextOffset: number, idBase?: number, clockUs = 0): void {

@@ -1,12 +1,12 @@
 /* Finds the jobs that block their keys, and divides a consumer group's lag by what its jobs wait for. */
 
 import { pause } from "../../base/pause.ts";
+import type { LedGroups } from "../delivery/led-groups.ts";
+import type { Job, JobCounts } from "../groups/jobs/job.ts";
 import { lagOf } from "../groups/lag.ts";
-import type { LedGroups } from "../groups/led-groups.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
 import { blockersOf, FollowerCounter, failedBlockersOf } from "./follower-counter.ts";
-import type { Job, JobCounts } from "./job.ts";
 import { blockingStateOf, isTimedFollower, rescheduledJobs, unfinishedJob } from "./status.ts";
 
 /** The packed dead letters that a listing examines before it lets other work run. */

@@ -5,11 +5,11 @@
  */
 import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { LEVELS } from "../../base/features.ts";
-import type { Releaser } from "../delays/releaser.ts";
-import type { LedGroups } from "../groups/led-groups.ts";
-import type { JobCaller, SkipCall } from "./job.ts";
-import { appendedOffsetOf, hasCancellation } from "./locator.ts";
-import { isCanceled } from "./progress.ts";
+import { appendedOffsetOf, hasCancellation } from "../delivery/job-locator.ts";
+import type { LedGroups } from "../delivery/led-groups.ts";
+import type { Releaser } from "../delivery/releaser.ts";
+import type { JobCaller, SkipCall } from "../groups/jobs/job.ts";
+import { isCanceled } from "../groups/jobs/progress.ts";
 
 /** The consumer groups of a partition on its leader, with their method of `PartitionGroups` that skips records. */
 export interface SkippingGroups {

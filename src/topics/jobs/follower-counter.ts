@@ -4,15 +4,16 @@
  * No job of a lane finishes while the same record blocks it. Its number of followers therefore depends neither on the position
  * nor on the other lanes, and each count only reads what was appended since the last one.
  */
+
+import type { LedGroups } from "../delivery/led-groups.ts";
+import type { BlockingState } from "../groups/jobs/job.ts";
+import { isUnfinished } from "../groups/jobs/progress.ts";
 import { oldestOpenOf } from "../groups/lag.ts";
 import type { Lane } from "../groups/lane.ts";
-import type { LedGroups } from "../groups/led-groups.ts";
 import { indexOfOffset } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
-import type { BlockingState } from "./job.ts";
 import { PackedFollowers } from "./packed-followers.ts";
-import { isUnfinished } from "./progress.ts";
 import { RECORDS_MAX, ScanPacer, scan } from "./scan.ts";
 import { type Blocker, blockingStateOf, rescheduledJobs } from "./status.ts";
 

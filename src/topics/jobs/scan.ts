@@ -3,9 +3,9 @@ import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
+import { laneReader } from "../delivery/lane-reader.ts";
+import type { LedGroups } from "../delivery/led-groups.ts";
 import type { Lane } from "../groups/lane.ts";
-import { laneReader } from "../groups/lane-reader.ts";
-import type { LedGroups } from "../groups/led-groups.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
 

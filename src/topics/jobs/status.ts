@@ -1,7 +1,11 @@
 /* Derives the state of a job from that of its topic and its consumer group, on the leader. Nothing here reads the log. */
+
+import type { JobPlace } from "../delivery/job-locator.ts";
+import type { LedGroups } from "../delivery/led-groups.ts";
 import { parseFailure } from "../groups/failures.ts";
+import type { BlockingState, Job, UnknownCause } from "../groups/jobs/job.ts";
+import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
 import type { Lane } from "../groups/lane.ts";
-import type { LedGroups } from "../groups/led-groups.ts";
 import {
   ASIDE,
   awaitsRetry,
@@ -11,9 +15,6 @@ import {
   WAITING,
 } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
-import type { BlockingState, Job, UnknownCause } from "./job.ts";
-import type { JobPlace } from "./locator.ts";
-import { isCanceled, isUndelivered } from "./progress.ts";
 
 /** @returns undefined if the job was delayed and no longer is, so that it must be located again */
 export function jobAt(groups: LedGroups, state: GroupState, place: JobPlace): Job | undefined {

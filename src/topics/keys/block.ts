@@ -1,8 +1,8 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
-import { spread } from "../hash-slots.ts";
-import { type hashRecordKeys, KEYLESS } from "../key-hash.ts";
+import { spread } from "../records/hash-slots.ts";
+import { type hashRecordKeys, KEYLESS } from "../records/key-hash.ts";
 
 /** Most records of a block: their places fit into 16 bits, and the table into a processor's second cache. */
 export const BLOCK_RECORDS = 2 ** 15;

@@ -13,7 +13,7 @@ import {
   KEYLESS,
   type KeyHash,
   type RecordKey,
-} from "../key-hash.ts";
+} from "../records/key-hash.ts";
 
 /** Shared by all calls, which are synchronous. */
 const copy: FoundCopy = { originalOffset: 0, start: 0 };

@@ -32,7 +32,7 @@ import {
   writeU64,
 } from "../../base/bytes.ts";
 import { crc32, crc32OfU64 } from "../../platform/crc32.ts";
-import type { KeyHash } from "../key-hash.ts";
+import type { KeyHash } from "../records/key-hash.ts";
 import { FILTER_BYTES } from "./key-filter.ts";
 
 export const BLOCK_BYTES = 4096;

@@ -17,9 +17,8 @@ import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
-import { prefixNotIndexed } from "../errors.ts";
-import type { PartitionState } from "../partition-state.ts";
-import type { PartitionReader } from "../reader.ts";
+import { prefixNotIndexed } from "../definitions/errors.ts";
+import type { PartitionReader } from "../reading/reader.ts";
 import type {
   KeyedRecords,
   KeySelector,
@@ -31,9 +30,10 @@ import type {
   StartPlace,
   Waiting,
   WaitingReader,
-} from "../reads.ts";
-import { emptyRun } from "../runs.ts";
-import type { PartitionUsage } from "../usage.ts";
+} from "../records/reads.ts";
+import { emptyRun } from "../records/runs.ts";
+import type { PartitionUsage } from "../records/usage.ts";
+import type { PartitionState } from "../state/partition-state.ts";
 import type { KeyQuery } from "./key-file.ts";
 import type { KeyMatches } from "./key-index.ts";
 import { KeyedRun } from "./keyed-run.ts";

@@ -1,8 +1,8 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import { isCopy } from "../delays/copies.ts";
-import { findKey, type RecordKey } from "../key-hash.ts";
-import type { KeySelector, ReadLimits, RecordRun } from "../reads.ts";
+import { findKey, type RecordKey } from "../records/key-hash.ts";
+import type { KeySelector, ReadLimits, RecordRun } from "../records/reads.ts";
 
 /** Shared by all calls, which are synchronous. */
 const found: RecordKey = { start: 0, end: 0, isDeletion: false };

@@ -5,9 +5,9 @@
 
 import { elementAt } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
-import { KEYLESS } from "../key-hash.ts";
-import type { PartitionState } from "../partition-state.ts";
-import type { PartitionReader } from "../reader.ts";
+import type { PartitionReader } from "../reading/reader.ts";
+import { KEYLESS } from "../records/key-hash.ts";
+import type { PartitionState } from "../state/partition-state.ts";
 import { hashIndexed } from "./indexed-hashes.ts";
 import type { KeyFile } from "./key-file.ts";
 import { NO_STAMP, toFileHash } from "./key-format.ts";

@@ -1,8 +1,8 @@
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { ProglogError } from "../../base/errors.ts";
-import { hashOfKey, type KeyHash } from "../key-hash.ts";
-import type { KeySelector } from "../reads.ts";
-import { KEY_INDEX_OFF } from "../settings.ts";
+import { KEY_INDEX_OFF } from "../definitions/settings.ts";
+import { hashOfKey, type KeyHash } from "../records/key-hash.ts";
+import type { KeySelector } from "../records/reads.ts";
 import {
   hashAnyTombstone,
   hashDeletedKey,

@@ -1,9 +1,9 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
-import { hashRecordKeys, type KeyHash } from "../key-hash.ts";
-import type { KeyWaiters } from "../key-waiters.ts";
-import type { RecordRun } from "../reads.ts";
+import type { KeyWaiters } from "../reading/key-waiters.ts";
+import { hashRecordKeys, type KeyHash } from "../records/key-hash.ts";
+import type { RecordRun } from "../records/reads.ts";
 import { BLOCK_RECORDS, KeyBlock } from "./block.ts";
 
 /**

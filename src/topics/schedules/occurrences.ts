@@ -1,7 +1,7 @@
 /* The records that schedulers append: they have the key `schedule:NAME`, an ID, and their time in a header. */
 import { encodeText } from "../../base/bytes.ts";
-import { findKey } from "../key-hash.ts";
-import { headerOf } from "../record.ts";
+import { findKey } from "../records/key-hash.ts";
+import { headerOf } from "../records/record.ts";
 
 const KEY_PREFIX = "schedule:";
 const TIME_HEADER = encodeText("scheduled-time");

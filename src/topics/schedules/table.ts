@@ -6,8 +6,8 @@ import {
 } from "../../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
 import { elementAt } from "../../base/errors.ts";
-import { type Refusal, refuse } from "../errors.ts";
-import { hashOfKey, toNumber } from "../key-hash.ts";
+import { type Refusal, refuse } from "../definitions/errors.ts";
+import { hashOfKey, toNumber } from "../records/key-hash.ts";
 import { byName, SCHEDULE_LIMITS } from "./limits.ts";
 import { scheduledTimeOf, scheduleNameOf } from "./occurrences.ts";
 

@@ -14,7 +14,7 @@ import {
 } from "../../base/codec.ts";
 import { type CommandFormat, type CommandFormats, LEVELS } from "../../base/features.ts";
 import { TRANSACTION_SETTLEMENT } from "../groups/commands.ts";
-import { PENDING_OFFSET } from "../kafka-offsets.ts";
+import { PENDING_OFFSET } from "../groups/kafka-offsets.ts";
 
 /** The ID of the partition that coordinates a transaction, and a number that this partition never uses again. */
 export const TRANSACTION_KEY = struct({ coordinatorId: INTEGER, number: INTEGER });
@@ -81,10 +81,10 @@ const COMMANDS = {
     struct({ enlistment: ENLISTMENT, pending: PENDING_OFFSET }),
     LEVELS.transactions,
   ],
-  /** See `eraser.ts`. */
+  /** See `erasure/aborted-eraser.ts`. */
   "erase-aborted": [3, struct({ endOffset: INTEGER }), LEVELS.transactions],
   "forget-aborted": [4, struct({ endOffset: INTEGER }), LEVELS.transactions],
-  /** See `effects.ts`. */
+  /** See `state/transaction-effects.ts`. */
   hold: [
     50,
     struct({ enlistment: ENLISTMENT, settlement: TRANSACTION_SETTLEMENT }),

@@ -1,7 +1,7 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
 import { assert } from "../../base/errors.ts";
-import type { Refusal } from "../errors.ts";
+import type { Refusal } from "../definitions/errors.ts";
 import { exceeded } from "./errors.ts";
 
 /** A partition remembers the IDs of this many native transactions, for this long, in order to recognize retries. */

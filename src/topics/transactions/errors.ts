@@ -1,4 +1,4 @@
-import { type Refusal, refuse } from "../errors.ts";
+import { type Refusal, refuse } from "../definitions/errors.ts";
 
 /** The request can succeed when it is repeated. @param why a clause */
 export function pending(why: string): Refusal {

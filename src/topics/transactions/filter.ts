@@ -2,8 +2,8 @@
 
 import { assert } from "../../base/errors.ts";
 import { DECODED_RECORD_BYTES } from "../../storage/batches/stored-batch.ts";
-import type { RecordRun } from "../reads.ts";
-import { HIDDEN, packed, select } from "../runs.ts";
+import type { RecordRun } from "../records/reads.ts";
+import { HIDDEN, packed, select } from "../records/runs.ts";
 import type { ExactRanges } from "./ranges.ts";
 
 /** One read passes at most this many aborted ranges. */

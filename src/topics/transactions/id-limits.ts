@@ -1,6 +1,6 @@
 /* Which transactional IDs are admitted, and which are evicted for them (ADR 95). A change needs a feature level. */
 import { NODE_BUDGETS } from "../../base/budget-table.ts";
-import type { Refusal } from "../errors.ts";
+import type { Refusal } from "../definitions/errors.ts";
 import { exceeded } from "./errors.ts";
 import { applicationSlotOf, type IdStore, type TransactionalId } from "./id-store.ts";
 import { type IdUsage, objectBytesOf, packedBytesOf } from "./id-usage.ts";

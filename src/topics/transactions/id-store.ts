@@ -11,7 +11,7 @@ import {
 } from "../../base/codec.ts";
 import { crc32 } from "../../platform/crc32.ts";
 import { sha256 } from "../../platform/sha256.ts";
-import { applicationOf } from "../application-names.ts";
+import { applicationOf } from "../definitions/application-names.ts";
 import { USED_TOPIC } from "./commands.ts";
 
 export const TRANSACTIONAL_ID = struct({

@@ -5,7 +5,7 @@
  */
 
 import { assert } from "../../base/errors.ts";
-import { type Refusal, refuse } from "../errors.ts";
+import { type Refusal, refuse } from "../definitions/errors.ts";
 import type {
   ProducerEpoch,
   TransactionalProducer,

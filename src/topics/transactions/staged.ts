@@ -8,7 +8,7 @@ import {
   struct,
   TEXT,
 } from "../../base/codec.ts";
-import { type BatchAnnotations, ID_HASH_BYTES } from "../annotations.ts";
+import { type BatchAnnotations, ID_HASH_BYTES } from "../records/annotations.ts";
 import { TRANSACTION_KEY, type TransactionKey } from "./commands.ts";
 import { textOf } from "./table.ts";
 

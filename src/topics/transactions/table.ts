@@ -2,8 +2,8 @@ import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { codecOf, INTEGER, listOf, optional, struct, TEXT } from "../../base/codec.ts";
 import { assert } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
-import type { Refusal } from "../errors.ts";
-import { PENDING_OFFSET, type PendingOffset } from "../kafka-offsets.ts";
+import type { Refusal } from "../definitions/errors.ts";
+import { PENDING_OFFSET, type PendingOffset } from "../groups/kafka-offsets.ts";
 import {
   type Enlistment,
   TRANSACTION_KEY,
@@ -73,7 +73,7 @@ const TABLE = struct({
 export class TransactionTable {
   /** When a transaction last changed the records, offsets or consumer groups of the partition; 0 if none has. */
   lastUseUs = 0;
-  /** Replicas remove the aborted records below this offset from their files: see `eraser.ts`. */
+  /** Replicas remove the aborted records below this offset from their files: see `erasure/aborted-eraser.ts`. */
   erasedEnd = 0;
   /** All replicas have done so below this offset, and the ranges are dropped. It is at most {@link erasedEnd}. */
   forgottenEnd = 0;

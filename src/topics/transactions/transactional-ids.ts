@@ -1,6 +1,6 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { DAY_MS } from "../../base/units.ts";
-import type { Refusal } from "../errors.ts";
+import type { Refusal } from "../definitions/errors.ts";
 import { type IdLimits, makeRoom } from "./id-limits.ts";
 import { IdStore, TRANSACTIONAL_ID, type TransactionalId } from "./id-store.ts";
 import { IdUsage } from "./id-usage.ts";

@@ -16,7 +16,10 @@ import {
   ListGroupsResponseSchema,
 } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { decodePartitionData, encodePartitionData } from "../../../src/topics/partition-data.ts";
+import {
+  decodePartitionData,
+  encodePartitionData,
+} from "../../../src/topics/state/partition-data.ts";
 import { eventually } from "../../support/eventually.ts";
 import { infoOf } from "../../support/in-process/api.ts";
 import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";

@@ -4,7 +4,7 @@ import { editSources } from "../../support/edited-sources.ts";
 
 editSources([
   [
-    "src/topics/partition-state.ts",
+    "src/topics/state/partition-state.ts",
     "const { expectedNextOffset, unchanged, annotations } = command;",
     "const { unchanged, annotations } = command;\n" +
       "const expectedNextOffset = command.recordCount === 2 ? 1e9 : command.expectedNextOffset;",

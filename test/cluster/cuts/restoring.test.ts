@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { tidyCuts } from "../../../src/archive/cuts/cut-cleanup.ts";
 import { FolderStore } from "../../../src/archive/folder-store.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import { commit } from "../transactions/native-commit.ts";
 import { startProducer } from "../transactions/test-producer.ts";
 import { begin, TOPICS } from "./scene.ts";

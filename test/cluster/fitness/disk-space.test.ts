@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll } from "../../support/simulated/node.ts";
 

@@ -4,11 +4,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { startNode, texts } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
-import { toBody, toText, type Written } from "../../topics/compaction/mirror.ts";
+import { toBody, toText, type Written } from "../../topics/cleanup/mirror.ts";
 
 const SECOND_MS = 1_000;
 

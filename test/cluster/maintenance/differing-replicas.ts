@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { ProglogError } from "../../../src/base/errors.ts";
-import type { AppendCommand } from "../../../src/topics/batches.ts";
+import type { AppendCommand } from "../../../src/topics/state/batches.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
 

@@ -4,19 +4,19 @@ import { backUpTopic } from "../../../src/archive/upload.ts";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
+import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
 import { Tombstones } from "../../../src/topics/keys/tombstones.ts";
-import { PartitionReader } from "../../../src/topics/reader.ts";
-import type { RecordSource } from "../../../src/topics/reads.ts";
-import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/settings.ts";
+import { PartitionReader } from "../../../src/topics/reading/reader.ts";
+import type { RecordSource } from "../../../src/topics/records/reads.ts";
 import type { ProduceBatch } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { startNode } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
-import { toBody, toText } from "../../topics/compaction/mirror.ts";
+import { toBody, toText } from "../../topics/cleanup/mirror.ts";
 
 // Goal: a tombstone removes the earlier records of its key from every replica, and nothing else.
 

@@ -3,8 +3,12 @@ import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { PartitionMachine } from "../../../src/topics/partition-machine.ts";
-import { KEY_INDEX_OFF, KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/settings.ts";
+import {
+  KEY_INDEX_OFF,
+  KEY_INDEX_ON,
+  type TopicSettings,
+} from "../../../src/topics/definitions/settings.ts";
+import { PartitionMachine } from "../../../src/topics/replica/partition-machine.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
 import { keyed } from "../../support/keyed-records.ts";

@@ -8,12 +8,12 @@ import { KIB } from "../../../src/base/units.ts";
 import { CoreMessageType } from "../../../src/raft/core.ts";
 import { messageType } from "../../../src/raft/core-messages.ts";
 import { GOOD_LINK } from "../../../src/testing/sim-network.ts";
-import { COPY_WAIT_MS_MAX } from "../../../src/topics/served-copies.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
+import { COPY_WAIT_MS_MAX } from "../../../src/topics/replica/served-copies.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { texts } from "../../support/simulated/node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
-import { toBody, toText } from "../../topics/compaction/mirror.ts";
+import { toBody, toText } from "../../topics/cleanup/mirror.ts";
 
 // Goal: a replica that needs a copy delays the maintenance of the others only briefly, and still ends with their records.
 // Method: server "c" misses more than the journals keep, and returns with a fault. The files of the others are searched.

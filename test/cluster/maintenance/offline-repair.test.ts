@@ -8,13 +8,13 @@ import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { repairFolder } from "../../../src/cli/commands/log-verify.ts";
 import { readStoppedServer } from "../../../src/cluster/backup/stopped-server.ts";
 import { SparseWriter } from "../../../src/storage/sparse-writer.ts";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { SeededRandom } from "../../support/prng.ts";
 import { testCore } from "../../support/raft-core.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
-import { toBody, toText } from "../../topics/compaction/mirror.ts";
+import { toBody, toText } from "../../topics/cleanup/mirror.ts";
 
 const OPTIONS = {
   settings: { recentBytesMax: 0, topicRecentBytesMax: 0, retentionIntervalMs: 1_000 },

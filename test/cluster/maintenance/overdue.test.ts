@@ -5,9 +5,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { type Life, startNode } from "../../support/simulated/node.ts";
-import { toBody } from "../../topics/compaction/mirror.ts";
+import { toBody } from "../../topics/cleanup/mirror.ts";
 
 const MINUTE_MS = 60_000;
 const COMPACTED = { compaction: 1, compactionMaxLagMs: 1_000, conflictWindowRecords: 1 } as const;

@@ -6,12 +6,15 @@ import { KIB, MIB } from "../../../src/base/units.ts";
 import { Checkpointer } from "../../../src/cluster/replicas/checkpointer.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { Reconfiguration } from "../../../src/raft/reconfiguration.ts";
-import { Compactor } from "../../../src/topics/compactor.ts";
-import { Compressor } from "../../../src/topics/compression.ts";
-import { DEFAULT_TOPIC_SETTINGS, type TopicSettings } from "../../../src/topics/settings.ts";
+import { Compactor } from "../../../src/topics/cleanup/compactor.ts";
+import { Compressor } from "../../../src/topics/cleanup/compression.ts";
+import {
+  DEFAULT_TOPIC_SETTINGS,
+  type TopicSettings,
+} from "../../../src/topics/definitions/settings.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
 import { Several, type StartOptions } from "../../support/simulated/cluster.ts";
-import { toBody } from "../../topics/compaction/mirror.ts";
+import { toBody } from "../../topics/cleanup/mirror.ts";
 
 const ROUND_MS = 1_000;
 const COMPACTED = { compaction: 1, compactionMaxLagMs: ROUND_MS, conflictWindowRecords: 1 };

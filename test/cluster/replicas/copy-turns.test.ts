@@ -6,7 +6,7 @@ import { KIB } from "../../../src/base/units.ts";
 import { COPY_BYTES } from "../../../src/raft/copy-queue.ts";
 import { DEFAULT_RAFT_LIMITS } from "../../../src/raft/raft-node.ts";
 import { GOOD_LINK } from "../../../src/testing/sim-network.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll } from "../../support/simulated/node.ts";
 

@@ -11,7 +11,7 @@ import { readCheckpoint } from "../../../src/storage/checkpoint.ts";
 import { checkFrame, decodeRecord } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted } from "../../support/simulated/held-transactions.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KIB } from "../../../src/base/units.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 
 const settings = {

@@ -6,14 +6,14 @@ import { NewerFormatError } from "../../../src/base/bytes.ts";
 import { hasReason } from "../../../src/base/errors.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { ENTRY_COMMAND } from "../../../src/raft/entries.ts";
-import { decodeEntry, encodeEntry } from "../../../src/topics/commands.ts";
-import { PartitionMachine } from "../../../src/topics/partition-machine.ts";
+import { PartitionMachine } from "../../../src/topics/replica/partition-machine.ts";
+import { decodeEntry, encodeEntry } from "../../../src/topics/state/commands.ts";
 import fc from "../../support/fast-check.ts";
 import { readPackedFolder } from "../../support/packed-folder.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { startOn, withEntries } from "../../support/simulated/stopped-node.ts";
-import { damaged, TOPIC_ENTRIES } from "../../topics/damaged-entries.ts";
+import { damaged, TOPIC_ENTRIES } from "../../topics/state/damaged-entries.ts";
 
 /** Of `default` on the node that founds a cluster. */
 const DEFAULT_REPLICA_ID = 2;

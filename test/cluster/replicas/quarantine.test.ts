@@ -3,7 +3,7 @@ import { type TestContext, test } from "node:test";
 import { assertShared, InvariantError } from "../../../src/base/errors.ts";
 import { restartBlockers } from "../../../src/cluster/status/restart-gate.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import type { StartOptions } from "../../support/simulated/cluster.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";

@@ -7,7 +7,7 @@ import { KIB, MIB } from "../../../src/base/units.ts";
 import { planReclamation } from "../../../src/cluster/replicas/reclamation.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { liveThrough } from "../../support/simulated/crashes.ts";

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import type { Node } from "../../../src/cluster/node.ts";
 import type { NodeSettings } from "../../../src/cluster/node-options.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { liveThrough, tryToStart } from "../../support/simulated/crashes.ts";
 import { type Life, readAll, startNode, texts } from "../../support/simulated/node.ts";

@@ -20,7 +20,7 @@ import {
   stoppedNode,
 } from "../../support/simulated/stopped-node.ts";
 import { readToEnd } from "../../support/topic-reads.ts";
-import { toBody, toText } from "../../topics/compaction/mirror.ts";
+import { toBody, toText } from "../../topics/cleanup/mirror.ts";
 
 const CHECKPOINT = "topics/1/checkpoint";
 

@@ -8,7 +8,7 @@ import type { NodeView } from "../../../src/cluster/node-view.ts";
 import { LoadMeter } from "../../../src/cluster/status/load.ts";
 import { LoadHistory } from "../../../src/cluster/status/load-history.ts";
 import { Recent } from "../../../src/cluster/status/recent.ts";
-import { PartitionUsage } from "../../../src/topics/usage.ts";
+import { PartitionUsage } from "../../../src/topics/records/usage.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 
 test("a history is bounded, and an interval without a sample is unknown", () => {

@@ -7,7 +7,7 @@ import { Administration } from "../../../src/cluster/transactions/administration
 import { reportOldTransactions } from "../../../src/cluster/transactions/descriptions.ts";
 import { PartitionCalls } from "../../../src/cluster/transactions/partition-calls.ts";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import { COMMIT_ID_BYTES } from "../../../src/topics/transactions/decisions.ts";
 import { textOf } from "../../../src/topics/transactions/table.ts";
 import { Several } from "../../support/simulated/cluster.ts";

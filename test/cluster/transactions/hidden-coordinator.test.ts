@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
-import { TRANSACTIONS_TOPIC_NAME as NAME } from "../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME as NAME } from "../../../src/topics/definitions/names.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { texts } from "../../support/simulated/node.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { KIB } from "../../../src/base/units.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import { TransactionalIdTable } from "../../../src/topics/transactions/transactional-ids.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { commit } from "./native-commit.ts";

@@ -6,7 +6,7 @@ import {
   ConsumeStreamRequestSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { FieldSection, type HttpStream, type StreamHandler } from "../../../src/http/stream.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { callFrame, dataFrame } from "../../rpc/calls/direct-wire.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { clientsOf, startApi } from "../../support/in-process/api.ts";

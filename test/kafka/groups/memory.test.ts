@@ -8,12 +8,15 @@ import { test } from "node:test";
 import { MIB } from "../../../src/base/units.ts";
 import type { Joined, JoinRequest } from "../../../src/service/kafka/groups/classic-group.ts";
 import type { ConsumerHeartbeat } from "../../../src/service/kafka/groups/incremental-group.ts";
+import { KafkaOffsetTable } from "../../../src/topics/groups/kafka-offsets.ts";
 import {
   FINISHED_PRODUCER_BYTES,
   FinishedProducers,
-} from "../../../src/topics/finished-producers.ts";
-import { KafkaOffsetTable } from "../../../src/topics/kafka-offsets.ts";
-import { KAFKA_PRODUCER_BYTES, KafkaProducerTable } from "../../../src/topics/kafka-producers.ts";
+} from "../../../src/topics/producers/finished-producers.ts";
+import {
+  KAFKA_PRODUCER_BYTES,
+  KafkaProducerTable,
+} from "../../../src/topics/producers/kafka-producers.ts";
 import { retainedBytes } from "../../support/retained.ts";
 import { subscriptionOf } from "../support/groups.ts";
 import { ANYONE, beatRequest, codeOf, FakeCluster, joinRequest, NEVER } from "./fake-cluster.ts";

@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FinishedProducers } from "../../../src/topics/finished-producers.ts";
-import { KafkaProducerTable } from "../../../src/topics/kafka-producers.ts";
+import { FinishedProducers } from "../../../src/topics/producers/finished-producers.ts";
+import { KafkaProducerTable } from "../../../src/topics/producers/kafka-producers.ts";
 import { eventually } from "../../support/eventually.ts";
 import { startProducer } from "../support/transactions.ts";
 import { gets, startScene } from "./scene.ts";

@@ -9,7 +9,7 @@ import { SWEEP_MS } from "../../../src/cluster/transactions/sweeper.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { LIST_TRANSACTIONAL_IDS } from "../../../src/service/kafka/transactions/administration.ts";
 import type { NodeSource } from "../../../src/service/node-source.ts";
-import { TRANSACTIONS_TOPIC_NAME as NAME } from "../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME as NAME } from "../../../src/topics/definitions/names.ts";
 import { startProducer } from "../../cluster/transactions/test-producer.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import { TRANSACTIONAL_SUFFIX } from "../../../src/storage/batches/kafka-format.ts";
-import { KafkaProducerTable, RETRY_MS } from "../../../src/topics/kafka-producers.ts";
-import { PRODUCERS_MAX } from "../../../src/topics/producer-slots.ts";
+import { KafkaProducerTable, RETRY_MS } from "../../../src/topics/producers/kafka-producers.ts";
+import { PRODUCERS_MAX } from "../../../src/topics/producers/producer-slots.ts";
 import { TransactionTable } from "../../../src/topics/transactions/table.ts";
 import { enlistment } from "../../topics/transactions/machine.ts";
 

@@ -10,7 +10,7 @@ import { brotliDecompressSync, gunzipSync } from "node:zlib";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { ConsumeRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { type ApiOptions, clientsOf, startApi, text, WAYS } from "../../support/in-process/api.ts";
 
 const CONSUME = "/proglog.v1.LogService/Consume";

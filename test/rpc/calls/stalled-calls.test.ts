@@ -6,7 +6,7 @@ import { create, toBinary } from "@bufbuild/protobuf";
 import { ConsumeStreamRequestSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { eventually } from "../../support/eventually.ts";
 import { clientsOf, failsWith, MemoryLogger, startApi } from "../../support/in-process/api.ts";
 import { connect2, RawConnection, request, request2 } from "../../support/in-process/ports.ts";

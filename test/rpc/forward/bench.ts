@@ -14,7 +14,7 @@ import {
   ConsumeStreamRequestSchema,
   ProduceRequestSchema,
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { startClusterApi } from "../../support/in-process/fake-cluster-api.ts";
 import { envelope } from "../../support/raw-calls.ts";
 

@@ -7,7 +7,7 @@ import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { GroupService } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { ProduceStreamResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { eventually } from "../../support/eventually.ts";
 import { startRelay } from "../../support/held-relay.ts";
 import {

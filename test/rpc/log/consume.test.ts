@@ -15,7 +15,7 @@ import { measureConsumed } from "../../../src/rpc/log/responses.ts";
 import { longPoll } from "../../../src/service/log/long-poll.ts";
 import { NodeSource, type ServedNode } from "../../../src/service/node-source.ts";
 import { SimClock, settle } from "../../../src/testing/sim-clock.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { eventually } from "../../support/eventually.ts";
 import { FakeCall } from "../../support/fake-call.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";

@@ -14,7 +14,7 @@ import {
   headerCountOf,
   recordOfValue,
   valueOfRecord,
-} from "../../../src/topics/record.ts";
+} from "../../../src/topics/records/record.ts";
 import fc from "../../support/fast-check.ts";
 import { clientsOf, collect, failsWith } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";

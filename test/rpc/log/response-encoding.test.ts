@@ -24,7 +24,7 @@ import {
 } from "../../../src/rpc/log/responses.ts";
 import type { Encoded } from "../../../src/rpc/method.ts";
 import { emptySlice, joinSlices, sliceOf } from "../../../src/service/log/slices.ts";
-import type { RecordRun } from "../../../src/topics/reads.ts";
+import type { RecordRun } from "../../../src/topics/records/reads.ts";
 import type { Acknowledgement } from "../../../src/topics/topics.ts";
 import fc from "../../support/fast-check.ts";
 import { envelope } from "../../support/raw-calls.ts";

@@ -5,7 +5,7 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { ConsumeStreamResponseSchema } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { ResponseBudget } from "../../../src/service/admission/response-budget.ts";
 import { SimClock, settle } from "../../../src/testing/sim-clock.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { Bench, FakeOutput, HEARTBEAT_MS, HotCall, TOPIC } from "./handler-fixture.ts";
 
 const body = (bytes = 1) => recordOfValue(new Uint8Array(bytes));

@@ -11,7 +11,7 @@ import {
   type FollowResponse,
   FollowService,
 } from "../../../src/gen/proglog/v1/follow_service_pb.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { eventually } from "../../support/eventually.ts";
 import {
   bodies,

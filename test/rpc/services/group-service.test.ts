@@ -11,7 +11,7 @@ import {
 } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { PollQueue } from "../../../src/topics/groups/poll-queue.ts";
+import { PollQueue } from "../../../src/topics/delivery/poll-queue.ts";
 import { eventually } from "../../support/eventually.ts";
 import { failsWith, GRPC, WAYS } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { ConnectError } from "@connectrpc/connect";
 import { BadRequestSchema } from "../../../src/gen/google/rpc/error_details_pb.ts";
 import { readPageToken, writePageToken } from "../../../src/rpc/fields.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import fc from "../../support/fast-check.ts";
 import { clientsOf, failsWith, startApi, text, WAYS } from "../../support/in-process/api.ts";
 import { request } from "../../support/in-process/ports.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { measureBatch } from "../../../src/kafka/records/encode-batch.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
 import { FETCH_PARTITION } from "../../../src/service/kafka/fetch.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import { FakeCall } from "../../support/fake-call.ts";
 import { FakeTopics } from "../../support/fake-topics.ts";
 

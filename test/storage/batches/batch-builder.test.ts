@@ -14,7 +14,7 @@ import {
   type FrameBatch,
   singleFrame,
 } from "../../../src/storage/frame.ts";
-import { encodeRecords } from "../../../src/topics/record.ts";
+import { encodeRecords } from "../../../src/topics/records/record.ts";
 import { batchFrameAt, MARK } from "./frames.ts";
 
 /** Encodes a frame at an offset. */

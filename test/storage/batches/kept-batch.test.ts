@@ -8,7 +8,11 @@ import { readBatch } from "../../../src/kafka/records/decode-batch.ts";
 import { checkRecords, convertRecords } from "../../../src/storage/batches/from-kafka.ts";
 import { HEADROOM_BYTES, KeptBatch, keepBatch } from "../../../src/storage/batches/kept-batch.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { findRecordFault, isValidHeaderName, valueOfRecord } from "../../../src/topics/record.ts";
+import {
+  findRecordFault,
+  isValidHeaderName,
+  valueOfRecord,
+} from "../../../src/topics/records/record.ts";
 import { batchOf } from "../../kafka/support/batches.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { type Life, startNode, textOf } from "../../support/simulated/node.ts";

@@ -24,7 +24,7 @@ import { expandFrames, toPeerFrames } from "../../../src/storage/peer-frames.ts"
 import { WriteBuffer } from "../../../src/storage/write-buffer.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { encodeRecords } from "../../../src/topics/record.ts";
+import { encodeRecords } from "../../../src/topics/records/record.ts";
 import { collect } from "../../support/in-process/api.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { keptBatch } from "../../support/stored-batches.ts";

@@ -16,7 +16,7 @@ import type { Port, PortOptions } from "../../../src/http/port.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
 import { ApiServer, type ApiServerOptions } from "../../../src/server/api-server.ts";
 import { ServingState } from "../../../src/service/serving-state.ts";
-import { recordOfValue } from "../../../src/topics/record.ts";
+import { recordOfValue } from "../../../src/topics/records/record.ts";
 import type { Topics } from "../../../src/topics/topics.ts";
 import { FakeCluster } from "../fake-cluster.ts";
 import { FakeTopics } from "../fake-topics.ts";

@@ -12,7 +12,7 @@ import { SimClock, SimLifeClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { SimNetwork } from "../../../src/testing/sim-network.ts";
 import { SimPort } from "../../../src/testing/sim-port.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { makeRandom, SeededRandom } from "../prng.ts";
 import { seedTestCore, testCore } from "../raft-core.ts";
 import { SMALL, texts } from "./node.ts";

@@ -1,7 +1,7 @@
 import type { Node } from "../../../src/cluster/node.ts";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
-import type { RecordOptions } from "../../../src/topics/appends.ts";
 import type { TransactionSettlement } from "../../../src/topics/groups/commands.ts";
+import type { RecordOptions } from "../../../src/topics/records/appends.ts";
 import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
 
 /** No partition has this ID, so nothing but the test ends these transactions. */

@@ -3,7 +3,7 @@ import { Node } from "../../../src/cluster/node.ts";
 import type { NodeOptions, NodeSettings } from "../../../src/cluster/node-options.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { makeRandom, SeededRandom } from "../prng.ts";
 import { testCore } from "../raft-core.ts";
 import { readToEnd } from "../topic-reads.ts";

@@ -11,7 +11,7 @@ import { readBatch } from "../../../src/kafka/records/decode-batch.ts";
 import { Decompressor } from "../../../src/kafka/records/decompress.ts";
 import { type ApiSpec, type Field, NO_UUID } from "../../../src/kafka/wire/schema.ts";
 import { convertRecords } from "../../../src/storage/batches/from-kafka.ts";
-import { findRecordFault } from "../../../src/topics/record.ts";
+import { findRecordFault } from "../../../src/topics/records/record.ts";
 import { batchOf, withChecksum } from "../../kafka/support/batches.ts";
 import { startKafka } from "../../kafka/support/server.ts";
 import {

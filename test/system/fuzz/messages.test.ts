@@ -9,7 +9,7 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { ProduceScanner, type ScannedBatch } from "../../../src/rpc/log/produce-request.ts";
 import { REQUEST_LIMITS } from "../../../src/service/limits.ts";
-import { findRecordFault } from "../../../src/topics/record.ts";
+import { findRecordFault } from "../../../src/topics/records/record.ts";
 import { records } from "../../rpc/log/arbitrary-records.ts";
 import {
   merged,

@@ -1,5 +1,5 @@
 import { isRunning, type Machine } from "../../../src/testing/sim-machine.ts";
-import { CLUSTER_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import type { Partition } from "../../../src/topics/topics.ts";
 import { checkAnswers } from "./answers.ts";
 import { Client } from "./client.ts";

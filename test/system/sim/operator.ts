@@ -1,6 +1,6 @@
 import { hasReason } from "../../../src/base/errors.ts";
 import { isRunning, type Machine } from "../../../src/testing/sim-machine.ts";
-import { CLUSTER_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import { integerFrom } from "../../support/prng.ts";
 import { type ClientContext, type KnownTopic, knownTopic } from "./client-context.ts";
 import { checkRefusal } from "./refusals.ts";

@@ -7,7 +7,7 @@ import { createClient } from "@connectrpc/connect";
 import { partitionOfId, partitionOfKey } from "../../../src/base/partitions.ts";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { Partitioning, TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { CLUSTER_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import {
   COUNT,
   failsWith,

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PermanentError } from "proglog";
-import { GroupsHandle } from "../../../src/topics/groups/groups.ts";
+import { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { keysIn, NAMES, simulated } from "./partitioned-clients.ts";
 import { replace } from "./product/process.ts";
 

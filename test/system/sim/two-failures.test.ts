@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Action } from "../../../src/gen/proglog/v1/access_service_pb.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import { startProducer } from "../../cluster/transactions/test-producer.ts";
 import { COUNT, keyIn, type PartitionedClients, simulated } from "./partitioned-clients.ts";
 

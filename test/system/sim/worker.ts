@@ -1,5 +1,5 @@
 import { isRunning, type Machine } from "../../../src/testing/sim-machine.ts";
-import type { ReceiveResult } from "../../../src/topics/groups/calls.ts";
+import type { ReceiveResult } from "../../../src/topics/delivery/calls.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,

@@ -6,12 +6,12 @@ import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS, toPosition } from "../../../src/base/units.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import {
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
 import { refused, stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";

@@ -7,15 +7,15 @@ import { DAY_MS, toOffset } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { CHECKPOINT_NAME, topicDir } from "../../../src/storage/layout.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
-import type { TopicSettings } from "../../../src/topics/settings.ts";
 import type { Partition } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { startNode } from "../../support/simulated/node.ts";
-import { toBody } from "../compaction/mirror.ts";
+import { toBody } from "../cleanup/mirror.ts";
 import { append, drain, jobsOf, receive, settle, withTime } from "./jobs.ts";
 
 const COMPACTED: TopicSettings = {

@@ -2,7 +2,7 @@ import { fromBinary } from "@bufbuild/protobuf";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { RecordSchema } from "../../../src/gen/proglog/v1/record_pb.ts";
 import type { SimClock } from "../../../src/testing/sim-clock.ts";
-import type { ReceiveResult } from "../../../src/topics/groups/calls.ts";
+import type { ReceiveResult } from "../../../src/topics/delivery/calls.ts";
 import { OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import type { Partition } from "../../../src/topics/topics.ts";
 import { keyed } from "../../support/keyed-records.ts";

@@ -4,9 +4,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import type { ReceiveResult } from "../../../src/topics/groups/calls.ts";
+import { ORDER_PER_KEY, ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
+import type { ReceiveResult } from "../../../src/topics/delivery/calls.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
-import { ORDER_PER_KEY, ORDER_TOTAL } from "../../../src/topics/settings.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";

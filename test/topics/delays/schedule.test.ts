@@ -7,10 +7,10 @@ import { copyOf, findCopy } from "../../../src/topics/delays/copies.ts";
 import { OffsetRanges, RANGES_MAX } from "../../../src/topics/delays/offset-ranges.ts";
 import { Schedule, type Waiting } from "../../../src/topics/delays/schedule.ts";
 import { WAITING_RECORDS_MAX } from "../../../src/topics/delays/table.ts";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
-import { COPY_OVERHEAD_BYTES } from "../../../src/topics/server-headers.ts";
+import { COPY_OVERHEAD_BYTES } from "../../../src/topics/records/server-headers.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
-import { applyCommand } from "../apply-command.ts";
+import { applyCommand } from "../state/apply-command.ts";
 
 function readerOf(value: { encode(writer: ByteWriter): void }): ByteReader {
   const writer = new ByteWriter();

@@ -1,6 +1,18 @@
 import assert from "node:assert/strict";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import {
+  effectiveGroupSettings,
+  type GroupSettings,
+  ORDER_NONE,
+  ORDER_PER_KEY,
+  ORDER_TOTAL,
+} from "../../../src/topics/definitions/settings.ts";
+import { assertLanesFree, assertPicks } from "../../../src/topics/delivery/invariants.ts";
+import { Isolation } from "../../../src/topics/delivery/isolation.ts";
+import { LaneIndex } from "../../../src/topics/delivery/lane-index.ts";
+import { PendingSettlements } from "../../../src/topics/delivery/pending-settlements.ts";
+import { type KeyTurn, Picker } from "../../../src/topics/delivery/picker.ts";
+import {
   type GroupCommand,
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -14,22 +26,10 @@ import {
 } from "../../../src/topics/groups/commands.ts";
 import { listDeadLetters } from "../../../src/topics/groups/dead-letters/listing.ts";
 import { checkPackedLetters } from "../../../src/topics/groups/dead-letters/restore-check.ts";
-import { assertLanesFree, assertPicks } from "../../../src/topics/groups/invariants.ts";
-import { Isolation } from "../../../src/topics/groups/isolation.ts";
-import { LaneIndex } from "../../../src/topics/groups/lane-index.ts";
-import { PendingSettlements } from "../../../src/topics/groups/pending-settlements.ts";
-import { type KeyTurn, Picker } from "../../../src/topics/groups/picker.ts";
 import type { Delivered, GroupState } from "../../../src/topics/groups/state.ts";
 import { type GroupOutcome, GroupTable } from "../../../src/topics/groups/table.ts";
-import {
-  effectiveGroupSettings,
-  type GroupSettings,
-  ORDER_NONE,
-  ORDER_PER_KEY,
-  ORDER_TOTAL,
-} from "../../../src/topics/settings.ts";
 import { makeRandom } from "../../support/prng.ts";
-import { MemoryLog } from "./memory-log.ts";
+import { MemoryLog } from "../delivery/memory-log.ts";
 
 const GROUP = "g";
 const IN_FLIGHT = 0;

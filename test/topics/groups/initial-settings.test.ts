@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { GroupsHandle } from "../../../src/topics/groups/groups.ts";
+import { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { eventually } from "../../support/eventually.ts";
 import { startServer } from "../../support/in-process/start-server.ts";
 

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, concat, MalformedBytesError } from "../../../src/base/bytes.ts";
+import { effectiveGroupSettings } from "../../../src/topics/definitions/settings.ts";
 import {
   type BlockedLane,
   BlockedLanes,
@@ -10,7 +11,6 @@ import { DROPPED_FAILURE, type Letter } from "../../../src/topics/groups/dead-le
 import { LetterList } from "../../../src/topics/groups/dead-letters/letter-list.ts";
 import { checkPackedLetters } from "../../../src/topics/groups/dead-letters/restore-check.ts";
 import { GroupState } from "../../../src/topics/groups/state.ts";
-import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
 import { makeRandom } from "../../support/prng.ts";
 
 const ALL = Number.POSITIVE_INFINITY;

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { effectiveGroupSettings } from "../../../src/topics/definitions/settings.ts";
 import { lagOf } from "../../../src/topics/groups/lag.ts";
 import { GroupState } from "../../../src/topics/groups/state.ts";
-import { effectiveGroupSettings } from "../../../src/topics/settings.ts";
 
 test("the blocked records are unknown when more are delivered than were counted", () => {
   const counters = { nowMs: 0, lastDeliveryId: 0, lastFencingToken: 0 };

@@ -10,7 +10,7 @@ import {
   OUTCOME_FAILED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import type { GroupsHandle } from "../../../src/topics/groups/groups.ts";
+import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { settle, withTime } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";

@@ -7,15 +7,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { elementAt, hasReason } from "../../../src/base/errors.ts";
+import { ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import type { GroupsHandle } from "../../../src/topics/groups/groups.ts";
-import type { Job } from "../../../src/topics/jobs/job.ts";
-import { ORDER_TOTAL } from "../../../src/topics/settings.ts";
+import type { Job } from "../../../src/topics/groups/jobs/job.ts";
+import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { shareOfTier } from "../../support/tier.ts";
 import { withTime } from "../delays/jobs.ts";

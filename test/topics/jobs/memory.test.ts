@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DEFERRED_BYTES } from "../../../src/topics/jobs/ledger.ts";
+import { DEFERRED_BYTES } from "../../../src/topics/groups/jobs/ledger.ts";
 import { startNode } from "../../support/simulated/node.ts";
 import { settle } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";

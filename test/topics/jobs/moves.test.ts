@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LEVELS } from "../../../src/base/features.ts";
 import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
-import type { GroupsHandle } from "../../../src/topics/groups/groups.ts";
+import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { settle, withTime } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";

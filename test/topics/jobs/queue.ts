@@ -1,7 +1,7 @@
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
-import type { JobCaller, RescheduleCall } from "../../../src/topics/jobs/job.ts";
-import type { GroupSettings, TopicSettings } from "../../../src/topics/settings.ts";
+import type { GroupSettings, TopicSettings } from "../../../src/topics/definitions/settings.ts";
+import type { JobCaller, RescheduleCall } from "../../../src/topics/groups/jobs/job.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { startNode } from "../../support/simulated/node.ts";

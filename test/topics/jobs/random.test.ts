@@ -4,14 +4,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { elementAt, hasReason } from "../../../src/base/errors.ts";
+import { ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import { type Ending, Endings } from "../../../src/topics/jobs/endings.ts";
-import { ORDER_TOTAL } from "../../../src/topics/settings.ts";
+import { type Ending, Endings } from "../../../src/topics/groups/jobs/endings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { shareOfTier } from "../../support/tier.ts";
 import { jobsOf, withTime } from "../delays/jobs.ts";

@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RELAY_PRODUCER_PREFIX } from "../../../src/base/job-identity.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import type { ReceiveResult } from "../../../src/topics/groups/calls.ts";
+import { ORDER_NONE } from "../../../src/topics/definitions/settings.ts";
+import type { ReceiveResult } from "../../../src/topics/delivery/calls.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -12,7 +13,6 @@ import {
   OUTCOME_RENEWED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import { ORDER_NONE } from "../../../src/topics/settings.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { jobsOf, receive, settle, withTime } from "../delays/jobs.ts";
 import { CALLER, Queue } from "./queue.ts";

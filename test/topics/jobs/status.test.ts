@@ -18,13 +18,13 @@ import {
 import { type Group, GroupSchema } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { toMessage } from "../../../src/rpc/services/group-service.ts";
 import { sumGroup } from "../../../src/rpc/services/group-sums.ts";
+import type { GroupSettings } from "../../../src/topics/definitions/settings.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
-import type { GroupSettings } from "../../../src/topics/settings.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { integerFrom, makeRandom } from "../../support/prng.ts";
 import { Several } from "../../support/simulated/cluster.ts";

@@ -8,6 +8,7 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import { elementAt, hasReason } from "../../../src/base/errors.ts";
+import { ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -16,7 +17,6 @@ import {
   OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { GroupTable } from "../../../src/topics/groups/table.ts";
-import { ORDER_TOTAL } from "../../../src/topics/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { shareOfTier } from "../../support/tier.ts";
 import { withTime } from "../delays/jobs.ts";

@@ -8,7 +8,7 @@ import { toPosition } from "../../../src/base/units.ts";
 import { splitFrames } from "../../../src/storage/stored-runs.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import type { KeyedRecords, ReadLimits } from "../../../src/topics/reads.ts";
+import type { KeyedRecords, ReadLimits } from "../../../src/topics/records/reads.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { fromTier, isAtLeast, shareOfTier } from "../../support/tier.ts";

@@ -6,11 +6,11 @@ import { Log } from "../../../src/storage/log.ts";
 import type { LogExtent } from "../../../src/storage/log-types.ts";
 import { OpenSegments } from "../../../src/storage/open-segments.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
+import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { KeyFiles } from "../../../src/topics/keys/key-files.ts";
 import { PartitionKeyedRecords } from "../../../src/topics/keys/keyed-records.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
-import { PartitionMachine } from "../../../src/topics/partition-machine.ts";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
+import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/reading/recent-records.ts";
 import type {
   PartitionStatus,
   ReadLimits,
@@ -18,13 +18,13 @@ import type {
   RecordSource,
   StartPlace,
   WaitingReader,
-} from "../../../src/topics/reads.ts";
-import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/recent-records.ts";
-import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/settings.ts";
+} from "../../../src/topics/records/reads.ts";
+import { PartitionUsage } from "../../../src/topics/records/usage.ts";
+import { PartitionMachine } from "../../../src/topics/replica/partition-machine.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import type { Enlistment } from "../../../src/topics/transactions/commands.ts";
-import { PartitionUsage } from "../../../src/topics/usage.ts";
 import { checkedOptions } from "../../storage/fixture.ts";
-import { plainHost } from "../compaction/mirror.ts";
+import { plainHost } from "../cleanup/mirror.ts";
 import { recordsOf } from "./support.ts";
 
 /** What a checkpoint has of a topic. */

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { appendBatch } from "../../../src/service/log/narrow-append.ts";
-import { emptyRun } from "../../../src/topics/runs.ts";
+import { emptyRun } from "../../../src/topics/records/runs.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { startNode } from "../../support/simulated/node.ts";
 

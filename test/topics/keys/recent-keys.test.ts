@@ -3,10 +3,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toNumber } from "../../../src/topics/key-hash.ts";
-import { KeyWaiters } from "../../../src/topics/key-waiters.ts";
 import { BLOCK_RECORDS } from "../../../src/topics/keys/block.ts";
 import { RecentKeys } from "../../../src/topics/keys/recent-keys.ts";
+import { KeyWaiters } from "../../../src/topics/reading/key-waiters.ts";
+import { toNumber } from "../../../src/topics/records/key-hash.ts";
 import { seedsFromEnv } from "../../support/prng.ts";
 import { hashOf, integersFrom, recordsOf } from "./support.ts";
 

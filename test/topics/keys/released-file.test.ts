@@ -8,11 +8,11 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { extract } from "tar";
 import { concat } from "../../../src/base/bytes.ts";
-import { hashOfKey } from "../../../src/topics/key-hash.ts";
 import { bytesInMemory, KeyFile } from "../../../src/topics/keys/key-file.ts";
 import { NO_STAMP, stampOf, toFileHash } from "../../../src/topics/keys/key-format.ts";
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
 import { mergeKeyFiles } from "../../../src/topics/keys/merge.ts";
+import { hashOfKey } from "../../../src/topics/records/key-hash.ts";
 
 const TOPIC_ID = 44_951_724_610;
 const PATH = `data/topics/${TOPIC_ID}/00000000000000000000-0.keys`;

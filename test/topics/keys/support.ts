@@ -1,5 +1,5 @@
 import { type RecordSpans, spansOf } from "../../../src/base/bytes.ts";
-import { hashOfKey, type KeyHash } from "../../../src/topics/key-hash.ts";
+import { hashOfKey, type KeyHash } from "../../../src/topics/records/key-hash.ts";
 import { makeRandom } from "../../support/prng.ts";
 
 /** Seeded integers from 0 to below the argument. */

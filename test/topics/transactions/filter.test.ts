@@ -8,7 +8,7 @@ import { appendBatch } from "../../../src/service/log/narrow-append.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { KeyIndex } from "../../../src/topics/keys/key-index.ts";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { fetchFrom } from "../../kafka/support/batches.ts";
 import { commit as commitOffset } from "../../kafka/support/offsets.ts";
 import { eventually } from "../../support/eventually.ts";

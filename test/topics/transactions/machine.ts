@@ -1,7 +1,11 @@
 import assert from "node:assert/strict";
 import { spansOf } from "../../../src/base/bytes.ts";
-import { decodeEntry, encodeEntry, type ProposedCommand } from "../../../src/topics/commands.ts";
-import { PartitionState, UNKNOWN_KEYS } from "../../../src/topics/partition-state.ts";
+import {
+  decodeEntry,
+  encodeEntry,
+  type ProposedCommand,
+} from "../../../src/topics/state/commands.ts";
+import { PartitionState, UNKNOWN_KEYS } from "../../../src/topics/state/partition-state.ts";
 import type { Enlistment, TransactionCommand } from "../../../src/topics/transactions/commands.ts";
 
 /** Applies encoded commands to a topic's state. */

@@ -4,7 +4,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { TRANSACTIONAL_ID_LENGTH_MAX } from "../../../src/topics/transactions/transactional-ids.ts";
 import { retainedBytes } from "../../support/retained.ts";
 import { commitOf, enlistment, initOf, Machine } from "./machine.ts";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import { EVICTION_IDLE_MS } from "../../../src/topics/transactions/id-limits.ts";
 import { IdStore, type TransactionalId } from "../../../src/topics/transactions/id-store.ts";
 import { initOf, Machine } from "./machine.ts";

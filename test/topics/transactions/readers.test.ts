@@ -10,7 +10,7 @@ import { FollowService } from "../../../src/gen/proglog/v1/follow_service_pb.ts"
 import { Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency, ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { LIST_OFFSETS } from "../../../src/kafka/gen/messages.ts";
-import { encodeRecords } from "../../../src/topics/record.ts";
+import { encodeRecords } from "../../../src/topics/records/record.ts";
 import { fetchFrom } from "../../kafka/support/batches.ts";
 import { ShareMember } from "../../kafka/support/shares.ts";
 import { eventually } from "../../support/eventually.ts";

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { KAFKA_GROUPS_MAX } from "../../../src/topics/kafka-offsets.ts";
-import { PartitionState } from "../../../src/topics/partition-state.ts";
-import { checkRestoredState } from "../../../src/topics/restore-limits.ts";
+import { checkRestoredState } from "../../../src/topics/backup/restore-limits.ts";
+import { KAFKA_GROUPS_MAX } from "../../../src/topics/groups/kafka-offsets.ts";
+import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import {
   OPEN_TRANSACTIONS_MAX,
   TRANSACTION_RANGES_MAX,

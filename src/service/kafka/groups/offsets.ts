@@ -5,7 +5,7 @@ import type {
   OffsetChange,
   TopicPartition,
 } from "../../../cluster/kafka/committed-offsets.ts";
-import { topicNotFound } from "../../../topics/errors.ts";
+import { topicNotFound } from "../../../topics/definitions/errors.ts";
 import type { Connection } from "../../origin.ts";
 import { locatePartitions, type NamedPartition } from "../named-partitions.ts";
 import { keyOf, type PartitionKey } from "./assignors.ts";

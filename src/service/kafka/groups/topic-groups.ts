@@ -16,9 +16,9 @@ import {
 import { visibleLine } from "../../../base/visible-text.ts";
 import { HISTORY_INTERVAL_MS } from "../../../cluster/cluster-view.ts";
 import type { KafkaGroupProgress, KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
-import { topicNotFound, topicReplaced } from "../../../topics/errors.ts";
-import { CLUSTER_TOPIC_NAME } from "../../../topics/names.ts";
-import { checkNotGrown, offsetNeedsPartition } from "../../../topics/partitioning.ts";
+import { topicNotFound, topicReplaced } from "../../../topics/definitions/errors.ts";
+import { CLUSTER_TOPIC_NAME } from "../../../topics/definitions/names.ts";
+import { checkNotGrown, offsetNeedsPartition } from "../../../topics/records/partitioning.ts";
 import { topicResource } from "../../access/rules.ts";
 import type { RequestContext } from "../../context.ts";
 import type { Start } from "../../log/selection.ts";

@@ -7,7 +7,7 @@ import {
   type GroupSettingName,
   type GroupSettings,
   OLD_ASIDE_MAX,
-} from "../../../topics/settings.ts";
+} from "../../../topics/definitions/settings.ts";
 import type { Start } from "../../log/selection.ts";
 
 /** The configs that were set, by name. */

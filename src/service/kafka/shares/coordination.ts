@@ -4,7 +4,7 @@ import { LEVELS, needLevel } from "../../../base/features.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import type { ClusterView } from "../../../cluster/cluster-view.ts";
 import type { KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
-import { GROUP_NAME } from "../../../topics/names.ts";
+import { GROUP_NAME } from "../../../topics/definitions/names.ts";
 import { ANYWHERE, operation } from "../../operation.ts";
 import { groupNotEmpty, groupNotFound, invalid, unknownMember } from "../groups/errors.ts";
 import { type GroupCall, type GroupRequest, groupOperation } from "../groups/group-operation.ts";

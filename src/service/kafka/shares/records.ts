@@ -1,10 +1,10 @@
 /* The operations of a share group's member on one partition that this server leads. */
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { SHARE_MEMBER_PREFIX } from "../../../cluster/kafka/share-deliveries.ts";
-import type { ReceivedRecords, ResponseMemory } from "../../../topics/groups/calls.ts";
-import { showsAppendTime } from "../../../topics/kafka-configs.ts";
-import { PRODUCER_ID } from "../../../topics/names.ts";
-import { hasQuota } from "../../../topics/settings.ts";
+import { showsAppendTime } from "../../../topics/definitions/kafka-configs.ts";
+import { PRODUCER_ID } from "../../../topics/definitions/names.ts";
+import { hasQuota } from "../../../topics/definitions/settings.ts";
+import type { ReceivedRecords, ResponseMemory } from "../../../topics/delivery/calls.ts";
 import { type GroupRequest, useOfGroup } from "../../groups.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../../operation.ts";
 import { expectedBytes } from "../../reserved-receive.ts";

@@ -4,7 +4,7 @@ import { ProglogError } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { parsePartitionName, topicOfName } from "../../../base/partitions.ts";
 import { pause } from "../../../base/pause.ts";
-import { topicNotFound } from "../../../topics/errors.ts";
+import { topicNotFound } from "../../../topics/definitions/errors.ts";
 import type { ProducerEpoch } from "../../../topics/transactions/commands.ts";
 import type { CoordinatorState } from "../../../topics/transactions/kafka-rules.ts";
 import type { TransactionalId } from "../../../topics/transactions/transactional-ids.ts";

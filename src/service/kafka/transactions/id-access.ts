@@ -13,7 +13,7 @@ import { ACTIONS } from "../../../access/grants.ts";
 import type { ProglogError } from "../../../base/errors.ts";
 import { topicOfName } from "../../../base/partitions.ts";
 import type { ClusterView } from "../../../cluster/cluster-view.ts";
-import { ownerFor } from "../../../topics/producer-owners.ts";
+import { ownerFor } from "../../../topics/producers/producer-owners.ts";
 import type { UsedTopic } from "../../../topics/transactions/commands.ts";
 import type { TransactionalId } from "../../../topics/transactions/transactional-ids.ts";
 import type { RequestContext } from "../../context.ts";

@@ -1,10 +1,10 @@
-import { JobLedger } from "../../jobs/ledger.ts";
-import type { EffectiveGroupSettings } from "../../settings.ts";
+import type { EffectiveGroupSettings } from "../../definitions/settings.ts";
 import { Outcomes } from "../activity.ts";
 import { CancelRequests } from "../cancel-requests.ts";
 import { firstFrom, type SinglePicks } from "../commands.ts";
 import type { PackedLetters } from "../dead-letters/packed-letters.ts";
 import { type FailureContext, Reasons } from "../failures.ts";
+import { JobLedger } from "../jobs/ledger.ts";
 import type { Lane } from "../lane.ts";
 import { Lanes, ownLane } from "../lanes.ts";
 import { Leases } from "../leases.ts";

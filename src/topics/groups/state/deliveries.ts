@@ -2,7 +2,7 @@
 /* Applies deliveries to a consumer group, and tells what its members hold. */
 
 import { elementAt } from "../../../base/errors.ts";
-import { ORDER_TOTAL } from "../../settings.ts";
+import { ORDER_TOTAL } from "../../definitions/settings.ts";
 import type { DeliverCommand, LanePick, Recipient, SinglePicks } from "../commands.ts";
 import { fitsLimits } from "../delivery-limits.ts";
 import type { Lane } from "../lane.ts";

@@ -1,7 +1,7 @@
 /* Converts between the data of a consumer group and what `state-format.ts` stores. */
 
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../../base/bytes.ts";
-import type { EffectiveGroupSettings } from "../../settings.ts";
+import type { EffectiveGroupSettings } from "../../definitions/settings.ts";
 import { readCounted } from "../leases.ts";
 import { Members } from "../members.ts";
 import { IN_FLIGHT, type OpenRecord, WAITING } from "../open-record.ts";

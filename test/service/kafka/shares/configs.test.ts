@@ -5,7 +5,7 @@ import {
   settingsOf,
   startOf,
 } from "../../../../src/service/kafka/shares/configs.ts";
-import { ORDER_NONE } from "../../../../src/topics/settings.ts";
+import { ORDER_NONE } from "../../../../src/topics/definitions/settings.ts";
 
 const START = "share.auto.offset.reset";
 const VALUES: [name: string, accepted: string[], refused: string[]][] = [

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { open, readFile, truncate } from "node:fs/promises";
 import { KIB, MIB } from "../../../../src/base/units.ts";
-import { KEY_INDEX_ON } from "../../../../src/topics/settings.ts";
+import { KEY_INDEX_ON } from "../../../../src/topics/definitions/settings.ts";
 import { type Cost, RECORD_COUNT, type TaskStage } from "./stage.ts";
 
 /** A run of a task on a large segment. The rows share their topic, so each finds what the previous one has left. */

@@ -9,7 +9,7 @@ import { type Task, TaskRunner } from "../../../../src/cluster/task-runner.ts";
 import { diskFileSystem } from "../../../../src/platform/disk-file-system.ts";
 import { SystemClock } from "../../../../src/platform/runtime.ts";
 import { SimFileSystem } from "../../../../src/testing/sim-file-system.ts";
-import type { TopicSettings } from "../../../../src/topics/settings.ts";
+import type { TopicSettings } from "../../../../src/topics/definitions/settings.ts";
 import { MemoryStore } from "../../../archive/memory-store.ts";
 import { keyed } from "../../../support/keyed-records.ts";
 import { makeRandom } from "../../../support/prng.ts";

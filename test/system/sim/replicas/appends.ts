@@ -1,4 +1,4 @@
-import { encodeRecords } from "../../../../src/topics/record.ts";
+import { encodeRecords } from "../../../../src/topics/records/record.ts";
 import type { ProduceBatch } from "../../../../src/topics/topics.ts";
 import { keptBatch } from "../../../support/stored-batches.ts";
 import type { Turn } from "./turn.ts";

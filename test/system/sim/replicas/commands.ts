@@ -1,15 +1,15 @@
 /* One generator for each kind of replicated command. A new kind does not compile until it has one. */
 import { AbortSource } from "../../../../src/base/abortable.ts";
-import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/commands.ts";
-import { nextEnd } from "../../../../src/topics/compactor.ts";
+import { nextEnd } from "../../../../src/topics/cleanup/compactor.ts";
+import { ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
+import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
 import {
   type GroupCommand,
   OUTCOME_RENEWED,
   OUTCOME_SET_ASIDE,
 } from "../../../../src/topics/groups/commands.ts";
-import { ORDER_TOTAL } from "../../../../src/topics/settings.ts";
+import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/state/commands.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
-import { nextErasedEnd } from "../../../../src/topics/transactions/eraser.ts";
 import { append, appendDelayed, openProducer } from "./appends.ts";
 import { drawGroupSettings, drawTopicChanges } from "./settings.ts";
 import type { Turn } from "./turn.ts";

@@ -5,7 +5,7 @@ import { CHECKPOINT_PENDING_NAME, SPILL_NAME, topicDir } from "../../../../src/s
 import { SimCrash } from "../../../../src/testing/sim-faults.ts";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
 import { GOOD_LINK } from "../../../../src/testing/sim-network.ts";
-import type { PartitionMachine } from "../../../../src/topics/partition-machine.ts";
+import type { PartitionMachine } from "../../../../src/topics/replica/partition-machine.ts";
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";
 import { compact, eraseKeys, trim } from "./commands.ts";

@@ -1,10 +1,13 @@
 import { bytesEqual, type RecordSpans } from "../../../../src/base/bytes.ts";
 import { convertStored } from "../../../../src/storage/batches/batch-frame.ts";
-import type { DecodedEntry } from "../../../../src/topics/commands.ts";
 import { findCopy, isCopy } from "../../../../src/topics/delays/copies.ts";
-import { findKey } from "../../../../src/topics/key-hash.ts";
-import { NOT_COMPACTED } from "../../../../src/topics/partition-data.ts";
-import type { CommandOutcome, PartitionState } from "../../../../src/topics/partition-state.ts";
+import { findKey } from "../../../../src/topics/records/key-hash.ts";
+import type { DecodedEntry } from "../../../../src/topics/state/commands.ts";
+import { NOT_COMPACTED } from "../../../../src/topics/state/partition-data.ts";
+import type {
+  CommandOutcome,
+  PartitionState,
+} from "../../../../src/topics/state/partition-state.ts";
 import type { TransactionKey } from "../../../../src/topics/transactions/commands.ts";
 
 export interface KnownRecord {

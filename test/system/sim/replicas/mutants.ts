@@ -1,6 +1,6 @@
 import type { Edit } from "../../../support/edited-sources.ts";
 
-const MACHINE = "src/topics/partition-machine.ts";
+const MACHINE = "src/topics/replica/partition-machine.ts";
 const ERASER = "src/topics/erasure/key-eraser.ts";
 
 interface Mutant {
@@ -62,6 +62,6 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violat
 export const RELEASE_MUTANTS: Readonly<Record<string, Mutant>> = {
   // Version 0.20.0 did this.
   "shortens a lease at every feature level": {
-    edits: [["src/topics/groups/renewals.ts", "groups.hasLevel(LEVELS.shortenedLeases)", "true"]],
+    edits: [["src/topics/delivery/renewals.ts", "groups.hasLevel(LEVELS.shortenedLeases)", "true"]],
   },
 };

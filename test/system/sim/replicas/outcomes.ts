@@ -1,5 +1,5 @@
 import { crc32 } from "../../../../src/platform/crc32.ts";
-import type { CommandOutcome } from "../../../../src/topics/partition-state.ts";
+import type { CommandOutcome } from "../../../../src/topics/state/partition-state.ts";
 
 /** Equal outcomes have the same text. */
 export function printOutcomes(outcomes: readonly CommandOutcome[]): string {

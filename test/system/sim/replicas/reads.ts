@@ -3,7 +3,7 @@ import type { LocalReplica } from "../../../../src/cluster/replicas/reconciler.t
 import { decodeBatchFrame } from "../../../../src/storage/batches/batch-frame.ts";
 import { hasBatch, hasRecord } from "../../../../src/storage/frame.ts";
 import { expandRuns } from "../../../../src/storage/peer-frames.ts";
-import type { KeyedRecords, RecordRun } from "../../../../src/topics/reads.ts";
+import type { KeyedRecords, RecordRun } from "../../../../src/topics/records/reads.ts";
 import { recordsOf } from "../../../support/topic-reads.ts";
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";

@@ -1,13 +1,16 @@
 /* During an upgrade, an earlier release is one of the replicas. It must make the same of every entry (ADR 14). */
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { LocalServer } from "../../../../src/cluster/local-server.ts";
 import type { LocalReplica } from "../../../../src/cluster/replicas/reconciler.ts";
-import { decodeEntry } from "../../../../src/topics/commands.ts";
-import { ConflictWindow } from "../../../../src/topics/conflict-window.ts";
-import type { KeyHash } from "../../../../src/topics/key-hash.ts";
-import type { CommandOutcome, PartitionState } from "../../../../src/topics/partition-state.ts";
+import { ConflictWindow } from "../../../../src/topics/keys/conflict-window.ts";
+import type { KeyHash } from "../../../../src/topics/records/key-hash.ts";
+import { decodeEntry } from "../../../../src/topics/state/commands.ts";
+import type {
+  CommandOutcome,
+  PartitionState,
+} from "../../../../src/topics/state/partition-state.ts";
 import { extractRevision } from "../../released/extract.ts";
 import { RELEASES } from "../../released/releases.ts";
 import type { Cluster } from "./cluster.ts";
@@ -34,11 +37,13 @@ export async function loadRelease(version: string): Promise<ReleasedCode> {
   try {
     extractRevision(release.revision, dir, ["package.json", "src", "test"]);
     const load = (path: string) => import(pathToFileURL(join(dir, path)).href);
+    // Up to 0.21.0, these files were at the top of topics/.
+    const stateDir = existsSync(join(dir, "src/topics/state")) ? "src/topics/state" : "src/topics";
     return {
       ...release,
       kinds: Object.keys((await load("test/system/sim/replicas/commands.ts")).GENERATORS),
-      decodeEntry: (await load("src/topics/commands.ts")).decodeEntry,
-      PartitionState: (await load("src/topics/partition-state.ts")).PartitionState,
+      decodeEntry: (await load(`${stateDir}/commands.ts`)).decodeEntry,
+      PartitionState: (await load(`${stateDir}/partition-state.ts`)).PartitionState,
     };
   } finally {
     rmSync(dir, { recursive: true });

@@ -1,4 +1,4 @@
-import type { ProposedCommand } from "../../../../src/topics/commands.ts";
+import type { ProposedCommand } from "../../../../src/topics/state/commands.ts";
 import type { TopicBackups } from "../../../../src/topics/topics.ts";
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";

@@ -5,7 +5,7 @@ import {
   levelOfGroupSettings,
   levelOfSettings,
   type TopicSettings,
-} from "../../../../src/topics/settings.ts";
+} from "../../../../src/topics/definitions/settings.ts";
 import type { Draw } from "../draw.ts";
 
 /** Segments are tiny, so that a copy or a compaction has many steps, and times are short, so that maintenance has work. */

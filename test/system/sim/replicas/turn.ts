@@ -1,5 +1,5 @@
-import type { ProposedCommand } from "../../../../src/topics/commands.ts";
 import type { GroupCommand } from "../../../../src/topics/groups/commands.ts";
+import type { ProposedCommand } from "../../../../src/topics/state/commands.ts";
 import type {
   Enlistment,
   TransactionCommand,

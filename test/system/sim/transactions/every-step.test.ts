@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Machine } from "../../../../src/testing/sim-machine.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/definitions/names.ts";
 import { STEP_GROUP } from "../product/transactions/native-client.ts";
 import { runScript, type Stage } from "../product/transactions/stage.ts";
 import { FAIL_OVERS, type Step } from "../product/transactions/steps.ts";

@@ -1,5 +1,5 @@
 import type { Machine } from "../../../../../src/testing/sim-machine.ts";
-import { CLUSTER_TOPIC_NAME } from "../../../../../src/topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../../../../src/topics/definitions/names.ts";
 import type { Feature } from "../actor-context.ts";
 import { historyOf, KafkaClient, type Place } from "../kafka/client.ts";
 import { Producer, sendOnce } from "../kafka/producer.ts";

@@ -6,7 +6,7 @@ import type { ServerConnection } from "../../../../../src/cli/server-connection.
 import { LogService } from "../../../../../src/gen/proglog/v1/log_service_pb.ts";
 import { GROUP_FIELDS, TOPIC_FIELDS } from "../../../../../src/rpc/messages/setting-fields.ts";
 import { isRunning } from "../../../../../src/testing/sim-machine.ts";
-import { KEY_INDEX_OFF, KEY_INDEX_ON } from "../../../../../src/topics/settings.ts";
+import { KEY_INDEX_OFF, KEY_INDEX_ON } from "../../../../../src/topics/definitions/settings.ts";
 import type { Actor, ActorContext, Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS, type Host } from "../cluster.ts";

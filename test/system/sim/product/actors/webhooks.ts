@@ -1,5 +1,5 @@
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
-import { WRITER_HEADER } from "../../../../../src/topics/server-headers.ts";
+import { WRITER_HEADER } from "../../../../../src/topics/records/server-headers.ts";
 import type { ActorContext, Feature } from "../actor-context.ts";
 import type { Entry, TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";

@@ -10,13 +10,13 @@ interface Counter {
 const MODEL = "test/system/sim/product";
 const REPLICA_FILES = "src/cluster/replicas/replica-files.ts";
 const PARTITION = "src/cluster/replicas/open-partition.ts";
-const REPLICA = "src/topics/partition-machine.ts";
+const REPLICA = "src/topics/replica/partition-machine.ts";
 const APPLIER = "src/raft/applier.ts";
 const RECOVERY = "src/journal/recovery.ts";
 const FILE_SET = "src/journal/file-set.ts";
 const CATALOGUE = "src/metadata/catalogue-state.ts";
-const PRODUCERS = "src/topics/producers.ts";
-const KAFKA_PRODUCERS = "src/topics/kafka-producers.ts";
+const PRODUCERS = "src/topics/producers/producers.ts";
+const KAFKA_PRODUCERS = "src/topics/producers/kafka-producers.ts";
 const KAFKA_RULES = "src/topics/transactions/kafka-rules.ts";
 const OFFSET_KEEPER = "src/service/kafka/groups/offset-keeper.ts";
 const FETCH_SESSION = "src/kafka/fetch/session.ts";
@@ -124,7 +124,7 @@ export function countersAt(boundary: number): Readonly<Record<string, Counter>> 
     "restored offset": {
       start: [],
       crossing: [
-        "src/topics/restore-commands.ts",
+        "src/topics/state/restore-commands.ts",
         "data.nextOffset = endOffset;",
         `firstOffset <= ${boundary} && endOffset > ${boundary}`,
       ],

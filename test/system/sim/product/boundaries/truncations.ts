@@ -14,12 +14,12 @@ export const TRUNCATIONS: Readonly<Record<string, Edit>> = {
     "files: new Uint32Array",
   ],
   sequence: [
-    "src/topics/producers.ts",
+    "src/topics/producers/producers.ts",
     "producer.nextSequence += 1;",
     "$& producer.nextSequence >>>= 0;",
   ],
   "kafka-sequence": [
-    "src/topics/kafka-producers.ts",
+    "src/topics/producers/kafka-producers.ts",
     "(last.lastSequence + 1) % SEQUENCE_END",
     "(last.lastSequence + 1) | 0",
   ],

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { ProglogError } from "../../../../../src/base/errors.ts";
 import { CUT_CALLS } from "../../../../../src/cluster/cuts/messages.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../../../src/topics/definitions/names.ts";
 import { BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS } from "../cluster.ts";
 import { proglog } from "../command-line.ts";

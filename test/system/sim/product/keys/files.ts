@@ -1,7 +1,7 @@
 /* Checks of single replicas. No call of the API shows what their files have, and a linearizable read reaches only one. */
 import type { LocalReplica } from "../../../../../src/cluster/replicas/reconciler.ts";
 import { topicDir } from "../../../../../src/storage/layout.ts";
-import type { PartitionReader } from "../../../../../src/topics/reader.ts";
+import type { PartitionReader } from "../../../../../src/topics/reading/reader.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { describe, type Entry, RECORD_IDS, type TopicHistory } from "../history.ts";
 

@@ -1,5 +1,5 @@
 import { isRunning, type Machine } from "../../../../../src/testing/sim-machine.ts";
-import { CLUSTER_TOPIC_NAME } from "../../../../../src/topics/names.ts";
+import { CLUSTER_TOPIC_NAME } from "../../../../../src/topics/definitions/names.ts";
 import type { ActorContext } from "../actor-context.ts";
 import type { FaultKind } from "./faults.ts";
 import { READ_TOPICS, type Stage } from "./stage.ts";

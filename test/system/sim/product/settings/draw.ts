@@ -8,13 +8,13 @@ import { DAY_MS, KIB, MIB } from "../../../../../src/base/units.ts";
 import {
   KAFKA_CONFIG_NAMES,
   type KafkaConfigName,
-} from "../../../../../src/topics/kafka-configs.ts";
+} from "../../../../../src/topics/definitions/kafka-configs.ts";
 import {
   type GroupSettingName,
   ORDER_PER_KEY,
   ORDER_TOTAL,
   type TopicSettingName,
-} from "../../../../../src/topics/settings.ts";
+} from "../../../../../src/topics/definitions/settings.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { DELIMITERS } from "../keys/names.ts";
 

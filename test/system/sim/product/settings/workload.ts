@@ -1,5 +1,5 @@
 import type { Log, LogRecord } from "proglog";
-import { ORDER_NONE, ORDER_TOTAL } from "../../../../../src/topics/settings.ts";
+import { ORDER_NONE, ORDER_TOTAL } from "../../../../../src/topics/definitions/settings.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { describe, fromClient, ID_HEADER, type TopicHistory } from "../history.ts";
 import type { Sent } from "../ledger.ts";

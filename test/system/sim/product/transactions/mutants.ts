@@ -10,7 +10,7 @@ import { Replica } from "../../../../../src/raft/replica.ts";
 import { FETCH_PARTITION } from "../../../../../src/service/kafka/fetch.ts";
 import { ClassicGroup } from "../../../../../src/service/kafka/groups/classic-group.ts";
 import { ConnectionOrder } from "../../../../../src/service/kafka/transactions/connection-order.ts";
-import { PartitionState } from "../../../../../src/topics/partition-state.ts";
+import { PartitionState } from "../../../../../src/topics/state/partition-state.ts";
 import { DecisionTable } from "../../../../../src/topics/transactions/decisions.ts";
 import { AbortedFilter } from "../../../../../src/topics/transactions/filter.ts";
 import { TransactionTable } from "../../../../../src/topics/transactions/table.ts";

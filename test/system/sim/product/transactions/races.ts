@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { mock } from "node:test";
 import { ProglogError } from "../../../../../src/base/errors.ts";
 import { END_TXN } from "../../../../../src/kafka/gen/messages.ts";
-import { TRANSACTIONS_TOPIC_NAME } from "../../../../../src/topics/names.ts";
+import { TRANSACTIONS_TOPIC_NAME } from "../../../../../src/topics/definitions/names.ts";
 import { CUT_RACES } from "../cuts/races.ts";
 import { ClassicMember, Plans } from "../kafka/classic-member.ts";
 import type { Processor } from "../kafka/processor.ts";

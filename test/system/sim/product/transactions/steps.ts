@@ -2,7 +2,7 @@ import type { CallKind } from "../../../../../src/cluster/transactions/messages.
 import { PartitionCalls } from "../../../../../src/cluster/transactions/partition-calls.ts";
 import { Replica } from "../../../../../src/raft/replica.ts";
 import type { Machine } from "../../../../../src/testing/sim-machine.ts";
-import type { ProposedCommand } from "../../../../../src/topics/commands.ts";
+import type { ProposedCommand } from "../../../../../src/topics/state/commands.ts";
 import type { TransactionCommand } from "../../../../../src/topics/transactions/commands.ts";
 import type { ActorContext } from "../actor-context.ts";
 import type { Cluster } from "../cluster.ts";

@@ -1,0 +1,129 @@
+/*
+ * Counts the undelivered records that a trim takes from consumer groups. The replicated state knows only where the passed
+ * records of a lane begin, so the leader counts them in the log, and proposes the result with the trim.
+ *
+ * The groups continue meanwhile. Each delivery that precedes the trim is subtracted, even if it has no effect, so a race
+ * can only lower the result.
+ */
+import type { Abortable } from "../../base/abortable.ts";
+import { pause } from "../../base/pause.ts";
+import { waitFor } from "../../base/wait.ts";
+import type { DeliverCommand } from "../groups/commands.ts";
+import { isUndelivered } from "../groups/jobs/progress.ts";
+import { keysBehindOf } from "../groups/lag.ts";
+import type { PassedRange } from "../groups/passed-tally.ts";
+import type { GroupState } from "../groups/state.ts";
+import type { LedGroups } from "./led-groups.ts";
+import { countPassed } from "./passed-counter.ts";
+
+/** A trim frees the disk and removes corrupt records, so it waits no longer than this for the log. */
+const READ_MS_MAX = 1_000;
+
+interface Loss {
+  readonly group: string;
+  readonly count: number;
+  /** `GroupState.overtaken` with these records. Trims that overlap would add the same ones twice, but agree on a total. */
+  readonly total: number;
+}
+
+/** One consumer group's undelivered records below the trim, as of the start of the count. */
+interface Tally extends Pick<GroupState, "overtaken" | "seekCount"> {
+  readonly state: GroupState;
+  readonly range: PassedRange;
+  readonly newCount: number;
+  /** The passed records that do not fit between the trim and the position. It is used if the range cannot be read. */
+  readonly passedMin: number;
+  passedCount: number;
+  isRead: boolean;
+  /** It is undefined without a delivery. */
+  deliveredCount?: number;
+}
+
+export class LossCount {
+  readonly #groups: LedGroups;
+  readonly #beforeOffset: number;
+  readonly #term: number;
+  readonly #tallies = new Map<string, Tally>();
+  readonly #unwatch: () => void;
+  #hasEnded = false;
+
+  /** The caller must call {@link end}. */
+  constructor(groups: LedGroups, beforeOffset: number) {
+    this.#groups = groups;
+    this.#beforeOffset = beforeOffset;
+    this.#term = groups.leaderClock.term;
+    const topic = groups.replica.state;
+    for (const { name, state } of groups.isLed ? groups.table.all() : []) {
+      const { overtaken, passed, position, seekCount } = state;
+      const range = passed.rangeBelow(Math.min(position, beforeOffset));
+      if (range.startOffset >= beforeOffset) continue;
+      const distance = topic.countDeliverable(position) - topic.countDeliverable(beforeOffset);
+      this.#tallies.set(name, {
+        state,
+        overtaken,
+        seekCount,
+        range,
+        newCount: Math.max(0, distance),
+        passedMin: (passed.count ?? 0) + Math.min(0, distance),
+        passedCount: 0,
+        isRead: range.startOffset === range.endOffset,
+      });
+    }
+    this.#unwatch = groups.watchDeliveries((command) => this.#subtract(command));
+  }
+
+  get needsRead(): boolean {
+    return [...this.#tallies.values()].some(({ isRead }) => !isRead);
+  }
+
+  /** Never rejects. */
+  async read(caller: Abortable | undefined): Promise<void> {
+    await waitFor(this.#groups.clock, READ_MS_MAX, this.#readAll(), caller);
+  }
+
+  /** Returns the losses that the replicas cannot count themselves. They are valid for a trim that is proposed at once. */
+  end(): Loss[] {
+    this.#hasEnded = true;
+    this.#unwatch();
+    if (this.#groups.leaderClock.term !== this.#term) return [];
+    return [...this.#tallies].flatMap(([group, tally]) => {
+      const { state, deliveredCount, isRead } = tally;
+      if (!this.#groups.isCurrent(group, state) || state.seekCount !== tally.seekCount) return [];
+      if (!state.lanes.hasPassed && deliveredCount === undefined) return [];
+      const passedCount = Math.max(tally.passedCount, isRead ? 0 : tally.passedMin);
+      if (!isRead && passedCount < keysBehindOf(state)) return [];
+      const count = Math.max(0, passedCount + tally.newCount - (deliveredCount ?? 0));
+      return { group, count, total: tally.overtaken + count };
+    });
+  }
+
+  async #readAll(): Promise<void> {
+    for (const tally of this.#tallies.values()) {
+      if (this.#hasEnded) return;
+      await this.#read(tally).catch((error) => this.#groups.attemptFailed(error));
+    }
+  }
+
+  async #read(tally: Tally): Promise<void> {
+    const { clock, reader } = this.#groups;
+    for await (const { count, shouldPause } of countPassed(reader, tally.state, tally.range)) {
+      tally.passedCount += count;
+      if (shouldPause) await pause(clock, 0);
+      if (this.#hasEnded) return;
+    }
+    tally.isRead = true;
+  }
+
+  #subtract({ group, recipients }: DeliverCommand): void {
+    const tally = this.#tallies.get(group);
+    if (tally === undefined) return;
+    const isBelow = (offset: number) => offset < this.#beforeOffset;
+    let count = tally.deliveredCount ?? 0;
+    for (const { picks, singles } of recipients) {
+      count += singles?.offsets.filter(isBelow).length ?? 0;
+      for (const { lane, run } of picks)
+        count += run.filter((one) => isBelow(one) && isUndelivered(tally.state, one, lane)).length;
+    }
+    tally.deliveredCount = count;
+  }
+}

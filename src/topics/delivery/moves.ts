@@ -1,0 +1,82 @@
+/* Decides on the leader what a move of a consumer group does with the unfinished jobs before its target, and counts them. */
+import { pause } from "../../base/pause.ts";
+import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
+import { ASIDE } from "../groups/open-record.ts";
+import type { GroupState } from "../groups/state.ts";
+import type { MoveOptions } from "./calls.ts";
+import type { LedGroups } from "./led-groups.ts";
+import { countPassed } from "./passed-counter.ts";
+
+/** The response to a move waits no longer than this for the log to be read. */
+const COUNT_MS_MAX = 3_000;
+
+const LETTERS_AT_ONCE = 10_000;
+
+/**
+ * Whether a move to `to` keeps the unfinished jobs before it. A move to the position does, because it may be the retry of
+ * a move back. The exception is a move to the end, which is never such a retry, and which is meant to skip the backlog.
+ */
+export function keepsJobs(
+  { replica }: LedGroups,
+  { position }: GroupState,
+  to: number,
+  { skipsUnfinished = false, isToTime = false }: MoveOptions,
+): boolean {
+  if (skipsUnfinished || to > position) return false;
+  return to < position || isToTime || to < replica.state.stableOffset;
+}
+
+/**
+ * Counts the unfinished jobs below `to`, except dead letters, as of the start of the call. It never rejects.
+ * @returns undefined if the log cannot be read in time. A move is the way past a corrupt record, so it must not fail then.
+ */
+export async function countSkipped(
+  groups: LedGroups,
+  state: GroupState,
+  to: number,
+): Promise<number | undefined> {
+  const topic = groups.replica.state;
+  const { position, passed } = state;
+  let count = Math.max(0, topic.countDeliverable(position) - topic.countDeliverable(to));
+  for (const { offset, status } of state.openRecords())
+    if (offset < to && status !== ASIDE && !isCanceled(state, offset)) count += 1;
+  count += countRetriedLetters(state, to);
+  for (const [offset, { lane, dueMs }] of state.jobs.deferred) {
+    if (offset >= to || dueMs !== undefined) continue;
+    if (isUndelivered(state, offset, lane) || state.packed.letters.find(offset)?.isRetried)
+      count -= 1;
+  }
+  const passedCount =
+    (to >= position ? passed.count : undefined) ??
+    (await readPassed(groups, state, Math.min(position, to)));
+  return passedCount === undefined ? undefined : Math.max(0, count + passedCount);
+}
+
+function countRetriedLetters({ packed, position }: GroupState, to: number): number {
+  if (to >= position) return packed.retriedCount;
+  for (let [from, count] = [0, 0]; ; ) {
+    const letters = packed.letters.list("retried", from, LETTERS_AT_ONCE);
+    const below = letters.filter(({ offset }) => offset < to);
+    count += below.length;
+    if (below.length < LETTERS_AT_ONCE) return count;
+    from = (below.at(-1)?.offset ?? to) + 1;
+  }
+}
+
+async function readPassed(groups: LedGroups, state: GroupState, endOffset: number) {
+  const { clock, reader } = groups;
+  const endMs = clock.monotonicMs() + COUNT_MS_MAX;
+  const range = state.passed.rangeBelow(endOffset);
+  let total = 0;
+  try {
+    for await (const { count, shouldPause } of countPassed(reader, state, range)) {
+      total += count;
+      if (!shouldPause) continue;
+      if (clock.monotonicMs() >= endMs) return undefined;
+      await pause(clock, 0);
+    }
+    return total;
+  } catch (error) {
+    return groups.attemptFailed(error);
+  }
+}

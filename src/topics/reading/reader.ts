@@ -1,0 +1,386 @@
+import type { Clock } from "../../base/environment.ts";
+import { elementAt, hasReason } from "../../base/errors.ts";
+import { firstNotBefore } from "../../base/search.ts";
+import { KIB, MIB, type Offset, toOffset } from "../../base/units.ts";
+import { ifSound } from "../../storage/errors.ts";
+import { decodeRecord } from "../../storage/frame.ts";
+import { decodeFrames, type StoredFrames } from "../../storage/frame-run.ts";
+import type { Log } from "../../storage/log.ts";
+import { READ_BUFFER_BYTES } from "../../storage/read-buffers.ts";
+import type { FrameLimits } from "../../storage/read-types.ts";
+import { HEADER_BYTES } from "../../storage/scan.ts";
+import { type BatchFrames, NO_BATCH_FRAMES } from "../../storage/sparse-reader.ts";
+import { inTopic, outOfRange } from "../definitions/errors.ts";
+import { withoutCopies } from "../delays/views.ts";
+import { findTime } from "../records/append-times.ts";
+import type { ReadWaiter } from "../records/read-waiter.ts";
+import type { BatchReadLimits, ReadLimits, RecordRun, StartPlace } from "../records/reads.ts";
+import { emptyRun } from "../records/runs.ts";
+import type { PartitionState } from "../state/partition-state.ts";
+import { AbortedFilter } from "../transactions/filter.ts";
+import { ExactRanges } from "../transactions/ranges.ts";
+import type { RecentRecords } from "./recent-records.ts";
+import { WaitingReaders } from "./waiting-readers.ts";
+
+/** Offsets that are looked at together in the search for the last records of a compacted topic. */
+const SEARCHED_MIN = 1_024;
+const SEARCHED_MAX = 65_536;
+const SEARCH_LIMITS = { recordsMax: SEARCHED_MAX, bytesMax: MIB };
+
+/** Decoding fewer bytes of batches together with their neighbours costs less than a read of their own. */
+const BATCHES_BYTES_MIN = 8 * KIB;
+
+const NO_RANGES = new ExactRanges();
+
+/** Repairs damaged records of one topic's log: `cluster/replicas/repair.ts` copies them from other replicas. */
+export interface RecordRepair {
+  /**
+   * Resolves when a repair was tried. Only the first of several calls for one place starts one. Never rejects.
+   * @returns true when the record at `offset` should be read once more
+   */
+  repair(offset: number): Promise<boolean>;
+  /**
+   * Quarantines the offsets of a piece that lack a record although the topic has not removed it and a peer has it. Offline
+   * repairs before 0.12.0 left such gaps, and copies passed them on.
+   * @returns true if there were any
+   */
+  quarantineGaps(piece: StoredFrames): Promise<boolean>;
+  /** Starts no more repairs, and ends those in progress. */
+  close(): void;
+}
+
+/** Hides the records that the topic has erased, while the files of this replica may still have them. */
+export interface ErasedRecords {
+  /** Whether the files may have some from `offset` on. */
+  covers(offset: number): boolean;
+  /** Reads the files with `read`, and leaves the erased records out. */
+  read(
+    offset: number,
+    limits: ReadLimits,
+    read: (limits: ReadLimits) => Promise<RecordRun>,
+  ): Promise<RecordRun>;
+}
+
+/** Which records of transactions a reader returns besides the committed ones: those of Kafka's open transactions, or all. */
+type Isolation = "with-kafka-open" | "uncommitted";
+
+/** The records of one replica of a topic, and its state. */
+export interface StoredPartition {
+  /** For errors. */
+  readonly name: string;
+  readonly log: Log;
+  readonly state: PartitionState;
+  readonly recent: RecentRecords;
+  /** Asked when a damaged record is met. Absent: no other replica has a copy. */
+  readonly repair?: RecordRepair;
+  readonly clock: Clock;
+}
+
+/**
+ * Reads one topic's records: from memory if they are still there, else from its log.
+ *
+ * By default, it returns committed records only. The topic ends at its stable offset, and aborted records are gaps. A read between the
+ * stable offset and the end of the log finds nothing, and resumes where it began.
+ */
+export class PartitionReader {
+  /** The readers that wait for {@link endOffset} to rise. */
+  readonly waiting: WaitingReaders;
+  readonly #topic: StoredPartition;
+  readonly #state: PartitionState;
+  readonly #isolation: Isolation | undefined;
+  readonly #isFiltered: boolean;
+  readonly #erased: ErasedRecords | undefined;
+
+  /** @param erased without it, the reader also returns erased records while the files have them */
+  constructor(topic: StoredPartition, erased?: ErasedRecords, isolation?: Isolation) {
+    this.#topic = topic;
+    this.#erased = erased;
+    this.#state = topic.state;
+    this.#isolation = isolation;
+    this.#isFiltered = isolation !== "uncommitted";
+    this.waiting = new WaitingReaders(this.endOffset);
+  }
+
+  /** No record from this offset on can be read yet. It never falls. */
+  get endOffset(): number {
+    if (this.#isolation === undefined) return this.#state.stableOffset;
+    const { startOffset, nextOffset, transactions } = this.#state;
+    if (!this.#isFiltered) return nextOffset;
+    return Math.max(startOffset, Math.min(nextOffset, transactions.firstNativeOffset));
+  }
+
+  get #aborted() {
+    return this.#isFiltered ? this.#state.transactions.aborted : NO_RANGES;
+  }
+
+  /** Whether no transaction hides a record from `offset` on. */
+  #isPlainFrom(offset: number): boolean {
+    if (!this.#isFiltered) return true;
+    const { aborted, openCount } = this.#state.transactions;
+    return openCount === 0 && (aborted.rangeCount === 0 || offset >= aborted.end);
+  }
+
+  /** See `Topic.resolve`. */
+  async resolve(start: StartPlace): Promise<number> {
+    const [first, next] = [this.#state.startOffset, this.endOffset];
+    switch (start.at) {
+      case "first":
+        return first;
+      case "offset":
+        this.#checkRange(start.offset);
+        return start.offset;
+      case "last":
+        return await this.#lastRecords(start.count);
+      case "time": {
+        const { timeUs } = start;
+        const { timeResets: resets } = this.#state;
+        const range = { first, next, resets, timeUs, nowUs: this.#topic.clock.wallUs() };
+        const found = await findTime(range, (offset, end) => this.#timeBetween(offset, end));
+        // The record may have been trimmed meanwhile.
+        return Math.max(found, this.#state.startOffset);
+      }
+    }
+  }
+
+  /** The offset of the last but `count` record. Removed and aborted records do not count, nor do copies. */
+  async #lastRecords(count: number): Promise<number> {
+    const { startOffset, gapEnd, delays } = this.#state;
+    const { endOffset } = this;
+    const countFrom = (offset: number) =>
+      endOffset - offset - this.#aborted.countBetween(offset, endOffset);
+    const from = firstNotBefore(startOffset, endOffset, (at) => countFrom(at + 1) >= count);
+    let end = Math.min(endOffset, Math.max(gapEnd, delays.copies.end));
+    if (from === startOffset || from >= end) return from;
+    let left = count - countFrom(end);
+    for (let size = SEARCHED_MIN; ; size = Math.min(2 * size, SEARCHED_MAX)) {
+      end = this.visibleEnd(end);
+      const start = Math.max(this.#state.startOffset, end - size);
+      const offsets: number[] = [];
+      for (let next = start; next < end; ) {
+        const run = await this.readVisible(next, { ...SEARCH_LIMITS, endOffset: end });
+        for (let record = 0; record < run.count; record += 1)
+          offsets.push(elementAt(run.offsets, record));
+        next = run.resumeOffset;
+      }
+      const found = offsets[offsets.length - left];
+      if (found !== undefined || start <= this.#state.startOffset) return found ?? start;
+      left -= offsets.length;
+      end = start;
+    }
+  }
+
+  /** As {@link readRun}, if the records are in memory. */
+  readTail(offset: number, limits: ReadLimits): RecordRun | undefined {
+    // Trimmed records may still be in memory, but must not be read.
+    if (offset < this.#state.startOffset) return undefined;
+    const { recent } = this.#topic;
+    if (this.#isPlainFrom(offset)) return recent.read(offset, limits);
+    const [from, end] = [this.skipAborted(offset), this.#endOf(limits)];
+    if (from >= end || !recent.has(from)) return undefined;
+    const filter = new AbortedFilter(this.#aborted, from, end, limits.recordsMax);
+    const run = recent.read(from, { ...limits, endOffset: filter.endOffset });
+    return run && filter.apply(run);
+  }
+
+  /** See `RecentRecords.readEntry`. */
+  readEntry(offset: number): RecordRun | undefined {
+    const isReadable = offset >= this.#state.startOffset && this.#isPlainFrom(offset);
+    return isReadable ? this.#topic.recent.readEntry(offset) : undefined;
+  }
+
+  /** The record at `offset` if it is in memory. */
+  readOne(offset: number): RecordRun | undefined {
+    if (offset < this.#state.startOffset || offset >= this.endOffset) return undefined;
+    return this.skipAborted(offset) === offset ? this.#topic.recent.readOne(offset) : undefined;
+  }
+
+  /** See `Topic.readTail`. */
+  readVisibleTail(offset: number, limits: ReadLimits): RecordRun | undefined {
+    const run = this.readTail(offset, limits);
+    const { delays } = this.#state;
+    if (run === undefined || offset >= delays.copies.end) return run;
+    return withoutCopies(run, delays, limits.endOffset);
+  }
+
+  /** See `Topic.readRun`. Methods without "visible" in their names also return the copies of delayed records. */
+  readVisible(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    const reading = this.readRun(offset, limits);
+    // A read ends at the next offset that the topic had when it began.
+    if (offset >= this.#state.delays.copies.end) return reading;
+    return reading.then((run) => withoutCopies(run, this.#state.delays, limits.endOffset));
+  }
+
+  /** The offset after the last record below `before` that may be visible to readers. */
+  visibleEnd(before: number): number {
+    return this.#state.delays.copies.skipBack(this.#aborted.skipBack(before));
+  }
+
+  /** The first offset from `offset` on that is not hidden as aborted. */
+  skipAborted(offset: number): number {
+    return this.#aborted.rangeCount === 0 ? offset : this.#aborted.skip(offset);
+  }
+
+  /** See `Topic.readStored`. */
+  readRun(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    return this.#isPlainFrom(offset)
+      ? this.#readAll(offset, limits)
+      : this.#readCommitted(offset, limits);
+  }
+
+  async #readCommitted(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    this.#checkRange(offset);
+    const [from, end] = [this.skipAborted(offset), this.#endOf(limits)];
+    if (from >= end) return emptyRun(Math.max(offset, end));
+    const filter = new AbortedFilter(this.#aborted, from, end, limits.recordsMax);
+    return filter.apply(await this.#readAll(from, { ...limits, endOffset: filter.endOffset }));
+  }
+
+  #endOf(limits: ReadLimits): number {
+    const { endOffset } = this;
+    return Math.min(limits.endOffset ?? endOffset, endOffset);
+  }
+
+  /** Memory has no erased records, because an erasure drops it. */
+  #readAll(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    if (this.#erased === undefined || offset >= this.#state.keyErasure.recordsEnd)
+      return this.#readStored(offset, limits);
+    return this.#erased.read(offset, limits, (some) => this.#readStored(offset, some));
+  }
+
+  async #readStored(offset: number, limits: ReadLimits): Promise<RecordRun> {
+    this.#checkRange(offset);
+    const inMemory = this.#topic.recent.read(offset, limits);
+    if (inMemory !== undefined) return inMemory;
+    const from = toOffset(offset);
+    const end = toOffset(this.#endOf(limits));
+    const { recordsMax, givesBack } = limits;
+    // Only reads of up to this size reuse their memory.
+    const bytesMax = givesBack ? Math.min(limits.bytesMax, READ_BUFFER_BYTES) : limits.bytesMax;
+    const bounded = { recordsMax: Math.min(recordsMax, end - from), bytesMax, end, givesBack };
+    const read = async () => {
+      // The fast way: one read of the store. It finds nothing where a record is damaged.
+      const run = from < end ? await this.#topic.log.readRun(from, bounded) : undefined;
+      if (run !== undefined) return { ...run, isOwn: true };
+      return await this.#readFrames(from, { ...bounded, recordsMax });
+    };
+    try {
+      const { onRepair, waiter } = limits;
+      if (waiter !== "none") return await this.#repairing(from, read, waiter, onRepair);
+      // The next read begins at the damaged record, and waits for its repair.
+      return (await ifSound(read())) ?? emptyRun(offset);
+    } catch (error) {
+      if (offset < this.#state.startOffset) throw this.#outOfRange(offset);
+      throw inTopic(error, this.#topic.name);
+    }
+  }
+
+  /** See `Topic.readBatches`. */
+  async readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames> {
+    const { log, recent } = this.#topic;
+    if (offset < this.#state.startOffset || recent.has(offset)) return NO_BATCH_FRAMES;
+    if (this.#erased?.covers(offset)) return NO_BATCH_FRAMES;
+    const abortedOffset = this.#aborted.nextFrom(offset);
+    if (abortedOffset === offset) return { frames: [], retryOffset: this.skipAborted(offset) };
+    // Only consumer groups may see the copies of delayed records.
+    const copyOffset = this.#state.delays.copies.nextFrom(offset);
+    const end = toOffset(Math.min(this.endOffset, abortedOffset, copyOffset));
+    return await log.readBatches(toOffset(offset), {
+      ...limits,
+      bytesMin: BATCHES_BYTES_MIN,
+      end,
+      givesBack: true,
+    });
+  }
+
+  /** The first offset from `offset` on that compaction has left, or one before it. */
+  async firstKeptFrom(offset: number): Promise<number> {
+    if (offset >= this.#state.gapEnd) return offset;
+    const run = await this.readKept(offset, { recordsMax: 1, bytesMax: KIB });
+    if (run === undefined) return offset;
+    return run.count > 0 ? (run.offsets[0] ?? offset) : run.resumeOffset;
+  }
+
+  /** As {@link readRun}; undefined when the record at `offset` was trimmed. */
+  async readKept(offset: number, limits: ReadLimits): Promise<RecordRun | undefined> {
+    try {
+      return await this.readRun(offset, limits);
+    } catch (error) {
+      if (offset < this.#state.startOffset) return undefined;
+      throw error;
+    }
+  }
+
+  /** The end of the offsets that share a frame with `offset`, and so are corrupt if it is. */
+  async frameEnd(offset: number): Promise<number> {
+    if (offset < this.#state.startOffset) return offset + 1;
+    return (await this.#topic.log.frameAt(toOffset(offset))).end;
+  }
+
+  /** Reads again after a damaged record was repaired. */
+  async #repairing<T>(
+    offset: Offset,
+    read: () => Promise<T>,
+    waiter?: ReadWaiter,
+    onRepair?: ReadLimits["onRepair"],
+  ): Promise<T> {
+    try {
+      return await read();
+    } catch (error) {
+      const isDamaged = hasReason(error, "STORE_CORRUPT") && offset >= this.#state.startOffset;
+      const repair = isDamaged ? this.#topic.repair?.repair(offset) : undefined;
+      if (repair === undefined) throw error;
+      onRepair?.(repair);
+      if (onRepair !== undefined || !(await (waiter?.unreserved(repair) ?? repair))) throw error;
+      return await read();
+    }
+  }
+
+  /** The safe way: compares store and index, and repairs or reports what does not fit. */
+  async #readFrames(from: Offset, limits: FrameLimits): Promise<RecordRun> {
+    const frames = await this.#topic.log.readFrames(from, limits);
+    const run = decodeFrames(frames);
+    const [end] = frames.ends;
+    // Throws the error that describes the damage.
+    if (run.resumeOffset === from && end !== undefined)
+      decodeRecord(frames.bytes.subarray(HEADER_BYTES, end), from);
+    return run;
+  }
+
+  /** The append time of the first record from `offset` on; undefined if there is none below `end`. */
+  async #timeBetween(offset: number, end: number): Promise<number | undefined> {
+    const limits = { recordsMax: 1, bytesMax: KIB, endOffset: end };
+    for (let next = offset; next < end; ) {
+      if (next >= this.#state.gapEnd && !this.#aborted.has(next))
+        return await this.appendTimeAt(toOffset(next));
+      // Trimmed meanwhile: it counts as older than any other.
+      if (next < this.#state.startOffset) return 0;
+      const run = await this.readRun(next, limits);
+      if (run.count > 0) return run.appendTimesUs[0];
+      next = run.resumeOffset;
+    }
+    return undefined;
+  }
+
+  /** The append time of the record at `offset`; 0 when it was trimmed meanwhile. */
+  async appendTimeAt(offset: Offset): Promise<number> {
+    try {
+      const read = () => this.#topic.log.read(offset);
+      return decodeRecord(await this.#repairing(offset, read), offset).appendTimeUs;
+    } catch (error) {
+      // Trimmed meanwhile: it counts as older than any other.
+      if (offset < this.#state.startOffset) return 0;
+      throw inTopic(error, this.#topic.name);
+    }
+  }
+
+  #checkRange(offset: number): void {
+    const { startOffset, nextOffset } = this.#state;
+    if (offset < startOffset || offset > nextOffset) throw this.#outOfRange(offset);
+  }
+
+  #outOfRange(offset: number) {
+    // A client may continue at the end that the error names, and must not skip open records then.
+    const [firstOffset, nextOffset] = [this.#state.startOffset, this.endOffset];
+    return outOfRange(this.#topic.name, offset, { firstOffset, nextOffset });
+  }
+}

@@ -1,0 +1,54 @@
+import { MalformedBytesError } from "../../base/bytes.ts";
+import { bytesOf, type Decoded, FLAG, INTEGER, listOf, struct } from "../../base/codec.ts";
+import type { DuplicateRecord } from "./appends.ts";
+
+/** Bytes of the hash of a record's key and ID. */
+export const ID_HASH_BYTES = 16;
+
+/**
+ * What applying a batch needs to know about its records' options, so that it does not have to parse them. The leader
+ * computes it when it adds the server's headers (`server-headers.ts`). Both lists are in ascending order of `index`,
+ * which is a position in the batch.
+ */
+export const BATCH_ANNOTATIONS = struct({
+  /** Every record has the header that names its writer. */
+  isStamped: FLAG,
+  /** Identifies the caller to which the IDs are charged; see `RecordIdTable`. */
+  owner: INTEGER,
+  ids: listOf(struct({ index: INTEGER, hash: bytesOf(ID_HASH_BYTES) })),
+  dueTimes: listOf(struct({ index: INTEGER, dueUs: INTEGER })),
+});
+
+export type BatchAnnotations = Decoded<typeof BATCH_ANNOTATIONS>;
+
+interface Indexed {
+  readonly index: number;
+}
+
+/** @throws MalformedBytesError if the annotations do not fit a batch of `recordCount` records */
+export function checkAnnotations({ ids, dueTimes }: BatchAnnotations, recordCount: number): void {
+  for (const items of [ids, dueTimes]) {
+    let previous = -1;
+    for (const { index } of items) {
+      if (index <= previous || index >= recordCount) {
+        throw new MalformedBytesError(`An append has options for the invalid index ${index}`);
+      }
+      previous = index;
+    }
+  }
+}
+
+/** Visits the items whose records were appended, with their offsets. Duplicates have no offset of their own. */
+export function forEachAppended<Item extends Indexed>(
+  items: readonly Item[],
+  firstOffset: number,
+  duplicates: readonly DuplicateRecord[] | undefined,
+  visit: (item: Item, offset: number) => void,
+): void {
+  let skipped = 0;
+  for (const item of items) {
+    while ((duplicates?.[skipped]?.index ?? item.index) < item.index) skipped += 1;
+    if (duplicates?.[skipped]?.index === item.index) continue;
+    visit(item, firstOffset + item.index - skipped);
+  }
+}

@@ -1,0 +1,172 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import type { RecordSpans } from "../../base/bytes.ts";
+import { ProglogError, shortened } from "../../base/errors.ts";
+import type { Generations } from "../../base/generations.ts";
+import { parsePartitionName, partitionName, partitionOfKey } from "../../base/partitions.ts";
+import { PARTITIONED_BY_CLIENT, type TopicSettings } from "../definitions/settings.ts";
+import { findKey, type RecordKey } from "./key-hash.ts";
+
+/** A topic with several partitions. */
+export interface PartitionedTopic {
+  readonly name: string;
+  /** It changes when the topic grows. */
+  readonly id: number;
+  readonly generations?: Generations;
+  readonly partitionCount: number;
+  /** The hash of a key determines its partition. Otherwise clients choose the partitions. */
+  readonly isByKey: boolean;
+}
+
+export interface PartitionOfTopic {
+  readonly topic: PartitionedTopic;
+  readonly index: number;
+}
+
+/** An entry of the catalogue, which is a topic with one partition, or one partition of a partitioned topic. */
+interface Entry {
+  readonly name: string;
+  readonly id: number;
+  readonly settings: TopicSettings;
+  readonly generations?: Generations;
+}
+
+/** The ID of the topic whose partition `index` has the ID `partitionId`. */
+export function topicIdOf(partitionId: number, index: number): number {
+  return partitionId - 1 - index;
+}
+
+/** Returns undefined for a topic that is not partitioned. */
+export function partitionOf({
+  id,
+  name,
+  settings,
+  generations,
+}: Entry): PartitionOfTopic | undefined {
+  const parsed = parsePartitionName(name);
+  if (parsed === undefined) return undefined;
+  const present = generations?.at(-1);
+  const topic = {
+    name: parsed.topic,
+    id: topicIdOf(id, parsed.partition),
+    partitionCount: settings.partitions ?? 1,
+    isByKey: settings.partitioning !== PARTITIONED_BY_CLIENT,
+    ...(present && {
+      id: present.id,
+      partitionCount: present.partitionCount,
+      isByKey: false,
+      generations,
+    }),
+  };
+  return { topic, index: parsed.partition };
+}
+
+/** The ID with which a topic was created. */
+export function firstIdOf({ id, generations }: Pick<Entry, "id" | "generations">): number {
+  return generations?.[0]?.id ?? id;
+}
+
+/** A partition stores the layout with which it was created. This returns its settings with the present one. */
+export function withLayout<Settings extends TopicSettings>(
+  settings: Settings,
+  generations: Generations,
+): Settings {
+  const partitions = generations?.at(-1)?.partitionCount;
+  if (partitions === undefined) return settings;
+  const origin = generations?.[0]?.partitionCount === 1 && { grownFromOne: "" };
+  return { ...settings, ...origin, partitions, partitioning: PARTITIONED_BY_CLIENT };
+}
+
+/** @throws PARTITION_REQUIRED if the topic had this ID before it grew, because the caller would miss partitions */
+export function checkNotGrown(topic: PartitionedTopic | undefined, topicId: number): void {
+  const earlier = topic?.generations?.find(({ id }) => id === topicId);
+  if (topic === undefined || earlier === undefined || topicId === topic.id) return;
+  throw new ProglogError(
+    "PARTITION_REQUIRED",
+    `Cannot continue with topic "${topic.name}": it has grown from ${earlier.partitionCount} to ${topic.partitionCount} partitions. ` +
+      `Start again, or use a client of version 0.10.0 or later. In the API, set topic_id to ${topic.id}, and include the new partitions`,
+    { metadata: { ...metadataOf(topic), grownFrom: topicId } },
+  );
+}
+
+/** @throws WRONG_PARTITION if the key belongs to another partition, where its records would be missed */
+export function checkKeyBelongs(
+  partition: PartitionOfTopic | undefined,
+  bytes: Uint8Array,
+  start = 0,
+  end = bytes.length,
+): void {
+  if (partition === undefined || !partition.topic.isByKey || start === end) return;
+  const { index, topic } = partition;
+  const expected = partitionOfKey(bytes, topic.partitionCount, start, end) ?? index;
+  if (expected === index) return;
+  const key = shownKey(bytes.subarray(start, end));
+  throw new ProglogError(
+    "WRONG_PARTITION",
+    `Cannot use key ${JSON.stringify(key)} in partition ${index} of topic "${topic.name}": the key belongs to partition ${expected}. ` +
+      `Name "${partitionName(topic.name, expected)}", use the murmur2 partitioner of Kafka's Java client (in librdkafka, set partitioner=murmur2_random), ` +
+      "or create the topic with --partitioning client (PARTITIONING_CLIENT in the API)",
+    { metadata: { ...metadataOf(topic), key, partition: index, expectedPartition: expected } },
+  );
+}
+
+/** Shared by all calls, which are synchronous. */
+const found: RecordKey = { start: 0, end: 0, isDeletion: false };
+
+/** As {@link checkKeyBelongs}, for the keys of records. */
+export function checkRecordsBelong(partition: PartitionOfTopic, records: RecordSpans): void {
+  if (!partition.topic.isByKey) return;
+  const { bytes, starts, ends, count } = records;
+  for (let at = 0; at < count; at += 1) {
+    if (findKey(bytes, starts[at]!, ends[at]!, found))
+      checkKeyBelongs(partition, bytes, found.start, found.end);
+  }
+}
+
+const OLD_CLIENTS = "A command line or library must be of version 0.5.0 or later";
+
+/** The error for a request that needs one partition. @param why continues "and" */
+export function partitionRequired(
+  topic: PartitionedTopic,
+  why = "this request applies to only one",
+  advice = `Name a partition, ${rangeOf(topic)}. ${OLD_CLIENTS}`,
+): ProglogError {
+  const { name, partitionCount } = topic;
+  return new ProglogError(
+    "PARTITION_REQUIRED",
+    `Cannot use topic "${name}": it has ${partitionCount} partitions, and ${why}. ${advice}`,
+    { metadata: metadataOf(topic) },
+  );
+}
+
+/** The error for an offset without a partition. */
+export function offsetNeedsPartition(
+  topic: PartitionedTopic,
+  advice = `Name a partition, ${rangeOf(topic)}`,
+): ProglogError {
+  return partitionRequired(topic, "each has its own offsets", advice);
+}
+
+/** The error for a request that would get a response about all partitions, but does not say that it understands one. */
+export function partitionsNotAccepted(topic: PartitionedTopic): ProglogError {
+  const advice = `Set include_partitions to true. ${OLD_CLIENTS}`;
+  return partitionRequired(topic, "the request does not accept that", advice);
+}
+
+/** The names of a topic's partitions, for a message. */
+export function rangeOf({ name, partitionCount }: PartitionedTopic): string {
+  return `from "${partitionName(name, 0)}" to "${partitionName(name, partitionCount - 1)}"`;
+}
+
+/** What a client needs in order to address the partitions itself. */
+export function metadataOf({ id, isByKey, name, partitionCount }: PartitionedTopic) {
+  return { topic: name, topicId: id, partitionCount, partitioning: isByKey ? "key" : "client" };
+}
+
+const SHOWN_CHARACTERS_MAX = 100;
+
+/** A key as text for an error. */
+export function shownKey(key: Uint8Array): string {
+  const text = new TextDecoder().decode(key.subarray(0, 4 * SHOWN_CHARACTERS_MAX + 4));
+  return shortened(text, SHOWN_CHARACTERS_MAX);
+}

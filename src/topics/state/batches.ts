@@ -1,0 +1,397 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import {
+  ByteReader,
+  ByteWriter,
+  checkFits,
+  encodeText,
+  MalformedBytesError,
+  type RecordSpans,
+  readVarint,
+  UnfitValueError,
+  type Varint,
+  varintSize,
+  writeVarint,
+} from "../../base/bytes.ts";
+import type { Codec } from "../../base/codec.ts";
+import { copyBytes } from "../../platform/copy-bytes.ts";
+import type { AllocatePayload } from "../../raft/payloads.ts";
+import { KeptBatch } from "../../storage/batches/kept-batch.ts";
+import { readStoredBatch, type StoredBatch } from "../../storage/batches/stored-batch.ts";
+import {
+  BATCH_ANNOTATIONS,
+  type BatchAnnotations,
+  checkAnnotations,
+} from "../records/annotations.ts";
+import type { KafkaProducerBatch, ProducerBatch } from "../records/appends.ts";
+import { NO_PLACES } from "../records/runs.ts";
+import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
+
+/**
+ * Batches of records in a topic's entries (see `commands.ts`), each as
+ *
+ *     [255 u8][transaction: see ENLISTMENT]?
+ *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
+ *     16 unchanged keys, 32 annotations, 64 Kafka's producer, 128 stored batch]
+ *     [expected next offset varint]?
+ *     [id length u8][id][epoch varint][sequence varint]?
+ *     [fencing token varint]?
+ *     [scope length u8][scope]?
+ *     [unchanged since varint][key count varint][hash of the key varint] per key?
+ *     [annotations: see BATCH_ANNOTATIONS]?
+ *     [id length u8][id][epoch varint][sequence varint][may resume u8]?
+ *     [record count varint][length varint] per record [records, one after the other]
+ *
+ * A stored batch (`storage/batches/stored-batch.ts`) replaces the last line with [length varint][stored batch].
+ */
+const HAS_EXPECTED_OFFSET = 1;
+const HAS_PRODUCER = 2;
+const HAS_FENCING_TOKEN = 4;
+const HAS_FENCING_SCOPE = 8;
+const HAS_UNCHANGED_KEYS = 16;
+const HAS_ANNOTATIONS = 32;
+const HAS_KAFKA_PRODUCER = 64;
+const HAS_STORED_BATCH = 128;
+/** It has no bit in the entry. A byte that is not a valid set of conditions introduces the transaction instead. */
+const HAS_TRANSACTION = 256;
+const TRANSACTION_PREFIX = 255;
+/** The conditions that are allowed in entries of kinds 1 and 5. */
+export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
+/** The conditions that are allowed in entries of kind 7. */
+export const CONDITIONS_OF_KEYS = CONDITIONS_OF_APPEND | HAS_FENCING_SCOPE | HAS_UNCHANGED_KEYS;
+/** The conditions that are allowed in entries of kind 15. */
+export const CONDITIONS_OF_ANNOTATIONS = CONDITIONS_OF_KEYS | HAS_ANNOTATIONS;
+/** The conditions that are allowed in entries of kind 17. */
+export const CONDITIONS_OF_KAFKA = CONDITIONS_OF_ANNOTATIONS | HAS_KAFKA_PRODUCER;
+/** The conditions that are allowed in entries of kind 27. */
+export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
+/** The conditions that are allowed in entries of kind 28. */
+export const CONDITIONS_ALL = CONDITIONS_OF_STORED | HAS_TRANSACTION;
+
+const NO_CONDITIONS = Uint8Array.of(0);
+
+const UTF8_DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** Under which conditions a batch is appended; see `ProduceBatch`. */
+interface AppendConditions {
+  readonly expectedNextOffset: number | undefined;
+  readonly producer: ProducerBatch | undefined;
+  readonly fencingToken: number | undefined;
+  /** What the fencing token protects; absent: the topic. */
+  readonly fencingScope?: string | undefined;
+  readonly unchanged?: UnchangedHashes | undefined;
+  /** Absent if the server has added no headers to the records. */
+  readonly annotations?: BatchAnnotations | undefined;
+  readonly kafkaProducer?: KafkaProducerBatch | undefined;
+  /** The entry has this instead of the records. Such a batch has no annotations. */
+  readonly stored?: StoredBatch | undefined;
+  readonly transaction?: Enlistment | undefined;
+}
+
+/** No record from `since` on may have a key with one of these hashes. */
+export interface UnchangedHashes {
+  readonly since: number;
+  /** 53 bits each, see `toNumber` in `records/key-hash.ts`. */
+  readonly hashes: readonly number[];
+}
+
+/** A batch that is to be appended. */
+export interface AppendBatch extends AppendConditions {
+  /** 1 or more. */
+  readonly records: RecordSpans;
+}
+
+/** A batch as it was found in an entry; unless it is stored, its records are in the list of the entry's. */
+export interface AppendCommand extends AppendConditions {
+  readonly kind: "append";
+  readonly clockUs: number;
+  /** Set if the leader's clock was in doubt: see `IdClock`. */
+  readonly otherTimesUs?: readonly number[];
+  /** 1 or more. */
+  readonly recordCount: number;
+}
+
+/**
+ * Writes `before`, the numbers of `head` and then the batches into new memory, or into that of `allocate`. Every byte
+ * of the result is written. A single stored batch stays in its buffer, and the rest is written before it.
+ *
+ * Hot, on the way of every record: nothing is made for one.
+ */
+export function encodeBatches(
+  before: Uint8Array,
+  head: readonly number[],
+  batches: readonly AppendBatch[],
+  allocate?: AllocatePayload,
+): Uint8Array {
+  const conditions = batches.map(encodeConditions);
+  let size = before.length;
+  for (const number of head) {
+    checkFits(number, Number.MAX_SAFE_INTEGER);
+    size += varintSize(number);
+  }
+  for (let batch = 0; batch < batches.length; batch += 1) {
+    const { records, stored } = batches[batch]!;
+    size += conditions[batch]!.length;
+    if (stored === undefined) size += varintSize(records.count) + sizeOf(records);
+    else size += stored.bytes.length;
+  }
+  const only =
+    batches.length === 1 && batches[0]!.stored !== undefined ? batches[0]!.records : undefined;
+  const within = only instanceof KeptBatch ? only.claimHeadroom(size) : undefined;
+  const result = allocate?.(size, within) ?? new Uint8Array(size);
+  result.set(before);
+  let at = before.length;
+  for (const number of head) at = writeVarint(result, at, number);
+  for (let batch = 0; batch < batches.length; batch += 1) {
+    const { records, stored } = batches[batch]!;
+    result.set(conditions[batch]!, at);
+    at += conditions[batch]!.length;
+    if (stored === undefined) at = writeRecords(result, at, records);
+    else {
+      if (result.buffer !== stored.bytes.buffer) result.set(stored.bytes, at);
+      at += stored.bytes.length;
+    }
+  }
+  return result;
+}
+
+/** The bytes of the records and their lengths. @throws UnfitValueError for a record that is not within its source */
+function sizeOf({ bytes, starts, ends, count }: RecordSpans): number {
+  let size = 0;
+  for (let record = 0; record < count; record += 1) {
+    const end = ends[record]!;
+    // Its copy would be cut short, and leave earlier contents of a reused buffer in the entry.
+    if (end > bytes.length) throw new UnfitValueError("Cannot encode a record beyond its source");
+    const length = end - starts[record]!;
+    size += varintSize(length) + length;
+  }
+  return size;
+}
+
+/** Their count, the lengths, then the records. @returns the place after them */
+function writeRecords(target: Uint8Array, start: number, records: RecordSpans): number {
+  const { bytes, starts, ends, count } = records;
+  let at = writeVarint(target, start, count);
+  for (let record = 0; record < count; record += 1) {
+    at = writeVarint(target, at, ends[record]! - starts[record]!);
+  }
+  for (let record = 0; record < count; record += 1) {
+    const from = starts[record]!;
+    const end = ends[record]!;
+    copyBytes(bytes, from, end, target, at);
+    at += end - from;
+  }
+  return at;
+}
+
+function encodeConditions(batch: AppendConditions): Uint8Array {
+  const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, annotations } =
+    batch;
+  const { kafkaProducer, stored, transaction } = batch;
+  const conditions =
+    (expectedNextOffset === undefined ? 0 : HAS_EXPECTED_OFFSET) |
+    (producer === undefined ? 0 : HAS_PRODUCER) |
+    (fencingToken === undefined ? 0 : HAS_FENCING_TOKEN) |
+    (fencingScope === undefined ? 0 : HAS_FENCING_SCOPE) |
+    (unchanged === undefined ? 0 : HAS_UNCHANGED_KEYS) |
+    (annotations === undefined ? 0 : HAS_ANNOTATIONS) |
+    (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
+    (stored === undefined ? 0 : HAS_STORED_BATCH);
+  if (conditions === 0 && transaction === undefined) return NO_CONDITIONS;
+  const writer = new ByteWriter();
+  if (transaction !== undefined) ENLISTMENT.write(writer.u8(TRANSACTION_PREFIX), transaction);
+  writer.u8(conditions);
+  if (expectedNextOffset !== undefined) writer.varint(expectedNextOffset);
+  if (producer !== undefined) {
+    writeName(writer, producer.id).varint(producer.epoch).varint(producer.sequence);
+  }
+  if (fencingToken !== undefined) writer.varint(fencingToken);
+  if (fencingScope !== undefined) writeName(writer, fencingScope);
+  if (unchanged !== undefined) {
+    writer.varint(unchanged.since).varint(unchanged.hashes.length);
+    for (const hash of unchanged.hashes) writer.varint(hash);
+  }
+  if (annotations !== undefined) BATCH_ANNOTATIONS.write(writer, annotations);
+  if (kafkaProducer !== undefined) {
+    const { id, epoch, sequence, mayResume } = kafkaProducer;
+    writeName(writer, id).varint(epoch).varint(sequence).u8(Number(mayResume));
+  }
+  if (stored !== undefined) writer.varint(stored.bytes.length);
+  return writer.finish();
+}
+
+function writeName(writer: ByteWriter, name: string): ByteWriter {
+  const bytes = encodeText(name);
+  return writer.u8(bytes.length).raw(bytes);
+}
+
+/**
+ * Reads what {@link encodeBatches} wrote behind the head: the records of all batches are found
+ * as places in the payload, without anything made for each of them.
+ *
+ * @throws MalformedBytesError when it is not exactly that
+ */
+export class BatchReader {
+  readonly #bytes: Uint8Array;
+  readonly #varint: Varint;
+  /** Conditions that the entry's kind has. */
+  readonly #conditions: number;
+  #starts = NO_PLACES;
+  #ends = NO_PLACES;
+  #count = 0;
+
+  /** @param at of the first batch */
+  constructor(bytes: Uint8Array, at: number, conditions: number) {
+    this.#bytes = bytes;
+    this.#conditions = conditions;
+    this.#varint = { value: 0, next: at };
+  }
+
+  /** Makes room for `recordsMax` records of all batches. Without it there is one batch. */
+  expect(recordsMax: number): void {
+    // A record takes a byte at least: its length.
+    if (recordsMax > this.#bytes.length) {
+      throw new MalformedBytesError(
+        `An append declares an impossible record count of ${recordsMax}`,
+      );
+    }
+    this.#starts = new Uint32Array(recordsMax);
+    this.#ends = new Uint32Array(recordsMax);
+  }
+
+  /** Place after what was read. */
+  get at(): number {
+    return this.#varint.next;
+  }
+
+  /** Records of all batches that were read. */
+  get records(): RecordSpans<Uint32Array> {
+    return { bytes: this.#bytes, starts: this.#starts, ends: this.#ends, count: this.#count };
+  }
+
+  read(clockUs: number): AppendCommand {
+    const transaction = this.#conditions & HAS_TRANSACTION ? this.#transaction() : undefined;
+    const conditions = this.#byte();
+    if ((conditions & ~this.#conditions) !== 0) {
+      throw new MalformedBytesError(`An append has the unknown conditions ${conditions}`);
+    }
+    const expectedNextOffset = conditions & HAS_EXPECTED_OFFSET ? this.number() : undefined;
+    const producer = conditions & HAS_PRODUCER ? this.#producer() : undefined;
+    const fencingToken = conditions & HAS_FENCING_TOKEN ? this.number() : undefined;
+    const fencingScope = conditions & HAS_FENCING_SCOPE ? this.#name() : undefined;
+    const unchanged = conditions & HAS_UNCHANGED_KEYS ? this.#unchanged() : undefined;
+    const annotations = conditions & HAS_ANNOTATIONS ? this.#decode(BATCH_ANNOTATIONS) : undefined;
+    const kafkaProducer = conditions & HAS_KAFKA_PRODUCER ? this.#kafkaProducer() : undefined;
+    const stored = conditions & HAS_STORED_BATCH ? this.#stored(annotations) : undefined;
+    const recordCount = stored?.count ?? this.number();
+    if (annotations !== undefined) checkAnnotations(annotations, recordCount);
+    if (recordCount === 0) throw new MalformedBytesError("An append has no records");
+    if (this.#starts === NO_PLACES) this.expect(recordCount);
+    if (stored === undefined) this.#records(recordCount);
+    return {
+      kind: "append",
+      clockUs,
+      expectedNextOffset,
+      producer,
+      fencingToken,
+      fencingScope,
+      unchanged,
+      annotations,
+      kafkaProducer,
+      stored,
+      transaction,
+      recordCount,
+    };
+  }
+
+  /** The lengths, then the records. */
+  #records(count: number): void {
+    const first = this.#count;
+    const end = first + count;
+    if (end > this.#ends.length) {
+      throw new MalformedBytesError(
+        `An append declares ${count} records, but only ${this.#ends.length} remain`,
+      );
+    }
+    for (let record = first; record < end; record += 1) {
+      this.#starts[record] = this.number();
+    }
+    let at = this.#varint.next;
+    for (let record = first; record < end; record += 1) {
+      const length = this.#starts[record]!;
+      this.#starts[record] = at;
+      at += length;
+      this.#ends[record] = at;
+      // Also keeps a sum of lengths that is wrong from wrapping around.
+      if (at > this.#bytes.length) break;
+    }
+    if (at > this.#bytes.length) {
+      throw new MalformedBytesError(
+        `An append has ${this.#bytes.length} bytes, but its records need ${at}`,
+      );
+    }
+    this.#varint.next = at;
+    this.#count = end;
+  }
+
+  #producer(): ProducerBatch {
+    return { id: this.#name(), epoch: this.number(), sequence: this.number() };
+  }
+
+  #kafkaProducer(): KafkaProducerBatch {
+    return { ...this.#producer(), mayResume: this.#byte() !== 0 };
+  }
+
+  #name(): string {
+    const start = this.#varint.next + 1;
+    const end = start + this.#byte();
+    if (end > this.#bytes.length)
+      throw new MalformedBytesError("An append is truncated inside a name");
+    this.#varint.next = end;
+    return UTF8_DECODER.decode(this.#bytes.subarray(start, end));
+  }
+
+  #unchanged(): UnchangedHashes {
+    const since = this.number();
+    const hashes: number[] = [];
+    for (let left = this.number(); left > 0; left -= 1) hashes.push(this.number());
+    return { since, hashes };
+  }
+
+  #stored(annotations: BatchAnnotations | undefined): StoredBatch {
+    const reader = new ByteReader(this.#bytes, this.#varint.next);
+    const stored = readStoredBatch(reader.sized());
+    this.#varint.next = reader.at;
+    if (annotations === undefined && stored.supplement.length === 0) return stored;
+    throw new MalformedBytesError("An append has a stored batch that is not a producer's");
+  }
+
+  #transaction(): Enlistment | undefined {
+    if (this.#bytes[this.#varint.next] !== TRANSACTION_PREFIX) return undefined;
+    this.#varint.next += 1;
+    return this.#decode(ENLISTMENT);
+  }
+
+  #decode<T>(codec: Codec<T>): T {
+    const reader = new ByteReader(this.#bytes, this.#varint.next);
+    const value = codec.read(reader);
+    this.#varint.next = reader.at;
+    return value;
+  }
+
+  #byte(): number {
+    const byte = this.#bytes[this.#varint.next];
+    if (byte === undefined)
+      throw new MalformedBytesError("An append is truncated before its conditions");
+    this.#varint.next += 1;
+    return byte;
+  }
+
+  /** @throws MalformedBytesError when there is none */
+  number(): number {
+    readVarint(this.#bytes, this.#varint.next, this.#varint);
+    if (this.#varint.next < 0)
+      throw new MalformedBytesError("An append is truncated inside a number");
+    return this.#varint.value;
+  }
+}
