@@ -119,7 +119,7 @@ const MAY_READ_THE_WORLD = new Set([
   "console",
 ]);
 /** Reads the variables that all tools for AWS share. */
-const READS_VARIABLES = "archive/s3-client.ts";
+const READS_VARIABLES = "archive/stores/s3-client.ts";
 /** Warns the programs that use the package, which give it no logger. */
 const WARNS_ON_CONSOLE = "base/warnings.ts";
 

@@ -4,7 +4,7 @@
  * 1. Every partition is planned. If one is missing or inexact, nothing is created.
  * 2. One command creates all partitions, unavailable.
  * 3. Each partition gets its records, which are then compared with the archive.
- * 4. Only then does each get its state (`shared-state.ts`), which makes it available.
+ * 4. Only then does each get its state (`restoring/shared-state.ts`), which makes it available.
  */
 
 import { ProglogError } from "../base/errors.ts";
@@ -13,16 +13,14 @@ import { ownIdOf } from "../base/generations.ts";
 import { partitionName } from "../base/partitions.ts";
 import { partitionSourcePrefix } from "../topics/state/restore-point.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
-import type { ArchivedState } from "./heads.ts";
-import { PartitionArchive } from "./partition-archive.ts";
+import type { ArchivedState } from "./format/heads.ts";
+import { PartitionArchive } from "./format/partition-archive.ts";
 import {
   CONCURRENT_PARTITIONS_MAX,
   missingPartitions,
   printPartitions,
   type WholeTopic,
-} from "./partitioned-topics.ts";
-import { SliceMeter } from "./progress.ts";
-import { RecordTransfer } from "./record-transfer.ts";
+} from "./format/partitioned-topics.ts";
 import {
   forAnotherName,
   type RestoredPartition,
@@ -30,11 +28,13 @@ import {
   type RestoreSteps,
   underSameName,
 } from "./restore.ts";
-import { headDamageOf, type RestorePlan, RestorePlanner } from "./restore-plan.ts";
-import { partitionedSourceOf } from "./restore-source.ts";
-import { type AlignedState, SharedState, withPartitionCount } from "./shared-state.ts";
-import type { ArchiveStore } from "./store.ts";
-import { NOTHING_RESTORED } from "./transaction-cuts.ts";
+import { SliceMeter } from "./restoring/progress.ts";
+import { RecordTransfer } from "./restoring/record-transfer.ts";
+import { headDamageOf, type RestorePlan, RestorePlanner } from "./restoring/restore-plan.ts";
+import { partitionedSourceOf } from "./restoring/restore-source.ts";
+import { type AlignedState, SharedState, withPartitionCount } from "./restoring/shared-state.ts";
+import { NOTHING_RESTORED } from "./restoring/transaction-cuts.ts";
+import type { ArchiveStore } from "./stores/store.ts";
 
 /** Where a partitioned topic is restored to. */
 export interface PartitionedTarget {

@@ -4,17 +4,17 @@ import { PartitionState, UNKNOWN_KEYS } from "../topics/state/partition-state.ts
 import { hasArchivedName, SAME_NAME_SUFFIX } from "../topics/state/restore-point.ts";
 import type { ArchivedCut } from "./cuts/archived-cuts.ts";
 import { planAtCut } from "./cuts/cut-plan.ts";
-import type { ArchivedState } from "./heads.ts";
-import { type ArchivedTopic, PartitionArchive } from "./partition-archive.ts";
+import type { ArchivedState } from "./format/heads.ts";
+import { type ArchivedTopic, PartitionArchive } from "./format/partition-archive.ts";
 import {
   RecordTransfer,
   type RestoredPartition,
   type RestoreSteps,
   type TransferOptions,
-} from "./record-transfer.ts";
-import { headDamageOf, RestorePlanner } from "./restore-plan.ts";
-import { withPartitionCount } from "./shared-state.ts";
-import type { ArchiveStore } from "./store.ts";
+} from "./restoring/record-transfer.ts";
+import { headDamageOf, RestorePlanner } from "./restoring/restore-plan.ts";
+import { withPartitionCount } from "./restoring/shared-state.ts";
+import type { ArchiveStore } from "./stores/store.ts";
 
 export type { RestoredPartition, RestoreSteps };
 

@@ -10,9 +10,8 @@ import {
   hasRemovedRecords,
   type RecordBlock,
 } from "../storage/record-block.ts";
-import { firstRemoved, orderOf, supersededTo, withRange } from "./compacted-ranges.ts";
-import { damagedObject } from "./damaged-objects.ts";
-import { needsRenewal, withoutExpired } from "./expiry.ts";
+import { firstRemoved, orderOf, supersededTo, withRange } from "./format/compacted-ranges.ts";
+import { damagedObject } from "./format/damaged-objects.ts";
 import {
   type ArchivedPart,
   type ArchivedRecords,
@@ -20,19 +19,20 @@ import {
   endOf,
   hashOf,
   PART_BYTES,
-} from "./heads.ts";
-import { firstToMerge } from "./merge-choice.ts";
-import { PartDraft } from "./part-draft.ts";
-import { PartitionArchive } from "./partition-archive.ts";
-import type { PartitionSource } from "./partition-source.ts";
-import { readBackTopic } from "./read-back.ts";
-import { noRecords, type RepairLimits, repairParts } from "./repair.ts";
-import { findReplaced, isSameRecord } from "./replaced-records.ts";
-import { salvage } from "./salvage.ts";
-import { emptyBlocks } from "./slices.ts";
-import { type ArchiveStore, isStoreFailure, unlessRefused } from "./store.ts";
-import { findUnlisted, withOrphans } from "./unlisted-parts.ts";
-import type { Damage } from "./verify.ts";
+} from "./format/heads.ts";
+import { PartDraft } from "./format/part-draft.ts";
+import { PartitionArchive } from "./format/partition-archive.ts";
+import type { PartitionSource } from "./format/partition-source.ts";
+import { emptyBlocks } from "./format/slices.ts";
+import { type ArchiveStore, isStoreFailure, unlessRefused } from "./stores/store.ts";
+import { readBackTopic } from "./verifying/read-back.ts";
+import type { Damage } from "./verifying/verify.ts";
+import { needsRenewal, withoutExpired } from "./writing/expiry.ts";
+import { firstToMerge } from "./writing/merge-choice.ts";
+import { noRecords, type RepairLimits, repairParts } from "./writing/repair.ts";
+import { findReplaced, isSameRecord } from "./writing/replaced-records.ts";
+import { salvage } from "./writing/salvage.ts";
+import { findUnlisted, withOrphans } from "./writing/unlisted-parts.ts";
 
 interface UploadProgress {
   /** Offsets that there are to upload, and those that are done. */
@@ -469,10 +469,10 @@ async function mergedParts(
  * Compares an archive with its topic, and repairs it where they do not fit:
  *
  * - The newest head is damaged. The one before it, or an empty one, counts again, with the parts that were uploaded
- *   since. See `unlisted-parts.ts`.
+ *   since. See `writing/unlisted-parts.ts`.
  * - The topic has lost its end and has other records there, as after a power cut with `--sync none`, or with an old
  *   data folder. A renewal uploads all records again. The archived ones stay for restores of an earlier time.
- * - Parts are missing or damaged, as in a folder that was copied half. See `repair.ts`.
+ * - Parts are missing or damaged, as in a folder that was copied half. See `writing/repair.ts`.
  *
  * @param found damage that a verification has found: this function reads only the last part
  * @returns what was wrong; undefined when all is well

@@ -3,15 +3,15 @@
 import { forEachOf } from "../base/for-each.ts";
 import { ownIdOf, topicIdsOf } from "../base/generations.ts";
 import { parsePartitionName, partitionName } from "../base/partitions.ts";
-import { type AccessLack, findAccess } from "./archived-access.ts";
-import { archivedTopicIds } from "./archived-topics.ts";
-import { clusterHeadsOf, topicOf } from "./cluster-archive.ts";
+import { findRestorableTimes, type RestorableTimes } from "./cuts/restorable-times.ts";
 import type { VerifiedCuts } from "./cuts/verify-cuts.ts";
-import { folderOf, padded } from "./heads.ts";
-import { loadVerification, type Verification } from "./read-back.ts";
-import { findRestorableTimes, type RestorableTimes } from "./restorable-times.ts";
-import { type ArchiveStore, hasObject } from "./store.ts";
-import { checkClusterLists, type Damage, PartitionCheck } from "./verify.ts";
+import { archivedTopicIds } from "./format/archived-topics.ts";
+import { clusterHeadsOf, topicOf } from "./format/cluster-archive.ts";
+import { folderOf, padded } from "./format/heads.ts";
+import { type AccessLack, findAccess } from "./restoring/archived-access.ts";
+import { type ArchiveStore, hasObject } from "./stores/store.ts";
+import { loadVerification, type Verification } from "./verifying/read-back.ts";
+import { checkClusterLists, type Damage, PartitionCheck } from "./verifying/verify.ts";
 
 const READS_MAX = 4;
 

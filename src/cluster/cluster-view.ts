@@ -1,6 +1,6 @@
 import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
-import type { Damage } from "../archive/verify.ts";
+import type { Damage } from "../archive/verifying/verify.ts";
 import type { FailureTolerance } from "../base/failure-tolerance.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Member, MemberState } from "../metadata/members.ts";

@@ -1,4 +1,4 @@
-import type { ArchiveStore } from "../archive/store.ts";
+import type { ArchiveStore } from "../archive/stores/store.ts";
 import type { BufferPool } from "../base/buffer-pool.ts";
 import type { Clock, Logger, Random, Tracer } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";

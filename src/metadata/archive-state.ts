@@ -7,7 +7,7 @@ export const ARCHIVING_OFF = "off";
 /** The archive that a member is configured with. */
 export const SERVER_ARCHIVE = struct({
   nodeId: TEXT,
-  /** See `archive/identity.ts`. Empty if the server has no archive, or {@link ARCHIVING_OFF}. */
+  /** See `archive/format/identity.ts`. Empty if the server has no archive, or {@link ARCHIVING_OFF}. */
   archiveId: TEXT,
   /** The server's setting `archive`, for messages. It cannot contain credentials. */
   location: TEXT,

@@ -1,6 +1,6 @@
 // The types of the settings that say where something is: a server, an archive or keys.
 
-import { parseTarget } from "../archive/target.ts";
+import { parseTarget } from "../archive/stores/target.ts";
 import { withoutSecrets } from "../base/url-secrets.ts";
 import { checkPath } from "../platform/platform-errors.ts";
 import { ZONE } from "../topics/definitions/names.ts";

@@ -1,4 +1,4 @@
-import { PART_BYTES } from "../archive/heads.ts";
+import { PART_BYTES } from "../archive/format/heads.ts";
 import { GIB, MIB } from "../base/units.ts";
 import { DEFAULT_NODE_SETTINGS } from "../cluster/node-options.ts";
 import { HTTP_LIMITS } from "../http/limits.ts";

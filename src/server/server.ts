@@ -1,6 +1,6 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
-import { openStore } from "../archive/target.ts";
+import { openStore } from "../archive/stores/target.ts";
 import { onAbort } from "../base/abortable.ts";
 import { type BudgetUse, usesOf } from "../base/budget-table.ts";
 import { BufferPool } from "../base/buffer-pool.ts";

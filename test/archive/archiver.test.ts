@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PartitionArchive } from "../../src/archive/partition-archive.ts";
+import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
 import { KIB } from "../../src/base/units.ts";
 import { Node } from "../../src/cluster/node.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";

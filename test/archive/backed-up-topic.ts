@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
-import { PartitionArchive } from "../../src/archive/partition-archive.ts";
-import type { PartitionSource } from "../../src/archive/partition-source.ts";
+import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
+import type { PartitionSource } from "../../src/archive/format/partition-source.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { findList } from "../../src/archive/cluster-archive.ts";
-import { readObject, unlessDamaged } from "../../src/archive/damaged-objects.ts";
-import { encodePart } from "../../src/archive/heads.ts";
-import { toStored } from "../../src/archive/part-lists.ts";
-import { headDamageOf } from "../../src/archive/restore-plan.ts";
-import { findListedDamage } from "../../src/archive/unreadable-topics.ts";
+import { findList } from "../../src/archive/format/cluster-archive.ts";
+import { readObject, unlessDamaged } from "../../src/archive/format/damaged-objects.ts";
+import { encodePart } from "../../src/archive/format/heads.ts";
+import { toStored } from "../../src/archive/format/part-lists.ts";
+import { headDamageOf } from "../../src/archive/restoring/restore-plan.ts";
+import { findListedDamage } from "../../src/archive/restoring/unreadable-topics.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
 import { concat } from "../../src/base/bytes.ts";

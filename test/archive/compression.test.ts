@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { constants, zstdCompressSync } from "node:zlib";
-import { decodePart } from "../../src/archive/heads.ts";
+import { decodePart } from "../../src/archive/format/heads.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { beginRenewal, Upload } from "../../src/archive/upload.ts";
 import { concat } from "../../src/base/bytes.ts";

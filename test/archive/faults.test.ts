@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PartitionArchive } from "../../src/archive/partition-archive.ts";
+import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
 import { type RestoreTarget, restoreTopic } from "../../src/archive/restore.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import type { Node } from "../../src/cluster/node.ts";

@@ -5,7 +5,7 @@
 // and an archive in memory.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { wholeTopics } from "../../src/archive/partitioned-topics.ts";
+import { wholeTopics } from "../../src/archive/format/partitioned-topics.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { restorePartitions } from "../../src/archive/restore-partitions.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";

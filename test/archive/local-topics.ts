@@ -1,5 +1,5 @@
-import { archivedClusters, archivedTopics } from "../../src/archive/archived-topics.ts";
-import type { PartitionSource } from "../../src/archive/partition-source.ts";
+import { archivedClusters, archivedTopics } from "../../src/archive/format/archived-topics.ts";
+import type { PartitionSource } from "../../src/archive/format/partition-source.ts";
 import {
   type RestoredPartition,
   type RestoreTarget,

@@ -4,7 +4,7 @@ import type {
   ByteRange,
   ListOptions,
   StoredObject,
-} from "../../src/archive/store.ts";
+} from "../../src/archive/stores/store.ts";
 import { concat, encodeText } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { crc32 } from "../../src/platform/crc32.ts";

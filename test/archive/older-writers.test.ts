@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { findAccess } from "../../src/archive/archived-access.ts";
-import { findVisit, writeVisit } from "../../src/archive/identity.ts";
+import { findVisit, writeVisit } from "../../src/archive/format/identity.ts";
+import { findAccess } from "../../src/archive/restoring/archived-access.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { verifyLists } from "../../src/archive/verify-archive.ts";
 import { start, WEEK_MS } from "./backed-up-topic.ts";

@@ -7,14 +7,14 @@ import {
   lostPartitionIds,
   printPartitions,
   wholeTopics,
-} from "../../src/archive/partitioned-topics.ts";
-import { purgeDeletedTopics } from "../../src/archive/purge.ts";
+} from "../../src/archive/format/partitioned-topics.ts";
+import { emptyBlock } from "../../src/archive/format/slices.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
 import { restorePartitions } from "../../src/archive/restore-partitions.ts";
-import { emptyBlock } from "../../src/archive/slices.ts";
-import { isKey } from "../../src/archive/store.ts";
-import { TopicChoice } from "../../src/archive/topic-choice.ts";
+import { TopicChoice } from "../../src/archive/restoring/topic-choice.ts";
+import { isKey } from "../../src/archive/stores/store.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
+import { purgeDeletedTopics } from "../../src/archive/writing/purge.ts";
 import { encodeText } from "../../src/base/bytes.ts";
 import type { ProglogError } from "../../src/base/errors.ts";
 import { partitionName, partitionOfKey } from "../../src/base/partitions.ts";

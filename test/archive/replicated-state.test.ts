@@ -3,8 +3,8 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { backUpCluster } from "../../src/archive/cluster-archive.ts";
-import { PartitionArchive } from "../../src/archive/partition-archive.ts";
+import { backUpCluster } from "../../src/archive/format/cluster-archive.ts";
+import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
 import { deferred } from "../../src/base/deferred.ts";
 import { pause } from "../../src/base/pause.ts";
 import { KIB } from "../../src/base/units.ts";

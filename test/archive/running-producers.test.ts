@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { emptyBlock } from "../../src/archive/slices.ts";
+import { emptyBlock } from "../../src/archive/format/slices.ts";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";

@@ -1,5 +1,5 @@
-import { type ArchivedCluster, findList } from "../../src/archive/cluster-archive.ts";
-import type { ArchiveStore } from "../../src/archive/store.ts";
+import { type ArchivedCluster, findList } from "../../src/archive/format/cluster-archive.ts";
+import type { ArchiveStore } from "../../src/archive/stores/store.ts";
 
 /** As {@link findList}; undefined when only single topics were saved. @throws ARCHIVE_DAMAGED */
 export async function archivedCluster(

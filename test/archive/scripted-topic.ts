@@ -1,17 +1,17 @@
 import assert from "node:assert/strict";
-import { backUpCluster } from "../../src/archive/cluster-archive.ts";
+import { backUpCluster } from "../../src/archive/format/cluster-archive.ts";
 import {
   type ArchivedPart,
   type ArchiveHead,
   folderOf,
   hashOf,
   type StoredHead,
-} from "../../src/archive/heads.ts";
-import { encodeList, toStored } from "../../src/archive/part-lists.ts";
-import { PartitionArchive } from "../../src/archive/partition-archive.ts";
-import type { PartitionSource } from "../../src/archive/partition-source.ts";
-import { RestorePlanner } from "../../src/archive/restore-plan.ts";
-import type { ArchiveStore } from "../../src/archive/store.ts";
+} from "../../src/archive/format/heads.ts";
+import { encodeList, toStored } from "../../src/archive/format/part-lists.ts";
+import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
+import type { PartitionSource } from "../../src/archive/format/partition-source.ts";
+import { RestorePlanner } from "../../src/archive/restoring/restore-plan.ts";
+import type { ArchiveStore } from "../../src/archive/stores/store.ts";
 import { Upload } from "../../src/archive/upload.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS } from "../../src/base/units.ts";

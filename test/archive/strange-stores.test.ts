@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { archivedClusters, archivedTopics } from "../../src/archive/archived-topics.ts";
-import { PartitionArchive } from "../../src/archive/partition-archive.ts";
+import { archivedClusters, archivedTopics } from "../../src/archive/format/archived-topics.ts";
+import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
 import { restoreTopic } from "../../src/archive/restore.ts";
-import type { StoredObject } from "../../src/archive/store.ts";
+import type { StoredObject } from "../../src/archive/stores/store.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { startNode, texts } from "../support/simulated/node.ts";
 import { contentOf, restoreAll, sourceOf, targetOf } from "./local-topics.ts";

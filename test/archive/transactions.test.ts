@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { findSplit } from "../../src/archive/transaction-cuts.ts";
+import { findSplit } from "../../src/archive/restoring/transaction-cuts.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { readStoppedServer } from "../../src/cluster/backup/stopped-server.ts";
 import { Node } from "../../src/cluster/node.ts";

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { orderOf } from "../../src/archive/compacted-ranges.ts";
+import { orderOf } from "../../src/archive/format/compacted-ranges.ts";
+import { StateObjects } from "../../src/archive/format/state-objects.ts";
 import { forAnotherName } from "../../src/archive/restore.ts";
-import { isContinuation } from "../../src/archive/restore-source.ts";
-import { SharedState } from "../../src/archive/shared-state.ts";
-import { StateObjects } from "../../src/archive/state-objects.ts";
+import { isContinuation } from "../../src/archive/restoring/restore-source.ts";
+import { SharedState } from "../../src/archive/restoring/shared-state.ts";
 import { KIB } from "../../src/base/units.ts";
 import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { MemoryStore } from "./memory-store.ts";

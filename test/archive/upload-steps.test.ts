@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PART_BYTES } from "../../src/archive/heads.ts";
-import { noRecords } from "../../src/archive/repair.ts";
+import { PART_BYTES } from "../../src/archive/format/heads.ts";
 import { backUpTopic, beginRenewal } from "../../src/archive/upload.ts";
+import { noRecords } from "../../src/archive/writing/repair.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { DAY_MS, GIB } from "../../src/base/units.ts";
 import {

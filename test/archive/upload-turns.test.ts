@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTick } from "node:timers/promises";
-import { PART_BYTES } from "../../src/archive/heads.ts";
+import { PART_BYTES } from "../../src/archive/format/heads.ts";
 import { UploadTurns } from "../../src/cluster/backup/upload-turns.ts";
 
 test("large uploads alternate part by part, with two parts in memory at most", async () => {

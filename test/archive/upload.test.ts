@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { endOf } from "../../src/archive/heads.ts";
-import { PartitionArchive } from "../../src/archive/partition-archive.ts";
-import type { PartitionSource } from "../../src/archive/partition-source.ts";
+import { endOf } from "../../src/archive/format/heads.ts";
+import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
+import type { PartitionSource } from "../../src/archive/format/partition-source.ts";
 import { backUpTopic, Upload } from "../../src/archive/upload.ts";
 import { EMPTY_BYTES } from "../../src/base/bytes.ts";
 import { type CapturedPartition, encodeBlock } from "../../src/storage/record-block.ts";

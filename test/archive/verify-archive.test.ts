@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodePart, hashOf } from "../../src/archive/heads.ts";
-import { markDeleted } from "../../src/archive/purge.ts";
-import { readBackTopic } from "../../src/archive/read-back.ts";
-import { findRestorableTimes } from "../../src/archive/restorable-times.ts";
-import type { StoredObject } from "../../src/archive/store.ts";
-import { describeDamage, PartitionCheck } from "../../src/archive/verify.ts";
+import { findRestorableTimes } from "../../src/archive/cuts/restorable-times.ts";
+import { encodePart, hashOf } from "../../src/archive/format/heads.ts";
+import type { StoredObject } from "../../src/archive/stores/store.ts";
 import { verifyTopics } from "../../src/archive/verify-archive.ts";
+import { readBackTopic } from "../../src/archive/verifying/read-back.ts";
+import { describeDamage, PartitionCheck } from "../../src/archive/verifying/verify.ts";
+import { markDeleted } from "../../src/archive/writing/purge.ts";
 import { concat, encodeText } from "../../src/base/bytes.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { MIB } from "../../src/base/units.ts";

@@ -6,7 +6,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { Transport } from "@connectrpc/connect";
-import { SliceMeter } from "../../src/archive/progress.ts";
+import { SliceMeter } from "../../src/archive/restoring/progress.ts";
 import { BACKUP_STEPS, RESTORE_STEPS, TopicProgress } from "../../src/cli/backup/topic-progress.ts";
 import { connect } from "../../src/cli/client/transport.ts";
 import { parseCommandLine } from "../../src/cli/command.ts";

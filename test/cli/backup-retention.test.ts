@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { globSync, renameSync, rmSync, utimesSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { padded } from "../../src/archive/heads.ts";
+import { padded } from "../../src/archive/format/heads.ts";
 import { DAY_MS } from "../../src/base/units.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 

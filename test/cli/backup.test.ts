@@ -6,7 +6,7 @@ import { readdirSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { emptyBlock } from "../../src/archive/slices.ts";
+import { emptyBlock } from "../../src/archive/format/slices.ts";
 import { KIB } from "../../src/base/units.ts";
 import { remoteTarget, remoteTopic } from "../../src/cli/backup/backup-client.ts";
 import { PRODUCER_ID } from "../../src/topics/definitions/names.ts";

@@ -356,7 +356,7 @@ test("no message gives advice that is missing from the table of remedies", () =>
       .map((name) => `${dir}/${name}`);
   const files = [
     // The stores advise on their settings, which their own tests cover.
-    ...filesIn("archive").filter((file) => !/\/(?:s3-.*|folder-store|target)\.ts$/.test(file)),
+    ...filesIn("archive").filter((file) => !/\/(?:s3-.*|directory-store|target)\.ts$/.test(file)),
     ...filesIn("cli/backup").filter((file) => !file.endsWith("/remedies.ts")),
     ...["backup", "restore", "archive-verify"].map((name) => `cli/commands/${name}.ts`),
     ...["backups", "restored-partitions"].map((name) => `cluster/backup/${name}.ts`),

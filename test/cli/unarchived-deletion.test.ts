@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FolderStore } from "../../src/archive/folder-store.ts";
+import { FolderStore } from "../../src/archive/stores/directory-store.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { ArchivedServer } from "./support/archived-server.ts";
 

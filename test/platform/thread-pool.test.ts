@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 import { generateKeyPair, SignJWT } from "jose";
 import { jwtVerifier } from "../../src/access/jwt.ts";
-import { FolderStore } from "../../src/archive/folder-store.ts";
+import { FolderStore } from "../../src/archive/stores/directory-store.ts";
 import { toPosition } from "../../src/base/units.ts";
 import { decompressInBackground } from "../../src/platform/codecs/decompress.ts";
 import { compress } from "../../src/platform/compression.ts";

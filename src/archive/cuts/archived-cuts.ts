@@ -2,11 +2,11 @@
 import { codecOf, decodeWith } from "../../base/codec.ts";
 import type { CutPartition, TakenCut } from "../../topics/transactions/cut.ts";
 import { ExactRanges } from "../../topics/transactions/ranges.ts";
-import { readHashed } from "../hashed-objects.ts";
-import { type ArchivedState, Heads } from "../heads.ts";
-import type { StateObject } from "../state-layout.ts";
-import { StateObjects } from "../state-objects.ts";
-import type { ArchiveStore } from "../store.ts";
+import { readHashed } from "../format/hashed-objects.ts";
+import { type ArchivedState, Heads } from "../format/heads.ts";
+import type { StateObject } from "../format/state-layout.ts";
+import { StateObjects } from "../format/state-objects.ts";
+import type { ArchiveStore } from "../stores/store.ts";
 
 /** A partition that transactions had used or read. */
 export interface CutMember extends Pick<CutPartition, "id" | "name" | "lastUseUs" | "isQuiet"> {

@@ -1,8 +1,8 @@
 import { hasReason } from "../../base/errors.ts";
-import { archivedTopicIds } from "../archived-topics.ts";
-import { readHashed } from "../hashed-objects.ts";
-import type { ArchiveStore } from "../store.ts";
-import { type CheckOptions, type Damage, whyOf } from "../verify.ts";
+import { archivedTopicIds } from "../format/archived-topics.ts";
+import { readHashed } from "../format/hashed-objects.ts";
+import type { ArchiveStore } from "../stores/store.ts";
+import { type CheckOptions, type Damage, whyOf } from "../verifying/verify.ts";
 import { ArchivedCut, type CutMember, cutHeads, statesDirectory } from "./archived-cuts.ts";
 
 export interface CutCheckOptions extends CheckOptions {

@@ -1,7 +1,7 @@
 import { elementAt, hasReason, type ProglogError } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
-import type { ArchivedTopic } from "../partition-archive.ts";
-import type { ArchiveStore } from "../store.ts";
+import type { ArchivedTopic } from "../format/partition-archive.ts";
+import type { ArchiveStore } from "../stores/store.ts";
 import { ArchivedCut, cutHeads } from "./archived-cuts.ts";
 
 export interface CutQuery {

@@ -1,8 +1,8 @@
-import { archivedTopicIds } from "../archived-topics.ts";
-import { UNREADABLE, unlessCorrupt } from "../damaged-objects.ts";
-import { originalOf } from "../hashed-objects.ts";
-import { UNUSED_MS } from "../partition-archive.ts";
-import { type ArchiveStore, unlessRefused } from "../store.ts";
+import { archivedTopicIds } from "../format/archived-topics.ts";
+import { UNREADABLE, unlessCorrupt } from "../format/damaged-objects.ts";
+import { originalOf } from "../format/hashed-objects.ts";
+import { UNUSED_MS } from "../format/partition-archive.ts";
+import { type ArchiveStore, unlessRefused } from "../stores/store.ts";
 import { ArchivedCut, cutHeads, statesDirectory } from "./archived-cuts.ts";
 import { SERIES_MS_MAX } from "./cut-writer.ts";
 import { findLatestOfAll } from "./latest-cut.ts";

@@ -2,13 +2,13 @@
 import { assert, hasReason, ProglogError } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { printTime } from "../../base/units.ts";
-import type { ArchivedState } from "../heads.ts";
-import { type ArchivedTopic, PartitionArchive } from "../partition-archive.ts";
-import { CONCURRENT_PARTITIONS_MAX } from "../partitioned-topics.ts";
-import { type RestorePlan, RestorePlanner } from "../restore-plan.ts";
-import { withCutNumber } from "../restore-source.ts";
-import type { ArchiveStore } from "../store.ts";
-import { AT_CUT, NOTHING_RESTORED } from "../transaction-cuts.ts";
+import type { ArchivedState } from "../format/heads.ts";
+import { type ArchivedTopic, PartitionArchive } from "../format/partition-archive.ts";
+import { CONCURRENT_PARTITIONS_MAX } from "../format/partitioned-topics.ts";
+import { type RestorePlan, RestorePlanner } from "../restoring/restore-plan.ts";
+import { withCutNumber } from "../restoring/restore-source.ts";
+import { AT_CUT, NOTHING_RESTORED } from "../restoring/transaction-cuts.ts";
+import type { ArchiveStore } from "../stores/store.ts";
 import type { ArchivedCut } from "./archived-cuts.ts";
 import { isTransactional } from "./cut-choice.ts";
 

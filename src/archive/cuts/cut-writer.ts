@@ -10,11 +10,11 @@ import {
   type CutState,
   type TakenCut,
 } from "../../topics/transactions/cut.ts";
-import { putHashed } from "../hashed-objects.ts";
-import { hashInSteps } from "../hashing.ts";
-import type { ArchivedState, Heads } from "../heads.ts";
-import { StateObjects } from "../state-objects.ts";
-import type { ArchiveStore } from "../store.ts";
+import { putHashed } from "../format/hashed-objects.ts";
+import type { ArchivedState, Heads } from "../format/heads.ts";
+import { StateObjects } from "../format/state-objects.ts";
+import { hashInSteps } from "../stores/hashing.ts";
+import type { ArchiveStore } from "../stores/store.ts";
 import {
   ArchivedCut,
   type CutMember,

@@ -1,9 +1,9 @@
-import { archivedTopics } from "../archived-topics.ts";
-import { findList } from "../cluster-archive.ts";
-import type { ArchivedTopic } from "../partition-archive.ts";
-import { membersOf, wholeTopics } from "../partitioned-topics.ts";
-import type { ArchiveStore } from "../store.ts";
-import { TopicChoice } from "../topic-choice.ts";
+import { archivedTopics } from "../format/archived-topics.ts";
+import { findList } from "../format/cluster-archive.ts";
+import type { ArchivedTopic } from "../format/partition-archive.ts";
+import { membersOf, wholeTopics } from "../format/partitioned-topics.ts";
+import { TopicChoice } from "../restoring/topic-choice.ts";
+import type { ArchiveStore } from "../stores/store.ts";
 import { CutChoice } from "./cut-choice.ts";
 
 /**

@@ -1,14 +1,14 @@
 /* The cuts of a cluster, as `proglog archive verify` reports them. */
 import { forEachOf } from "../../base/for-each.ts";
-import { unlessDamaged } from "../damaged-objects.ts";
-import type { ArchivedTopic } from "../partition-archive.ts";
-import { type RestorableSpan, spansOf } from "../restorable-times.ts";
-import type { ArchiveStore } from "../store.ts";
-import type { Damage } from "../verify.ts";
+import { unlessDamaged } from "../format/damaged-objects.ts";
+import type { ArchivedTopic } from "../format/partition-archive.ts";
+import type { ArchiveStore } from "../stores/store.ts";
+import type { Damage } from "../verifying/verify.ts";
 import { type ArchivedCut, cutHeads } from "./archived-cuts.ts";
 import { CutCheck, type CutCheckOptions } from "./cut-check.ts";
 import { findUncovered } from "./cut-choice.ts";
 import { findLatestOfAll } from "./latest-cut.ts";
+import { type RestorableSpan, spansOf } from "./restorable-times.ts";
 
 const READS_MAX = 4;
 

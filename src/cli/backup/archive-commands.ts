@@ -1,7 +1,7 @@
 /* What the commands that work on an archive share. */
 
-import type { ArchiveStore } from "../../archive/store.ts";
-import { openStore } from "../../archive/target.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
+import { openStore } from "../../archive/stores/target.ts";
 import { EXIT, UsageError } from "../../base/command-errors.ts";
 import { MIB } from "../../base/units.ts";
 import { relieveMemory } from "../../platform/memory-relief.ts";

@@ -1,8 +1,8 @@
 /* The sources and targets of `archive/` for a running cluster, made of calls of BackupService. */
 
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
-import { type ArchivedState, hashOf } from "../../archive/heads.ts";
-import type { PartitionSource } from "../../archive/partition-source.ts";
+import { type ArchivedState, hashOf } from "../../archive/format/heads.ts";
+import type { PartitionSource } from "../../archive/format/partition-source.ts";
 import type { RestoreSteps, RestoreTarget } from "../../archive/restore.ts";
 import type { PartitionedTarget } from "../../archive/restore-partitions.ts";
 import { Backoff } from "../../base/backoff.ts";

@@ -1,14 +1,14 @@
 /* The consistent cut of `proglog backup` (ADR 63). */
 import { timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
-import { archivedTopicIds } from "../../archive/archived-topics.ts";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { findUncovered, hasTransactions, isTransactional } from "../../archive/cuts/cut-choice.ts";
 import { findInexact } from "../../archive/cuts/cut-plan.ts";
 import { CutWriter } from "../../archive/cuts/cut-writer.ts";
-import { type ArchivedTopic, PartitionArchive } from "../../archive/partition-archive.ts";
-import { CONCURRENT_PARTITIONS_MAX } from "../../archive/partitioned-topics.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
+import { archivedTopicIds } from "../../archive/format/archived-topics.ts";
+import { type ArchivedTopic, PartitionArchive } from "../../archive/format/partition-archive.ts";
+import { CONCURRENT_PARTITIONS_MAX } from "../../archive/format/partitioned-topics.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import { type BackedUpPartition, backUpTopic } from "../../archive/upload.ts";
 import { decodeWith } from "../../base/codec.ts";
 import { EXIT } from "../../base/command-errors.ts";

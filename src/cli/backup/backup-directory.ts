@@ -1,12 +1,12 @@
 import { realpath } from "node:fs/promises";
 import { dirname, isAbsolute, relative, resolve, sep } from "node:path";
-import { archivedTopics } from "../../archive/archived-topics.ts";
-import { backUpCluster, listedTopics, topicOf } from "../../archive/cluster-archive.ts";
 import { CutWriter } from "../../archive/cuts/cut-writer.ts";
-import type { PartitionSource } from "../../archive/partition-source.ts";
-import { markDeleted } from "../../archive/purge.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
+import { archivedTopics } from "../../archive/format/archived-topics.ts";
+import { backUpCluster, listedTopics, topicOf } from "../../archive/format/cluster-archive.ts";
+import type { PartitionSource } from "../../archive/format/partition-source.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import type { BackedUpPartition } from "../../archive/upload.ts";
+import { markDeleted } from "../../archive/writing/purge.ts";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { type LogFields, SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason, ifThere } from "../../base/errors.ts";

@@ -1,15 +1,15 @@
 /* What `proglog backup` and `proglog restore` print. JSON has a line for each partition. */
 
-import type { ArchivedTopic } from "../../archive/partition-archive.ts";
+import type { ArchivedTopic } from "../../archive/format/partition-archive.ts";
 import {
   membersOf,
   missingPartitions,
   printPartitions,
   type WholeTopic,
-} from "../../archive/partitioned-topics.ts";
+} from "../../archive/format/partitioned-topics.ts";
 import type { RestoredPartition } from "../../archive/restore.ts";
-import type { RecordCheck } from "../../archive/restore-check.ts";
 import type { AlignedPartition } from "../../archive/restore-partitions.ts";
+import type { RecordCheck } from "../../archive/restoring/restore-check.ts";
 import type { BackedUpPartition } from "../../archive/upload.ts";
 import { ownIdOf } from "../../base/generations.ts";
 import { parsePartitionName } from "../../base/partitions.ts";

@@ -1,10 +1,10 @@
-import { archivedTopicIds } from "../../archive/archived-topics.ts";
+import { archivedTopicIds } from "../../archive/format/archived-topics.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import {
   type ArchiveRetention,
   establishRetention,
   type RetentionRequest,
-} from "../../archive/retention.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
+} from "../../archive/writing/retention.ts";
 import { EXIT } from "../../base/command-errors.ts";
 import { printDuration } from "../../base/units.ts";
 import type { CommandContext } from "../context.ts";

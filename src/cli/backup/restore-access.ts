@@ -1,7 +1,7 @@
 /* Tokens and grants in a restore of everything: a check before the first topic, and the last step. */
 
 import { AccessState } from "../../access/access-state.ts";
-import type { ArchivedAccess } from "../../archive/archived-access.ts";
+import type { ArchivedAccess } from "../../archive/restoring/archived-access.ts";
 import { ByteReader, MalformedBytesError } from "../../base/bytes.ts";
 import { CommandError } from "../../base/command-errors.ts";
 import type { CommandContext } from "../context.ts";

@@ -1,5 +1,5 @@
 /*
- * Decides which archived cluster and topics a command line means. `archive/topic-choice.ts` knows only the archive. That
+ * Decides which archived cluster and topics a command line means. `archive/restoring/topic-choice.ts` knows only the archive. That
  * is not enough if the target cluster writes to the same archive, because a restore then adds another topic of the same
  * name to it. A topic is therefore chosen by the first of these:
  *
@@ -8,13 +8,17 @@
  * 3. Its name, unless that leaves several topics.
  */
 
-import { archivedClusters, archivedTopics } from "../../archive/archived-topics.ts";
-import { isContinuous } from "../../archive/identity.ts";
-import { membersOf, type WholeTopic, wholeTopics } from "../../archive/partitioned-topics.ts";
-import { isContinuation } from "../../archive/restore-source.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
-import type { ChosenTopic, TopicChoice } from "../../archive/topic-choice.ts";
-import type { UnreadablePartition } from "../../archive/unreadable-topics.ts";
+import { archivedClusters, archivedTopics } from "../../archive/format/archived-topics.ts";
+import { isContinuous } from "../../archive/format/identity.ts";
+import {
+  membersOf,
+  type WholeTopic,
+  wholeTopics,
+} from "../../archive/format/partitioned-topics.ts";
+import { isContinuation } from "../../archive/restoring/restore-source.ts";
+import type { ChosenTopic, TopicChoice } from "../../archive/restoring/topic-choice.ts";
+import type { UnreadablePartition } from "../../archive/restoring/unreadable-topics.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";

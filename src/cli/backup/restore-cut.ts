@@ -8,11 +8,11 @@ import {
   isTransactional,
 } from "../../archive/cuts/cut-choice.ts";
 import { findInexact } from "../../archive/cuts/cut-plan.ts";
-import type { ArchivedTopic } from "../../archive/partition-archive.ts";
-import { membersOf, type WholeTopic } from "../../archive/partitioned-topics.ts";
+import type { ArchivedTopic } from "../../archive/format/partition-archive.ts";
+import { membersOf, type WholeTopic } from "../../archive/format/partitioned-topics.ts";
 import type { RestoredPartition } from "../../archive/restore.ts";
-import type { RestoreSource } from "../../archive/restore-source.ts";
-import { findSplit } from "../../archive/transaction-cuts.ts";
+import type { RestoreSource } from "../../archive/restoring/restore-source.ts";
+import { findSplit } from "../../archive/restoring/transaction-cuts.ts";
 import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { hasReason } from "../../base/errors.ts";
 import { printNames } from "../../base/text.ts";

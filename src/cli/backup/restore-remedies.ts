@@ -1,6 +1,6 @@
 /* Selects the commands that help when the restore of a topic has failed. */
 
-import type { WholeTopic } from "../../archive/partitioned-topics.ts";
+import type { WholeTopic } from "../../archive/format/partitioned-topics.ts";
 import { CommandError } from "../../base/command-errors.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";

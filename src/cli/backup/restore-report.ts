@@ -1,8 +1,8 @@
 /* What `proglog restore` says about a restored topic on standard error. */
 
-import { printPartitions } from "../../archive/partitioned-topics.ts";
+import { printPartitions } from "../../archive/format/partitioned-topics.ts";
 import type { RestoredPartition } from "../../archive/restore.ts";
-import { findSplit } from "../../archive/transaction-cuts.ts";
+import { findSplit } from "../../archive/restoring/transaction-cuts.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { printNames } from "../../base/text.ts";
 import { printSizeRoughly } from "../results.ts";

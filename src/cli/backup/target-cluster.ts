@@ -1,7 +1,7 @@
 /* What `proglog restore` asks the cluster that it restores to. */
 
 import { Code } from "@connectrpc/connect";
-import { parseSource, type RestoreSource } from "../../archive/restore-source.ts";
+import { parseSource, type RestoreSource } from "../../archive/restoring/restore-source.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { failureOf } from "../client/failure.ts";
 import type { ServerConnection } from "../server-connection.ts";

@@ -1,6 +1,6 @@
 /* The line on the terminal that shows how far a backup or a restore is with one topic. */
 
-import type { ProgressListener, RestoreStep } from "../../archive/progress.ts";
+import type { ProgressListener, RestoreStep } from "../../archive/restoring/progress.ts";
 import type { CommandContext } from "../context.ts";
 import { type Progress, printSizeRoughly, progressOf } from "../results.ts";
 

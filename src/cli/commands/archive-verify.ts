@@ -1,8 +1,7 @@
-import { archivedClusters } from "../../archive/archived-topics.ts";
+import type { RestorableSpan } from "../../archive/cuts/restorable-times.ts";
 import { type VerifiedCuts, verifyCuts } from "../../archive/cuts/verify-cuts.ts";
-import type { RestorableSpan } from "../../archive/restorable-times.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
-import { type Damage, describeDamage } from "../../archive/verify.ts";
+import { archivedClusters } from "../../archive/format/archived-topics.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import {
   isNamed,
   partBytesOf,
@@ -11,6 +10,7 @@ import {
   verifyLists,
   verifyTopics,
 } from "../../archive/verify-archive.ts";
+import { type Damage, describeDamage } from "../../archive/verifying/verify.ts";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { printFirst } from "../../base/text.ts";

@@ -1,15 +1,18 @@
 import { Code, ConnectError } from "@connectrpc/connect";
-import { backUpCluster, nextListedTopics } from "../../archive/cluster-archive.ts";
 import { tidyCuts } from "../../archive/cuts/cut-cleanup.ts";
-import type { PartitionSource } from "../../archive/partition-source.ts";
-import { CONCURRENT_PARTITIONS_MAX, printPartitions } from "../../archive/partitioned-topics.ts";
-import { purgeDeletedTopics } from "../../archive/purge.ts";
-import { readBackCluster } from "../../archive/read-back.ts";
-import { RETENTION_MS_MAX } from "../../archive/retention.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
-import { describeHeld } from "../../archive/transaction-cuts.ts";
+import { backUpCluster, nextListedTopics } from "../../archive/format/cluster-archive.ts";
+import type { PartitionSource } from "../../archive/format/partition-source.ts";
+import {
+  CONCURRENT_PARTITIONS_MAX,
+  printPartitions,
+} from "../../archive/format/partitioned-topics.ts";
+import { describeHeld } from "../../archive/restoring/transaction-cuts.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import { type BackedUpPartition, backUpTopic } from "../../archive/upload.ts";
-import { describeDamage } from "../../archive/verify.ts";
+import { readBackCluster } from "../../archive/verifying/read-back.ts";
+import { describeDamage } from "../../archive/verifying/verify.ts";
+import { purgeDeletedTopics } from "../../archive/writing/purge.ts";
+import { RETENTION_MS_MAX } from "../../archive/writing/retention.ts";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { partitionName } from "../../base/partitions.ts";

@@ -1,4 +1,4 @@
-import { printPartitions } from "../../archive/partitioned-topics.ts";
+import { printPartitions } from "../../archive/format/partitioned-topics.ts";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { hasReason } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";

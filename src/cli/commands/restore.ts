@@ -1,26 +1,30 @@
-import { findAccess } from "../../archive/archived-access.ts";
-import { archivedClusters, archivedTopics } from "../../archive/archived-topics.ts";
-import { type FoundList, findList } from "../../archive/cluster-archive.ts";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { hasTransactions } from "../../archive/cuts/cut-choice.ts";
-import type { ArchivedTopic } from "../../archive/partition-archive.ts";
+import { archivedClusters, archivedTopics } from "../../archive/format/archived-topics.ts";
+import { type FoundList, findList } from "../../archive/format/cluster-archive.ts";
+import type { ArchivedTopic } from "../../archive/format/partition-archive.ts";
 import {
   lostPartitionIds,
   membersOf,
   printPartitions,
   type WholeTopic,
   wholeTopics,
-} from "../../archive/partitioned-topics.ts";
+} from "../../archive/format/partitioned-topics.ts";
 import { type RestoredPartition, restoreTopic } from "../../archive/restore.ts";
 import { restorePartitions } from "../../archive/restore-partitions.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
-import { type ChosenTopic, type OmittedTopic, TopicChoice } from "../../archive/topic-choice.ts";
+import { findAccess } from "../../archive/restoring/archived-access.ts";
+import {
+  type ChosenTopic,
+  type OmittedTopic,
+  TopicChoice,
+} from "../../archive/restoring/topic-choice.ts";
 import {
   findListedDamage,
   type UnreadablePartition,
   unlistedEnd,
   unreadableTopics,
-} from "../../archive/unreadable-topics.ts";
+} from "../../archive/restoring/unreadable-topics.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { hasReason } from "../../base/errors.ts";
 import { topicIdsOf } from "../../base/generations.ts";

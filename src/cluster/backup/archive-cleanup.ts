@@ -1,7 +1,7 @@
 import { tidyCuts } from "../../archive/cuts/cut-cleanup.ts";
-import { awaitsExpiry, needsRenewal } from "../../archive/expiry.ts";
-import { purgeDeletedTopics } from "../../archive/purge.ts";
 import type { Renewal } from "../../archive/upload.ts";
+import { awaitsExpiry, needsRenewal } from "../../archive/writing/expiry.ts";
+import { purgeDeletedTopics } from "../../archive/writing/purge.ts";
 import { hasReason } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { Serial } from "../../base/serial.ts";

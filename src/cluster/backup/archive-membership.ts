@@ -1,4 +1,4 @@
-import { ArchiveIdentity, findVisit, writeVisit } from "../../archive/identity.ts";
+import { ArchiveIdentity, findVisit, writeVisit } from "../../archive/format/identity.ts";
 import { LEVELS } from "../../base/features.ts";
 import { ARCHIVING_OFF, type ArchiveState } from "../../metadata/archive-state.ts";
 import type { ArchiveSession } from "./archive-session.ts";

@@ -1,5 +1,5 @@
-import { PartitionArchive } from "../../archive/partition-archive.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
+import { PartitionArchive } from "../../archive/format/partition-archive.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { LEVELS } from "../../base/features.ts";
 import { waitFor } from "../../base/wait.ts";

@@ -1,12 +1,12 @@
-import { folderOf } from "../../archive/heads.ts";
+import { folderOf } from "../../archive/format/heads.ts";
 import {
   loadVerification,
   readBackCluster,
   readBackTopic,
   type StepOptions,
   type Verification,
-} from "../../archive/read-back.ts";
-import { describeDamage } from "../../archive/verify.ts";
+} from "../../archive/verifying/read-back.ts";
+import { describeDamage } from "../../archive/verifying/verify.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { printFirst } from "../../base/text.ts";
 import { HOUR_MS, KIB, MIB } from "../../base/units.ts";

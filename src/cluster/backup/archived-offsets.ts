@@ -1,4 +1,4 @@
-import type { PartitionArchive } from "../../archive/partition-archive.ts";
+import type { PartitionArchive } from "../../archive/format/partition-archive.ts";
 import { hasReason } from "../../base/errors.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { ProposedCommand } from "../../topics/state/commands.ts";

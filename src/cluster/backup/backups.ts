@@ -4,15 +4,15 @@
  * | step | file | what happens |
  * | --- | --- | --- |
  * | 1 | `archiver.ts` | At each archive interval, the archiver uploads the changed topics that this node leads (`led-archive.ts`). `proglog backup` does the same through the API. |
- * | 2 | `archive/upload.ts` | `findFault` compares the archive with the topic, and has damage repaired (`archive/repair.ts`). |
+ * | 2 | `archive/upload.ts` | `findFault` compares the archive with the topic, and has damage repaired (`archive/writing/repair.ts`). |
  * | 3 | this file | The topic's state is captured, and its records are read as blocks (`storage/record-block.ts`). |
  * | 4 | `archive/upload.ts` | The blocks are written as parts. A head, written last, names the parts and contains the state, or names its objects if it is large. |
- * | 5 | `cli/backup/restore-choice.ts` | An ID, the source that the target has recorded, or the name and time (`archive/topic-choice.ts`) select each archived topic. |
- * | 6 | `archive/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
- * | 7 | `archive/record-transfer.ts` | The blocks, and at the end the state, are sent to a topic that was created for the restore. |
+ * | 5 | `cli/backup/restore-choice.ts` | An ID, the source that the target has recorded, or the name and time (`archive/restoring/topic-choice.ts`) select each archived topic. |
+ * | 6 | `archive/restoring/restore-plan.ts` | The plan selects the records of the chosen topic and time, and checks that the archive has all of them. |
+ * | 7 | `archive/restoring/record-transfer.ts` | The blocks, and at the end the state, are sent to a topic that was created for the restore. |
  * | 8 | this file | The leader checks them (`topics/backup/restore-limits.ts`), and proposes them as entries of the topic's partition. |
  * | 9 | `topics/state/restore-commands.ts`, `topics/state/partition-state.ts` | Every replica applies the blocks in order, and refuses all other commands until the restore is complete. |
- * | 10 | `archive/restore-check.ts` | Before the state is sent, the leader reads the records back (`restored-records.ts`), and their checksums are compared with the archive's. |
+ * | 10 | `archive/restoring/restore-check.ts` | Before the state is sent, the leader reads the records back (`restored-records.ts`), and their checksums are compared with the archive's. |
  *
  * Each partition of a partitioned topic passes through these steps. `archive/restore-partitions.ts` combines them.
  */
@@ -86,7 +86,7 @@ const PROPOSAL_BYTES = 1_024;
 
 /**
  * A cluster uses fewer IDs between its last backup and its end. For a cluster with partitioned topics, which take an ID
- * for each partition, the caller adds to this (`archive/partitioned-topics.ts`).
+ * for each partition, the caller adds to this (`archive/format/partitioned-topics.ts`).
  */
 const TOPICS_LOST_MAX = 1_024;
 

@@ -3,7 +3,7 @@ import {
   backUpCluster,
   lastClusterSequence,
   listedTopics,
-} from "../../archive/cluster-archive.ts";
+} from "../../archive/format/cluster-archive.ts";
 import { ByteWriter } from "../../base/bytes.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 

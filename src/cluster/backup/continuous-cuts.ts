@@ -2,7 +2,7 @@ import { type ArchivedCut, cutHeads } from "../../archive/cuts/archived-cuts.ts"
 import { CutCheck } from "../../archive/cuts/cut-check.ts";
 import { CutWriter, SERIES_MS_MAX } from "../../archive/cuts/cut-writer.ts";
 import { findLatestOfAll } from "../../archive/cuts/latest-cut.ts";
-import type { CheckOptions } from "../../archive/verify.ts";
+import type { CheckOptions } from "../../archive/verifying/verify.ts";
 import type { CutReport } from "../cluster-view.ts";
 import type { Cuts } from "../cuts/cuts.ts";
 import type { CutSurvey } from "../cuts/messages.ts";

@@ -1,5 +1,5 @@
-import { type ArchiveRetention, establishRetention } from "../../archive/retention.ts";
-import type { ArchiveStore } from "../../archive/store.ts";
+import type { ArchiveStore } from "../../archive/stores/store.ts";
+import { type ArchiveRetention, establishRetention } from "../../archive/writing/retention.ts";
 import { HOUR_MS, printDuration } from "../../base/units.ts";
 import type { LocalNode } from "../local-node.ts";
 

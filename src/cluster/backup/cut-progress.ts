@@ -1,5 +1,5 @@
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
-import type { ArchivedTopic } from "../../archive/partition-archive.ts";
+import type { ArchivedTopic } from "../../archive/format/partition-archive.ts";
 import type { CutReport } from "../cluster-view.ts";
 import type { CutSurvey } from "../cuts/messages.ts";
 import type { LocalNode } from "../local-node.ts";

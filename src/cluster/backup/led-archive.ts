@@ -1,8 +1,8 @@
-import { endOf, PART_BYTES } from "../../archive/heads.ts";
-import type { PartitionArchive } from "../../archive/partition-archive.ts";
-import type { PartitionSource } from "../../archive/partition-source.ts";
+import { endOf, PART_BYTES } from "../../archive/format/heads.ts";
+import type { PartitionArchive } from "../../archive/format/partition-archive.ts";
+import type { PartitionSource } from "../../archive/format/partition-source.ts";
 import { beginRenewal, findFault, type Renewal, Upload } from "../../archive/upload.ts";
-import type { Damage } from "../../archive/verify.ts";
+import type { Damage } from "../../archive/verifying/verify.ts";
 import { elementAt, hasReason } from "../../base/errors.ts";
 import type { CapturedPartition } from "../../storage/record-block.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";

@@ -1,6 +1,6 @@
-import type { ArchivedCluster } from "../../archive/cluster-archive.ts";
-import { hashOf } from "../../archive/heads.ts";
-import type { PartitionSource } from "../../archive/partition-source.ts";
+import type { ArchivedCluster } from "../../archive/format/cluster-archive.ts";
+import { hashOf } from "../../archive/format/heads.ts";
+import type { PartitionSource } from "../../archive/format/partition-source.ts";
 import { BufferPool } from "../../base/buffer-pool.ts";
 import { ByteWriter } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";

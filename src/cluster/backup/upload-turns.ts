@@ -1,4 +1,4 @@
-import { PART_BYTES } from "../../archive/heads.ts";
+import { PART_BYTES } from "../../archive/format/heads.ts";
 import { Semaphore } from "../../base/semaphore.ts";
 import { MIB } from "../../base/units.ts";
 

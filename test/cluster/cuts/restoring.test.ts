@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tidyCuts } from "../../../src/archive/cuts/cut-cleanup.ts";
-import { FolderStore } from "../../../src/archive/folder-store.ts";
+import { FolderStore } from "../../../src/archive/stores/directory-store.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import { commit } from "../transactions/native-commit.ts";

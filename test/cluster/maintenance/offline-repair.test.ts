@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { emptyBlock } from "../../../src/archive/slices.ts";
+import { emptyBlock } from "../../../src/archive/format/slices.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { repairFolder } from "../../../src/cli/commands/log-verify.ts";
 import { readStoppedServer } from "../../../src/cluster/backup/stopped-server.ts";

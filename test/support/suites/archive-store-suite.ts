@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ArchiveStore } from "../../../src/archive/store.ts";
+import type { ArchiveStore } from "../../../src/archive/stores/store.ts";
 import { hasReason } from "../../../src/base/errors.ts";
 
 export const text = (value: string): Uint8Array => new TextEncoder().encode(value);
@@ -20,7 +20,7 @@ export async function keysOf(
 }
 
 /**
- * What every store must do; the contract is in src/archive/store.ts.
+ * What every store must do; the contract is in src/archive/stores/store.ts.
  * @param open gives an empty store of its own to each test
  * @param isExclusive false for services that may tell several writers that they were the first
  */

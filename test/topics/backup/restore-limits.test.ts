@@ -4,7 +4,7 @@
 // Method: nodes in this process get extreme numbers; then they must work, and be able to save their state.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { emptyBlock } from "../../../src/archive/slices.ts";
+import { emptyBlock } from "../../../src/archive/format/slices.ts";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ByteWriter } from "../../../src/base/bytes.ts";

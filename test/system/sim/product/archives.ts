@@ -1,4 +1,4 @@
-import type { ArchiveStore } from "../../../../src/archive/store.ts";
+import type { ArchiveStore } from "../../../../src/archive/stores/store.ts";
 import type { Clock } from "../../../../src/base/environment.ts";
 import { ProglogError } from "../../../../src/base/errors.ts";
 import { pause } from "../../../../src/base/pause.ts";

@@ -3,8 +3,8 @@
  * These functions replace them with simulated ones, so that commands run unchanged and a seed determines the run.
  */
 import type { Readable } from "node:stream";
-import { FolderStore } from "../../../../src/archive/folder-store.ts";
-import type { ArchiveStore } from "../../../../src/archive/store.ts";
+import { FolderStore } from "../../../../src/archive/stores/directory-store.ts";
+import type { ArchiveStore } from "../../../../src/archive/stores/store.ts";
 import type { Clock, Random } from "../../../../src/base/environment.ts";
 import { LEVELS } from "../../../../src/base/features.ts";
 import { LocalServer } from "../../../../src/cluster/local-server.ts";

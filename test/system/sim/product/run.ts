@@ -46,7 +46,7 @@ const LAZY_MODULES = [
     "values/schema",
     "transactions/run",
   ].map((name) => `npm/gen/sdk/${name}.js`),
-  "src/archive/folder-store.ts",
+  "src/archive/stores/directory-store.ts",
   "src/kafka/kafka-server.ts",
 ];
 

@@ -1,4 +1,4 @@
-import { decodePart } from "../../../../../src/archive/heads.ts";
+import { decodePart } from "../../../../../src/archive/format/heads.ts";
 import { DAY_MS } from "../../../../../src/base/units.ts";
 import { remoteTopic } from "../../../../../src/cli/backup/backup-client.ts";
 import { decodeBlock } from "../../../../../src/storage/record-block.ts";

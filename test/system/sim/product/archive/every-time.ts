@@ -1,5 +1,5 @@
-import { PartitionArchive } from "../../../../../src/archive/partition-archive.ts";
-import { RestorePlanner } from "../../../../../src/archive/restore-plan.ts";
+import { PartitionArchive } from "../../../../../src/archive/format/partition-archive.ts";
+import { RestorePlanner } from "../../../../../src/archive/restoring/restore-plan.ts";
 import { hasReason } from "../../../../../src/base/errors.ts";
 import type { TopicHistory } from "../history.ts";
 import { drill } from "./drill.ts";

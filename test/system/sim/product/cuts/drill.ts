@@ -1,5 +1,5 @@
-import { archivedClusters } from "../../../../../src/archive/archived-topics.ts";
 import { cutHeads, type StoredCut } from "../../../../../src/archive/cuts/archived-cuts.ts";
+import { archivedClusters } from "../../../../../src/archive/format/archived-topics.ts";
 import { printTime } from "../../../../../src/cli/time.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { Spare } from "../archive/spare.ts";

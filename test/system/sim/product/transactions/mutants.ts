@@ -1,5 +1,5 @@
 import type { TestContext } from "node:test";
-import { RestorePlanner } from "../../../../../src/archive/restore-plan.ts";
+import { RestorePlanner } from "../../../../../src/archive/restoring/restore-plan.ts";
 import { CutParticipant } from "../../../../../src/cluster/cuts/cut-participant.ts";
 import { KafkaCoordinator } from "../../../../../src/cluster/transactions/kafka-coordinator.ts";
 import { Participant } from "../../../../../src/cluster/transactions/participant.ts";

@@ -1,0 +1,386 @@
+/* Sends the records of one topic or partition to the target of a restore, and has them checked (`restore-check.ts`). */
+
+import { EMPTY_BYTES } from "../../base/bytes.ts";
+import { elementAt } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import { sliceBlock } from "../../storage/record-block.ts";
+import type { SummedRange } from "../../storage/record-checksum.ts";
+import type { RangeVerdict, RestoreProgress } from "../../topics/topics.ts";
+import { orderOf } from "../format/compacted-ranges.ts";
+import type { ArchivedState } from "../format/heads.ts";
+import type { PartitionArchive } from "../format/partition-archive.ts";
+import type { PartitionSource } from "../format/partition-source.ts";
+import {
+  emptyBlock,
+  gapEndOf,
+  joinEmpty,
+  type LostRange,
+  readSlices,
+  type SlicedBlock,
+  withoutRanges,
+} from "../format/slices.ts";
+import { type ProgressListener, type RestoreStep, SliceMeter } from "./progress.ts";
+import {
+  compareAvailable,
+  type ExpectedRange,
+  ExpectedRecords,
+  mismatch,
+  type RecordCheck,
+  rangeMismatch,
+} from "./restore-check.ts";
+import type { RestorePlan } from "./restore-plan.ts";
+
+/** A topic or a partition that is being restored. All methods may be repeated. */
+export interface RestoreSteps {
+  /** Takes a block if it is the next one, in the order of the calls. @param source names what is restored */
+  restore(source: string, block: Uint8Array): Promise<RestoreProgress>;
+  /** See `TopicBackups.check`. @returns undefined if the server is too old for it */
+  check?(source: string, range: SummedRange): Promise<RangeVerdict | undefined>;
+  /**
+   * @param startOffset see `RestoreEnd`
+   * @returns see `EndedRestore.countedBytes`
+   */
+  end(
+    source: string,
+    endOffset: number,
+    state: ArchivedState,
+    startOffset?: number,
+  ): Promise<number | undefined>;
+  /** The topic when it is available. @returns undefined if the caller may not read it */
+  open?(): Promise<PartitionSource | undefined>;
+}
+
+/** What is sent to one topic or partition. */
+export interface PlannedRestore {
+  /** Of the target. */
+  readonly name: string;
+  readonly archive: PartitionArchive;
+  readonly plan: RestorePlan;
+  /** When the last backup was captured. */
+  readonly newestTimeUs: number;
+}
+
+export interface TransferOptions {
+  /** Restores what there is when the archive lacks records of that time, or is damaged. */
+  readonly mayBeInexact?: boolean | undefined;
+  readonly progress?: ProgressListener<RestoreStep> | undefined;
+}
+
+export interface RestoredPartition
+  extends Pick<RestorePlan, "savedStartOffset" | "flaw" | "isAtEnd" | "cut" | "newerOffsets"> {
+  readonly name: string;
+  /** The ID of the topic or partition in the archive. */
+  readonly archivedId: number;
+  readonly startOffset: number;
+  readonly nextOffset: number;
+  /** An earlier run has restored it: nothing was changed. */
+  readonly wasRestored: boolean;
+  /** When the backup was captured that gave the consumer groups and settings. */
+  readonly stateTimeUs: number;
+  /** When the last backup was captured. */
+  readonly newestTimeUs: number;
+  /** What this run has sent. */
+  readonly restoredRecords: number;
+  readonly restoredBytes: number;
+  /** Undefined if the stored records could not be read back. */
+  readonly check: RecordCheck | undefined;
+  /** Of the archived records that this run has read; undefined if there are none. */
+  readonly extent: RecordExtent | undefined;
+  /** Rising; only with `mayBeInexact`. */
+  readonly lost: readonly LostRange[];
+  /** What the user should know, although no record is missing. Each completes a sentence that begins with the topic. */
+  readonly notes: readonly string[];
+}
+
+/** What decides whether retention removes records. */
+interface RecordExtent {
+  readonly firstTimeUs: number;
+  readonly lastTimeUs: number;
+  /** As retention counts them, or an estimate if the server does not say. */
+  readonly bytes: number;
+}
+
+/** About what an offset takes besides the bytes of its record. Below feature level 16, one without a record does too. */
+const OVERHEAD_BYTES = 42;
+
+/** Most calls in flight. */
+const SENT_MAX = 4;
+
+interface SentBlock {
+  readonly bytes: Uint8Array;
+  readonly endOffset: number;
+  readonly count: number;
+}
+
+/** The restore of one topic or partition, after it was created. Call {@link send}, {@link end} and {@link finish}. */
+export class RecordTransfer {
+  readonly #planned: PlannedRestore;
+  readonly #target: RestoreSteps;
+  readonly #options: TransferOptions;
+  readonly #lost = new Map<number, LostRange>();
+  readonly #notes: string[];
+  readonly #meter: SliceMeter;
+  #nextOffset = 0;
+  #wasRestored = false;
+  #restoredRecords = 0;
+  #restoredBytes = 0;
+  /** False once the server cannot compare ranges. */
+  #isChecking = true;
+  #check: RecordCheck | undefined;
+  #extent: RecordExtent | undefined;
+  #measuredEnd = 0;
+  #countedBytes: number | undefined;
+  /** A server before 0.12.0 refuses a request with sizes. They came with the same feature level as wide blocks. */
+  #takesSizes = false;
+
+  constructor(planned: PlannedRestore, target: RestoreSteps, options: TransferOptions) {
+    this.#planned = planned;
+    this.#target = target;
+    this.#options = options;
+    this.#notes = [...planned.plan.notes];
+    this.#meter = new SliceMeter(planned.plan.slices);
+  }
+
+  /**
+   * Sends the records that the target does not have yet, and compares all of them. The topic stays unavailable.
+   * @throws RESTORE_MISMATCH; ARCHIVE_DAMAGED; what store and target throw
+   */
+  async send(): Promise<void> {
+    const { name, plan } = this.#planned;
+    const { source, startOffset, endOffset } = plan;
+    // Says where the topic begins, and asks how far an earlier attempt has come.
+    const { nextOffset, isDone } = await this.#target.restore(source, emptyBlock(startOffset));
+    this.#nextOffset = nextOffset;
+    this.#wasRestored = isDone;
+    if (isDone) return this.#report("verified", endOffset);
+    if (nextOffset > endOffset) throw this.#wrongEnd();
+    const nothing = { firstOffset: nextOffset, endOffset: nextOffset, checksum: 0 };
+    const begun = await this.#compare({ ...nothing, ignored: EMPTY_BYTES });
+    const storedStart = begun?.startOffset ?? startOffset;
+    if (storedStart > startOffset)
+      throw mismatch(name, `it begins at offset ${storedStart} instead of ${startOffset}`);
+    const expected = new ExpectedRecords(startOffset, nextOffset);
+    for await (const sliced of this.#read(startOffset, nextOffset)) {
+      expected.add(sliced);
+      await this.#compareAll(expected.take());
+      this.#report("resumed", sliced.end, expected.total.count, nextOffset);
+    }
+    this.#report("restored", nextOffset, 0);
+    const { hasExactEnd = false, takesWideBlocks = false } = begun ?? {};
+    this.#takesSizes = takesWideBlocks;
+    await this.#sendRest(expected, hasExactEnd, takesWideBlocks);
+    if (this.#nextOffset < endOffset) throw this.#wrongEnd();
+    expected.close();
+    await this.#verifyRest(expected);
+    if (this.#isChecking) this.#check = { ...expected.total, removedCount: 0 };
+    if (!hasExactEnd) this.#noteOldEnd(storedStart, expected.gapEnd);
+  }
+
+  /** Makes the topic available. */
+  async end(state: ArchivedState): Promise<void> {
+    const { source, startOffset, endOffset } = this.#planned.plan;
+    if (this.#wasRestored) return;
+    const sent = this.#takesSizes ? state : { ...state, sizes: "" };
+    this.#countedBytes = await this.#target.end(source, endOffset, sent, startOffset);
+  }
+
+  /** Compares the available topic if {@link send} could not. @throws as {@link send} */
+  async finish(): Promise<RestoredPartition> {
+    const { name, plan } = this.#planned;
+    if (this.#nextOffset < plan.endOffset) throw this.#wrongEnd();
+    const stored = this.#check === undefined ? await this.#target.open?.() : undefined;
+    if (stored !== undefined) {
+      const archived = this.#read(plan.startOffset, plan.endOffset);
+      this.#check = await compareAvailable(name, stored, archived, plan.endOffset, (end, count) =>
+        this.#report("compared", end, count),
+      );
+    }
+    return this.#result();
+  }
+
+  /** @param offset the step is done up to here, and ends at `end` */
+  #report(step: RestoreStep, offset: number, count?: number, end?: number): void {
+    const { name } = this.#planned;
+    this.#options.progress?.report(name, step, this.#meter.shareAt(offset, end), count);
+  }
+
+  #result(): RestoredPartition {
+    const { name, archive, plan, newestTimeUs } = this.#planned;
+    const { startOffset, savedStartOffset, flaw, isAtEnd, state } = plan;
+    const isWhole = flaw === undefined && this.#lost.size === 0;
+    return {
+      name,
+      archivedId: archive.topicId,
+      newerOffsets: plan.newerOffsets,
+      startOffset,
+      savedStartOffset,
+      flaw,
+      isAtEnd,
+      newestTimeUs,
+      stateTimeUs: state.timeUs,
+      nextOffset: this.#nextOffset,
+      wasRestored: this.#wasRestored,
+      restoredRecords: this.#restoredRecords,
+      restoredBytes: this.#restoredBytes,
+      check: this.#check,
+      extent: this.#extent && {
+        ...this.#extent,
+        bytes:
+          this.#countedBytes ??
+          this.#extent.bytes + (plan.endOffset - startOffset) * OVERHEAD_BYTES,
+      },
+      lost: [...this.#lost.values()].sort((left, right) => left.first - right.first),
+      notes: this.#notes,
+      cut: isWhole ? plan.cut : { ...plan.cut, completeUs: 0 },
+    };
+  }
+
+  async *#read(from: number, to: number): AsyncGenerator<SlicedBlock, void, void> {
+    const { archive, plan } = this.#planned;
+    const onLost = (lost: LostRange) => {
+      // A part may be read more than once, and from several offsets.
+      if (!this.#lost.has(lost.end)) this.#lost.set(lost.end, lost);
+    };
+    const { mayBeInexact } = this.#options;
+    const blocks = readSlices(archive, plan.slices, from, to, mayBeInexact ? onLost : undefined);
+    for await (const archived of blocks) {
+      const sliced = plan.omitted ? withoutRanges(archived, plan.omitted) : archived;
+      if (sliced.end > this.#measuredEnd) this.#measure(sliced);
+      yield sliced;
+    }
+  }
+
+  #measure({ bytes: encoded, block, first, end }: SlicedBlock): void {
+    const { offsets, appendTimesUs, starts, ends } = block;
+    this.#measuredEnd = end;
+    const low = offsets.findIndex((offset) => offset >= first);
+    const high = offsets.findLastIndex((offset) => offset < end);
+    if (low < 0 || high < low) return;
+    const { firstTimeUs = elementAt(appendTimesUs, low), bytes = 0 } = this.#extent ?? {};
+    const ratio = block.isCompressed ? Math.min(1, encoded.length / block.bytes.length) : 1;
+    const bodyBytes = elementAt(ends, high) - elementAt(starts, low);
+    const added = Math.ceil(ratio * bodyBytes);
+    this.#extent = {
+      firstTimeUs,
+      lastTimeUs: elementAt(appendTimesUs, high),
+      bytes: bytes + added,
+    };
+  }
+
+  async #sendRest(
+    expected: ExpectedRecords,
+    hasExactEnd: boolean,
+    takesWideBlocks: boolean,
+  ): Promise<void> {
+    const { source, endOffset, state } = this.#planned.plan;
+    const { compactedTo } = orderOf(state.bytes, state.nextOffset);
+    const sent: { readonly block: SentBlock; readonly taken: Promise<RestoreProgress> }[] = [];
+    /** @returns false when the oldest block was not the next one: one before it came later */
+    const settleOldest = async (): Promise<boolean> => {
+      const { block, taken } = elementAt(sent.splice(0, 1), 0);
+      this.#nextOffset = Math.max(this.#nextOffset, (await taken).nextOffset);
+      if (this.#nextOffset < block.endOffset) return false;
+      this.#restoredRecords += block.count;
+      this.#restoredBytes += block.bytes.length;
+      this.#report("restored", this.#nextOffset, this.#restoredRecords);
+      return true;
+    };
+    const sendFrom = async (from: number): Promise<void> => {
+      const blocks = this.#read(from, endOffset);
+      for await (const sliced of takesWideBlocks ? joinEmpty(blocks) : blocks) {
+        expected.add(sliced);
+        // Below feature level 12 a topic is compacted up to the end of the last block that has a gap.
+        const gapEnd = hasExactEnd || sliced.end <= compactedTo ? 0 : gapEndOf(sliced);
+        for (const block of cut(sliced, gapEnd)) {
+          const taken = this.#target.restore(source, block.bytes);
+          taken.catch(() => {}); // it is thrown when its turn comes
+          sent.push({ block, taken });
+          if (sent.length === SENT_MAX && !(await settleOldest())) return;
+        }
+      }
+    };
+    for (let from = -1; from < this.#nextOffset && this.#nextOffset < endOffset; ) {
+      from = this.#nextOffset;
+      await sendFrom(from);
+      while (sent.length > 0) await settleOldest();
+      // Another run of the same restore may have sent records that this one has not read.
+      const unread = this.#isChecking ? Math.min(this.#nextOffset, endOffset) : 0;
+      for await (const sliced of this.#read(expected.endOffset, unread)) expected.add(sliced);
+    }
+  }
+
+  /** @returns undefined if the server cannot compare ranges, or another run has made the topic available */
+  async #compare(range: SummedRange): Promise<RangeVerdict | undefined> {
+    if (!this.#isChecking) return undefined;
+    const verdict = await this.#target.check?.(this.#planned.plan.source, range);
+    if (verdict?.isDone === false) return verdict;
+    this.#isChecking = false;
+    return undefined;
+  }
+
+  async #compareAll(
+    ranges: ExpectedRange[],
+    onEqual?: (range: ExpectedRange) => void,
+  ): Promise<void> {
+    await forEachOf(ranges, SENT_MAX, async (range) => {
+      const verdict = await this.#compare(range);
+      if (verdict === undefined) return;
+      if (!verdict.isEqual || verdict.recordCount !== range.count)
+        throw rangeMismatch(this.#planned.name, range, verdict.recordCount);
+      onEqual?.(range);
+    });
+  }
+
+  /** Compares the ranges that are left when all records have been sent. */
+  async #verifyRest(expected: ExpectedRecords): Promise<void> {
+    const { endOffset } = this.#planned.plan;
+    const ranges = expected.take();
+    let offset = ranges[0]?.firstOffset ?? endOffset;
+    let count = ranges.reduce((rest, range) => rest - range.count, expected.total.count);
+    if (this.#isChecking) this.#report("verified", offset, count);
+    await this.#compareAll(ranges, (range) => {
+      offset = Math.max(offset, range.endOffset);
+      count += range.count;
+      this.#report("verified", offset, count);
+    });
+  }
+
+  #wrongEnd() {
+    const { name, plan } = this.#planned;
+    const [nextOffset, { endOffset }] = [this.#nextOffset, plan];
+    if (nextOffset > endOffset)
+      return mismatch(name, `it ends at offset ${nextOffset} instead of ${endOffset}`);
+    const why = this.#wasRestored
+      ? "which were archived after it was restored"
+      : "and the archive no longer has those that would continue the interrupted restore";
+    return mismatch(
+      name,
+      `it lacks the records at offsets ${nextOffset} to ${endOffset - 1}, ${why}`,
+    );
+  }
+
+  /** Reports what a cluster below feature level 12 does differently. */
+  #noteOldEnd(storedStart: number, gapEnd: number): void {
+    const { state, startOffset } = this.#planned.plan;
+    const { compactedTo, isCompacting } = orderOf(state.bytes, state.nextOffset);
+    const why = "because the cluster is below feature level 12";
+    if (storedStart < startOffset) {
+      this.#notes.push(
+        `keeps the records before offset ${startOffset}, which the original has removed since the restore began, ${why}`,
+      );
+    }
+    if (gapEnd > compactedTo && (isCompacting || compactedTo > 0)) {
+      this.#notes.push(
+        `will be compacted up to offset ${gapEnd}, which is further than the original was, ${why}`,
+      );
+    }
+  }
+}
+
+/** The records of a sliced block, as two blocks if `middle` is within it. */
+function cut({ bytes, block, first, end }: SlicedBlock, middle: number): SentBlock[] {
+  const slice = (from: number, to: number) => ({ ...sliceBlock(block, from, to), endOffset: to });
+  if (first < middle && middle < end) return [slice(first, middle), slice(middle, end)];
+  const isWhole = first === block.firstOffset && end === block.endOffset;
+  return [isWhole ? { bytes, count: block.count, endOffset: end } : slice(first, end)];
+}

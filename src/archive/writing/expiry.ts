@@ -1,0 +1,127 @@
+import { hasReason } from "../../base/errors.ts";
+import { HOUR_MS } from "../../base/units.ts";
+import {
+  blockHeader,
+  type CapturedPartition,
+  decodeBlock,
+  sliceBlock,
+} from "../../storage/record-block.ts";
+import { orderOf } from "../format/compacted-ranges.ts";
+import type { ArchivedPart, ArchiveHead } from "../format/heads.ts";
+import type { PartitionArchive } from "../format/partition-archive.ts";
+
+/** Expiry rewrites objects, so it proceeds in this many steps per retention at most. */
+const STEPS_MAX = 8;
+
+/** The shortest time between two trims or two renewals that the archive records. */
+function stepUs(retentionMs: number): number {
+  return (retentionMs * 1_000) / STEPS_MAX;
+}
+
+/**
+ * The head without the records that the topic removed before the retention. It records a new trim, and writes the
+ * remainder of a part that has expired partly.
+ */
+export async function withoutExpired(
+  archive: PartitionArchive,
+  head: ArchiveHead,
+  { startOffset, timeUs }: CapturedPartition,
+  retentionMs: number,
+): Promise<ArchiveHead> {
+  // Not by the leader's clock alone: one that is ahead would expire what was trimmed just now.
+  const storeUs = archive.heads.storeMs * 1_000;
+  // A restore begins at the first offset of the last head by its time, and only one head of each hour is kept.
+  const keptMs = retentionMs > 0 ? retentionMs + HOUR_MS : 0;
+  const oldestUs = Math.min(timeUs, storeUs) - keptMs * 1_000;
+  const known = head.trims
+    // A topic that has lost its end may have lost trims too.
+    .filter(({ offset }) => offset <= startOffset)
+    .map((trim) => ({ ...trim, timeUs: Math.min(trim.timeUs, storeUs) }));
+  // The last complete backup stays restorable, also when later ones were interrupted after they had recorded a trim.
+  const savedStart = head.state?.startOffset ?? startOffset;
+  const expired = known.findLast((trim) => trim.timeUs <= oldestUs && trim.offset <= savedStart);
+  const expiredBefore = expired?.offset ?? 0;
+  const parts = await partsFrom(archive, head.parts, expiredBefore);
+  const trims = known.filter(({ offset }) => offset > expiredBefore);
+  const last = trims.at(-1);
+  const isTrimmed = startOffset > (last?.offset ?? parts[0]?.first ?? startOffset);
+  const pauseUs = Math.max(stepUs(retentionMs), HOUR_MS * 1_000);
+  if (isTrimmed && (last === undefined || timeUs - last.timeUs >= pauseUs)) {
+    trims.push({ offset: startOffset, timeUs });
+  }
+  const earlier = head.earlier.filter((records) => {
+    return Math.min(records.replacedUs ?? records.timeUs, storeUs) > oldestUs;
+  });
+  const isKept = head.orphans !== undefined && Math.min(head.orphans.foundUs, storeUs) > oldestUs;
+  return { ...head, parts, trims, earlier, orphans: isKept ? head.orphans : undefined };
+}
+
+async function partsFrom(
+  archive: PartitionArchive,
+  parts: readonly ArchivedPart[],
+  offset: number,
+): Promise<readonly ArchivedPart[]> {
+  const kept = parts.filter(({ end }) => end > offset);
+  const [part] = kept;
+  if (part === undefined || part.first >= offset) return kept;
+  const blocks: Uint8Array[] = [];
+  try {
+    for (const bytes of await archive.readPart(part)) {
+      const { firstOffset, endOffset } = blockHeader(bytes);
+      if (firstOffset >= offset) blocks.push(bytes);
+      else if (endOffset > offset)
+        blocks.push(sliceBlock(decodeBlock(bytes), offset, endOffset).bytes);
+    }
+  } catch (error) {
+    // A damaged old part must not stop the upload of new records. It expires when all of it is trimmed.
+    if (hasReason(error, "ARCHIVE_DAMAGED")) return kept;
+    throw error;
+  }
+  return kept.with(0, await archive.putPart(blocks, { first: offset, end: part.end }));
+}
+
+/** True when the listed parts of a topic that is compacted, or erases keys, may have records that it no longer has. */
+function needsRereading({ state, parts, marksBefore, read }: ArchiveHead): boolean {
+  const [first] = parts;
+  if (state === undefined || first === undefined) return false;
+  const order = orderOf(state.bytes, state.nextOffset);
+  // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
+  const isTrimmed = first.first < state.startOffset;
+  const { endOffset: erasedOffset } = order.keyErasure;
+  if (erasedOffset > (read?.keysErasedOffset ?? 0)) return true;
+  if (erasedOffset > 0 && order.isErasingKeys && isTrimmed) return true;
+  // A state of a newer release does not show whether the topic is compacted at all.
+  if (order.compactedTo === 0 || order.marksBefore === undefined) return false;
+  if (order.erasureId !== read?.erasureId) return true;
+  return (
+    isTrimmed || order.compactedTo > (read?.cleanOffset ?? 0) || order.marksBefore > marksBefore
+  );
+}
+
+/**
+ * A restored topic finds its erased records by their tombstones. The copy of a delayed record can follow its tombstone, so
+ * a restore would deliver it if a trim has removed only the tombstone.
+ */
+function mayReviveCopies({ state, read }: ArchiveHead): boolean {
+  const readOffset = read?.keysErasedOffset ?? 0;
+  if (state === undefined || state.startOffset <= readOffset) return false;
+  const { keyErasure, copiesEnd } = orderOf(state.bytes, state.nextOffset);
+  // The outline of a large state omits the copies.
+  const end = Math.min(keyErasure.recordsEnd, state.large === undefined ? copiesEnd : Infinity);
+  return keyErasure.endOffset > readOffset && end > state.startOffset;
+}
+
+/** True when all records should be read again, so that those which were compacted or erased can expire. */
+export function needsRenewal({ head, heads }: PartitionArchive, retentionMs: number): boolean {
+  if (head?.state === undefined || head.renewal !== undefined) return false;
+  if (mayReviveCopies(head)) return true;
+  const readUs = Math.min(head.read?.timeUs ?? 0, heads.storeMs * 1_000);
+  return head.state.timeUs - readUs > stepUs(retentionMs) && needsRereading(head);
+}
+
+/** True when the head lists records that its topic has removed: only later uploads expire them. */
+export function awaitsExpiry(head: ArchiveHead): boolean {
+  const { parts, state, earlier, orphans } = head;
+  const isTrimmed = parts.some(({ first }) => first < (state?.startOffset ?? 0));
+  return isTrimmed || earlier.length > 0 || orphans !== undefined || needsRereading(head);
+}
