@@ -10,7 +10,7 @@ import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
-import { createTableSql, DEFAULT_TABLE } from "../src/cli/relay/schema.ts";
+import { createTableSql, DEFAULT_TABLE } from "../src/relay/schema.ts";
 import { connect } from "../src/sdk/node.ts";
 import {
   EXECUTABLE,

@@ -62,6 +62,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     ...["base", "gen", "platform", "access", "storage", "archive", "journal", "raft", "topics"],
     ...["metadata", "cluster", "http", "service", "rpc", "client-core", "sdk", "server"],
   ],
+  relay: ["base", "gen", "platform", "observability", "client-core"],
   cli: [
     "base",
     "gen",
@@ -78,6 +79,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
     "client-core",
     "schemas",
     "server",
+    "relay",
   ],
 };
 
@@ -96,7 +98,7 @@ const CLIENT_WITH_PROCESSES = "sdk/test-helpers.ts";
 
 /** Only these may name a runtime's own modules. */
 const MAY_TOUCH_RUNTIME = new Set([
-  ...["access", "archive", "platform", "http", "observability", "server", "cli"],
+  ...["access", "archive", "platform", "http", "observability", "server", "cli", "relay"],
 ]);
 
 /** Browsers do not load these files of the client: `test/sdk/bundle.test.ts` checks that. */
@@ -115,6 +117,7 @@ const MAY_READ_THE_WORLD = new Set([
   "observability",
   "server",
   "cli",
+  "relay",
   "sdk",
   "console",
 ]);

@@ -5,7 +5,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { test } from "node:test";
 
 /** The clients, and `platform/`, which probes the runtime and the operating system. */
-const UNCHECKED = /^src\/(cli|client-core|console|gen|platform|sdk|testing)\//;
+const UNCHECKED = /^src\/(cli|client-core|console|gen|platform|relay|sdk|testing)\//;
 
 /** The files that may discard errors, by reason, with the number of places in each. */
 const ALLOWED: Record<string, Record<string, number>> = {

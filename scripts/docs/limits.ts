@@ -6,6 +6,7 @@ import {
   GROUP_SETTINGS as GROUP,
   TOPIC_SETTINGS as TOPIC,
 } from "../../src/base/setting-definitions.ts";
+import { SEEDS_MAX } from "../../src/base/setting-types.ts";
 import { CATALOGUE_BYTES_MAX } from "../../src/cluster/topic-registry.ts";
 import { HTTP_LIMITS, HTTP2_LIMITS } from "../../src/http/limits.ts";
 import * as kafka from "../../src/kafka/api.ts";
@@ -13,7 +14,6 @@ import { DESCRIBED_TOPICS_MAX } from "../../src/kafka/apis/topics.ts";
 import { IDLE_MS_MAX } from "../../src/kafka/connection.ts";
 import { MEMBER_COUNT_MAX } from "../../src/metadata/members.ts";
 import { TYPE_LIMITS } from "../../src/rpc/check-request.ts";
-import { SEEDS_MAX } from "../../src/server/setting-types.ts";
 import type { SettingName } from "../../src/server/settings.ts";
 import { DELAY_MS_MAX } from "../../src/service/groups.ts";
 import { PROTOCOLS_MAX, SESSION_TIMEOUT_MS } from "../../src/service/kafka/groups/classic-group.ts";

@@ -1,4 +1,4 @@
-import { RELAY_METRICS } from "../../src/cli/relay/metrics.ts";
+import { RELAY_METRICS } from "../../src/relay/metrics.ts";
 import { METRIC_TABLES } from "../../src/server/server.ts";
 import { code, lines, page, table } from "./markdown.ts";
 

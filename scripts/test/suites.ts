@@ -26,7 +26,7 @@ const REST: Suite = { name: "rest", directories: [] };
 export const SUITES: readonly Suite[] = [
   { ...long("sim"), isSimulated: true },
   long("limits"),
-  { name: "cli", directories: ["cli"] },
+  { name: "cli", directories: ["cli", "relay"] },
   { name: "cluster", directories: ["cluster"], isSimulated: true },
   { name: "rpc", directories: ["rpc", "service", "streams"] },
   long("clients"),

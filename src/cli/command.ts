@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
 import { UsageError } from "../base/command-errors.ts";
+import { choice, duration, integer, type SettingType } from "../base/setting-types.ts";
 import { DAY_MS } from "../base/units.ts";
-import { choice, duration, integer, type SettingType } from "../server/setting-types.ts";
 import type { CommandContext } from "./context.ts";
 import { commandHint, flagHint } from "./related-commands.ts";
 import {

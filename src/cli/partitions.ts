@@ -6,11 +6,11 @@ import {
   parsePartitionName,
   partitionName,
 } from "../base/partitions.ts";
+import { integer } from "../base/setting-types.ts";
 import { layoutOf, type PartitionLayout } from "../client-core/partitioned-reader.ts";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
-import { integer } from "../server/setting-types.ts";
 import { failureOf } from "./client/failure.ts";
 import type { CommandInput } from "./command.ts";
 import { itemsOf, type ServerConnection } from "./server-connection.ts";

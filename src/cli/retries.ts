@@ -2,9 +2,9 @@ import { durationMs } from "@bufbuild/protobuf/wkt";
 import { UsageError } from "../base/command-errors.ts";
 import { ATTEMPTS_MAX, attemptsFor, retriesLastMs } from "../base/retries.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
+import { duration } from "../base/setting-types.ts";
 import { printDuration } from "../base/units.ts";
 import type { Group, GroupSettings } from "../gen/proglog/v1/group_service_pb.ts";
-import { duration } from "../server/setting-types.ts";
 import { type CommandInput, flag } from "./command.ts";
 import { printRoughly } from "./time.ts";
 

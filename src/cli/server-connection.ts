@@ -1,5 +1,6 @@
 import { Code, ConnectError, createClient, type Transport } from "@connectrpc/connect";
 import { CommandError, UsageError } from "../base/command-errors.ts";
+import { choice } from "../base/setting-types.ts";
 import { isWildcard, parseHostPort, splitList } from "../base/text.ts";
 import { withoutSecrets } from "../base/url-secrets.ts";
 import type { CallFailure } from "../client-core/servers.ts";
@@ -12,7 +13,6 @@ import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts"
 import { SystemClock } from "../platform/runtime.ts";
 import { findAdministratorToken, readSecretLines, secretLinesOf } from "../server/access-files.ts";
 import { isLoopback, loadSettings, SettingError } from "../server/load-settings.ts";
-import { choice } from "../server/setting-types.ts";
 import { type NamedFile, readCertificates, readKeyPair } from "../server/tls-files.ts";
 import { failover, type Place } from "./client/failover.ts";
 import { CONNECTION_LOST, failureOf } from "./client/failure.ts";

@@ -16,8 +16,6 @@ import {
   type SettingDefinitions,
   TOPIC_SETTINGS as TOPIC_DEFINITIONS,
 } from "../base/setting-definitions.ts";
-import { GroupSettingsSchema } from "../gen/proglog/v1/group_service_pb.ts";
-import { TopicSettingsSchema } from "../gen/proglog/v1/topic_service_pb.ts";
 import {
   choice,
   duration,
@@ -26,7 +24,9 @@ import {
   ON_OFF,
   type SettingType,
   size,
-} from "../server/setting-types.ts";
+} from "../base/setting-types.ts";
+import { GroupSettingsSchema } from "../gen/proglog/v1/group_service_pb.ts";
+import { TopicSettingsSchema } from "../gen/proglog/v1/topic_service_pb.ts";
 import type { CommandInput, FlagSpec } from "./command.ts";
 
 /** A type of values on the command line and in the API. */

@@ -1,6 +1,6 @@
+import type { SettingType } from "../base/setting-types.ts";
 import { parseTime } from "../base/times.ts";
 import { printTime } from "../base/units.ts";
-import type { SettingType } from "../server/setting-types.ts";
 
 export { printTime };
 

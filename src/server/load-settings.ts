@@ -2,12 +2,12 @@ import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { parse as parseToml, TomlError } from "smol-toml";
 import { platformCode } from "../base/errors.ts";
+import type { SettingType } from "../base/setting-types.ts";
 import { decodeTextFile, didYouMean, isWildcard, printHostPort } from "../base/text.ts";
 import { printSize } from "../base/units.ts";
 import { COMMENT, checkPath, stateOf } from "../platform/platform-errors.ts";
 import { DEFAULT_SETTINGS_FILE, readSettingsFile } from "../platform/settings-files.ts";
 import { memoryBytesMin } from "./memory-budgets.ts";
-import type { SettingType } from "./setting-types.ts";
 import {
   envNameOf,
   SETTING_NAMES,

@@ -1,10 +1,10 @@
 // The types of the settings that say where something is: a server, an archive or keys.
 
 import { parseTarget } from "../archive/stores/target.ts";
+import { text } from "../base/setting-types.ts";
 import { withoutSecrets } from "../base/url-secrets.ts";
 import { checkPath } from "../platform/platform-errors.ts";
 import { ZONE } from "../topics/definitions/names.ts";
-import { text } from "./setting-types.ts";
 
 /** A short name of letters, digits and `._-`; empty means that it is not set. */
 export const LABEL = text("NAME", (value) => {

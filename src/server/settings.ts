@@ -1,7 +1,4 @@
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
-import { DAY_MS, GIB, HOUR_MS, KIB, MIB } from "../base/units.ts";
-import type { TopicSettingName } from "../topics/definitions/settings.ts";
-import { ARCHIVE_PLACE, FILE_OR_URL, LABEL } from "./location-types.ts";
 import {
   BASE_URL,
   BOOTSTRAP_COUNT,
@@ -26,7 +23,10 @@ import {
   TOGGLE,
   TOPIC_NAMES,
   word,
-} from "./setting-types.ts";
+} from "../base/setting-types.ts";
+import { DAY_MS, GIB, HOUR_MS, KIB, MIB } from "../base/units.ts";
+import type { TopicSettingName } from "../topics/definitions/settings.ts";
+import { ARCHIVE_PLACE, FILE_OR_URL, LABEL } from "./location-types.ts";
 
 /**
  * One setting of the server, declared once: its flag, its environment variable,

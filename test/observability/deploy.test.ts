@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { COMMANDS } from "../../src/cli/main.ts";
-import { RELAY_METRICS } from "../../src/cli/relay/metrics.ts";
+import { RELAY_METRICS } from "../../src/relay/metrics.ts";
 import { METRIC_TABLES } from "../../src/server/server.ts";
 
 const ALERTS = readFileSync("deploy/prometheus/alerts.yml", "utf8");

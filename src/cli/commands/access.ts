@@ -1,5 +1,6 @@
 import { durationFromMs, timestampMs } from "@bufbuild/protobuf/wkt";
 import { UsageError } from "../../base/command-errors.ts";
+import { duration, integer, size } from "../../base/setting-types.ts";
 import { splitList } from "../../base/text.ts";
 import { DAY_MS, printSize } from "../../base/units.ts";
 import {
@@ -15,7 +16,6 @@ import {
   TokenSchema,
   WhoAmIResponseSchema,
 } from "../../gen/proglog/v1/access_service_pb.ts";
-import { duration, integer, size } from "../../server/setting-types.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { withLockoutWarning } from "../first-grant.ts";

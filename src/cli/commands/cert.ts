@@ -4,10 +4,10 @@ import { join } from "node:path";
 import type { Extension, JsonName } from "@peculiar/x509";
 import { UsageError } from "../../base/command-errors.ts";
 import { ifThere } from "../../base/errors.ts";
+import { duration } from "../../base/setting-types.ts";
 import { splitList } from "../../base/text.ts";
 import { DAY_MS, HOUR_MS } from "../../base/units.ts";
 import { Certificate } from "../../platform/certificate.ts";
-import { duration } from "../../server/setting-types.ts";
 import { type Command, flag } from "../command.ts";
 
 /** `@peculiar/x509` needs `reflect-metadata` to be loaded first, also within the executable. */

@@ -3,6 +3,7 @@ import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { describeTolerance } from "../../base/failure-tolerance.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
+import { HOST_PORT } from "../../base/setting-types.ts";
 import { printHostPort } from "../../base/text.ts";
 import {
   type GetStatusResponse,
@@ -18,7 +19,6 @@ import {
 } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import type { LeaderHint } from "../../gen/proglog/v1/record_pb.ts";
 import { SystemClock, SystemRandom } from "../../platform/runtime.ts";
-import { HOST_PORT } from "../../server/setting-types.ts";
 import {
   type Command,
   type CommandInput,

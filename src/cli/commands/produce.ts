@@ -1,11 +1,11 @@
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { CommandError, UsageError } from "../../base/command-errors.ts";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
+import { duration, integer, size } from "../../base/setting-types.ts";
 import { KIB, MIB, printSize } from "../../base/units.ts";
 import type { Failure } from "../../client-core/failure.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { encodedBytes } from "../../client-core/records.ts";
-import { duration, integer, size } from "../../server/setting-types.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
 import { RECORD_IDS_MAX } from "../../topics/producers/record-ids.ts";
 import { clientTimeBytesOf } from "../../topics/records/record.ts";

@@ -4,6 +4,7 @@ import { Code } from "@connectrpc/connect";
 import { UsageError } from "../../base/command-errors.ts";
 import { RETRY_FOR_MS } from "../../base/retries.ts";
 import { TOPIC_SETTINGS as TOPIC_DEFINITIONS } from "../../base/setting-definitions.ts";
+import { choice, duration } from "../../base/setting-types.ts";
 import { printDuration } from "../../base/units.ts";
 import {
   AFTER_DEAD_LETTER,
@@ -17,7 +18,6 @@ import {
   type GroupSettings,
   GroupSettingsSchema,
 } from "../../gen/proglog/v1/group_service_pb.ts";
-import { choice, duration } from "../../server/setting-types.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, type CommandInput, flag, OUTPUT_FLAG } from "../command.ts";
 import { getTopic } from "../partitions.ts";

@@ -1,9 +1,9 @@
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { UsageError } from "../../base/command-errors.ts";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
+import { choice, duration } from "../../base/setting-types.ts";
 import { printDuration } from "../../base/units.ts";
 import { AFTER_DEAD_LETTER } from "../../client-core/queue-settings.ts";
-import { choice, duration } from "../../server/setting-types.ts";
 import { type Command, flag, OUTPUT_FLAG, resetFlag, withFlags } from "../command.ts";
 import { RETRY_FOR_FLAG } from "../retries.ts";
 import { serverCommand } from "../server-connection.ts";

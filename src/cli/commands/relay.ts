@@ -1,13 +1,13 @@
 import { CommandError, UsageError } from "../../base/command-errors.ts";
+import { duration, OPTIONAL_HOST_PORT } from "../../base/setting-types.ts";
 import { MIB } from "../../base/units.ts";
 import { relieveMemory } from "../../platform/memory-relief.ts";
 import { SystemClock } from "../../platform/runtime.ts";
-import { duration, OPTIONAL_HOST_PORT } from "../../server/setting-types.ts";
+import { readDatabaseAddress } from "../../relay/database-address.ts";
+import { createTableSql, DEFAULT_TABLE } from "../../relay/schema.ts";
 import { failureOf } from "../client/failure.ts";
 import { type Command, flag, readValue } from "../command.ts";
 import { withFix } from "../errors.ts";
-import { readDatabaseAddress } from "../relay/database-address.ts";
-import { createTableSql, DEFAULT_TABLE } from "../relay/schema.ts";
 import { SERVER_FLAGS, tokenOf, withServer } from "../server-connection.ts";
 
 /** Garbage is collected eagerly from 70% of this on, which keeps the relay below 150 MiB with ordinary rows. */
@@ -83,8 +83,8 @@ export const relayCommand: Command = {
     // An unusable token file is an error only at the start. Later, it is probably being replaced.
     await tokenOf(input, context)?.();
     // Other commands do not load the driver.
-    const { Relay } = await import("../relay/relay.ts");
-    const { serveProbe } = await import("../relay/probe.ts");
+    const { Relay } = await import("../../relay/relay.ts");
+    const { serveProbe } = await import("../../relay/probe.ts");
     await withServer(input, context, async (connection) => {
       const server = { ...connection, failureOf, withFix };
       const { timeoutMs, signal: stop } = server.callOptions;

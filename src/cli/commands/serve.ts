@@ -2,6 +2,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { platformCode } from "../../base/errors.ts";
+import { choice } from "../../base/setting-types.ts";
 import { withoutSecrets } from "../../base/url-secrets.ts";
 import { isAlive } from "../../platform/process.ts";
 import { SystemClock } from "../../platform/runtime.ts";
@@ -14,7 +15,6 @@ import {
   requestLogLevel,
   takeLogLevel,
 } from "../../server/log-level-request.ts";
-import { choice } from "../../server/setting-types.ts";
 import { envNameOf, SETTING_NAMES, type SettingName, settingOf } from "../../server/settings.ts";
 import { readTlsFiles } from "../../server/tls-files.ts";
 import { checkAuthorities, warnOfTls } from "../../server/tls-warnings.ts";

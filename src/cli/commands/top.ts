@@ -1,12 +1,12 @@
 import { create } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
 import { pause } from "../../base/pause.ts";
+import { duration, integer } from "../../base/setting-types.ts";
 import { HOUR_MS } from "../../base/units.ts";
 import type { Rates } from "../../cluster/cluster-view.ts";
 import { busiest, ratesOfAll } from "../../cluster/status/load.ts";
 import { ListServersResponseSchema, type Server } from "../../gen/proglog/v1/cluster_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
-import { duration, integer } from "../../server/setting-types.ts";
 import { COUNT, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { type Cell, printSizeRoughly, protoJson, table } from "../results.ts";

@@ -1,10 +1,10 @@
 import { CommandError, UsageError } from "../../base/command-errors.ts";
 import { PARTITION_COUNT_MAX } from "../../base/partitions.ts";
+import { choice, integer } from "../../base/setting-types.ts";
 import {
   AddPartitionsResponseSchema,
   Partitioning,
 } from "../../gen/proglog/v1/topic_service_pb.ts";
-import { choice, integer } from "../../server/setting-types.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, OUTPUT_FLAG } from "../command.ts";
 import { exitCodeOf } from "../errors.ts";

@@ -1,10 +1,10 @@
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { BASE_URL } from "../../base/setting-types.ts";
 import type { Decoder } from "../../schemas/decoder.ts";
 import { type Decoded, schemaIdOf } from "../../schemas/framing.ts";
 import { RecentSchemas } from "../../schemas/recent-schemas.ts";
 import { fetchSchema, type RegistryOptions } from "../../server/schema-registry.ts";
-import { BASE_URL } from "../../server/setting-types.ts";
 import { type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import type { DecodedParts } from "../record-formats.ts";

@@ -1,7 +1,7 @@
 import { UsageError } from "../../base/command-errors.ts";
+import { duration, integer } from "../../base/setting-types.ts";
 import { splitList } from "../../base/text.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
-import { duration, integer } from "../../server/setting-types.ts";
 import { type CommandInput, flag, readValue } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { isOnThisMachine, readSecrets } from "../server-connection.ts";

@@ -1,5 +1,5 @@
 import { UsageError } from "../../base/command-errors.ts";
-import { choice, integer } from "../../server/setting-types.ts";
+import { choice, integer } from "../../base/setting-types.ts";
 import { type CommandInput, flag } from "../command.ts";
 import { CsvParser } from "./csv.ts";
 import { jsonLinesParser, parseKcatLine, parseNdjsonLine } from "./json-lines.ts";

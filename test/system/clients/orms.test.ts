@@ -15,7 +15,7 @@ import {
 } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { type TestContext, test } from "node:test";
-import { withServers } from "../../cli/relay/setup.ts";
+import { withServers } from "../../relay/setup.ts";
 import { PROGLOG } from "../../support/child-process/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { makeFolder, removeFolder } from "../../support/in-process/server.ts";

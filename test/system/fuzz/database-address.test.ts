@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { UsageError } from "../../../src/base/command-errors.ts";
-import { readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
+import { readDatabaseAddress } from "../../../src/relay/database-address.ts";
 import fc from "../../support/fast-check.ts";
 
 test("a password in a URL is read or refused, and never becomes another part", () => {

@@ -8,7 +8,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
-import { createTableSql } from "../../../src/cli/relay/schema.ts";
+import { createTableSql } from "../../../src/relay/schema.ts";
 import { Postgres } from "../../support/postgres.ts";
 import { outside } from "./first-record.ts";
 

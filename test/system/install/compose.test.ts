@@ -5,7 +5,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createTableSql } from "../../../src/cli/relay/schema.ts";
+import { createTableSql } from "../../../src/relay/schema.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
 import { Postgres } from "../../support/postgres.ts";
 import { ComposeProject, PROGLOG, servicesOf } from "./compose/project.ts";

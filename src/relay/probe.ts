@@ -1,12 +1,12 @@
 /* Serves /livez, /readyz and /metrics without authentication, so no response contains a row or an error message. */
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { CommandError } from "../../base/command-errors.ts";
-import type { Clock, Reading } from "../../base/environment.ts";
-import { messageOf } from "../../base/errors.ts";
-import { type HostPort, printHostPort } from "../../base/text.ts";
-import { waitFor } from "../../base/wait.ts";
-import { prometheusPage } from "../../observability/exporters.ts";
+import { CommandError } from "../base/command-errors.ts";
+import type { Clock, Reading } from "../base/environment.ts";
+import { messageOf } from "../base/errors.ts";
+import { type HostPort, printHostPort } from "../base/text.ts";
+import { waitFor } from "../base/wait.ts";
+import { prometheusPage } from "../observability/exporters.ts";
 import { type Backlog, measureBacklog } from "./backlog.ts";
 import type { DatabaseAddress } from "./database-address.ts";
 import { RELAY_METRICS, type RelayMetric } from "./metrics.ts";

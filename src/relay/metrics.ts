@@ -1,4 +1,4 @@
-import type { MetricTable } from "../../base/environment.ts";
+import type { MetricTable } from "../base/environment.ts";
 
 const labels = ["database", "table"];
 

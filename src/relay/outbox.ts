@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
-import { elementAt } from "../../base/errors.ts";
-import { RELAY_PRODUCER_PREFIX } from "../../base/job-identity.ts";
+import { elementAt } from "../base/errors.ts";
+import { RELAY_PRODUCER_PREFIX } from "../base/job-identity.ts";
 import { type Catalog, readCatalog } from "./catalog.ts";
 import { type Difference, differencesOf, hasHeldIndex, repairSql } from "./differences.ts";
 import { IS_DUE, ORDER_KEY } from "./schema.ts";

@@ -7,12 +7,12 @@ import { createPrivateKey } from "node:crypto";
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
-import { readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
-import { createTableSql } from "../../../src/cli/relay/schema.ts";
-import { Session } from "../../../src/cli/relay/session.ts";
-import { makeCertificates } from "../../support/certificates.ts";
-import { eventually } from "../../support/eventually.ts";
-import { Postgres } from "../../support/postgres.ts";
+import { readDatabaseAddress } from "../../src/relay/database-address.ts";
+import { createTableSql } from "../../src/relay/schema.ts";
+import { Session } from "../../src/relay/session.ts";
+import { makeCertificates } from "../support/certificates.ts";
+import { eventually } from "../support/eventually.ts";
+import { Postgres } from "../support/postgres.ts";
 import { withServers } from "./setup.ts";
 
 const setUp = withServers();

@@ -8,12 +8,12 @@ import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { CASBIN_MODEL } from "../../access/matrix/callers.ts";
-import { eventually } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import { startRelay as startProxy } from "../../support/held-relay.ts";
-import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { CASBIN_MODEL } from "../access/matrix/callers.ts";
+import { eventually } from "../support/eventually.ts";
+import { freePort } from "../support/free-port.ts";
+import { startRelay as startProxy } from "../support/held-relay.ts";
+import { runCli } from "../support/in-process/cli.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
 import { withServers } from "./setup.ts";
 
 const setUpServers = withServers();

@@ -1,4 +1,4 @@
-import { UsageError } from "../../base/command-errors.ts";
+import { UsageError } from "../base/command-errors.ts";
 
 export const DEFAULT_TABLE = "proglog_outbox";
 

@@ -12,10 +12,10 @@
  * before later rows can evict their IDs.
  */
 import { setMaxListeners } from "node:events";
-import { Backoff } from "../../base/backoff.ts";
-import type { Clock } from "../../base/environment.ts";
-import { waitFor } from "../../base/wait.ts";
-import { WEB_RANDOM } from "../../client-core/random.ts";
+import { Backoff } from "../base/backoff.ts";
+import type { Clock } from "../base/environment.ts";
+import { waitFor } from "../base/wait.ts";
+import { WEB_RANDOM } from "../client-core/random.ts";
 import { Appender, type Destination, type Outage } from "./appender.ts";
 import { DelayLimits } from "./delay-limits.ts";
 import { type Outbox, PAGE_BYTES, PAGE_ROWS, type Row, type RowIdentity } from "./outbox.ts";

@@ -1,13 +1,7 @@
-import {
-  type HostPort,
-  isWildcard,
-  parseHostPort,
-  printHostPort,
-  splitList,
-} from "../base/text.ts";
-import { isTopicName } from "../base/topic-names.ts";
-import { parseDuration, parseSize, printDuration, printSize } from "../base/units.ts";
-import { withoutSecrets } from "../base/url-secrets.ts";
+import { type HostPort, isWildcard, parseHostPort, printHostPort, splitList } from "./text.ts";
+import { isTopicName } from "./topic-names.ts";
+import { parseDuration, parseSize, printDuration, printSize } from "./units.ts";
+import { withoutSecrets } from "./url-secrets.ts";
 
 /** How the values of a setting or flag are written. */
 export interface SettingType<T> {

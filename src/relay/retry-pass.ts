@@ -1,4 +1,4 @@
-import type { Clock } from "../../base/environment.ts";
+import type { Clock } from "../base/environment.ts";
 import type { DelayLimits } from "./delay-limits.ts";
 import { FIRST_POSITION, type Outbox, type Position } from "./outbox.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hostsOf, readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
-import { runCli } from "../../support/in-process/cli.ts";
+import { hostsOf, readDatabaseAddress } from "../../src/relay/database-address.ts";
+import { runCli } from "../support/in-process/cli.ts";
 
 test("the URL takes precedence over the variables, which fill in the rest", () => {
   const env = { PGHOST: "other", PGPORT: "6000", PGPASSWORD: "x", PGSSLMODE: "require" };

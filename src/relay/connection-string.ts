@@ -1,5 +1,5 @@
 /* Splits a PostgreSQL connection string into its parameters. No message quotes the string, which may contain a password. */
-import { UsageError } from "../../base/command-errors.ts";
+import { UsageError } from "../base/command-errors.ts";
 
 export type Parameter = readonly [name: string, value: string];
 

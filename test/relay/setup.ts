@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { after, before, type TestContext } from "node:test";
-import { createTableSql } from "../../../src/cli/relay/schema.ts";
-import { CliProcess } from "../../support/child-process/cli.ts";
-import { eventually } from "../../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
-import { Postgres } from "../../support/postgres.ts";
+import { createTableSql } from "../../src/relay/schema.ts";
+import { CliProcess } from "../support/child-process/cli.ts";
+import { eventually } from "../support/eventually.ts";
+import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { Postgres } from "../support/postgres.ts";
 
 /** Starts both servers for a file. @returns a function that gives a test an empty table, and a topic of its own */
 export function withServers() {

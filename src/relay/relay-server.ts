@@ -1,8 +1,8 @@
 import type { Client, ConnectError } from "@connectrpc/connect";
-import type { Reason } from "../../base/reasons.ts";
-import type { Failure } from "../../client-core/failure.ts";
-import type { AccessService } from "../../gen/proglog/v1/access_service_pb.ts";
-import type { LogService } from "../../gen/proglog/v1/log_service_pb.ts";
+import type { Reason } from "../base/reasons.ts";
+import type { Failure } from "../client-core/failure.ts";
+import type { AccessService } from "../gen/proglog/v1/access_service_pb.ts";
+import type { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 
 /** The relay's client of proglog, which `cli/commands/relay.ts` provides. */
 export interface RelayServer {

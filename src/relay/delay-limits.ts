@@ -1,6 +1,6 @@
-import type { Clock } from "../../base/environment.ts";
-import { printDuration } from "../../base/units.ts";
-import type { Failure } from "../../client-core/failure.ts";
+import type { Clock } from "../base/environment.ts";
+import { printDuration } from "../base/units.ts";
+import type { Failure } from "../client-core/failure.ts";
 import type { RowTiming } from "./outbox.ts";
 
 /** A limit is tested again after this time, because it may have been raised. */

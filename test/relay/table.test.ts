@@ -5,15 +5,15 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { readDatabaseAddress } from "../../../src/cli/relay/database-address.ts";
-import { Outbox } from "../../../src/cli/relay/outbox.ts";
-import { createTableSql, ORDER_KEY } from "../../../src/cli/relay/schema.ts";
-import { Session } from "../../../src/cli/relay/session.ts";
-import { eventually } from "../../support/eventually.ts";
+import { readDatabaseAddress } from "../../src/relay/database-address.ts";
+import { Outbox } from "../../src/relay/outbox.ts";
+import { createTableSql, ORDER_KEY } from "../../src/relay/schema.ts";
+import { Session } from "../../src/relay/session.ts";
+import { eventually } from "../support/eventually.ts";
 import { withServers } from "./setup.ts";
 
 const setUp = withServers();
-const RELEASED_SQL = readFileSync("test/cli/relay/testdata/table-0.17.0.sql", "utf8");
+const RELEASED_SQL = readFileSync("test/relay/testdata/table-0.17.0.sql", "utf8");
 
 const T = "proglog_outbox";
 const ALTER = `ALTER TABLE ${T}`;

@@ -6,7 +6,7 @@
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import type { ConnectionOptions, SecureVersion } from "node:tls";
-import { CommandError } from "../../base/command-errors.ts";
+import { CommandError } from "../base/command-errors.ts";
 import { IRRELEVANT, warningsOf } from "./address-warnings.ts";
 import {
   type ConnectionString,

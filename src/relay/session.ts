@@ -1,8 +1,8 @@
 import pg from "pg";
-import { CommandError } from "../../base/command-errors.ts";
-import { messageOf, platformCode } from "../../base/errors.ts";
-import { Serial } from "../../base/serial.ts";
-import { DELAY_MS_MAX } from "../../platform/runtime.ts";
+import { CommandError } from "../base/command-errors.ts";
+import { messageOf, platformCode } from "../base/errors.ts";
+import { Serial } from "../base/serial.ts";
+import { DELAY_MS_MAX } from "../platform/runtime.ts";
 import { type DatabaseAddress, hostsOf, readTlsOptions } from "./database-address.ts";
 import { NAME_BYTES_MAX } from "./schema.ts";
 import { ownOptions, SETTING, settingsOf } from "./settings.ts";

@@ -1,7 +1,7 @@
-import { Backoff } from "../../base/backoff.ts";
-import { CommandError, EXIT } from "../../base/command-errors.ts";
-import { waitFor } from "../../base/wait.ts";
-import { WEB_RANDOM } from "../../client-core/random.ts";
+import { Backoff } from "../base/backoff.ts";
+import { CommandError, EXIT } from "../base/command-errors.ts";
+import { waitFor } from "../base/wait.ts";
+import { WEB_RANDOM } from "../client-core/random.ts";
 import { ActiveRelay, type RelayOptions, WAIT_MS_MAX } from "./active-relay.ts";
 import { type DatabaseAddress, hostsOf } from "./database-address.ts";
 import { Outbox } from "./outbox.ts";

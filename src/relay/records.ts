@@ -1,4 +1,4 @@
-import { isTopicName } from "../../base/topic-names.ts";
+import { isTopicName } from "../base/topic-names.ts";
 import { ROW_BYTES_MAX, type Row, type RowIdentity } from "./outbox.ts";
 
 const TIME_US_MAX = 2 ** 62;

@@ -1,7 +1,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
-import { messageOf } from "../../base/errors.ts";
-import { waitFor } from "../../base/wait.ts";
-import { Action } from "../../gen/proglog/v1/access_service_pb.ts";
+import { messageOf } from "../base/errors.ts";
+import { waitFor } from "../base/wait.ts";
+import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import { type RelayOptions, WAIT_MS_MAX } from "./active-relay.ts";
 
 const APPENDING: readonly Action[] = [Action.APPEND, Action.PRODUCE, Action.ADMIN];

@@ -1,8 +1,8 @@
 import { type CallOptions, ConnectError } from "@connectrpc/connect";
-import { partitionName, partitionOfId, partitionOfKey } from "../../base/partitions.ts";
-import type { Reason } from "../../base/reasons.ts";
-import type { Failure } from "../../client-core/failure.ts";
-import { layoutOf, type PartitionLayout } from "../../client-core/partition-layout.ts";
+import { partitionName, partitionOfId, partitionOfKey } from "../base/partitions.ts";
+import type { Reason } from "../base/reasons.ts";
+import type { Failure } from "../client-core/failure.ts";
+import { layoutOf, type PartitionLayout } from "../client-core/partition-layout.ts";
 import type { DelayLimits } from "./delay-limits.ts";
 import type { Outbox, Row } from "./outbox.ts";
 import type { Outcomes } from "./outcomes.ts";

@@ -7,9 +7,9 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { type TestContext, test } from "node:test";
 import pg from "pg";
-import { eventually, succeeds } from "../../support/eventually.ts";
-import { freePort } from "../../support/free-port.ts";
-import type { Postgres } from "../../support/postgres.ts";
+import { eventually, succeeds } from "../support/eventually.ts";
+import { freePort } from "../support/free-port.ts";
+import type { Postgres } from "../support/postgres.ts";
 import { withServers } from "./setup.ts";
 
 const setUp = withServers();
