@@ -33,7 +33,7 @@ import {
   RECORD_ID_LENGTH_MAX,
   TOPIC_NAME_LENGTH,
 } from "../../src/topics/definitions/names.ts";
-import { OLD_ASIDE_MAX } from "../../src/topics/definitions/settings.ts";
+import { OLD_DEAD_LETTERS_MAX } from "../../src/topics/definitions/settings.ts";
 import { WAITING_RECORDS_MAX } from "../../src/topics/delays/table.ts";
 import {
   REASON_BYTES_MAX,
@@ -184,7 +184,7 @@ A stream whose client has not read anything for ${time(calls.REQUEST_LIMITS.stuc
 | Stored failure reason | The first ${bytes(REASON_BYTES_MAX)}. The groups of a topic have equal shares of ${count(REASONS_LENGTH_MAX)} characters. Beyond its share, a group stores ${bytes(SHORT_REASON_BYTES_MAX)} of each reason, and beyond its share of ${count(SHORT_REASONS_LENGTH_MAX)} only for dead letters. |
 
 The consumer groups of a topic share further limits if there are more than ${RESERVED_MAX.groups} of them, or if their \`max_aside_records\`
-(counted as ${OLD_ASIDE_MAX.fallback} if not set) total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually
+(counted as ${OLD_DEAD_LETTERS_MAX.fallback} if not set) total more than ${RESERVED_MAX.max_aside_records} or their \`max_keys_behind\` more than ${RESERVED_MAX.max_keys_behind}. These limits apply to what the groups actually
 hold. While one is reached, the limits of every group are lowered, so the groups that hold the most stop and the others
 continue. \`proglog group get\` shows the limits in effect.
 

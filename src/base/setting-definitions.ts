@@ -373,7 +373,7 @@ export const GROUP_SETTINGS = {
     help: "Maximum number of pending (open) records: those in flight or waiting for a retry.",
     hint: "Maximum number of records in flight or awaiting a retry.",
   },
-  asideMax: {
+  deadLettersMax: {
     tag: 6,
     field: "max_aside_records",
     kind: "count",
@@ -396,7 +396,7 @@ export const GROUP_SETTINGS = {
     help: "Maximum number of blocked keys (keys behind): keys that still have older records to deliver while the group delivers newer ones.",
     hint: "Maximum number of blocked keys.",
   },
-  continuesPastAside: {
+  continuesPastDeadLetters: {
     tag: 8,
     field: "continue_past_aside",
     ...SWITCH,

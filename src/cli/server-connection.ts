@@ -423,7 +423,7 @@ export function serverConnection(
     listGroups: (topic: string) =>
       itemsOf("groups", (page) => groups.listGroups({ topic, includePartitions: true, ...page })),
     /** Keeps only where the dead letters are, because there can be millions. */
-    listAside: (topic: string, group: string) =>
+    listDeadLetters: (topic: string, group: string) =>
       itemsOf("records", async (page) => {
         const listed = await groups.listAside({ topic, group, includePartitions: true, ...page });
         return {

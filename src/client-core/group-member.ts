@@ -14,7 +14,7 @@ export const OUTCOME = {
   done: 1,
   released: 2,
   failed: 3,
-  setAside: 4,
+  deadLetter: 4,
   renewed: 5,
 } as const satisfies Readonly<Record<string, Outcome>>;
 

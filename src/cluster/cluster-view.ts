@@ -128,7 +128,7 @@ export interface ServerReport {
   readonly load: ServerLoad | undefined;
   /** How far its replicas of compacted topics are. Absent: it has none. */
   readonly compacted?: readonly CompactedPartition[];
-  /** Consumer groups of the topics that it leads that deliver nothing until somebody looks at what they have set aside. */
+  /** Consumer groups of the topics that it leads that deliver nothing until somebody looks at their dead letters. */
   readonly stoppedGroups: readonly StoppedGroup[];
   /** Consumer groups that it has stopped because an invariant is broken. It is absent if there are none. */
   readonly failedGroups?: readonly StoppedGroup[];

@@ -28,7 +28,7 @@ export const ORDERS: ReadonlyMap<GroupOrder, string> = new Map(
 );
 
 /** The job guides and `proglog queue` have their own words for this switch. */
-const POLICY: SettingDefinition = GROUP_SETTINGS.continuesPastAside;
+const POLICY: SettingDefinition = GROUP_SETTINGS.continuesPastDeadLetters;
 
 /** Returns the words for a switch that is on, and off. */
 export function wordsOf(definition: SettingDefinition): readonly [string, string] {

@@ -98,7 +98,7 @@ function listing<Request extends ListRequest, Listed extends Item>(
 export const LIST_DEAD_LETTERS = listing(
   "groups",
   ({ groups }, request: ListRequest & GroupRequest, from) =>
-    groups.listAside(request.group, from, request.limit),
+    groups.listDeadLetters(request.group, from, request.limit),
 );
 
 export const LIST_RETRYING = listing(
@@ -133,7 +133,7 @@ interface DeadLetterRequest extends OffsetsRequest, GroupRequest {
 export const RETRY_DEAD_LETTERS = operation(TO_LEADER, async (node, request: DeadLetterRequest) => {
   const { groups } = node.topicOf(request);
   const offsets = checkOffsets(request.offsets, "offsets");
-  return await groups.retryAside(request.group, offsets, request.includesRetrying);
+  return await groups.retryDeadLetters(request.group, offsets, request.includesRetrying);
 });
 
 export const SKIP_DEAD_LETTERS = operation(

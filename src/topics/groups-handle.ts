@@ -17,7 +17,7 @@ import {
   hasLongRatePeriod,
   hasQuota,
   levelOfGroupSetting,
-  OLD_ASIDE_MAX,
+  OLD_DEAD_LETTERS_MAX,
   QUEUE_SETTING_NAMES,
 } from "./definitions/settings.ts";
 import type {
@@ -49,12 +49,12 @@ import { firstLeaseEnd, withoutShortening } from "./delivery/renewals.ts";
 import { Ticker } from "./delivery/ticker.ts";
 import { type GroupActivity, LIVE_MS } from "./groups/activity.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED_PERMANENTLY,
   OUTCOME_POSTPONED,
   OUTCOME_RELEASED,
   OUTCOME_RENEWED,
-  OUTCOME_SET_ASIDE,
   type Settlement,
 } from "./groups/commands.ts";
 import { countBlocking, type DeadLetter, listDeadLetters } from "./groups/dead-letters/listing.ts";
@@ -81,7 +81,7 @@ import { countOverdue } from "./schedules/status.ts";
 import type { ProposedCommand } from "./state/commands.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import type {
-  AsideRecord,
+  FailedRecord,
   GroupInfo,
   GroupMember,
   GroupProgress,
@@ -101,7 +101,7 @@ const CHANGED_AT_ONCE = 100;
 
 function toLogged(settlement: Settlement, hasLevel: HasLevel): Settlement {
   const { outcome, delayMs = 0, reason } = settlement;
-  if (outcome === OUTCOME_SET_ASIDE && hasLevel(LEVELS.permanentFailures))
+  if (outcome === OUTCOME_DEAD_LETTER && hasLevel(LEVELS.permanentFailures))
     return { ...settlement, outcome: OUTCOME_FAILED_PERMANENTLY };
   if (
     outcome === OUTCOME_RELEASED &&
@@ -125,7 +125,7 @@ function withCanceled(result: SettleResult, offsets: readonly number[]): SettleR
   return { ...result, canceled: all.sort((left, right) => left - right) };
 }
 
-function toFailed(record: Pick<OpenRecord, "offset" | "attempts" | "reason">): AsideRecord {
+function toFailed(record: Pick<OpenRecord, "offset" | "attempts" | "reason">): FailedRecord {
   const { offset, attempts, reason } = record;
   return { offset, attempts, ...parseFailure(reason) };
 }
@@ -247,11 +247,11 @@ export class GroupsHandle implements PartitionGroups {
     if (hasLongRatePeriod(settings))
       needLevel(this.#led.hasLevel, LEVELS.longRatePeriod, "set a rate_period above one hour");
     checkDivisible(settings, this.#led.layout().partitionCount);
-    if ((settings.asideMax ?? 0) > OLD_ASIDE_MAX.max) {
+    if ((settings.deadLettersMax ?? 0) > OLD_DEAD_LETTERS_MAX.max) {
       needLevel(
         this.#led.hasLevel,
         LEVELS.queues,
-        `keep more than ${OLD_ASIDE_MAX.max} dead letters`,
+        `keep more than ${OLD_DEAD_LETTERS_MAX.max} dead letters`,
       );
     }
     const { hasLevel } = this.#led;
@@ -615,7 +615,7 @@ export class GroupsHandle implements PartitionGroups {
     return { inFlightRecords: state.inFlight, skippedRecords: await counting };
   }
 
-  listAside(group: string, from: number, limit: number): readonly DeadLetter[] {
+  listDeadLetters(group: string, from: number, limit: number): readonly DeadLetter[] {
     return listDeadLetters(this.#led.group(group).state, from, limit);
   }
 
@@ -692,7 +692,7 @@ export class GroupsHandle implements PartitionGroups {
   /** See `GroupActivity.wait_ms` in group_service.proto. */
   async waitMs(group: Group): Promise<number | undefined> {
     const halt = this.haltOf(group);
-    const isStopped = halt === "paused" || halt === "aside" || halt === "moving";
+    const isStopped = halt === "paused" || halt === "dead-letters" || halt === "moving";
     return isStopped ? 0 : await waitMsOf(this.#led, group);
   }
 
@@ -701,13 +701,13 @@ export class GroupsHandle implements PartitionGroups {
     return countBlocked(this.#led, group);
   }
 
-  async retryAside(group: string, offsets: readonly number[], includesRetrying = false) {
-    const kind = includesRetrying ? "retry-failed" : "retry-aside";
+  async retryDeadLetters(group: string, offsets: readonly number[], includesRetrying = false) {
+    const kind = includesRetrying ? "retry-failed" : "retry-dead-letters";
     if (offsets.length > 0) return await this.#release(kind, group, offsets);
     return await this.#retries.run(() => this.#retryAll(kind, group));
   }
 
-  async #retryAll(kind: "retry-aside" | "retry-failed", group: string): Promise<number> {
+  async #retryAll(kind: "retry-dead-letters" | "retry-failed", group: string): Promise<number> {
     const { position } = this.#led.group(group).state;
     let retrying =
       kind === "retry-failed"
@@ -716,7 +716,7 @@ export class GroupsHandle implements PartitionGroups {
     let count = 0;
     // The offsets only rise, so a record that fails again meanwhile is not retried twice.
     for (let from = 0; ; retrying = []) {
-      const dead = this.listAside(group, from, RETRIED_AT_ONCE)
+      const dead = this.listDeadLetters(group, from, RETRIED_AT_ONCE)
         .map(({ offset }) => offset)
         .filter((offset) => offset < position);
       count += await this.#release(
@@ -729,12 +729,16 @@ export class GroupsHandle implements PartitionGroups {
     }
   }
 
-  async skipAside(group: string, offsets: readonly number[], includesRetrying = false) {
-    return await this.#release(includesRetrying ? "skip-failed" : "skip-aside", group, offsets);
+  async skipDeadLetters(group: string, offsets: readonly number[], includesRetrying = false) {
+    return await this.#release(
+      includesRetrying ? "skip-failed" : "skip-dead-letters",
+      group,
+      offsets,
+    );
   }
 
   async #release(
-    kind: "retry-aside" | "skip-aside" | "retry-failed" | "skip-failed",
+    kind: "retry-dead-letters" | "skip-dead-letters" | "retry-failed" | "skip-failed",
     group: string,
     offsets: readonly number[],
   ): Promise<number> {
@@ -867,9 +871,9 @@ export class GroupsHandle implements PartitionGroups {
       oldestOpenOffset: oldest,
       inFlightRecords: state.inFlight,
       waitingRecords: state.waiting + state.packed.retriedCount,
-      asideRecords: state.aside,
-      blockingAsideRecords: countBlocking(state),
-      discardedAsideRecords: state.packed.discardedCount,
+      deadLetters: state.deadLetterCount,
+      blockingDeadLetters: countBlocking(state),
+      discardedDeadLetters: state.packed.discardedCount,
       keysBehind: keysBehindOf(state),
       activeMembers: state.members.activeCount,
       overtakenRecords: state.overtaken,

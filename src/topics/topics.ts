@@ -474,9 +474,9 @@ export interface GroupProgress extends Lag {
   readonly oldestOpenTimeUs: number | undefined;
   readonly inFlightRecords: number;
   readonly waitingRecords: number;
-  readonly asideRecords: number;
-  readonly blockingAsideRecords: number;
-  readonly discardedAsideRecords: number;
+  readonly deadLetters: number;
+  readonly blockingDeadLetters: number;
+  readonly discardedDeadLetters: number;
   readonly keysBehind: number;
   readonly activeMembers: number;
   readonly overtakenRecords: number;
@@ -495,14 +495,14 @@ export interface GroupProgress extends Lag {
   readonly blockingJob?: string | undefined;
 }
 
-/** A record that was set aside. */
-export interface AsideRecord extends Failure {
+/** A record whose last attempt has failed. */
+export interface FailedRecord extends Failure {
   readonly offset: number;
   readonly attempts: number;
 }
 
 /** A record that awaits a retry. */
-export interface RetryingRecord extends AsideRecord {
+export interface RetryingRecord extends FailedRecord {
   readonly dueTimeUs: number;
 }
 
@@ -511,7 +511,7 @@ export interface PartitionJobs {
   /** Waits up to `waitMs` for the end of the job. */
   get(job: JobAddress, waitMs: number, caller: JobCaller, draining: AbortSignal): Promise<Job>;
   cancel(call: CancelCall, caller: JobCaller): Promise<Job>;
-  /** As {@link PartitionGroups.skipAside} and {@link PartitionDelays.cancel}, but these also free the record IDs. */
+  /** As {@link PartitionGroups.skipDeadLetters} and {@link PartitionDelays.cancel}, but these also free the record IDs. */
   skip(call: SkipCall, caller: JobCaller): Promise<number>;
   cancelDelayed(offsets: readonly number[], caller: JobCaller): Promise<number>;
   reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job>;
@@ -574,8 +574,8 @@ export interface PartitionGroups {
   settle(call: MemberCall): Promise<SettleResult>;
   /** The group continues at `offset` as soon as nothing is in flight. @throws FEATURE_LEVEL_LOW */
   move(group: string, offset: number, options?: MoveOptions): Promise<MoveResult>;
-  /** Up to `limit` records that were set aside, from `fromOffset` on. */
-  listAside(group: string, fromOffset: number, limit: number): readonly DeadLetter[];
+  /** Up to `limit` dead letters, from `fromOffset` on. */
+  listDeadLetters(group: string, fromOffset: number, limit: number): readonly DeadLetter[];
   listRetrying(group: string, fromOffset: number, limit: number): readonly RetryingRecord[];
   /** Returns undefined if this replica does not have the consumer group. It never throws. */
   settingsOf(group: string): EffectiveGroupSettings | undefined;
@@ -587,11 +587,15 @@ export interface PartitionGroups {
   /** The live members, those with the most records first. */
   members(group: string): readonly GroupMember[];
   /** @param offsets none: all. @returns how many are delivered again */
-  retryAside(
+  retryDeadLetters(
     group: string,
     offsets: readonly number[],
     includesRetrying?: boolean,
   ): Promise<number>;
   /** @returns how many count as done now */
-  skipAside(group: string, offsets: readonly number[], includesRetrying?: boolean): Promise<number>;
+  skipDeadLetters(
+    group: string,
+    offsets: readonly number[],
+    includesRetrying?: boolean,
+  ): Promise<number>;
 }

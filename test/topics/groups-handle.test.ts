@@ -11,9 +11,9 @@ import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import type { ReceiveCall, ReceiveResult } from "../../src/topics/delivery/calls.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
-  OUTCOME_SET_ASIDE,
   type Settlement,
 } from "../../src/topics/groups/commands.ts";
 import { PartitionReader } from "../../src/topics/reading/reader.ts";
@@ -502,7 +502,7 @@ test("members that wait cost nothing while a key is closed by a record that is s
   const topic = node.topics.topic("t");
   await topic.groups.create("g", 0, {});
   for (const [key, outcome] of [
-    ["a", OUTCOME_SET_ASIDE],
+    ["a", OUTCOME_DEAD_LETTER],
     ["b", OUTCOME_FAILED],
   ] as const) {
     await topic.produce({ records: [keyed(key, "1"), keyed(key, "2")] });
@@ -553,7 +553,7 @@ test("below feature level 18, overdue records get their last attempt one after t
     });
   }
   assert.deepEqual(
-    topic.groups.listAside("g", 0, 10).map(({ offset }) => offset),
+    topic.groups.listDeadLetters("g", 0, 10).map(({ offset }) => offset),
     [0],
   );
   await stop(life);

@@ -9,7 +9,7 @@ export const OUTCOME = {
     done: 1,
     released: 2,
     failed: 3,
-    setAside: 4,
+    deadLetter: 4,
     renewed: 5,
 };
 /** A lease is renewed after a quarter of its remaining time, so that it outlasts a restart, but not more often than this. */

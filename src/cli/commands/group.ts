@@ -48,7 +48,7 @@ import {
   printLag,
   warningsOf,
 } from "../status/group-reports.ts";
-import { ASIDE_COLUMNS, printJobs } from "../status/job-reports.ts";
+import { GROUP_DEAD_LETTER_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
 import { printOldestTransaction } from "../status/transaction-reports.ts";
 import { printTime } from "../time.ts";
@@ -301,7 +301,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
     ],
     async call(server, input, context) {
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      await printJobs(context, AsideRecordSchema, ASIDE_COLUMNS, undefined, (page) =>
+      await printJobs(context, AsideRecordSchema, GROUP_DEAD_LETTER_COLUMNS, undefined, (page) =>
         server.groups.listAside({ topic, group, includePartitions: true, ...page }),
       );
     },
@@ -356,13 +356,13 @@ export const GROUP_COMMANDS: readonly Command[] = [
         );
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
       const letters = isAll
-        ? await server.listAside(topic, group)
+        ? await server.listDeadLetters(topic, group)
         : offsets.map((offset) => ({ offset }));
       const what = `Skip ${countRecords(letters.length)} that consumer group ${group} has not processed`;
       if (letters.length > 0) await context.confirm(what, input.has("yes"));
       const count = await skip(server, topic, group, letters);
       context.say(
-        `Consumer group ${group} skipped ${countRecords(count)}${notAside(offsets, count)}`,
+        `Consumer group ${group} skipped ${countRecords(count)}${notDeadLetters(offsets, count)}`,
       );
     },
   }),
@@ -432,7 +432,7 @@ export async function retryDeadLetters(
   const includeRetrying = input.has("include-retrying");
   const { count } = await server.groups.retryAside({ topic, group, offsets, includeRetrying });
   context.say(
-    `Consumer group ${group} will retry ${countRecords(count)}${notAside(offsets, count)}`,
+    `Consumer group ${group} will retry ${countRecords(count)}${notDeadLetters(offsets, count)}`,
   );
 }
 
@@ -466,7 +466,7 @@ export function readOffsets(values: readonly string[]): bigint[] {
 }
 
 /** Says that some of the offsets that the user gave are not dead letters. */
-function notAside(offsets: readonly bigint[], count: number): string {
+function notDeadLetters(offsets: readonly bigint[], count: number): string {
   const given = new Set(offsets).size;
   return given <= count ? "" : `; ignored ${plural(given - count, "offset")} with no dead letter`;
 }

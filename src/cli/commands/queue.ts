@@ -114,7 +114,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     flags: [PARTITION_FLAG, YES_FLAG],
     async call(server, input, context) {
       const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      const letters = await server.listAside(topic, group);
+      const letters = await server.listDeadLetters(topic, group);
       const what = `Cancel ${plural(letters.length, "dead letter")} of consumer group ${group} of topic ${topic}`;
       if (letters.length > 0) await context.confirm(what, input.has("yes"));
       context.say(`Canceled ${plural(await skip(server, topic, group, letters), "dead letter")}`);

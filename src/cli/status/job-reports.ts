@@ -42,7 +42,7 @@ const FAILURE_COLUMNS = {
 } satisfies Columns<Pick<AsideRecord, "attempts" | "failTimeUnixUs" | "member" | "reason">>;
 
 /** For `group aside`, whose rows begin with positions. */
-export const ASIDE_COLUMNS: Columns<AsideRecord> = {
+export const GROUP_DEAD_LETTER_COLUMNS: Columns<AsideRecord> = {
   ATTEMPTS: FAILURE_COLUMNS.ATTEMPTS,
   FAILED: FAILURE_COLUMNS.FAILED,
   WORKER: FAILURE_COLUMNS.WORKER,

@@ -574,7 +574,7 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   ),
   proglog_group_aside_records: gauge(
     "Dead letters: records that the consumer group has stopped retrying, and that have not been retried or skipped.",
-    ({ state }) => state.aside,
+    ({ state }) => state.deadLetterCount,
   ),
   proglog_group_blocking_aside_records: gauge(
     "Dead letters that block the later records of their keys.",
@@ -590,7 +590,7 @@ const GROUPS = labelled<GroupNow>(["topic", "group"], {
   ),
   proglog_group_aside_records_max: gauge(
     "Maximum number of dead letters for the consumer group. At this limit, it stops delivering records.",
-    ({ state }) => state.settings.asideMax,
+    ({ state }) => state.settings.deadLettersMax,
   ),
   proglog_group_stopped_partitions: gauge(
     "Partitions in which the consumer group has reached its maximum number of dead letters or the memory for them, and delivers no records.",
@@ -780,7 +780,7 @@ export class TopicMetrics implements MetricSource<number> {
     });
     const look = (open: LocalReplica, group: Group): GroupNow => {
       const { name, state } = group;
-      const isStopped = open.handle.groups.haltOf(group) === "aside";
+      const isStopped = open.handle.groups.haltOf(group) === "dead-letters";
       const workerCount = open.handle.groups.workerCount(group);
       const { entry, machine, raft } = open;
       const lag = lagOf(state, machine.state);
@@ -793,7 +793,7 @@ export class TopicMetrics implements MetricSource<number> {
         mayBlockUnread: mayBlockUnread(open, group),
       };
       // Asking thousands of partitions for the ages of no records would keep them awake.
-      const isDone = lag.lagRecords + state.inFlight + state.waiting + state.aside === 0;
+      const isDone = lag.lagRecords + state.inFlight + state.waiting + state.deadLetterCount === 0;
       if (isDone && lag.blockedRecords !== undefined && partitionOf(entry) !== undefined)
         return { ...now, ages: NO_AGES };
       const key = `${entry.id} ${name}`;

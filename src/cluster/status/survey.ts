@@ -151,7 +151,7 @@ export class Survey {
       load: this.#meter.load(),
       compacted: this.#compacted(),
       stoppedGroups: this.#ledGroups(
-        (group, { handle }) => handle.groups.haltOf(group) === "aside",
+        (group, { handle }) => handle.groups.haltOf(group) === "dead-letters",
       ),
       ...(failedGroups.length > 0 && { failedGroups }),
       ...(archiveFailure !== undefined && { archiveFailure }),

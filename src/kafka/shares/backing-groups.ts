@@ -14,7 +14,7 @@ import {
 } from "../../service/remote-groups.ts";
 import { type PartitionOutcome, requireAll } from "../../service/routing/all-partitions.ts";
 import { type Attempt, SPANNED_PARTITION_BYTES } from "../../service/service.ts";
-import { type GroupSettings, OLD_ASIDE_MAX } from "../../topics/definitions/settings.ts";
+import { type GroupSettings, OLD_DEAD_LETTERS_MAX } from "../../topics/definitions/settings.ts";
 import { change } from "../admin/items.ts";
 import { ITEM_BYTES } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -83,12 +83,12 @@ export class BackingGroups {
   /** A consumer group that is told to continue after dead letters also loses the limit that an earlier version gave it. */
   async update(topic: string, changes: GroupSettings): Promise<void> {
     const dropsLimit =
-      changes.continuesPastAside === 1 &&
+      changes.continuesPastDeadLetters === 1 &&
       this.#call.service.kafka.hasQueueRules &&
       (await this.summarize(topic)).some(
-        (one) => !one.error && one.value.settings.asideMax === OLD_ASIDE_MAX.max,
+        (one) => !one.error && one.value.settings.deadLettersMax === OLD_DEAD_LETTERS_MAX.max,
       );
-    const cleared = dropsLimit ? (["asideMax"] as const) : [];
+    const cleared = dropsLimit ? (["deadLettersMax"] as const) : [];
     const request = { topic, group: this.#group, changes, cleared };
     requireAllExcept(
       await this.#inPartitions("UpdateGroup", GROUP_CHANGES.update, request, this.#remote.update),

@@ -117,13 +117,13 @@ const scratch = new Uint8Array(2 ** 17);
 const RECORD_OVERHEAD_BYTES = 4 * 6 + 3 * 9;
 
 /** For a group that was deleted during the call. */
-const NO_SETTINGS = { attemptsMax: 0, decodeGraceMs: 0, order: 0, continuesPastAside: 1 };
+const NO_SETTINGS = { attemptsMax: 0, decodeGraceMs: 0, order: 0, continuesPastDeadLetters: 1 };
 
 export function encodeReceiveResponse(
   result: ReceiveResult,
   topic: Pick<TopicInfo, "name" | "id" | "settings">,
   group: string,
-  { attemptsMax, decodeGraceMs, order, continuesPastAside } = NO_SETTINGS,
+  { attemptsMax, decodeGraceMs, order, continuesPastDeadLetters } = NO_SETTINGS,
 ): Encoded {
   const { settled, received, leaseEndsAfterMs } = result;
   const { delivered, records, allSettled } = received;
@@ -147,7 +147,8 @@ export function encodeReceiveResponse(
       maxAttempts: delivered === undefined ? 0 : attemptsMax,
       ...(delivered !== undefined &&
         decodeGraceMs > 0 && { decodeGrace: toDuration(decodeGraceMs) }),
-      asideBlocksKey: delivered !== undefined && order !== ORDER_NONE && continuesPastAside === 0,
+      asideBlocksKey:
+        delivered !== undefined && order !== ORDER_NONE && continuesPastDeadLetters === 0,
       topicId: BigInt(topic.id),
       originalName: named?.partition === 0 ? named.topic : "",
     }),

@@ -25,7 +25,7 @@ import {
   SKIP_DEAD_LETTERS,
 } from "../../service/waiting-records.ts";
 import type { StoredRecord } from "../../topics/records/reads.ts";
-import type { AsideRecord } from "../../topics/topics.ts";
+import type { FailedRecord } from "../../topics/topics.ts";
 import {
   type Page,
   pageOf,
@@ -125,7 +125,7 @@ function toDeadLetterRequest(message: RetryAsideRequest | SkipAsideRequest) {
   return { ...toGroupRequest(message), offsets, includesRetrying: message.includeRetrying };
 }
 
-function toFailureMessage({ attempts, reason, member, failTimeUs }: AsideRecord) {
+function toFailureMessage({ attempts, reason, member, failTimeUs }: FailedRecord) {
   return {
     attempts,
     reason,

@@ -303,7 +303,7 @@ async function decode(schema: Schema, record: LogRecord): Promise<Result | undef
   try {
     // Without the offset, equal failures have equal reasons.
     const error = await addData(schema, record, "Cannot decode the record");
-    if (error?.issues === NOT_JSON) return { outcome: OUTCOME.setAside, error };
+    if (error?.issues === NOT_JSON) return { outcome: OUTCOME.deadLetter, error };
     return error && { outcome: OUTCOME.failed, error, isUnknown: true };
   } catch (thrown) {
     return failure(thrown);

@@ -36,8 +36,8 @@ export class Failures {
     if (postponed) return postponed;
     if (isBehind) return { outcome: result.outcome, reason: summary };
     const isExhausted = isUnknown && decodeGraceMs === 0 && one.attempt >= UNKNOWN_ATTEMPTS_MAX;
-    const outcome = isExhausted ? OUTCOME.setAside : result.outcome;
-    if (outcome === OUTCOME.setAside || (!isOldServer && one.attempt >= attemptsMax)) {
+    const outcome = isExhausted ? OUTCOME.deadLetter : result.outcome;
+    if (outcome === OUTCOME.deadLetter || (!isOldServer && one.attempt >= attemptsMax)) {
       const what = `failed, and the record becomes a dead letter: ${summary}${this.#blockage(one)}`;
       this.log("error", one, what + reason.slice(summary.length), error);
     } else this.log("warn", one, `failed: ${summary}`, error);

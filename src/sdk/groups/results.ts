@@ -21,7 +21,7 @@ export const RELEASED: Result = { outcome: OUTCOME.released };
 
 export function failure(error: unknown, jobCount = 1): Result {
   return {
-    outcome: hasMark(error, PERMANENT) ? OUTCOME.setAside : OUTCOME.failed,
+    outcome: hasMark(error, PERMANENT) ? OUTCOME.deadLetter : OUTCOME.failed,
     error,
     isShared: jobCount > 1,
     isUnknown: hasMark(error, UNKNOWN_JOB),
@@ -49,7 +49,7 @@ export class BlockedKeys {
       return result;
     }
     // A failure is still reported. The server counts it only if the group has no order.
-    return result === DONE || result.outcome === OUTCOME.setAside ? RELEASED : result;
+    return result === DONE || result.outcome === OUTCOME.deadLetter ? RELEASED : result;
   }
 }
 

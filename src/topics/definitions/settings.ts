@@ -260,11 +260,15 @@ export type EffectiveGroupSettings = Readonly<Record<GroupSettingName, number>>;
 export const GROUP_SETTING_TABLE = new SettingTable<GroupSettingName>(GROUP_SETTINGS, "group", {});
 
 export function effectiveGroupSettings(settings: GroupSettings): EffectiveGroupSettings {
-  return { ...GROUP_SETTING_TABLE.fallbacks, asideMax: OLD_ASIDE_MAX.fallback, ...settings };
+  return {
+    ...GROUP_SETTING_TABLE.fallbacks,
+    deadLettersMax: OLD_DEAD_LETTERS_MAX.fallback,
+    ...settings,
+  };
 }
 
-/** The setting `asideMax` below feature level 18. From that level on, `SharedLimits` replaces this default. */
-export const OLD_ASIDE_MAX = { fallback: 1_000, max: 10_000 } as const;
+/** The setting `deadLettersMax` below feature level 18. From that level on, `SharedLimits` replaces this default. */
+export const OLD_DEAD_LETTERS_MAX = { fallback: 1_000, max: 10_000 } as const;
 
 export function levelOfGroupSetting(name: GroupSettingName): number {
   const rule: SettingDefinition = GROUP_SETTINGS[name];

@@ -51,16 +51,17 @@ export function planPacking(
   if (!state.hasQueueRules || state.isMoving) return undefined;
   const count = countToUnpack(state);
   if (count > 0) return { kind: "unpack-dead-letters", group, count };
-  if (state.aside === 0) return undefined;
+  if (state.deadLetterCount === 0) return undefined;
 
   const { unpackedLetters, packed } = state;
-  const { continuesPastAside, keysBehindMax } = state.settings;
+  const { continuesPastDeadLetters, keysBehindMax } = state.settings;
   const countMin = leader.table.limits.isOversubscribed ? PACKED_EARLY_FROM : PACKED_FROM;
   const isCrowded = 2 * state.limitedBehind >= keysBehindMax;
-  if (unpackedLetters.size < countMin && !isCrowded && continuesPastAside === 0) return undefined;
+  if (unpackedLetters.size < countMin && !isCrowded && continuesPastDeadLetters === 0)
+    return undefined;
   const letters = [...unpackedLetters];
   const blocks = packed.blockingCount > 0 || letters.some(({ within }) => within !== undefined);
-  const freesLanes = blocks && continuesPastAside === 1;
+  const freesLanes = blocks && continuesPastDeadLetters === 1;
   const packable = letters.filter(isPackable);
   const makesRoom =
     isCrowded &&
@@ -78,7 +79,7 @@ export function planPacking(
 /** As `GroupState.halt`, but it includes a lack of memory, which only the leader knows. */
 export function haltOf(leader: Leader, group: Group): Halt | undefined {
   const { halt } = group.state;
-  return halt !== "paused" && planPacking(leader, group) === "full" ? "aside" : halt;
+  return halt !== "paused" && planPacking(leader, group) === "full" ? "dead-letters" : halt;
 }
 
 /** They are never below the present size, so that a new leader with less memory does not drop many reasons at once. */

@@ -52,7 +52,7 @@ export class DeadLetterReporter {
 
   full({ name, state }: Group): void {
     if (!this.#takeTurn(state, "full")) return;
-    const fields = { topic: this.#led.topic, group: name, deadLetterCount: state.aside };
+    const fields = { topic: this.#led.topic, group: name, deadLetterCount: state.deadLetterCount };
     this.#logger.error(
       "A consumer group has stopped because its dead letters fill their memory",
       fields,

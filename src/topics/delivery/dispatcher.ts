@@ -369,11 +369,11 @@ export class Dispatcher implements WaitingReader {
       await this.#pack(packing, group);
       return true;
     }
-    if (halt === "aside" || packing === "full") {
+    if (halt === "dead-letters" || packing === "full") {
       const metadata = {
-        asideCount: `${state.aside}`,
-        offset: `${blockingOffsetOf(state, "aside")}`,
-        limit: halt === "aside" ? "max_aside_records" : "--memory-limit",
+        asideCount: `${state.deadLetterCount}`,
+        offset: `${blockingOffsetOf(state, "dead-letters")}`,
+        limit: halt === "dead-letters" ? "max_aside_records" : "--memory-limit",
       };
       throw this.#groups.refusal("GROUP_ASIDE_FULL", { group: this.#name, ...metadata });
     }

@@ -1,7 +1,7 @@
 /* Decides on the leader what a move of a consumer group does with the unfinished jobs before its target, and counts them. */
 import { pause } from "../../base/pause.ts";
 import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
-import { ASIDE } from "../groups/open-record.ts";
+import { DEAD_LETTER } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { MoveOptions } from "./calls.ts";
 import type { LedGroups } from "./led-groups.ts";
@@ -39,7 +39,7 @@ export async function countSkipped(
   const { position, passed } = state;
   let count = Math.max(0, topic.countDeliverable(position) - topic.countDeliverable(to));
   for (const { offset, status } of state.openRecords())
-    if (offset < to && status !== ASIDE && !isCanceled(state, offset)) count += 1;
+    if (offset < to && status !== DEAD_LETTER && !isCanceled(state, offset)) count += 1;
   count += countRetriedLetters(state, to);
   for (const [offset, { lane, dueMs }] of state.jobs.deferred) {
     if (offset >= to || dueMs !== undefined) continue;

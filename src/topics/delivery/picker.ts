@@ -6,7 +6,12 @@ import { isSerial } from "../definitions/settings.ts";
 import type { DeliverCommand, LanePick, SinglePicks } from "../groups/commands.ts";
 import type { Lane } from "../groups/lane.ts";
 import type { LaneTable } from "../groups/lane-table.ts";
-import { ASIDE, awaitsRetry, type LaneState, type OpenRecord } from "../groups/open-record.ts";
+import {
+  awaitsRetry,
+  DEAD_LETTER,
+  type LaneState,
+  type OpenRecord,
+} from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { RecordRun } from "../records/reads.ts";
 import type { ResponseMemory } from "./calls.ts";
@@ -565,7 +570,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
       const known = slot < 0 ? this.#state.lanes.get(lane) : undefined;
       const first = known?.open[0];
       if (first !== undefined)
-        this.#hasPassedBlocked ||= first.status === ASIDE || awaitsRetry(first, this.#nowMs);
+        this.#hasPassedBlocked ||= first.status === DEAD_LETTER || awaitsRetry(first, this.#nowMs);
       const isYielding = this.#yielding.size > 0 && this.#yielding.has(lane);
       if (isYielding || (known !== undefined && known.next >= 0)) {
         this.#pass(lane, offset, bytes, false);

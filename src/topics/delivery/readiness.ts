@@ -52,7 +52,7 @@ export class Readiness implements WaitingReader {
     const group = this.#groups.group(this.#name);
     const { state } = group;
     const { halt } = state;
-    if (halt === "aside") return true;
+    if (halt === "dead-letters") return true;
     if (halt === "moving" || halt === "paused") return false;
     if (!this.#groups.isCurrent(this.#name, state)) return false;
     if (planPacking(this.#groups, group) !== undefined) return true;

@@ -55,7 +55,7 @@ const scratch = new Uint8Array(2 ** 14);
 export const OUTCOME_DONE = 1;
 export const OUTCOME_RELEASED = 2;
 export const OUTCOME_FAILED = 3;
-export const OUTCOME_SET_ASIDE = 4;
+export const OUTCOME_DEAD_LETTER = 4;
 export const OUTCOME_RENEWED = 5;
 /** Not in the API: the leader logs a release with a long delay like this. See `GroupState.openCount`. */
 export const OUTCOME_POSTPONED = 6;
@@ -196,7 +196,7 @@ type GroupChange =
     }
   | {
       /** The last two also apply to records that await a retry. */
-      readonly kind: "retry-aside" | "skip-aside" | "retry-failed" | "skip-failed";
+      readonly kind: "retry-dead-letters" | "skip-dead-letters" | "retry-failed" | "skip-failed";
       readonly group: string;
       readonly offsets: readonly number[];
     };
@@ -210,8 +210,8 @@ const KINDS = [
   "settle",
   "deliver",
   "move-group",
-  "retry-aside",
-  "skip-aside",
+  "retry-dead-letters",
+  "skip-dead-letters",
   "leave-behind",
   "create-group",
   "retry-failed",
@@ -229,8 +229,8 @@ const LEVELS_OF_KINDS: Readonly<Record<GroupCommand["kind"], number>> = {
   settle: LEVELS.keys,
   deliver: LEVELS.keys,
   "move-group": LEVELS.keys,
-  "retry-aside": LEVELS.keys,
-  "skip-aside": LEVELS.keys,
+  "retry-dead-letters": LEVELS.keys,
+  "skip-dead-letters": LEVELS.keys,
   "leave-behind": LEVELS.leaveBehind,
   "retry-failed": LEVELS.jobs,
   "skip-failed": LEVELS.jobs,

@@ -2,7 +2,7 @@
 
 import { listDeadLetters } from "./dead-letters/listing.ts";
 import { countCanceled, isCanceled } from "./jobs/progress.ts";
-import { ASIDE, isFollower, type OpenRecord, WAITING } from "./open-record.ts";
+import { DEAD_LETTER, isFollower, type OpenRecord, WAITING } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
 
 /** The records that a consumer group still has to process. Dead letters do not count, nor do records that are not due. */
@@ -47,7 +47,7 @@ export function oldestOpenOf(state: GroupState): number {
 
 /** Returns the first offset that counts in the lag. It is at most the position. */
 export function oldestLaggingOf(state: GroupState): number {
-  const lagging = state.openRecords().filter(({ status }) => status !== ASIDE);
+  const lagging = state.openRecords().filter(({ status }) => status !== DEAD_LETTER);
   return oldestOf(state, [...lagging, ...state.packed.letters.list("retried", 0, 1)]);
 }
 
@@ -63,10 +63,10 @@ function oldestOf(state: GroupState, records: readonly Pick<OpenRecord, "offset"
 export function blockingOffsetOf(state: GroupState, halt = state.halt): number | undefined {
   if (halt === undefined || halt === "paused") return undefined;
   if (halt === "keys") return oldestOf(state, state.openRecords());
-  if (halt === "aside") return listDeadLetters(state, 0, 1)[0]?.offset;
+  if (halt === "dead-letters") return listDeadLetters(state, 0, 1)[0]?.offset;
   let oldest = Number.POSITIVE_INFINITY;
   for (const record of state.openRecords()) {
-    if (record.status === ASIDE) continue;
+    if (record.status === DEAD_LETTER) continue;
     // Nothing can be done about a record that waits behind a dead letter, so the first of its lane counts.
     oldest = Math.min(oldest, (record.within?.open[0] ?? record).offset);
   }

@@ -1,7 +1,7 @@
 import { PackedLetters } from "./dead-letters/packed-letters.ts";
 import type { Lane } from "./lane.ts";
 import { LaneTable } from "./lane-table.ts";
-import { ASIDE, type LaneState, newRecord, type OpenRecord, WAITING } from "./open-record.ts";
+import { DEAD_LETTER, type LaneState, newRecord, type OpenRecord, WAITING } from "./open-record.ts";
 
 /** What code outside `GroupState` may know about the lanes. */
 export interface LaneView {
@@ -142,7 +142,7 @@ export class Lanes implements LaneView {
     setMember(this.#postponedBehind, state, state.next >= 0 && first?.isPostponed === true);
     this.#setStalled(
       state,
-      first?.isPostponed || first?.status === ASIDE ? state.open.length - 1 : 0,
+      first?.isPostponed || first?.status === DEAD_LETTER ? state.open.length - 1 : 0,
     );
     const index = first === undefined ? this.readyPassed : this.readyOpen;
     const readyIn = state.busy === 0 && !isEmpty && !isParked ? index : undefined;

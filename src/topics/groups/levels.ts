@@ -1,6 +1,6 @@
 import { LEVELS } from "../../base/features.ts";
 import { OLD_ATTEMPTS_MAX } from "../../base/retries.ts";
-import { levelOfGroupSettings, OLD_ASIDE_MAX } from "../definitions/settings.ts";
+import { levelOfGroupSettings, OLD_DEAD_LETTERS_MAX } from "../definitions/settings.ts";
 import { WAITING } from "./open-record.ts";
 import { levelOfSections } from "./state-sections.ts";
 import type { Group, GroupTable } from "./table.ts";
@@ -21,7 +21,7 @@ function levelOfGroup({ settings, state }: Group): number {
   return Math.max(
     hasFailure || state.settings.attemptsMax > OLD_ATTEMPTS_MAX ? LEVELS.jobs : 0,
     levelOfGroupSettings(settings),
-    (settings.asideMax ?? 0) > OLD_ASIDE_MAX.max ? LEVELS.queues : 0,
+    (settings.deadLettersMax ?? 0) > OLD_DEAD_LETTERS_MAX.max ? LEVELS.queues : 0,
     state.hasQueueRules ? levelOfSections(state.save().sections) : 0,
   );
 }

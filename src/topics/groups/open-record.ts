@@ -12,12 +12,12 @@
  *     |    IN_FLIGHT --- record of its lane came back -----------------------> WAITING  |
  *     |     |     |  <-- delivered again, after its delay --------------------    ^     |
  *     |     |     |                                                               |     |
- *     |     |     +----- last attempt failed, or set aside ---> ASIDE -- retried -+     |
+ *     |     |     +----- last attempt failed, or rejected -> DEAD_LETTER - retried +     |
  *     +-----|-----------------------------------------------------|---------------------+
  *           | settled as done                                     | skipped
  *           +------------------------> finished <-----------------+
  *
- * ASIDE is a dead letter. A late settlement can still finish or set aside a record that has come back, unless it was
+ * A late settlement can still finish or dead-letter a record that has come back, unless it was
  * delivered again or an earlier record of its lane is open. A seek or a trim also finishes records that are not in flight.
  * A record in flight whose cancellation was requested is finished instead of coming back (`cancel-requests.ts`).
  */
@@ -26,7 +26,7 @@ import type { Lane } from "./lane.ts";
 /** The status of a record. The first three numbers are part of the format of the state. */
 export const IN_FLIGHT = 0;
 export const WAITING = 1;
-export const ASIDE = 2;
+export const DEAD_LETTER = 2;
 export const DONE = 3;
 
 /** A record that was delivered and is not finished. Invariant: its offset is below the consumer group's position. */
@@ -37,7 +37,7 @@ export interface OpenRecord {
   attempts: number;
   /** The last delivery that included the record. */
   deliveryId: number;
-  status: typeof IN_FLIGHT | typeof WAITING | typeof ASIDE | typeof DONE;
+  status: typeof IN_FLIGHT | typeof WAITING | typeof DEAD_LETTER | typeof DONE;
   /** When a waiting record may be delivered again, by the groups' clock. */
   readyMs: number;
   /** The record waits because it or an earlier record of its lane has a long delay: see `retry-rules.ts`. */

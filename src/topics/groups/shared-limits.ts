@@ -25,7 +25,7 @@ export const RESERVED_MAX = {
 export const SHARED_MAX = { records: 100_000, keysBehind: 1_000_000, members: 100_000 } as const;
 
 /** What each consumer group may still hold once that has been reached. */
-export const SHARE = { openMax: 100, asideMax: 50, keysBehindMax: 500, members: 20 } as const;
+export const SHARE = { openMax: 100, deadLettersMax: 50, keysBehindMax: 500, members: 20 } as const;
 
 type Usage = Record<keyof typeof SHARED_MAX, number>;
 
@@ -36,10 +36,10 @@ const UNUSED: Readonly<Usage> = { records: 0, keysBehind: 0, members: 0 };
 export function exceededBy(
   all: readonly EffectiveGroupSettings[],
 ): keyof typeof RESERVED_MAX | undefined {
-  const sumOf = (name: "asideMax" | "keysBehindMax") =>
+  const sumOf = (name: "deadLettersMax" | "keysBehindMax") =>
     all.reduce((sum, one) => sum + one[name], 0);
   if (all.length > RESERVED_MAX.groups) return "groups";
-  if (sumOf("asideMax") > RESERVED_MAX.max_aside_records) return "max_aside_records";
+  if (sumOf("deadLettersMax") > RESERVED_MAX.max_aside_records) return "max_aside_records";
   return sumOf("keysBehindMax") > RESERVED_MAX.max_keys_behind ? "max_keys_behind" : undefined;
 }
 
@@ -101,8 +101,9 @@ export class SharedLimits {
       if (records) limits.openMax = Math.min(limits.openMax, SHARE.openMax);
       // Packed dead letters have a budget of memory instead.
       if (state.hasQueueRules)
-        limits.asideMax = settings.asideMax ?? GROUP_SETTINGS.asideMax.fallback;
-      else if (records) limits.asideMax = Math.min(limits.asideMax, SHARE.asideMax);
+        limits.deadLettersMax = settings.deadLettersMax ?? GROUP_SETTINGS.deadLettersMax.fallback;
+      else if (records)
+        limits.deadLettersMax = Math.min(limits.deadLettersMax, SHARE.deadLettersMax);
       if (keysBehind) limits.keysBehindMax = Math.min(limits.keysBehindMax, SHARE.keysBehindMax);
       state.settings = limits;
       state.members.idleEvictedFrom = members ? SHARE.members : undefined;

@@ -2,7 +2,7 @@ import { type ByteReader, type ByteWriter, MalformedBytesError } from "../../bas
 import { readOffsets, writeOffsets } from "./commands.ts";
 import type { Lane } from "./lane.ts";
 import { type Member, NOTHING_SETTLED, type SettledCall } from "./members.ts";
-import { ASIDE, IN_FLIGHT, type LaneState, type OpenRecord, WAITING } from "./open-record.ts";
+import { DEAD_LETTER, IN_FLIGHT, type LaneState, type OpenRecord, WAITING } from "./open-record.ts";
 import type { Sections } from "./state-sections.ts";
 
 /** The fields of a `GroupState` that cannot be derived from others. */
@@ -118,7 +118,7 @@ function writeRecords(
     if (lane > 0) writer.u48(lane);
     writer.varint(record.attempts).varint(lastDeliveryId - record.deliveryId);
     if (status === WAITING) writer.varint(record.readyMs);
-    if (status === ASIDE || hasReason) writer.text(record.reason);
+    if (status === DEAD_LETTER || hasReason) writer.text(record.reason);
   }
 }
 
@@ -186,12 +186,12 @@ function readRecords(reader: ByteReader, lastDeliveryId: number): SavedRecord[] 
       attempts: reader.varint(),
       deliveryId: lastDeliveryId - reader.varint(),
       readyMs: status === WAITING ? reader.varint() : 0,
-      reason: status === ASIDE || hasReason ? reader.text() : "",
+      reason: status === DEAD_LETTER || hasReason ? reader.text() : "",
     };
   });
 }
 
 function statusOf(bits: number): SavedRecord["status"] {
-  if (bits === IN_FLIGHT || bits === WAITING || bits === ASIDE) return bits;
+  if (bits === IN_FLIGHT || bits === WAITING || bits === DEAD_LETTER) return bits;
   throw new MalformedBytesError(`A pending record has the unknown status ${bits}`);
 }

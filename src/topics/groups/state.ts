@@ -7,7 +7,7 @@ import { packLetters, unpackLetters } from "./dead-letters/packing.ts";
 import type { JobLedger } from "./jobs/ledger.ts";
 import type { LaneView } from "./lanes.ts";
 import type { Members } from "./members.ts";
-import { ASIDE, IN_FLIGHT, type OpenRecord, WAITING } from "./open-record.ts";
+import { DEAD_LETTER, IN_FLIGHT, type OpenRecord, WAITING } from "./open-record.ts";
 import type { PassedTally } from "./passed-tally.ts";
 import type { RetryTimers } from "./retry-timers.ts";
 import { type GroupCounters, GroupData } from "./state/data.ts";
@@ -32,7 +32,7 @@ import type { Suspects } from "./suspects.ts";
 export type { Delivered, GroupCounters, HeldRecords, Settled };
 
 /** The reason for which a consumer group delivers no new records. */
-export type Halt = "moving" | "paused" | "aside" | "open" | "keys";
+export type Halt = "moving" | "paused" | "dead-letters" | "open" | "keys";
 
 /**
  * The replicated progress of one consumer group. It is deterministic, does no I/O, and has no clock of its own.
@@ -144,8 +144,8 @@ export class GroupState {
   }
 
   /** The number of dead letters. */
-  get aside(): number {
-    return this.#data.aside;
+  get deadLetterCount(): number {
+    return this.#data.deadLetterCount;
   }
 
   /** The dead letters that are open records. */
@@ -153,13 +153,13 @@ export class GroupState {
     return this.#data.unpackedLetters;
   }
 
-  /** The other dead letters. They and their lanes count in no figure of this class but {@link aside}. */
+  /** The other dead letters. They and their lanes count in no figure of this class but {@link deadLetterCount}. */
   get packed(): PackedLetters {
     return this.#data.packed;
   }
 
   get lastBlockingLetter(): Readonly<OpenRecord> | undefined {
-    return this.#data.lastLetter?.status === ASIDE && this.#data.lastLetter.within
+    return this.#data.lastLetter?.status === DEAD_LETTER && this.#data.lastLetter.within
       ? this.#data.lastLetter
       : undefined;
   }
@@ -242,10 +242,10 @@ export class GroupState {
   }
 
   get halt(): Halt | undefined {
-    const { openMax, asideMax, keysBehindMax } = this.settings;
+    const { openMax, deadLettersMax, keysBehindMax } = this.settings;
     if (this.isMoving) return "moving";
     if (this.settings.paused === 1) return "paused";
-    if (this.aside >= asideMax) return "aside";
+    if (this.deadLetterCount >= deadLettersMax) return "dead-letters";
     if (this.openCount >= openMax) return "open";
     return this.limitedBehind >= keysBehindMax ? "keys" : undefined;
   }
@@ -302,7 +302,7 @@ export class GroupState {
   }
 
   /** Returns the dead letters that are not packed, by rising offset. */
-  asideRecords(): Readonly<OpenRecord>[] {
+  deadLetters(): Readonly<OpenRecord>[] {
     return [...this.#data.unpackedLetters].sort((left, right) => left.offset - right.offset);
   }
 
@@ -354,11 +354,9 @@ export class GroupState {
 
   /** Packs the dead letters, and then keeps the packed ones within these limits. */
   pack(limits: PackedBytes): void {
-    const continues = this.settings.continuesPastAside === 1;
+    const continues = this.settings.continuesPastDeadLetters === 1;
     this.passed.add(
-      packLetters(this.asideRecords(), this.#data.lanes, continues, (one) =>
-        this.#data.finish(one),
-      ),
+      packLetters(this.deadLetters(), this.#data.lanes, continues, (one) => this.#data.finish(one)),
     );
     this.packed.limit(limits);
     this.#data.revision += 1;

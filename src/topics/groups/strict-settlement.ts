@@ -1,6 +1,6 @@
 import type { TransactionSettlement } from "./commands.ts";
 import { OUTCOME_DONE, type Settlement } from "./commands.ts";
-import { ASIDE, type LaneState } from "./open-record.ts";
+import { DEAD_LETTER, type LaneState } from "./open-record.ts";
 import type { GroupState } from "./state.ts";
 
 /** Why a transaction cannot settle a record. */
@@ -59,7 +59,7 @@ export function planHold(
   for (const { deliveryId, offsets } of planned) {
     for (const offset of offsets) {
       const { status, within } = state.recordAt(offset, deliveryId) ?? {};
-      if (status === ASIDE) return { offset, why: "it is a dead letter" };
+      if (status === DEAD_LETTER) return { offset, why: "it is a dead letter" };
       if (within !== undefined && within.open[0]?.deliveryId !== deliveryId)
         return { offset, why: "an earlier record of its key was delivered again" };
     }

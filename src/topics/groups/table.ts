@@ -281,7 +281,7 @@ export class GroupTable {
         return { kind: "group-changed", group };
       default: {
         const { kind, offsets } = command;
-        const isAgain = kind === "retry-aside" || kind === "retry-failed";
+        const isAgain = kind === "retry-dead-letters" || kind === "retry-failed";
         const includesRetrying = kind === "retry-failed" || kind === "skip-failed";
         return { kind: "released", count: state.release(offsets, isAgain, includesRetrying) };
       }

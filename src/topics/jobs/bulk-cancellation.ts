@@ -14,7 +14,11 @@ import { isCanceled } from "../groups/jobs/progress.ts";
 /** The consumer groups of a partition on its leader, with their method of `PartitionGroups` that skips records. */
 export interface SkippingGroups {
   readonly led: LedGroups;
-  skipAside(group: string, offsets: readonly number[], includesRetrying?: boolean): Promise<number>;
+  skipDeadLetters(
+    group: string,
+    offsets: readonly number[],
+    includesRetrying?: boolean,
+  ): Promise<number>;
 }
 
 /** Forgetting an ID searches all older ones, so only this many share an entry. */
@@ -29,7 +33,7 @@ export async function skipJobs(
   const { led } = groups;
   const { state } = led.group(group);
   const open = new Set(offsets.filter((offset) => state.recordAt(offset) !== undefined));
-  const count = await groups.skipAside(group, offsets, includesRetrying);
+  const count = await groups.skipDeadLetters(group, offsets, includesRetrying);
   const canceled = offsets.filter((offset) => {
     if (isCanceled(state, offset)) return true;
     const ending = state.jobs.endingAt(offset);

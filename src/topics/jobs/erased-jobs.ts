@@ -1,6 +1,6 @@
 import { ifSound } from "../../storage/errors.ts";
 import { listDeadLetters } from "../groups/dead-letters/listing.ts";
-import { ASIDE, awaitsRetry } from "../groups/open-record.ts";
+import { awaitsRetry, DEAD_LETTER } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { KeyErasure } from "../state/erasure-point.ts";
 import type { SkippingGroups } from "./bulk-cancellation.ts";
@@ -28,7 +28,7 @@ export class ErasedJobs {
     this.#groups = groups;
   }
 
-  /** Continues the search in each consumer group. @throws as `GroupsHandle.skipAside` */
+  /** Continues the search in each consumer group. @throws as `GroupsHandle.skipDeadLetters` */
   async cancelSome(): Promise<void> {
     const { led } = this.#groups;
     const { keyErasure } = led.replica.state;
@@ -49,7 +49,7 @@ export class ErasedJobs {
       }
       const offsets = [...erased].sort((left, right) => left - right);
       if (offsets.length > 0 && led.isCurrent(name, state))
-        await this.#groups.skipAside(name, offsets, true);
+        await this.#groups.skipDeadLetters(name, offsets, true);
       search.lettersFrom = (letters[LETTERS_MAX - 1] ?? recordsEnd) + 1;
     }
   }
@@ -63,7 +63,7 @@ export class ErasedJobs {
     ) {
       const open = state
         .openRecords()
-        .filter(({ offset, status }) => offset < recordsEnd && status !== ASIDE);
+        .filter(({ offset, status }) => offset < recordsEnd && status !== DEAD_LETTER);
       search = {
         endOffset,
         recordsEnd,
@@ -81,7 +81,7 @@ export class ErasedJobs {
     for (const offset of open) {
       const record = state.recordAt(offset);
       if (record === undefined) open.delete(offset);
-      else if (record.status === ASIDE || awaitsRetry(record, this.#groups.led.nowMs))
+      else if (record.status === DEAD_LETTER || awaitsRetry(record, this.#groups.led.nowMs))
         failed.push(offset);
       if (failed.length === LETTERS_MAX) break;
     }

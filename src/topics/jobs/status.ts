@@ -7,8 +7,8 @@ import type { BlockingState, Job, UnknownCause } from "../groups/jobs/job.ts";
 import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
 import type { Lane } from "../groups/lane.ts";
 import {
-  ASIDE,
   awaitsRetry,
+  DEAD_LETTER,
   IN_FLIGHT,
   isFollower,
   type OpenRecord,
@@ -165,7 +165,7 @@ function failedFirstOf({ nowMs }: LedGroups, state: GroupState, lane: Lane): Blo
 function firstOpenOf(state: GroupState, lane: Lane): Readonly<OpenRecord> | undefined {
   const listed = state.lanes.get(lane)?.open[0];
   // A packed lane does not know whether its dead letter has been retried.
-  return listed?.status === ASIDE ? state.recordAt(listed.offset) : listed;
+  return listed?.status === DEAD_LETTER ? state.recordAt(listed.offset) : listed;
 }
 
 /** Returns undefined if the record is running or queued, or waits for an earlier one. */
@@ -173,7 +173,7 @@ export function blockingStateOf(
   record: Readonly<OpenRecord>,
   nowMs: number,
 ): BlockingState | undefined {
-  if (record.status === ASIDE) return "dead-letter";
+  if (record.status === DEAD_LETTER) return "dead-letter";
   return awaitsRetry(record, nowMs) ? "retrying" : undefined;
 }
 

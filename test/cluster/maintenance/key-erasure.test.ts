@@ -6,7 +6,7 @@ import { DAY_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
-import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
 import { Tombstones } from "../../../src/topics/keys/tombstones.ts";
 import { PartitionReader } from "../../../src/topics/reading/reader.ts";
 import type { RecordSource } from "../../../src/topics/records/reads.ts";
@@ -252,12 +252,12 @@ test("erased jobs that have failed, or fail later, do not block their keys", asy
   };
   const names = ["dead", "retrying", "leased"];
   for (const name of names) await cluster.run((await groups()).create(name, 0, {}));
-  await (await receive("dead", "m")).fail(OUTCOME_SET_ASIDE);
+  await (await receive("dead", "m")).fail(OUTCOME_DEAD_LETTER);
   await (await receive("retrying", "m")).fail(OUTCOME_FAILED);
   const leased = await receive("leased", "m");
   await append(cluster, ["ann", "ann=new", "bob=2"]);
   await cluster.clock.advance(LAG_MS);
-  await leased.fail(OUTCOME_SET_ASIDE);
+  await leased.fail(OUTCOME_DEAD_LETTER);
   await cluster.clock.advance(2_000);
   // The failed job of the other key still blocks that one.
   for (const name of names) assert.deepEqual((await receive(name, "n")).offsets, [2, 3], name);

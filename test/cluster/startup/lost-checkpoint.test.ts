@@ -138,7 +138,11 @@ async function killedAfter(
 }
 
 /** Starts without the checkpoint: the topic must be refused, nothing of it touched, and whole with it. */
-async function assertSetAside(files: Files, all: readonly string[], why: RegExp): Promise<void> {
+async function assertDeadLettered(
+  files: Files,
+  all: readonly string[],
+  why: RegExp,
+): Promise<void> {
   const lost = new Map(files);
   assert.ok(lost.delete(CHECKPOINT));
   const { node, messages, disk } = await startOn(lost);
@@ -178,7 +182,7 @@ test("a topic is set aside when entries were decided by producers that only the 
     await produce({ records: texts("plain") });
   });
   const why = /producers.*log import.*Nothing was changed/;
-  await assertSetAside(files, [...expectedTexts(35), "plain"], why);
+  await assertDeadLettered(files, [...expectedTexts(35), "plain"], why);
 });
 
 test("a topic is set aside when entries were decided by a fencing token that is lost", async () => {
@@ -186,7 +190,7 @@ test("a topic is set aside when entries were decided by a fencing token that is 
     await produce({ records: texts("plain") });
     await produce({ records: texts("newer"), fencingToken: 6 });
   });
-  await assertSetAside(files, [...expectedTexts(30), "plain", "newer"], /fencing token/);
+  await assertDeadLettered(files, [...expectedTexts(30), "plain", "newer"], /fencing token/);
 });
 
 test("a topic is set aside also when it is one of several batches in an entry, and was refused", async () => {
@@ -199,7 +203,7 @@ test("a topic is set aside also when it is one of several batches in an entry, a
     const [, refused] = await Promise.allSettled(sent);
     assert.equal(refused?.status, "rejected");
   });
-  await assertSetAside(files, [...expectedTexts(30), "one", "two", "three"], /fencing token/);
+  await assertDeadLettered(files, [...expectedTexts(30), "one", "two", "three"], /fencing token/);
 });
 
 test("what producers did that were opened after the lost checkpoint is decided as it was", async () => {

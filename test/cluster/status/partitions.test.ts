@@ -14,7 +14,9 @@ test("the load, its history and the metrics of a topic add up its partitions", a
   const { cluster: view, topics } = cluster.node("a");
   for (const partition of [0, 1, 2]) {
     await cluster.leads(`events~${partition}`);
-    await cluster.run(topics.topic(`events~${partition}`).groups.create("g", 0, { asideMax: 2 }));
+    await cluster.run(
+      topics.topic(`events~${partition}`).groups.create("g", 0, { deadLettersMax: 2 }),
+    );
   }
   await cluster.clock.advance(10_000);
   await cluster.append("events~0", "a");

@@ -7,7 +7,7 @@ import type { ClusterStatus, MemberInfo, ServerReport } from "../../../src/clust
 import type { NodeView } from "../../../src/cluster/node-view.ts";
 import { type Answer, problemsOf } from "../../../src/cluster/status/problems.ts";
 import type { CatalogueEntry } from "../../../src/metadata/catalogue-topics.ts";
-import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
 import { REPORT } from "../../rpc/peer/peer-world.ts";
 import { memberAt } from "../../support/fake-cluster.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -146,11 +146,11 @@ test("each server says which group has stopped, until somebody skips what it has
   const { node } = await cluster.leads("orders");
   const topic = node.topics.topic("orders");
   const { groups } = topic;
-  await cluster.run(groups.create("billing", 0, { asideMax: 1 }));
+  await cluster.run(groups.create("billing", 0, { deadLettersMax: 1 }));
   await cluster.run(topic.produce({ records: texts("bad") }));
   const { received } = await cluster.run(groups.receive(CALL, CALLER, NOT_DRAINING));
   const { deliveryId = 0, offsets = [] } = received.delivered ?? {};
-  const outcome = { outcome: OUTCOME_SET_ASIDE, delayMs: undefined, reason: "no such customer" };
+  const outcome = { outcome: OUTCOME_DEAD_LETTER, delayMs: undefined, reason: "no such customer" };
   const settlements = [{ deliveryId, offsets, ...outcome }];
   await cluster.run(groups.settle({ ...CALL, settlements }));
   await cluster.clock.advance(1_000);
@@ -162,7 +162,7 @@ test("each server says which group has stopped, until somebody skips what it has
       [[`Consumer group billing of topic orders has stopped delivering records ${why}`, false]],
     );
   }
-  await cluster.run(groups.skipAside("billing", offsets));
+  await cluster.run(groups.skipDeadLetters("billing", offsets));
   await cluster.clock.advance(1_000);
   assert.deepEqual(await kindsAt(cluster, "a"), []);
 });

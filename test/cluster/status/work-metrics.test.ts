@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { Histogram, type MetricSource } from "../../../src/base/environment.ts";
 import { nodeMetrics, TopicMetrics } from "../../../src/cluster/status/metrics.ts";
-import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 
@@ -74,7 +74,7 @@ test("metrics of a group say how long records have waited for a member, and when
   await cluster.start("a");
   await cluster.create("jobs");
   const { groups } = cluster.node("a").topics.topic("jobs");
-  await cluster.run(groups.create("g", 0, { asideMax: 2 }));
+  await cluster.run(groups.create("g", 0, { deadLettersMax: 2 }));
   await cluster.append("jobs", "poison", "next", "last");
   const metrics = new TopicMetrics(() => cluster.server("a").opened, [], 1, cluster.clock);
   /** Append times are read from the topic, and are there at the next reading. */
@@ -100,7 +100,7 @@ test("metrics of a group say how long records have waited for a member, and when
   };
   await cluster.clock.advance(60_000);
   assert.deepEqual(await look(), [60, 60, 3, 0, 2], "no member runs");
-  await take(OUTCOME_SET_ASIDE);
+  await take(OUTCOME_DEAD_LETTER);
   await cluster.clock.advance(60_000);
   assert.deepEqual(await look(), [120, 120, 2, 1, 2]);
   await take(OUTCOME_DONE);
@@ -110,8 +110,8 @@ test("metrics of a group say how long records have waited for a member, and when
   assert.equal(blocked(), 0);
   const records = ["poison", "second", "third"].map((value) => keyed("key", value));
   await cluster.run(cluster.node("a").topics.topic("jobs").produce({ records }));
-  await cluster.run(groups.update("g", { asideMax: 3 }, []));
-  await take(OUTCOME_SET_ASIDE);
+  await cluster.run(groups.update("g", { deadLettersMax: 3 }, []));
+  await take(OUTCOME_DEAD_LETTER);
   const idle = { ...member, settlements: [], recordsMax: 1, bytesMax: 1_000, waitMs: 0 };
   await cluster.run(groups.receive(idle, new AbortSource(), new AbortController().signal));
   await cluster.clock.advance(60_000);

@@ -17,7 +17,7 @@ import {
   encodeBlock,
 } from "../../../src/storage/record-block.ts";
 import { ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
-import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
 import { WAITING } from "../../../src/topics/groups/open-record.ts";
 import type { SavedState } from "../../../src/topics/groups/state-format.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
@@ -134,7 +134,7 @@ async function captureBusyTopic() {
   await topic.produce({ records, producer, fencingToken: 1 });
   await topic.groups.create("g", 0, { leaseMs: 1_000 });
   const { deliveryId = 0 } = (await receive(life, "t", "g", 4)) ?? {};
-  const settlements = [OUTCOME_SET_ASIDE, OUTCOME_FAILED].map((outcome, offset) => {
+  const settlements = [OUTCOME_DEAD_LETTER, OUTCOME_FAILED].map((outcome, offset) => {
     return { deliveryId, offsets: [offset], outcome, delayMs: undefined, reason: "" };
   });
   await topic.groups.settle({ group: "g", member: "m", sequence: 1, settlements });

@@ -8,9 +8,9 @@ import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { refused, stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -55,9 +55,9 @@ test("a delayed record is read at once, and enters its key's order when it is du
   assert.deepEqual(jobsOf(result), [{ offset: 2, key: "k", value: "late", originalOffset: 0 }]);
   await append(topic, "k", "after");
   assert.deepEqual(jobsOf(await receive(topic, "g", "other")), []);
-  await settle(topic, "g", result, { outcome: OUTCOME_SET_ASIDE });
-  const aside = await topic.groups.readRecord(2);
-  assert.equal(aside && toJob({ ...aside, body: aside.bytes }).value, "late");
+  await settle(topic, "g", result, { outcome: OUTCOME_DEAD_LETTER });
+  const dead = await topic.groups.readRecord(2);
+  assert.equal(dead && toJob({ ...dead, body: dead.bytes }).value, "late");
 
   assert.deepEqual(await drain(topic, "later"), ["late", "after"]);
   await topic.groups.move("later", 0);

@@ -8,7 +8,7 @@ import type { Node } from "../../../src/cluster/node.ts";
 import { CHECKPOINT_NAME, topicDir } from "../../../src/storage/layout.ts";
 import type { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
-import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
 import type { Partition } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
 import { MemoryStore } from "../../archive/memory-store.ts";
@@ -96,13 +96,13 @@ test("a dead letter keeps its own copy, and no other", async () => {
   await pass();
   const delivery = await withTime(clock, receive(topic, "g"));
   assert.equal(jobsOf(delivery)[0]?.value, "DEAD-LETTER");
-  await settle(topic, "g", delivery, { outcome: OUTCOME_SET_ASIDE });
+  await settle(topic, "g", delivery, { outcome: OUTCOME_DEAD_LETTER });
   await appendErased(topic);
   await pass();
   await drained("g");
   await pass();
   assert.deepEqual([isInFiles(fs, "DEAD-LETTER"), isInFiles(fs)], [true, false]);
-  await topic.groups.retryAside("g", []);
+  await topic.groups.retryDeadLetters("g", []);
   assert.deepEqual(await drained("g"), ["DEAD-LETTER"]);
   await pass();
   assert.equal(isInFiles(fs, "DEAD-LETTER"), false);
@@ -174,7 +174,7 @@ for (const isDeadLetter of [false, true]) {
     await topic.groups.create("g", 0, {});
     if (isDeadLetter) {
       const delivery = await withTime(clock, receive(topic, "g"));
-      await settle(topic, "g", delivery, { outcome: OUTCOME_SET_ASIDE });
+      await settle(topic, "g", delivery, { outcome: OUTCOME_DEAD_LETTER });
     }
     await topic.trim(1);
     await pass();
@@ -183,7 +183,7 @@ for (const isDeadLetter of [false, true]) {
     const restored = await start((target) => restoreAll(store, target));
     await restored.pass();
     for (const one of [{ topic, drained }, restored]) {
-      if (isDeadLetter) await one.topic.groups.retryAside("g", []);
+      if (isDeadLetter) await one.topic.groups.retryDeadLetters("g", []);
       assert.deepEqual(await one.drained("g"), ["SECRET"]);
     }
     await pass();

@@ -8,9 +8,9 @@ import { hasReason, ProglogError } from "../../../src/base/errors.ts";
 import { FEATURE_LEVEL, LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -45,7 +45,7 @@ function range(from: number, length: number): readonly number[] {
 }
 
 /** So many keys with a run each, of which the first record is set aside; then a run of records with keys of their own. */
-async function startWithAside(t: TestContext, keys: number, level = FEATURE_LEVEL) {
+async function startWithDeadLetters(t: TestContext, keys: number, level = FEATURE_LEVEL) {
   const life = await startNode();
   t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
   await life.node.topics.create("t", {});
@@ -55,20 +55,20 @@ async function startWithAside(t: TestContext, keys: number, level = FEATURE_LEVE
     await topic.produce({ records: range(0, RUN).map(() => keyed(`bad-${key}`, "x")) });
   }
   await topic.produce({ records: range(0, RUN).map((key) => keyed(`good-${key}`, "x")) });
-  for (const _ of range(0, keys)) await work(life, OUTCOME_SET_ASIDE, 1);
+  for (const _ of range(0, keys)) await work(life, OUTCOME_DEAD_LETTER, 1);
   return { life, topic };
 }
 
 test("other keys go on beside any number of runs whose first record is set aside", async (t) => {
-  const { life: first, topic: before } = await startWithAside(t, 20);
+  const { life: first, topic: before } = await startWithDeadLetters(t, 20);
   assert.deepEqual(await work(first, OUTCOME_DONE), range(20 * RUN, RUN));
-  const { waitingRecords, keysBehind, asideRecords } = (await before.groups.get("g")).status;
-  assert.deepEqual([waitingRecords, keysBehind, asideRecords], [2 * (RUN - 1), 18, 20]);
+  const { waitingRecords, keysBehind, deadLetters } = (await before.groups.get("g")).status;
+  assert.deepEqual([waitingRecords, keysBehind, deadLetters], [2 * (RUN - 1), 18, 20]);
   await stop(first);
 
   const life = await startNode({ fs: first.fs.reopen(), seed: 2 });
   const topic = life.node.topics.topic("t");
-  await topic.groups.retryAside("g", []);
+  await topic.groups.retryDeadLetters("g", []);
   const done: number[] = [];
   for (let left = 100; left > 0 && done.length < 20 * RUN; left -= 1) {
     done.push(...(await work(life, OUTCOME_DONE)));
@@ -80,7 +80,7 @@ test("other keys go on beside any number of runs whose first record is set aside
 });
 
 test("below its feature level a group is held up by such runs, and names the record to skip", async (t) => {
-  const { life, topic } = await startWithAside(t, 10, LEVELS.leaveBehind - 1);
+  const { life, topic } = await startWithDeadLetters(t, 10, LEVELS.leaveBehind - 1);
   await topic.groups.update("g", { openMax: 10 * (RUN - 1) }, []);
   assert.deepEqual(await work(life, OUTCOME_DONE), []);
   const { halt, blockingOffset, keysBehind } = (await topic.groups.get("g")).status;
@@ -95,7 +95,7 @@ async function isAllSettled(life: Life): Promise<boolean> {
 
 for (const level of [LEVELS.leaveBehind - 1, FEATURE_LEVEL]) {
   test(`at level ${level} all is settled when only records wait whose key is closed`, async (t) => {
-    const { life, topic } = await startWithAside(t, 1, level);
+    const { life, topic } = await startWithDeadLetters(t, 1, level);
     await work(life, OUTCOME_DONE);
     assert.equal((await topic.groups.get("g")).status.waitingRecords, RUN - 1);
     assert.equal(await isAllSettled(life), true);
@@ -107,7 +107,7 @@ for (const level of [LEVELS.leaveBehind - 1, FEATURE_LEVEL]) {
 }
 
 test("new records of a closed key count in the lag as blocked, and come in order after a retry", async (t) => {
-  const { life, topic } = await startWithAside(t, 1);
+  const { life, topic } = await startWithDeadLetters(t, 1);
   await work(life, OUTCOME_DONE);
   for (const added of range(1, 2)) {
     await topic.produce({ records: [keyed("bad-0", "x")] });
@@ -116,14 +116,14 @@ test("new records of a closed key count in the lag as blocked, and come in order
     const count = RUN - 1 + added;
     assert.deepEqual([lagRecords, blockedRecords, keysBehind], [count, count, 1]);
   }
-  await topic.groups.retryAside("g", []);
+  await topic.groups.retryDeadLetters("g", []);
   const done = [...(await work(life, OUTCOME_DONE)), ...(await work(life, OUTCOME_DONE))];
   assert.deepEqual(done, [...range(0, RUN), ...range(2 * RUN, 2)]);
   await stop(life);
 });
 
 test("on a full disk calls are answered when only records of a closed key are new", async (t) => {
-  const { life, topic } = await startWithAside(t, 1);
+  const { life, topic } = await startWithDeadLetters(t, 1);
   await work(life, OUTCOME_DONE);
   life.fs.setCapacity(life.fs.usedBytes);
   let refusal: unknown;
@@ -144,7 +144,7 @@ test("on a full disk calls are answered when only records of a closed key are ne
 
 for (const isAborted of [false, true]) {
   test(`a trim${isAborted ? " whose caller has left" : ""} that removes a dead letter gives a waiting member the key's next record`, async (t) => {
-    const { life, topic } = await startWithAside(t, 1);
+    const { life, topic } = await startWithDeadLetters(t, 1);
     await work(life, OUTCOME_DONE);
     const call = { ...CALL, settlements: [], recordsMax: 1, bytesMax: 1_000, waitMs: 20_000 };
     let offsets: readonly number[] | undefined;

@@ -6,7 +6,7 @@ import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import type { GroupSettings } from "../../../src/topics/definitions/settings.ts";
-import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import { stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { startNode } from "../../support/simulated/node.ts";
@@ -70,7 +70,7 @@ async function start(t: TestContext, groupSettings: GroupSettings, deadLetterByt
     status: async () => (await groups().get("g")).status,
     async fail(count: number, prefix?: string) {
       await append(count, prefix);
-      await work(OUTCOME_SET_ASIDE);
+      await work(OUTCOME_DEAD_LETTER);
     },
     advance: (delayMs: number) => life.clock.advance(delayMs),
     retain: (retentionAgeMs: number) => life.node.topics.update("t", { retentionAgeMs }, []),
@@ -93,23 +93,23 @@ test("healthy keys continue beside more blocked keys than any limit, and a retry
   await queue.append(10, "good");
   assert.deepEqual(await queue.work(OUTCOME_DONE), range(2_200, 10));
   await queue.restart();
-  const { asideRecords, blockingAsideRecords, keysBehind, blockedRecords, halt } =
+  const { deadLetters, blockingDeadLetters, keysBehind, blockedRecords, halt } =
     await queue.status();
   assert.deepEqual(
-    [asideRecords, blockingAsideRecords, keysBehind, blockedRecords, halt],
+    [deadLetters, blockingDeadLetters, keysBehind, blockedRecords, halt],
     [1_100, 1_100, 1_100, 1_100, undefined],
   );
   const listed = queue
     .groups()
-    .listAside("g", 7, 2_000)
+    .listDeadLetters("g", 7, 2_000)
     .map(({ offset, reason, member, blocksKey }) => [offset, reason, member, blocksKey]);
   assert.deepEqual(
     listed,
     range(7, 1_093).map((offset) => [offset, "why", "m", true]),
   );
 
-  assert.equal(await queue.groups().skipAside("g", range(0, 300)), 300);
-  assert.equal(await queue.groups().retryAside("g", []), 800);
+  assert.equal(await queue.groups().skipDeadLetters("g", range(0, 300)), 300);
+  assert.equal(await queue.groups().retryDeadLetters("g", []), 800);
   assert.equal((await queue.status()).lagRecords, 1_900);
   const done = await queue.work(OUTCOME_DONE);
   assert.deepEqual(sorted(done), range(300, 1_900));
@@ -122,12 +122,12 @@ test("a group that has stopped at the old default resumes after the upgrade", as
   t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
   const queue = await start(t, {});
   await assert.rejects(queue.fail(1_010), FULL);
-  await assert.rejects(queue.groups().update("g", { asideMax: 10_001 }, []), {
+  await assert.rejects(queue.groups().update("g", { deadLettersMax: 10_001 }, []), {
     reason: "FEATURE_LEVEL_LOW",
   });
   level = LEVELS.queues;
   assert.deepEqual(await queue.work(OUTCOME_DONE), range(1_000, 10));
-  await queue.groups().update("g", { asideMax: 1_000 }, []);
+  await queue.groups().update("g", { deadLettersMax: 1_000 }, []);
   await assert.rejects(queue.work(OUTCOME_DONE), FULL);
 });
 
@@ -137,10 +137,10 @@ for (const count of [3, 200]) {
     await queue.fail(count);
     await queue.append(count);
     assert.deepEqual(await queue.work(OUTCOME_DONE), []);
-    await queue.groups().update("g", { continuesPastAside: 1 }, []);
+    await queue.groups().update("g", { continuesPastDeadLetters: 1 }, []);
     assert.deepEqual(sorted(await queue.work(OUTCOME_DONE)), range(count, count));
-    const { asideRecords, blockingAsideRecords } = await queue.status();
-    assert.deepEqual([asideRecords, blockingAsideRecords], [count, 0]);
+    const { deadLetters, blockingDeadLetters } = await queue.status();
+    assert.deepEqual([deadLetters, blockingDeadLetters], [count, 0]);
   });
 }
 
@@ -159,15 +159,15 @@ test("a trim counts and logs the dead letters that it removes, and frees their k
 
 for (const [name, settings, count] of [
   ["blocks", {}, 3_000],
-  ["continues", { continuesPastAside: 1 }, 12_000],
-  ["has a limit", { continuesPastAside: 1, asideMax: 50_000 }, 12_000],
+  ["continues", { continuesPastDeadLetters: 1 }, 12_000],
+  ["has a limit", { continuesPastDeadLetters: 1, deadLettersMax: 50_000 }, 12_000],
 ] as const) {
   test(`without memory, a group that ${name} stops instead of discarding dead letters`, async (t) => {
     const queue = await start(t, settings, 0);
     await assert.rejects(queue.fail(count), FULL);
-    assert.equal((await queue.status()).halt, "aside");
+    assert.equal((await queue.status()).halt, "dead-letters");
     assert.equal(queue.logged(/fill their memory/).length, 1);
-    await queue.groups().retryAside("g", []);
+    await queue.groups().retryDeadLetters("g", []);
     assert.deepEqual(sorted(await queue.work(OUTCOME_DONE)), range(0, count));
   });
 }
@@ -193,7 +193,7 @@ for (const count of [3, 200]) {
     };
     await queue.fail(count);
     assert.equal(await firstOffsetAfter(90_000), 0);
-    await queue.groups().update("g", { continuesPastAside: 1 }, []);
+    await queue.groups().update("g", { continuesPastDeadLetters: 1 }, []);
     await queue.fail(count);
     assert.equal(await firstOffsetAfter(40_000), count);
     assert.equal(await firstOffsetAfter(40_000), 2 * count);

@@ -6,7 +6,7 @@ import { effectiveGroupSettings, ORDER_TOTAL } from "../../../src/topics/definit
 import type { Received } from "../../../src/topics/delivery/calls.ts";
 import { KeyTurns } from "../../../src/topics/delivery/key-turns.ts";
 import { PendingSettlements } from "../../../src/topics/delivery/pending-settlements.ts";
-import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import { GroupState } from "../../../src/topics/groups/state.ts";
 import { PartitionReader } from "../../../src/topics/reading/reader.ts";
 import { type Queue, restartQueue, startQueue } from "./leader-queue.ts";
@@ -125,7 +125,7 @@ for (const [longCount, shortCount] of [
     const { append, receive, settle } = await startQueue(t, { concurrencyMax: 4 });
     const keyAt = (at: number) => (at % 4 < longCount ? `long/${at % 4}` : `${at % shortCount}`);
     await append(["dead", "dead", ...upTo(160).map(keyAt)]);
-    await settle(await receive(), OUTCOME_SET_ASIDE);
+    await settle(await receive(), OUTCOME_DEAD_LETTER);
     const slots: Received[] = [];
     let roundCount = 0;
     for (let startCount = 0; startCount < 160 && roundCount < 160; roundCount += 1)

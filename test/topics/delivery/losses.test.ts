@@ -9,7 +9,7 @@ import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import type { GroupSettings } from "../../../src/topics/definitions/settings.ts";
 import { GroupReader } from "../../../src/topics/delays/views.ts";
-import { OUTCOME_DONE, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { type Queue, restartQueue, startQueue } from "./leader-queue.ts";
@@ -59,7 +59,7 @@ for (const keyCount of [2, 150])
   test(`${keyCount} dead letters count with the jobs behind them, and finished jobs do not`, async (t) => {
     const queue = await startQueue(t);
     await queue.append(keysOf(keyCount, keyCount));
-    await queue.settle(await queue.receive(keyCount), OUTCOME_SET_ASIDE);
+    await queue.settle(await queue.receive(keyCount), OUTCOME_DEAD_LETTER);
     await queue.append(keysOf(400, keyCount).flatMap((key) => [key, "healthy"]));
     await queue.settle(await queue.receive(1_000), OUTCOME_DONE);
     assert.equal(await lostAfter(queue, keyCount + 600), keyCount + 300);

@@ -72,7 +72,12 @@ export class QueueWorld {
 
   constructor(options: QueueOptions) {
     this.#options = options;
-    const queue = { leaseMs: LEASE_MS, attemptsMax: 154, openMax: 10_000, continuesPastAside: 1 };
+    const queue = {
+      leaseMs: LEASE_MS,
+      attemptsMax: 154,
+      openMax: 10_000,
+      continuesPastDeadLetters: 1,
+    };
     const settings = { ...queue, ...options.settings };
     this.#partitions = options.jobs.map((jobs, at) => {
       const partition = {
@@ -100,7 +105,7 @@ export class QueueWorld {
   get deadLetters() {
     return this.#partitions.flatMap((one) =>
       stateOf(one)
-        .asideRecords()
+        .deadLetters()
         .map(({ offset, reason }) => ({ job: one.jobs[offset], reason })),
     );
   }

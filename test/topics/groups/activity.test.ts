@@ -8,9 +8,9 @@ import { ProglogError } from "../../../src/base/errors.ts";
 import { TopicMetrics } from "../../../src/cluster/status/metrics.ts";
 import { LIVE_MS } from "../../../src/topics/groups/activity.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 
@@ -61,7 +61,7 @@ async function startQueue() {
 test("each outcome is counted once, and only by the leader of that time", async () => {
   const { cluster, attempt, receive, metric, failOver } = await startQueue();
   await cluster.append("default", "a", "b", "c", "d", "e");
-  for (const outcome of [OUTCOME_DONE, OUTCOME_FAILED, OUTCOME_SET_ASIDE]) await attempt(outcome);
+  for (const outcome of [OUTCOME_DONE, OUTCOME_FAILED, OUTCOME_DEAD_LETTER]) await attempt(outcome);
   await cluster.run(receive("crashes"));
   await cluster.clock.advance(35_000);
   assert.equal(await metric("group_done_records_total"), 1);

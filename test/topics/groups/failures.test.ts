@@ -7,8 +7,8 @@ import { attemptsFor, retriesLastMs } from "../../../src/base/retries.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import {
   type GroupCommand,
+  OUTCOME_DEAD_LETTER,
   OUTCOME_FAILED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { parseFailure, SHORT_REASONS_LENGTH_MAX } from "../../../src/topics/groups/failures.ts";
 import { GroupTable } from "../../../src/topics/groups/table.ts";
@@ -45,7 +45,7 @@ function savedFailures(table: GroupTable, isBackup = false) {
 test("a failure has its time and member from feature level 14, and a backup has those of dead letters", () => {
   for (const storesFailures of [true, false]) {
     const { table, apply, settle } = delivered(2, storesFailures);
-    settle(OUTCOME_SET_ASIDE, [0], "Invalid");
+    settle(OUTCOME_DEAD_LETTER, [0], "Invalid");
     apply({ kind: "tick" }, 30_000);
     const none = { reason: "", failTimeUs: undefined, member: "" };
     const letter = {
@@ -63,7 +63,7 @@ test("the reasons of a topic have a bounded size, which skipped records free aga
   const { table, run, apply, settle } = delivered(20_000, true);
   const reason = "x".repeat(1_000);
   settle(OUTCOME_FAILED, run.slice(2), reason);
-  settle(OUTCOME_SET_ASIDE, [0], reason);
+  settle(OUTCOME_DEAD_LETTER, [0], reason);
   const lengths = () => savedFailures(table).map((one) => one.reason.length);
   assert(lengths().reduce((sum, length) => sum + length) <= SHORT_REASONS_LENGTH_MAX);
   assert.deepEqual(
@@ -71,7 +71,7 @@ test("the reasons of a topic have a bounded size, which skipped records free aga
     [1_000, 200, 0],
   );
   apply({ kind: "skip-failed", group: "g", offsets: run.slice(2) });
-  settle(OUTCOME_SET_ASIDE, [1], reason);
+  settle(OUTCOME_DEAD_LETTER, [1], reason);
   assert.deepEqual(lengths(), [200, 1_000]);
 });
 

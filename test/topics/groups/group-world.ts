@@ -14,12 +14,12 @@ import { PendingSettlements } from "../../../src/topics/delivery/pending-settlem
 import { type KeyTurn, Picker } from "../../../src/topics/delivery/picker.ts";
 import {
   type GroupCommand,
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_POSTPONED,
   OUTCOME_RELEASED,
   OUTCOME_RENEWED,
-  OUTCOME_SET_ASIDE,
   readGroupCommand,
   type Settlement,
   writeGroupCommand,
@@ -121,9 +121,9 @@ export class GroupWorld {
       attemptsMax: 1 + this.#below(5),
       retryDelayMs: this.#chance(0.3) ? 1_000 : this.#below(50),
       openMax: 5 + this.#below(40),
-      asideMax: 2 + this.#below(10),
+      deadLettersMax: 2 + this.#below(10),
       keysBehindMax: 1 + this.#below(12),
-      continuesPastAside: Number(this.#chance(0.3)),
+      continuesPastDeadLetters: Number(this.#chance(0.3)),
     };
     const settings = this.#settings;
     const create = {
@@ -157,7 +157,7 @@ export class GroupWorld {
     return this.#table.get(GROUP)?.state ?? this.#fail("the group is gone");
   }
 
-  get #aside(): number[] {
+  get #dead(): number[] {
     return listDeadLetters(this.#state, 0, Number.POSITIVE_INFINITY).map(({ offset }) => offset);
   }
 
@@ -197,7 +197,7 @@ export class GroupWorld {
     const command = readGroupCommand(new ByteReader(bytes));
     const wasMoving = this.#table.get(GROUP)?.state.isMoving === true;
     const position = this.#table.get(GROUP)?.state.position ?? 0;
-    const aside = new Set(this.#table.get(GROUP) === undefined ? [] : this.#aside);
+    const dead = new Set(this.#table.get(GROUP) === undefined ? [] : this.#dead);
     const outcome = this.#table.apply(command, { term, atMs }, 0);
     const other = this.#replica.apply(readGroupCommand(new ByteReader(bytes)), { term, atMs }, 0);
     assert.equal(JSON.stringify(other.kind), JSON.stringify(outcome.kind));
@@ -208,7 +208,7 @@ export class GroupWorld {
     }
     const isMove = wasMoving || isNewMove;
     this.#hasMoved = isMove && !this.#state.isMoving;
-    this.#check(command, outcome, sentMs, aside);
+    this.#check(command, outcome, sentMs, dead);
     if (this.#hasMoved) this.#moved();
     this.#checkLimits();
     if (this.#chance(0.1)) this.#compare();
@@ -266,15 +266,15 @@ export class GroupWorld {
   }
 
   #checkLimits(): void {
-    const { inFlight, waiting, aside, behind, settings } = this.#state;
-    const { openMax, asideMax, keysBehindMax } = settings;
+    const { inFlight, waiting, deadLetterCount: dead, behind, settings } = this.#state;
+    const { openMax, deadLettersMax, keysBehindMax } = settings;
     const postponed = this.#state.openRecords().filter(({ isPostponed }) => isPostponed).length;
     if (this.#state.openCount !== inFlight + waiting - postponed) this.#fail("wrong open count");
     this.#postponedMax = Math.max(this.#postponedMax, postponed);
-    const openCount = inFlight + waiting + aside - this.#postponedMax;
-    if (openCount > openMax + asideMax - 1) this.#fail("too many open records");
+    const openCount = inFlight + waiting + dead - this.#postponedMax;
+    if (openCount > openMax + deadLettersMax - 1) this.#fail("too many open records");
     if (behind > keysBehindMax + this.#postponedMax) this.#fail("too many keys behind");
-    if (Math.min(inFlight, waiting, aside, behind) < 0) this.#fail("negative counts");
+    if (Math.min(inFlight, waiting, dead, behind) < 0) this.#fail("negative counts");
     if (inFlight > openMax + this.#postponedMax) this.#fail("too many records in flight");
     if (this.#state.suspects.deliveries.size > 0) count("suspects");
     if (this.#state.limitedBehind < behind) count("exempt keys");
@@ -284,11 +284,11 @@ export class GroupWorld {
     command: GroupCommand,
     outcome: GroupOutcome,
     sentMs: number,
-    aside: ReadonlySet<number>,
+    dead: ReadonlySet<number>,
   ): void {
     if (outcome.kind === "refused") this.#fail(`refused: ${outcome.reason}`);
-    if (command.kind === "skip-aside") {
-      for (const offset of command.offsets) if (aside.has(offset)) this.#finished.add(offset);
+    if (command.kind === "skip-dead-letters") {
+      for (const offset of command.offsets) if (dead.has(offset)) this.#finished.add(offset);
     } else if (command.kind === "settle" && outcome.kind === "settled") {
       const { leaseEndMs: _, ...answer } = outcome.settled;
       const id = `${command.member} settles ${command.sequence}`;
@@ -362,7 +362,7 @@ export class GroupWorld {
       this.#believed.set(offset, { member, untilMs: sentMs + this.#leaseMs });
       const key = this.#log.keys[offset] ?? 0;
       if (key === 0) continue;
-      if (this.#settings.continuesPastAside === 0) this.#checkKey(key, member, sentMs);
+      if (this.#settings.continuesPastDeadLetters === 0) this.#checkKey(key, member, sentMs);
       const earlier = this.#unfinishedBefore(offset, all);
       if (earlier !== undefined) this.#fail(`${offset} is delivered before ${earlier} is done`);
     }
@@ -376,14 +376,14 @@ export class GroupWorld {
   /** An earlier record of the same key that is in the way, if the state is wrong. */
   #unfinishedBefore(offset: number, except: ReadonlySet<number> = new Set()): number | undefined {
     const key = this.#log.keys[offset] ?? 0;
-    const isPassed = this.#settings.continuesPastAside === 1;
-    const aside = new Set(isPassed ? this.#aside : []);
+    const isPassed = this.#settings.continuesPastDeadLetters === 1;
+    const dead = new Set(isPassed ? this.#dead : []);
     for (let earlier = 0; earlier < offset && key > 0; earlier += 1) {
       if (this.#log.keys[earlier] !== key || except.has(earlier) || this.#finished.has(earlier)) {
         continue;
       }
-      // It was set aside and let its key go on, and may have been retried since.
-      if (aside.has(earlier) || (isPassed && this.#state.recordAt(earlier)?.lane === 0)) continue;
+      // It was dead-lettered and let its key go on, and may have been retried since.
+      if (dead.has(earlier) || (isPassed && this.#state.recordAt(earlier)?.lane === 0)) continue;
       return earlier;
     }
     return undefined;
@@ -402,7 +402,7 @@ export class GroupWorld {
   /** As `Dispatcher` does it: one delivery at a time, sometimes for several members. */
   #deliver(): void {
     const state = this.#state;
-    if (this.#isDelivering || state.halt === "moving" || state.halt === "aside") return;
+    if (this.#isDelivering || state.halt === "moving" || state.halt === "dead-letters") return;
     const waiting = this.#members.filter(({ isReceiving, name, receiveSequence }) => {
       return isReceiving && state.members.receivedSequence(name) < receiveSequence;
     });
@@ -524,7 +524,7 @@ export class GroupWorld {
       OUTCOME_RELEASED,
       OUTCOME_POSTPONED,
       OUTCOME_FAILED,
-      OUTCOME_SET_ASIDE,
+      OUTCOME_DEAD_LETTER,
     ].includes(outcome);
     if (endsKey) some = some.slice(0, 1);
     for (const offset of outcome === OUTCOME_RENEWED ? [] : some) this.#letGo(member, offset);
@@ -605,10 +605,10 @@ export class GroupWorld {
     const member = this.#members[this.#below(this.#members.length)];
     if (member !== undefined && (this.#isQuiet || this.#chance(0.7))) this.#work(member);
     if (this.#state.needsClock && this.#chance(0.1)) this.#propose({ kind: "tick" });
-    const aside = this.#aside;
-    if (aside.length > 0 && this.#chance(0.03)) {
-      const kind = this.#chance(0.5) ? "retry-aside" : "skip-aside";
-      const offsets = aside.slice(0, 1 + this.#below(aside.length));
+    const dead = this.#dead;
+    if (dead.length > 0 && this.#chance(0.03)) {
+      const kind = this.#chance(0.5) ? "retry-dead-letters" : "skip-dead-letters";
+      const offsets = dead.slice(0, 1 + this.#below(dead.length));
       this.#propose({ kind, group: GROUP, offsets });
     }
     if (this.#state.strandedCount > 0 && this.#chance(0.1)) {
@@ -645,7 +645,7 @@ export class GroupWorld {
   #packOrUnpack(): void {
     const { packed, unpackedLetters, openCount, behind, halt, settings } = this.#state;
     const hasRoom =
-      openCount < settings.openMax && behind < settings.keysBehindMax && halt !== "aside";
+      openCount < settings.openMax && behind < settings.keysBehindMax && halt !== "dead-letters";
     if (packed.pendingCount > 0 && hasRoom && this.#pending.length === 0) {
       count("unpacked");
       this.#propose({ kind: "unpack-dead-letters", group: GROUP, count: 1 });
@@ -657,7 +657,7 @@ export class GroupWorld {
 
   get #isOver(): boolean {
     const isDone = this.#finished.size === this.#log.nextOffset;
-    return isDone && !this.#state.needsClock && this.#state.aside === 0;
+    return isDone && !this.#state.needsClock && this.#state.deadLetterCount === 0;
   }
 
   run(): void {
@@ -665,8 +665,8 @@ export class GroupWorld {
     this.#isQuiet = true;
     for (let step = 0; step < 30_000 && !this.#isOver; step += 1) this.#step();
     if (!this.#isOver) {
-      const { position, inFlight, waiting, aside, behind } = this.#state;
-      const left = JSON.stringify({ position, inFlight, waiting, aside, behind });
+      const { position, inFlight, waiting, deadLetterCount: dead, behind } = this.#state;
+      const left = JSON.stringify({ position, inFlight, waiting, dead, behind });
       this.#fail(`not over: ${this.#finished.size} of ${this.#log.nextOffset}, ${left}`);
     }
     this.#compare();

@@ -10,7 +10,7 @@ import { LEVELS } from "../../../src/base/features.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { ORDER_NONE } from "../../../src/topics/definitions/settings.ts";
 import { Dispatcher } from "../../../src/topics/delivery/dispatcher.ts";
-import { OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
 import { Members } from "../../../src/topics/groups/members.ts";
 import { GROUPS_MAX, SHARE, SHARED_MAX } from "../../../src/topics/groups/shared-limits.ts";
 import { GroupTable } from "../../../src/topics/groups/table.ts";
@@ -19,7 +19,7 @@ import { keyed } from "../../support/keyed-records.ts";
 import { type Life, startNode } from "../../support/simulated/node.ts";
 
 const NOT_DRAINING = new AbortController().signal;
-const LARGE = { order: ORDER_NONE, openMax: 10_000, asideMax: 10_000 };
+const LARGE = { order: ORDER_NONE, openMax: 10_000, deadLettersMax: 10_000 };
 
 const namesOf = (length: number) => Array.from({ length }, (_, at) => `g${at}`);
 const recordsOf = (length: number) => Array.from({ length }, (_, at) => keyed(`k${at}`, "x"));
@@ -72,17 +72,17 @@ test("below feature level 9 the limits of released versions apply", async (t) =>
 
 test("groups that hold all that a topic allows stop, the others continue, and all recover", async () => {
   const { life, topic } = await startTopic();
-  const hoarders = namesOf(SHARED_MAX.records / LARGE.asideMax);
+  const hoarders = namesOf(SHARED_MAX.records / LARGE.deadLettersMax);
   for (const name of [...hoarders, "healthy"]) await topic.groups.create(name, 0, LARGE);
   for (let batch = 0; batch < 10; batch += 1) await topic.produce({ records: recordsOf(1_000) });
   for (const group of hoarders) {
-    for (let held = 0; held < LARGE.asideMax; ) {
+    for (let held = 0; held < LARGE.deadLettersMax; ) {
       const { deliveryId, offsets } = await receive(life, group);
       assert.ok(offsets.length > 0);
       const settlement = {
         deliveryId,
         offsets,
-        outcome: OUTCOME_SET_ASIDE,
+        outcome: OUTCOME_DEAD_LETTER,
         delayMs: 0,
         reason: "",
       };

@@ -144,7 +144,7 @@ test("a restore refuses packed letters with any changed byte, or can use them", 
       usedCount += 1;
       for (const offset of Array(10).keys()) state.release([offset], true);
       state.unpack(10);
-      assert.deepEqual([state.aside, state.packed.bytes.rowBytes], [0, 0]);
+      assert.deepEqual([state.deadLetterCount, state.packed.bytes.rowBytes], [0, 0]);
     }
   }
   assert.ok(usedCount > 0);

@@ -6,9 +6,9 @@ import { type TestContext, test } from "node:test";
 import { pause } from "../../../src/base/pause.ts";
 import { TopicMetrics } from "../../../src/cluster/status/metrics.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -26,8 +26,8 @@ async function blocked(): Promise<Queue> {
       records: Array.from({ length: KEYS }, (_, at) => keyed(`k${at}`, value)),
     });
   await append("");
-  while ((await queue.status()).asideRecords < KEYS)
-    await settle(queue.topic, "g", await queue.receive(600), { outcome: OUTCOME_SET_ASIDE });
+  while ((await queue.status()).deadLetters < KEYS)
+    await settle(queue.topic, "g", await queue.receive(600), { outcome: OUTCOME_DEAD_LETTER });
   // This makes the leader pack the last dead letters.
   await queue.receive();
   for (let count = 0; count < JOBS; count += KEYS)

@@ -3,13 +3,13 @@ import { test } from "node:test";
 import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
-import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { append, drain, jobsOf, readValues, settle, withTime } from "../delays/jobs.ts";
 import { CALLER, Queue } from "./queue.ts";
 
-const DEAD = { outcome: OUTCOME_SET_ASIDE };
+const DEAD = { outcome: OUTCOME_DEAD_LETTER };
 const RETRYING = { outcome: OUTCOME_FAILED, delayMs: 60_000 };
 
 test("the counts and the listings tell blocked jobs from those behind a running one", async () => {
@@ -115,7 +115,7 @@ test("packed dead letters are listed, canceled, skipped and rescheduled", async 
     ["1 1", "2 1"],
   );
   await queue.cancel(0);
-  await topic.groups.skipAside("g", [1]);
+  await topic.groups.skipDeadLetters("g", [1]);
   await queue.reschedule(2, { delayMs: 5_000 });
   await queue.reschedule(3);
   await queue.cancel(3);
@@ -296,7 +296,7 @@ test("a restore with an older state keeps a new time, and does not guess how job
   const queue = await Queue.start();
   await queue.append("k", "skipped");
   await settle(queue.topic, "g", await queue.receive(), DEAD);
-  await queue.topic.groups.skipAside("g", [0]);
+  await queue.topic.groups.skipDeadLetters("g", [0]);
   await queue.append("k", "later", { delayMs: 1_000 });
   const state = await queue.capture();
   await queue.reschedule(1, { delayMs: 9_000 });

@@ -9,10 +9,10 @@ import { test } from "node:test";
 import { elementAt, hasReason } from "../../../src/base/errors.ts";
 import { ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import type { Job } from "../../../src/topics/groups/jobs/job.ts";
 import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
@@ -50,11 +50,14 @@ async function checkAgreement(queue: Queue, appended: readonly number[]): Promis
     isEstimated: false,
   });
   assert.equal(await groups.blockedCount(groups.led.group("g")), blocked.length);
-  assert.equal(status.asideRecords, inState("dead-letter").length);
+  assert.equal(status.deadLetters, inState("dead-letter").length);
   assert.equal(status.delayedRecords, inState("delayed").length);
 
   assert.deepEqual(offsetsOf(groups.listRetrying("g", 0, ALL)), offsetsOf(inState("retrying")));
-  assert.deepEqual(offsetsOf(groups.listAside("g", 0, ALL)), offsetsOf(inState("dead-letter")));
+  assert.deepEqual(
+    offsetsOf(groups.listDeadLetters("g", 0, ALL)),
+    offsetsOf(inState("dead-letter")),
+  );
   assert.deepEqual(offsetsOf(handle.listRunning("g", 0, ALL)), offsetsOf(inState("running")));
   assert.deepEqual(offsetsOf(delays.list(0, ALL)), offsetsOf(inState("delayed")));
   const blocking = await withTime(queue.clock, handle.listBlocking("g", 0, ALL));
@@ -90,7 +93,7 @@ test("a rescheduled job that no worker has reached is retrying, and blocks its k
     "retrying",
     "queued",
   ]);
-  assert.equal(await queue.topic.groups.retryAside("g", [], true), 2);
+  assert.equal(await queue.topic.groups.retryDeadLetters("g", [], true), 2);
   assert.deepEqual(await states(), ["queued", "canceled", "queued", "queued", "queued", "queued"]);
   await queue.stop();
 });
@@ -104,7 +107,7 @@ for (const seed of shareOfTier(seedsFromEnv(12), 2)) {
       leaseMs: 10 * HOUR_MS,
       attemptsMax: anyOf(2, 20),
       openMax: anyOf(4, 50),
-      continuesPastAside: upTo(1),
+      continuesPastDeadLetters: upTo(1),
       ...(upTo(5) === 0 && { order: ORDER_TOTAL }),
     };
     const queue = await Queue.start(settings, {}, seed);
@@ -114,7 +117,7 @@ for (const seed of shareOfTier(seedsFromEnv(12), 2)) {
     const settle = async () => {
       const { deliveryId = 0, offsets = [] } = held.shift() ?? {};
       const settlements = offsets.map((offset) => {
-        const others = [OUTCOME_FAILED, OUTCOME_RELEASED, OUTCOME_SET_ASIDE];
+        const others = [OUTCOME_FAILED, OUTCOME_RELEASED, OUTCOME_DEAD_LETTER];
         const outcome = anyOf(OUTCOME_DONE, OUTCOME_DONE, ...others);
         return { deliveryId, offsets: [offset], outcome, delayMs: anyOf(0, 60_000), reason: "" };
       });
@@ -144,9 +147,9 @@ for (const seed of shareOfTier(seedsFromEnv(12), 2)) {
         await queue.clock.advance(100);
       } else if (choice < 78) await queue.cancel(offset);
       else if (choice < 84)
-        assert.equal(await groups().retryAside("g", [offset], true), isRetriable);
+        assert.equal(await groups().retryDeadLetters("g", [offset], true), isRetriable);
       else if (choice < 89)
-        assert.equal(await groups().skipAside("g", [offset], true), isRetriable);
+        assert.equal(await groups().skipDeadLetters("g", [offset], true), isRetriable);
       else if (choice < 94) await queue.clock.advance(100_000);
       else if (choice < 98) await groups().move("g", offset);
       else await queue.restart(upTo(1) === 0);

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LEVELS } from "../../../src/base/features.ts";
-import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
 import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { settle, withTime } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";
 
 const HOUR_MS = 3_600_000;
-const SETTINGS = { attemptsMax: 5, continuesPastAside: 0 };
+const SETTINGS = { attemptsMax: 5, continuesPastDeadLetters: 0 };
 const FAILED = { outcome: OUTCOME_FAILED, delayMs: HOUR_MS };
 const UNFINISHED = ["retrying", "dead-letter", "blocked", "blocked", "delayed"];
 
@@ -18,7 +18,7 @@ async function withUnfinishedJobs(): Promise<Queue> {
   for (const key of "abab") await queue.append(key);
   await queue.append("c", "", { delayMs: HOUR_MS });
   await settle(queue.topic, "g", await queue.receive(1), FAILED);
-  await settle(queue.topic, "g", await queue.receive(1), { outcome: OUTCOME_SET_ASIDE });
+  await settle(queue.topic, "g", await queue.receive(1), { outcome: OUTCOME_DEAD_LETTER });
   for (const key of "xyz") await queue.append(key);
   await queue.drain();
   assert.deepEqual(await queue.states(0, 1, 2, 3, 4, 7), [...UNFINISHED, "done"]);
@@ -32,7 +32,7 @@ test("a move back keeps the unfinished jobs before its target, also when it is r
   await queue.restart(false);
   assert.deepEqual(await queue.states(0, 1, 2, 3, 4, 5, 6), [...UNFINISHED, "done", "queued"]);
   assert.equal((await queue.get(0)).attempts, 1);
-  await queue.topic.groups.retryAside("g", [], true);
+  await queue.topic.groups.retryDeadLetters("g", [], true);
   await queue.drain();
   assert.deepEqual(await queue.states(0, 1, 2, 3, 6, 7), Array(6).fill("done"));
   await queue.stop();
@@ -56,12 +56,12 @@ test("a move back keeps packed dead letters that were retried, and the jobs behi
   const queue = await Queue.start(SETTINGS);
   const records = Array.from({ length: 200 }, (_, at) => keyed(`k${at}`, ""));
   await queue.topic.produce({ records });
-  await settle(queue.topic, "g", await queue.receive(200), { outcome: OUTCOME_SET_ASIDE });
+  await settle(queue.topic, "g", await queue.receive(200), { outcome: OUTCOME_DEAD_LETTER });
   await queue.topic.produce({ records });
   await queue.drain();
   const groups = queue.topic.groups as GroupsHandle;
   await groups.update("g", { paused: 1 }, []);
-  await groups.retryAside("g", []);
+  await groups.retryDeadLetters("g", []);
   assert.ok(groups.led.group("g").state.packed.retriedCount > 0);
   const preview = { skipsUnfinished: true, validateOnly: true };
   assert.equal((await groups.move("g", 150, preview)).skippedRecords, 150);

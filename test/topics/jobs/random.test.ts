@@ -6,10 +6,10 @@ import { test } from "node:test";
 import { elementAt, hasReason } from "../../../src/base/errors.ts";
 import { ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { type Ending, Endings } from "../../../src/topics/groups/jobs/endings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
@@ -40,7 +40,7 @@ for (const seed of shareOfTier(seedsFromEnv(6))) {
     const settings = {
       attemptsMax: 100,
       openMax: 12,
-      continuesPastAside: Number(continues),
+      continuesPastDeadLetters: Number(continues),
       // A low limit makes the group pack its dead letters.
       ...(seed % 2 === 0 && { keysBehindMax: 4 }),
       ...(seed % 5 === 0 && { order: ORDER_TOTAL }),
@@ -90,13 +90,13 @@ for (const seed of shareOfTier(seedsFromEnv(6))) {
         job.state = job.isStopping ? "canceled" : "waiting";
         const settlement = { deliveryId, offsets: [offset], delayMs: upTo(2_000), reason: "No" };
         if (failed.has(lane)) return { ...settlement, outcome: OUTCOME_RELEASED };
-        const outcome = (mayFail && [OUTCOME_FAILED, OUTCOME_SET_ASIDE][upTo(5)]) || OUTCOME_DONE;
+        const outcome = (mayFail && [OUTCOME_FAILED, OUTCOME_DEAD_LETTER][upTo(5)]) || OUTCOME_DONE;
         if (outcome === OUTCOME_DONE) {
           assert(continues || offset > (lastDone.get(lane) ?? -1), `${offset} is out of order`);
           lastDone.set(lane, offset);
           job.state = "done";
         } else failed.add(lane);
-        if (outcome === OUTCOME_SET_ASIDE && !job.isStopping) job.state = "dead-letter";
+        if (outcome === OUTCOME_DEAD_LETTER && !job.isStopping) job.state = "dead-letter";
         return { ...settlement, outcome };
       });
       const call = { group: "g", member, sequence: 0, settlements };

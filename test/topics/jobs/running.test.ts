@@ -7,11 +7,11 @@ import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { ORDER_NONE } from "../../../src/topics/definitions/settings.ts";
 import type { ReceiveResult } from "../../../src/topics/delivery/calls.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
   OUTCOME_RENEWED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { jobsOf, receive, settle, withTime } from "../delays/jobs.ts";
@@ -37,7 +37,7 @@ async function next(queue: Queue, member = "other"): Promise<string[]> {
 
 const ENDINGS: Record<string, (queue: Queue, running: ReceiveResult) => Promise<unknown>> = {
   "a failure": (queue, running) => report(queue, running, OUTCOME_FAILED, 0),
-  "a permanent failure": (queue, running) => report(queue, running, OUTCOME_SET_ASIDE, 0),
+  "a permanent failure": (queue, running) => report(queue, running, OUTCOME_DEAD_LETTER, 0),
   "a release": (queue, running) => report(queue, running, OUTCOME_RELEASED, 0),
   "a postponement": ({ topic }, running) =>
     settle(topic, "g", running, { outcome: OUTCOME_RELEASED, delayMs: 60_000 }),
@@ -264,7 +264,7 @@ const CANCELLATIONS: Record<string, (queue: Queue) => Promise<unknown>> = {
     await report(queue, running, OUTCOME_RELEASED, 0);
   },
   dead: async (queue) => {
-    await report(queue, await queue.receive(), OUTCOME_SET_ASIDE, 0);
+    await report(queue, await queue.receive(), OUTCOME_DEAD_LETTER, 0);
     await queue.topic.jobs.skip({ group: "g", offsets: [0], includesRetrying: false }, CALLER);
   },
 };

@@ -20,10 +20,10 @@ import { toMessage } from "../../../src/rpc/services/group-service.ts";
 import { sumGroup } from "../../../src/rpc/services/group-sums.ts";
 import type { GroupSettings } from "../../../src/topics/definitions/settings.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { integerFrom, makeRandom } from "../../support/prng.ts";
@@ -76,19 +76,21 @@ class History {
   async begin(continues: boolean, letterCount: number): Promise<void> {
     this.#continues = continues;
     const settings = { leaseMs: 3_600_000, attemptsMax: ATTEMPTS_MAX };
-    const continuesPastAside = Number(continues);
-    await this.#cluster.run(this.#topic.groups.create("g", 0, { ...settings, continuesPastAside }));
+    const continuesPastDeadLetters = Number(continues);
+    await this.#cluster.run(
+      this.#topic.groups.create("g", 0, { ...settings, continuesPastDeadLetters }),
+    );
     for (let at = 0; at < letterCount; at += 1) {
       await this.#append(`k${at}`, 0);
       await this.#receive();
-      await this.#settle(OUTCOME_SET_ASIDE);
+      await this.#settle(OUTCOME_DEAD_LETTER);
     }
   }
 
   async step(): Promise<void> {
     const append = () =>
       this.#append(this.#pick(["", "k0", "k0", "k1", "k2"]) ?? "", this.#pick([0, 0, 0, 7_000]));
-    const outcomes = [OUTCOME_DONE, OUTCOME_FAILED, OUTCOME_RELEASED, OUTCOME_SET_ASIDE];
+    const outcomes = [OUTCOME_DONE, OUTCOME_FAILED, OUTCOME_RELEASED, OUTCOME_DEAD_LETTER];
     const steps: [weight: number, name: string, run: () => Promise<unknown>][] = [
       [8, "append", append],
       [10, "receive", () => this.#receive()],
@@ -195,7 +197,7 @@ class History {
   async #retry(): Promise<void> {
     const job = this.#pick(this.model.jobs.filter(({ state }) => state === "dead").slice(0, 3));
     if (job?.offset === undefined) return;
-    await this.#cluster.run(this.#topic.groups.retryAside("g", [job.offset]));
+    await this.#cluster.run(this.#topic.groups.retryDeadLetters("g", [job.offset]));
     const due = { minMs: job.sinceMs, maxMs: job.sinceMs };
     Object.assign(job, { state: "waiting", attempts: 0, due });
     this.trace.push(`${job.id}`);
@@ -252,9 +254,9 @@ class History {
       assert.equal(info.status.reachedQuota, undefined);
     assert.equal(activity.workerCount, workers);
     assert.deepEqual({ ...activity.outcomes }, { ...model.outcomes, expired: 0 });
-    const { lagRecords, asideRecords, delayedRecords, jobCounts } = info.status;
+    const { lagRecords, deadLetters, delayedRecords, jobCounts } = info.status;
     assert.deepEqual(
-      [lagRecords, asideRecords, delayedRecords],
+      [lagRecords, deadLetters, delayedRecords],
       [model.count("waiting") + counts.running, model.count("dead"), model.count("delayed")],
     );
 
@@ -274,7 +276,7 @@ class History {
     const needsWorker = workers === 0 && startable.length > 0;
     assert.equal(advice.includes("no worker"), needsWorker);
     assert.equal(advice.includes("is paused"), model.isPaused);
-    assert.equal(advice.includes("has dead letters"), asideRecords > 0);
+    assert.equal(advice.includes("has dead letters"), deadLetters > 0);
     const health = healthOf(queue)?.text;
     if (health !== "blocked") assert.equal(health === "no workers", needsWorker);
     assert.equal(health === "paused", model.isPaused);
@@ -288,7 +290,7 @@ class History {
 
     assert.ok(jobCounts);
     // Only packed dead letters that were just retried or canceled make the counts of a small queue inexact.
-    if (jobCounts.isEstimated) return assert.ok(asideRecords > 100);
+    if (jobCounts.isEstimated) return assert.ok(deadLetters > 100);
     assert.deepEqual(jobCounts, { ...counts, blockedKeys: blockers.length, isEstimated: false });
     assert.equal(advice.includes("await a retry"), counts.retrying > 0);
     assert.equal(advice.includes("Keys are blocked"), blockers.length > 0);

@@ -10,11 +10,11 @@ import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import { elementAt, hasReason } from "../../../src/base/errors.ts";
 import { ORDER_TOTAL } from "../../../src/topics/definitions/settings.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_POSTPONED,
   OUTCOME_RELEASED,
-  OUTCOME_SET_ASIDE,
 } from "../../../src/topics/groups/commands.ts";
 import { GroupTable } from "../../../src/topics/groups/table.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
@@ -22,7 +22,7 @@ import { shareOfTier } from "../../support/tier.ts";
 import { withTime } from "../delays/jobs.ts";
 import { Queue } from "./queue.ts";
 
-const OTHER_OUTCOMES = [OUTCOME_FAILED, OUTCOME_SET_ASIDE, OUTCOME_RELEASED, OUTCOME_POSTPONED];
+const OTHER_OUTCOMES = [OUTCOME_FAILED, OUTCOME_DEAD_LETTER, OUTCOME_RELEASED, OUTCOME_POSTPONED];
 const WAITING = ["queued", "blocked", "retrying"];
 
 function snapshotOf(table: GroupTable): Uint8Array {
@@ -121,9 +121,9 @@ for (const seed of shareOfTier(seedsFromEnv(4))) {
       }
     };
     const retryAll = async () => {
-      for (const { offset } of groups().listAside("g", 0, jobs.length))
+      for (const { offset } of groups().listDeadLetters("g", 0, jobs.length))
         elementAt(jobs, offset).dueUs = 0;
-      await groups().retryAside("g", []);
+      await groups().retryDeadLetters("g", []);
     };
 
     await append();
@@ -146,11 +146,11 @@ for (const seed of shareOfTier(seedsFromEnv(4))) {
           (error) => assert(hasReason(error, "JOB_NOT_WAITING"), error),
         );
       } else if (choice < 89) {
-        if (await groups().skipAside("g", [offset], true)) job.state = "canceled";
+        if (await groups().skipDeadLetters("g", [offset], true)) job.state = "canceled";
       } else if (choice < 91) await retryAll();
       else if (choice < 95) {
-        const continuesPastAside = changesOrder ? upTo(1) : 0;
-        await groups().update("g", { paused: Number(upTo(4) === 0), continuesPastAside }, []);
+        const continuesPastDeadLetters = changesOrder ? upTo(1) : 0;
+        await groups().update("g", { paused: Number(upTo(4) === 0), continuesPastDeadLetters }, []);
       } else if (choice < 96) await queue.restart(upTo(1) === 0);
       else if (choice < 97 && firstOffset === 0) {
         jobs.length = Math.max(offset + 1, jobs.length - upTo(20));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
 import { withTransactionsEnded } from "../../../src/topics/backup/cut-state.ts";
-import { OUTCOME_FAILED, OUTCOME_SET_ASIDE } from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
 import type { RecordOptions } from "../../../src/topics/records/appends.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
 import type { TransactionCommand } from "../../../src/topics/transactions/commands.ts";
@@ -133,7 +133,7 @@ test("a held record can neither fail nor be settled by another transaction", asy
   const pending = { reason: "TRANSACTION_PENDING", message: /settles the same record/ };
   await assert.rejects(holdOpen(node, "t", settlement), pending);
   await assert.rejects(run({ ...commitOf("a"), term, settlement }), pending);
-  for (const outcome of [OUTCOME_FAILED, OUTCOME_SET_ASIDE])
+  for (const outcome of [OUTCOME_FAILED, OUTCOME_DEAD_LETTER])
     assert.equal((await settle(topic, "g", result, { outcome })).lost[0], 0);
 });
 
@@ -164,7 +164,7 @@ test("a record that was delivered again is not held", async (t) => {
 test("a dead letter is not held", async (t) => {
   const { deliver, node, topic } = await start(t);
   const { result, settlement } = await deliver();
-  await settle(topic, "g", result, { outcome: OUTCOME_SET_ASIDE });
+  await settle(topic, "g", result, { outcome: OUTCOME_DEAD_LETTER });
   await assert.rejects(holdOpen(node, "t", settlement), { reason: "LEASE_LOST" });
 });
 

@@ -267,7 +267,7 @@ async function decode(schema, record) {
         // Without the offset, equal failures have equal reasons.
         const error = await addData(schema, record, "Cannot decode the record");
         if (error?.issues === NOT_JSON)
-            return { outcome: OUTCOME.setAside, error };
+            return { outcome: OUTCOME.deadLetter, error };
         return error && { outcome: OUTCOME.failed, error, isUnknown: true };
     }
     catch (thrown) {

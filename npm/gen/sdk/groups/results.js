@@ -8,7 +8,7 @@ export const DONE = { outcome: OUTCOME.done };
 export const RELEASED = { outcome: OUTCOME.released };
 export function failure(error, jobCount = 1) {
     return {
-        outcome: hasMark(error, PERMANENT) ? OUTCOME.setAside : OUTCOME.failed,
+        outcome: hasMark(error, PERMANENT) ? OUTCOME.deadLetter : OUTCOME.failed,
         error,
         isShared: jobCount > 1,
         isUnknown: hasMark(error, UNKNOWN_JOB),
@@ -34,7 +34,7 @@ export class BlockedKeys {
             return result;
         }
         // A failure is still reported. The server counts it only if the group has no order.
-        return result === DONE || result.outcome === OUTCOME.setAside ? RELEASED : result;
+        return result === DONE || result.outcome === OUTCOME.deadLetter ? RELEASED : result;
     }
 }
 /** The records of a lane stay in order. The result is empty for a record without order. */

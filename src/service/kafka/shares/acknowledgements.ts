@@ -1,11 +1,11 @@
 import { elementAt } from "../../../base/errors.ts";
 import { firstNotBefore } from "../../../base/search.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
   OUTCOME_RENEWED,
-  OUTCOME_SET_ASIDE,
   type Settlement,
 } from "../../../topics/groups/commands.ts";
 import type { HeldRecords } from "../../../topics/groups/state.ts";
@@ -28,7 +28,7 @@ const EFFECTS: readonly Effect[] = [
   { outcome: OUTCOME_FAILED, reason: "The Kafka consumer did not find the record" },
   { outcome: OUTCOME_DONE, reason: "" },
   { outcome: OUTCOME_FAILED, reason: "The Kafka consumer released the record" },
-  { outcome: OUTCOME_SET_ASIDE, reason: "The Kafka consumer rejected the record" },
+  { outcome: OUTCOME_DEAD_LETTER, reason: "The Kafka consumer rejected the record" },
   { outcome: OUTCOME_RENEWED, reason: "" },
 ];
 

@@ -6,7 +6,7 @@ import { GROUP_SETTINGS } from "../../../base/setting-definitions.ts";
 import {
   type GroupSettingName,
   type GroupSettings,
-  OLD_ASIDE_MAX,
+  OLD_DEAD_LETTERS_MAX,
 } from "../../../topics/definitions/settings.ts";
 import type { Start } from "../../log/selection.ts";
 
@@ -50,7 +50,11 @@ function choice(...words: [string, ...string[]]): ConfigRule {
 export const SHARE_CONFIGS: ReadonlyMap<string, ConfigRule> = new Map<string, ConfigRule>([
   [
     "proglog.after.dead.letter",
-    { ...choice("continue", "block"), setting: "continuesPastAside", words: ["block", "continue"] },
+    {
+      ...choice("continue", "block"),
+      setting: "continuesPastDeadLetters",
+      words: ["block", "continue"],
+    },
   ],
   [
     "proglog.order",
@@ -119,7 +123,7 @@ export function settingsOf(configs: ShareConfigs, names: Iterable<string>): Grou
 /** Kafka has no limit on rejected records. Below feature level 18 every consumer group has one, so it is the highest. */
 export function settingsOfNewGroup(configs: ShareConfigs, hasQueueRules: boolean): GroupSettings {
   const settings = settingsOf(configs, SHARE_CONFIGS.keys());
-  return hasQueueRules ? settings : { ...settings, asideMax: OLD_ASIDE_MAX.max };
+  return hasQueueRules ? settings : { ...settings, deadLettersMax: OLD_DEAD_LETTERS_MAX.max };
 }
 
 /**

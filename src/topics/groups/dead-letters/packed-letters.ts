@@ -1,7 +1,13 @@
 import { type ByteReader, ByteWriter } from "../../../base/bytes.ts";
 import { parseFailure, printFailure, REASON_BYTES_MAX, shortReason } from "../failures.ts";
 import type { Lane } from "../lane.ts";
-import { ASIDE, type LaneState, newRecord, type OpenRecord, WAITING } from "../open-record.ts";
+import {
+  DEAD_LETTER,
+  type LaneState,
+  newRecord,
+  type OpenRecord,
+  WAITING,
+} from "../open-record.ts";
 import { type BlockedLane, BlockedLanes } from "./blocked-lanes.ts";
 import { type LetterRow, NO_FAILURE } from "./chunk.ts";
 import { LetterList } from "./letter-list.ts";
@@ -19,7 +25,7 @@ export interface PackedBytes {
  * The compact form of a consumer group's dead letters and of the lanes that they block (ADR 86). It is a part of
  * `GroupState`, and is deterministic like it. Since feature level 18.
  *
- *     ASIDE --- pack ---> dead --- retry ---> retried --- unpack ---> WAITING
+ *     DEAD_LETTER --- pack ---> dead --- retry ---> retried --- unpack ---> WAITING
  *                          |
  *                          +-- skip, trim --> finished. If its lane is behind: freed --- unpack ---> an ordinary lane
  *
@@ -80,7 +86,7 @@ export class PackedLetters {
     if (letter === undefined) return undefined;
     const within = this.blockedBy(letter) && this.laneAt(letter.lane);
     const record = within?.open[0] ?? newRecord(offset, 0, undefined, NO_DELIVERY);
-    record.status = letter.isRetried ? WAITING : ASIDE;
+    record.status = letter.isRetried ? WAITING : DEAD_LETTER;
     record.attempts = letter.attempts;
     record.reason = printFailure(letter.failure);
     return record;
@@ -93,7 +99,7 @@ export class PackedLetters {
     const state: LaneState = { lane, open: [], busy: 1, next: blocked.next, readyIn: undefined };
     if (blocked.offset < 0) return state;
     const record = newRecord(blocked.offset, lane, state, NO_DELIVERY);
-    record.status = ASIDE;
+    record.status = DEAD_LETTER;
     state.open.push(record);
     return state;
   }

@@ -7,7 +7,7 @@
  */
 import { type Refusal, refuse } from "../../definitions/errors.ts";
 import type { DeliverCommand } from "../commands.ts";
-import { ASIDE, IN_FLIGHT, isFollower } from "../open-record.ts";
+import { DEAD_LETTER, IN_FLIGHT, isFollower } from "../open-record.ts";
 import type { Delivered, GroupState } from "../state.ts";
 import type { JobChange } from "./commands.ts";
 import { DEFERRED_MAX } from "./ledger.ts";
@@ -59,7 +59,7 @@ export function changeJob(
     if (needsRoom && state.postponed + jobs.rescheduledCount >= state.exemptMax)
       return { limit: "the consumer group", limitMax: state.exemptMax };
     const isFirst = record !== undefined && state.isKept(offset) && !isFollower(record);
-    const mayDefer = isLater || (!isFirst && record?.status !== ASIDE);
+    const mayDefer = isLater || (!isFirst && record?.status !== DEAD_LETTER);
     return mayDefer && groups.deferredCount >= ofDeferred.limitMax ? ofDeferred : undefined;
   };
   if (exceeded() !== undefined) {
@@ -75,7 +75,7 @@ export function changeJob(
     state.requestCancel(record, effects.forgetsIdAt ?? offset);
     return { kind: "job-changed", isChanged: false };
   }
-  const isDead = record?.status === ASIDE;
+  const isDead = record?.status === DEAD_LETTER;
   if (isDead) state.release([offset], dueMs !== undefined);
   if (state.isKept(offset)) carryOut(state, offset, dueMs, clockUs);
   else if (isLater || (dueMs === undefined && !isDead)) jobs.defer(offset, { lane, dueMs });

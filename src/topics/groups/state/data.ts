@@ -10,7 +10,7 @@ import { Lanes, ownLane } from "../lanes.ts";
 import { Leases } from "../leases.ts";
 import { Members } from "../members.ts";
 import {
-  ASIDE,
+  DEAD_LETTER,
   DONE,
   IN_FLIGHT,
   isInFlight,
@@ -114,7 +114,7 @@ export class GroupData {
     this.leases = new Leases(members);
   }
 
-  get aside(): number {
+  get deadLetterCount(): number {
     return this.unpackedLetters.size + this.packed.deadCount;
   }
 
@@ -260,7 +260,8 @@ export class GroupData {
     else if (record.status === WAITING && record.readyMs > this.nowMs) this.timers.add(record);
     if (record.isPostponed) this.postponed += change;
     if (record.status === WAITING) this.waiting += change;
-    else if (record.status === ASIDE) this.unpackedLetters[change > 0 ? "add" : "delete"](record);
+    else if (record.status === DEAD_LETTER)
+      this.unpackedLetters[change > 0 ? "add" : "delete"](record);
     else {
       if (change > 0) this.inFlight += 1;
       // A new delivery counts its own records, in `beginLease`.

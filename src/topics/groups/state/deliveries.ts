@@ -40,7 +40,11 @@ export function deliver(
   data: GroupData,
   { revision, to, recipients }: DeliverCommand,
 ): Delivered[] | undefined {
-  if (data.isMoving || revision !== data.revision || data.aside >= data.settings.asideMax) {
+  if (
+    data.isMoving ||
+    revision !== data.revision ||
+    data.deadLetterCount >= data.settings.deadLettersMax
+  ) {
     return undefined;
   }
   // Only a leader whose replica differs can pick this (ADR 66). Open records would then lie beyond the position.

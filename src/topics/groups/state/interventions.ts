@@ -1,6 +1,6 @@
 /* Retries, cancels and postpones records at the request of an operator or a program. */
 
-import { ASIDE, awaitsRetry, isFollower, type OpenRecord, WAITING } from "../open-record.ts";
+import { awaitsRetry, DEAD_LETTER, isFollower, type OpenRecord, WAITING } from "../open-record.ts";
 import type { GroupData } from "./data.ts";
 import { endAsCanceled, takeBackBehind } from "./returns.ts";
 
@@ -15,7 +15,7 @@ export function release(
     const record = data.kept.get(offset);
     if (record === undefined) continue;
     const isRetrying = includesRetrying && awaitsRetry(record, data.counters.nowMs);
-    if (record.status !== ASIDE && !isRetrying) continue;
+    if (record.status !== DEAD_LETTER && !isRetrying) continue;
     count += 1;
     data.jobs.defer(offset, undefined);
     if (!again) cancel(data, offset, 0);

@@ -40,7 +40,7 @@ function skipTo(data: GroupData, to: number): void {
 export function trim(data: GroupData, before: number, total?: number): void {
   data.lastTrimmedLetters = 0;
   if (before <= data.firstKept) return;
-  const { aside } = data;
+  const { deadLetterCount } = data;
   const { letterCount, laneCount } = data.packed.trim(before, data.position);
   let openCount = letterCount;
   let undeliveredMin = laneCount + Math.max(0, before - data.position);
@@ -60,7 +60,7 @@ export function trim(data: GroupData, before: number, total?: number): void {
     data.lanes.setNext(state, before < data.position ? before : -1);
     data.passed.reset();
   }
-  data.lastTrimmedLetters = aside - data.aside;
+  data.lastTrimmedLetters = deadLetterCount - data.deadLetterCount;
   data.overtaken = Math.max(data.overtaken, total ?? data.overtaken + undeliveredMin) + openCount;
   data.position = Math.max(data.position, before);
 }

@@ -1,6 +1,13 @@
 /* Takes unfinished records back from their members. `retry-rules.ts` decides what becomes of them. */
 
-import { ASIDE, DONE, IN_FLIGHT, isFollower, type OpenRecord, WAITING } from "../open-record.ts";
+import {
+  DEAD_LETTER,
+  DONE,
+  IN_FLIGHT,
+  isFollower,
+  type OpenRecord,
+  WAITING,
+} from "../open-record.ts";
 import {
   decideRetry,
   decideSuspectRetry,
@@ -54,7 +61,7 @@ export function takeBack(data: GroupData, record: OpenRecord, decision: RetryDec
   record.attempts = decision.attempts;
   record.isOverdue = decision.isOverdue;
   if (decision.isDeadLetter) {
-    setAside(data, record, decision.reason ?? "");
+    makeDeadLetter(data, record, decision.reason ?? "");
     return;
   }
   if (decision.reason !== undefined) storeReason(data, record, decision.reason, false);
@@ -122,12 +129,12 @@ export function takeBackBehind(data: GroupData, { lane, offset, isPostponed }: O
   }
 }
 
-export function setAside(data: GroupData, record: OpenRecord, reason: string): void {
+export function makeDeadLetter(data: GroupData, record: OpenRecord, reason: string): void {
   data.suspects.clear(record);
   storeReason(data, record, reason, true);
-  data.setStatus(record, ASIDE);
+  data.setStatus(record, DEAD_LETTER);
   data.outcomes.deadLettered += 1;
   takeBackBehind(data, record);
-  if (data.settings.continuesPastAside === 1) data.lanes.leave(record);
+  if (data.settings.continuesPastDeadLetters === 1) data.lanes.leave(record);
   if (record.within !== undefined) data.lastLetter = record;
 }

@@ -1,21 +1,21 @@
 /* Applies the settlements of a consumer group's members. */
 
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_FAILED_PERMANENTLY,
   OUTCOME_POSTPONED,
   OUTCOME_RENEWED,
-  OUTCOME_SET_ASIDE,
   type SettleCommand,
   type Settlement,
 } from "../commands.ts";
 import { ownLane } from "../lanes.ts";
 import { NOTHING_SETTLED, type SettledCall } from "../members.ts";
-import { ASIDE, DONE, IN_FLIGHT } from "../open-record.ts";
+import { DEAD_LETTER, DONE, IN_FLIGHT } from "../open-record.ts";
 import { decideRetry } from "../retry-rules.ts";
 import { type GroupData, NO_SINGLES } from "./data.ts";
-import { cancelIfRequested, setAside, takeBack } from "./returns.ts";
+import { cancelIfRequested, makeDeadLetter, takeBack } from "./returns.ts";
 
 /** A response lists at most this many lost offsets, and only counts the others. */
 const LOST_MAX = 100;
@@ -138,11 +138,11 @@ function settleOne(data: GroupData, offset: number, settlement: Settlement): boo
   const first = record.within?.open[0];
   // While an earlier record of its lane is open, this one must be delivered again after it.
   const isEarly = first !== undefined && first !== record;
-  if (outcome === OUTCOME_SET_ASIDE || outcome === OUTCOME_FAILED_PERMANENTLY) {
+  if (outcome === OUTCOME_DEAD_LETTER || outcome === OUTCOME_FAILED_PERMANENTLY) {
     if (isEarly) return false;
     if (isHeld) data.outcomes.failed += 1;
     if (isHeld && outcome === OUTCOME_FAILED_PERMANENTLY) record.attempts += 1;
-    if (record.status !== ASIDE) setAside(data, record, reason);
+    if (record.status !== DEAD_LETTER) makeDeadLetter(data, record, reason);
   } else if (isHeld) {
     // An early record was not attempted, so it has not failed. The attempt of an expired one is already counted.
     const hasFailed = outcome === OUTCOME_FAILED && !isEarly;

@@ -1,6 +1,6 @@
 /* Makes room by turning the open records behind a dead letter or a postponed record into passed records. */
 
-import { ASIDE, type LaneState, type OpenRecord, WAITING } from "../open-record.ts";
+import { DEAD_LETTER, type LaneState, type OpenRecord, WAITING } from "../open-record.ts";
 import type { GroupData } from "./data.ts";
 
 export function leaveBehind(data: GroupData): void {
@@ -19,7 +19,7 @@ export function strandedRuns(
   const runs = [];
   let keysRoom = data.settings.keysBehindMax - data.limitedBehind - 1;
   for (const lane of data.lanes.stalled()) {
-    const isDead = lane.open[0]?.status === ASIDE;
+    const isDead = lane.open[0]?.status === DEAD_LETTER;
     if (!isDead && !data.hasQueueRules) continue;
     // Failed attempts must not be forgotten, nor delays and suspicions.
     const mustStay = (one: OpenRecord, at: number) =>

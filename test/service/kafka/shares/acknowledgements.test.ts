@@ -6,10 +6,10 @@ import {
   toSettlements,
 } from "../../../../src/service/kafka/shares/acknowledgements.ts";
 import {
+  OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
   OUTCOME_FAILED,
   OUTCOME_RENEWED,
-  OUTCOME_SET_ASIDE,
 } from "../../../../src/topics/groups/commands.ts";
 
 const { accept, gap, reject, release, renew } = ACKNOWLEDGE_TYPES;
@@ -38,7 +38,7 @@ test("each type of acknowledgement has its outcome", () => {
     isComplete: true,
     settled: [
       [OUTCOME_DONE, 0],
-      [OUTCOME_SET_ASIDE, 1],
+      [OUTCOME_DEAD_LETTER, 1],
       [OUTCOME_FAILED, 2],
       [OUTCOME_RENEWED, 3],
       [OUTCOME_FAILED, 4],
@@ -49,7 +49,7 @@ test("each type of acknowledgement has its outcome", () => {
 test("a closing member fails all that it has neither accepted nor rejected", () => {
   assert.deepEqual(settle(EACH_TYPE, [0, 1, 2, 3, 4, 5], true).settled, [
     [OUTCOME_DONE, 0],
-    [OUTCOME_SET_ASIDE, 1],
+    [OUTCOME_DEAD_LETTER, 1],
     [OUTCOME_FAILED, 2, 3, 4, 5],
   ]);
 });

@@ -5,8 +5,8 @@ import { ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
 import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
 import {
   type GroupCommand,
+  OUTCOME_DEAD_LETTER,
   OUTCOME_RENEWED,
-  OUTCOME_SET_ASIDE,
 } from "../../../../src/topics/groups/commands.ts";
 import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/state/commands.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
@@ -126,10 +126,10 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
     1,
     (turn) => turn.proposeToGroup({ kind: "unpack-dead-letters", group: turn.group(), count: 2 }),
   ],
-  "group retry-aside": [1, (turn) => turn.groups.retryAside(...failedRecords(turn))],
-  "group retry-failed": [1, (turn) => turn.groups.retryAside(...failedRecords(turn), true)],
-  "group skip-aside": [1, (turn) => turn.groups.skipAside(...failedRecords(turn))],
-  "group skip-failed": [1, (turn) => turn.groups.skipAside(...failedRecords(turn), true)],
+  "group retry-dead-letters": [1, (turn) => turn.groups.retryDeadLetters(...failedRecords(turn))],
+  "group retry-failed": [1, (turn) => turn.groups.retryDeadLetters(...failedRecords(turn), true)],
+  "group skip-dead-letters": [1, (turn) => turn.groups.skipDeadLetters(...failedRecords(turn))],
+  "group skip-failed": [1, (turn) => turn.groups.skipDeadLetters(...failedRecords(turn), true)],
   "group change-job": [3, (turn) => changeJob(turn, turn.offset())],
 
   "transaction end": [
@@ -244,7 +244,7 @@ async function trimPassed(turn: Turn): Promise<void> {
   await groups.create(group, state.startOffset, { order: ORDER_TOTAL });
   const call = { group, member: "m", sequence: 0, recordsMax: 1, bytesMax: 100_000, waitMs: 0 };
   await groups.receive({ ...call, settlements: [] }, new AbortSource(), NEVER);
-  const failure = { outcome: OUTCOME_SET_ASIDE, delayMs: undefined, reason: "" };
+  const failure = { outcome: OUTCOME_DEAD_LETTER, delayMs: undefined, reason: "" };
   const settlements = groups.heldBy(group, "m").map((held) => ({ ...held, ...failure }));
   await groups.settle({ ...call, settlements });
   await groups.receive({ ...call, settlements: [] }, new AbortSource(), NEVER);
@@ -351,7 +351,10 @@ function transactionSettlement(turn: Turn) {
 
 function failedRecords(turn: Turn): [group: string, offsets: number[]] {
   const group = turn.group();
-  const failed = [...turn.groups.listAside(group, 0, 5), ...turn.groups.listRetrying(group, 0, 5)];
+  const failed = [
+    ...turn.groups.listDeadLetters(group, 0, 5),
+    ...turn.groups.listRetrying(group, 0, 5),
+  ];
   const offsets = new Set([turn.offset(), ...failed.map(({ offset }) => offset)]);
   return [group, [...offsets].sort((one, other) => one - other)];
 }

@@ -41,7 +41,10 @@ export async function loadRelease(version: string): Promise<ReleasedCode> {
     const stateDir = existsSync(join(dir, "src/topics/state")) ? "src/topics/state" : "src/topics";
     return {
       ...release,
-      kinds: Object.keys((await load("test/system/sim/replicas/commands.ts")).GENERATORS),
+      // Up to 0.21.0, two kinds had other names.
+      kinds: Object.keys((await load("test/system/sim/replicas/commands.ts")).GENERATORS).map(
+        (kind) => kind.replace(/-aside$/, "-dead-letters"),
+      ),
       decodeEntry: (await load(`${stateDir}/commands.ts`)).decodeEntry,
       PartitionState: (await load(`${stateDir}/partition-state.ts`)).PartitionState,
     };
@@ -142,11 +145,22 @@ export class ReleasedReplica {
     } catch (error) {
       return `it fails with ${error instanceof Error ? error.stack : error}`;
     }
-    const [own, current] = [printOutcomes(outcomes), printOutcomes(currentOutcomes)];
+    const [own, current] = [
+      printOutcomes(withCurrentNames(outcomes)),
+      printOutcomes(currentOutcomes),
+    ];
     if (own !== current) return `its outcomes are ${own}, and the current ones ${current}`;
     const isSame = Buffer.compare(state.encode(), currentState.encode()) === 0;
     return isSame ? undefined : "it has another state";
   }
+}
+
+/** Up to 0.21.0, two settings had other names in the code. */
+function withCurrentNames(outcomes: readonly CommandOutcome[]): CommandOutcome[] {
+  const text = printOutcomes(outcomes)
+    .replaceAll('"asideMax"', '"deadLettersMax"')
+    .replaceAll('"continuesPastAside"', '"continuesPastDeadLetters"');
+  return JSON.parse(text);
 }
 
 function questionOf({ high, low }: KeyHash, since: number): string {

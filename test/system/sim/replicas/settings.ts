@@ -45,7 +45,7 @@ export function drawGroupSettings(draw: Draw, level: number, isNew: boolean): Gr
     retryDelayMs: draw.scaled(1, 1_000),
     openMax: draw.scaled(2, 100),
     keysBehindMax: draw.scaled(1, 50),
-    continuesPastAside: draw.integer(0, 1),
+    continuesPastDeadLetters: draw.integer(0, 1),
     holdsRetention: draw.integer(0, 1),
     concurrencyMax: draw.scaled(2, 100),
     paused: Number(draw.chance(0.1)),

@@ -103,7 +103,7 @@ export class WrongOutcome {
     const diverge = replicas.diverge.bind(replicas);
     replicas.diverge = (partitionId, cause) => {
       const replica = replicas.get(partitionId);
-      if (replica !== undefined) this.#checkSetAside(server, replica, cause);
+      if (replica !== undefined) this.#checkDeadLettered(server, replica, cause);
       return diverge(partitionId, cause);
     };
   }
@@ -125,7 +125,7 @@ export class WrongOutcome {
     this.#cluster.count("wrong outcome: reported");
   }
 
-  #checkSetAside(server: Machine, replica: LocalReplica, cause: Error): void {
+  #checkDeadLettered(server: Machine, replica: LocalReplica, cause: Error): void {
     if (this.isSuspect(replica)) this.#cluster.count("wrong outcome: set aside");
     else if (this.#isReported && !this.#hasSpreadUnnoticed)
       this.#cluster.violations.report(

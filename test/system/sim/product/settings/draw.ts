@@ -71,9 +71,9 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   attemptsMax: [1, 2, 100],
   retryDelayMs: [0, 200],
   openMax: [2, 20, 1_000],
-  asideMax: [1, 1_000],
+  deadLettersMax: [1, 1_000],
   keysBehindMax: [1, 10_000],
-  continuesPastAside: [0, 1],
+  continuesPastDeadLetters: [0, 1],
   holdsRetention: [0, 1],
   // These runs wait for the group to finish. Those of `actors/queues.ts` pause it.
   paused: [0, 0],

@@ -130,7 +130,8 @@ export class Workload {
 
   #checkOrder(record: LogRecord): void {
     const groups = this.recentGroups;
-    if (groups.some((one) => one.order === ORDER_NONE || one.continuesPastAside === 1)) return;
+    if (groups.some((one) => one.order === ORDER_NONE || one.continuesPastDeadLetters === 1))
+      return;
     const entry = fromClient(record);
     const key = groups[0]?.order === ORDER_TOTAL ? undefined : entry.key;
     const topic = this.#world.witness.named(TOPIC)[record.partition ?? 0];
