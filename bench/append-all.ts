@@ -9,7 +9,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { closeSync, openSync, writeFileSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { type Bench, withBench } from "./rpc/bench-folder.ts";
+import { type Bench, withBench } from "./rpc/bench-directory.ts";
 import { compare, type Entrant, type Sample } from "./rpc/rounds.ts";
 import { cpuSecondsOf, RUNTIMES, type Server, startExecutable } from "./rpc/servers.ts";
 import { printBanner } from "./support/banner.ts";

@@ -9,7 +9,7 @@ import { connect } from "proglog";
 import { startDelayingProxy } from "../test/support/delaying-proxy.ts";
 import { startDriver } from "../test/system/clients/scenarios/drivers.ts";
 import type { Fields } from "../test/system/clients/scenarios/scenario.ts";
-import { withBench } from "./rpc/bench-folder.ts";
+import { withBench } from "./rpc/bench-directory.ts";
 import { startExecutable } from "./rpc/servers.ts";
 import { printBanner } from "./support/banner.ts";
 

@@ -71,11 +71,11 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/archive/stores/s3-credential-sources.ts": 2,
     "src/archive/stores/s3-store.ts": 2,
     "src/archive/stores/store.ts": 1,
-    "src/cluster/startup/data-folder.ts": 1,
+    "src/cluster/startup/data-directory.ts": 1,
     "src/journal/journal-file.ts": 1,
     "src/rpc/message-method.ts": 1,
     "src/service/log/tail.ts": 1,
-    "src/storage/folder-lock.ts": 2,
+    "src/storage/directory-lock.ts": 2,
     "src/storage/segment-rewrite.ts": 1,
   },
   "It is a single optional call of the platform or a library": {

@@ -9,7 +9,7 @@ import { BASELINE, encodeResults, withoutBaseline } from "../compare/results.ts"
 import { checkMachine, select, settingsOf } from "../compare/setup.ts";
 import type { System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { RESULTS_PATH, tablesOf } from "./report.ts";
 import { GENERATOR, OTHER_RUNTIMES, proglogForPages, REFERENCE } from "./systems.ts";
 import { measureCalls, PACED_TURN } from "./turns.ts";

@@ -5,7 +5,7 @@ import type { Deployment } from "../compare/deployment.ts";
 import { duration, type Flags, runGenerator } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";
 import type { InstalledSystem, System } from "../compare/systems.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { GENERATOR, withTls } from "./systems.ts";
 import type { Row } from "./workloads.ts";
 

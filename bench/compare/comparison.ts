@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { Deployment, type DeploymentOptions } from "./deployment.ts";
 import { type Measurement, measurementOf, type Sample } from "./results.ts";
 import type { InstalledSystem } from "./systems.ts";

@@ -1,7 +1,7 @@
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { type Flags, runGenerator } from "./generator.ts";
 import type { Sample } from "./results.ts";
 import { reserveAddresses, ServerProcess } from "./server-process.ts";

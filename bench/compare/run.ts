@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { Comparison } from "./comparison.ts";
 import { buildGenerator } from "./generator.ts";
 import { measureIdle } from "./idle.ts";

@@ -9,7 +9,7 @@
  * record, and with a group also the time from the start of an append until a member has its records.
  */
 import { parseArgs } from "node:util";
-import { type Bench, withBench } from "../rpc/bench-folder.ts";
+import { type Bench, withBench } from "../rpc/bench-directory.ts";
 import { median, say } from "../rpc/rounds.ts";
 import { cpuSecondsOf, type Runtime, type Server, startProglog } from "../rpc/servers.ts";
 import { buildGenerator, type GeneratorResult, runGenerator } from "./generator.ts";

@@ -20,7 +20,7 @@ import { parseArgs } from "node:util";
 import { Deployment } from "../compare/deployment.ts";
 import { buildGenerator as buildComparisonGenerator } from "../compare/generator.ts";
 import { allSystems, installAll } from "../compare/systems.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { compare, type Entrant, type Sample } from "../rpc/rounds.ts";
 import { cpuSecondsOf } from "../rpc/servers.ts";
 import { printBanner } from "../support/banner.ts";

@@ -23,7 +23,7 @@ import { buildGenerator as buildComparisonGenerator } from "../compare/generator
 import { formatNumber } from "../compare/results.ts";
 import { select } from "../compare/setup.ts";
 import { configureKafka, KAFKA, proglogSystem, type System } from "../compare/systems.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { median } from "../rpc/rounds.ts";
 import { describeMachine } from "../support/banner.ts";
 import { buildGenerator, runGenerator } from "./generator.ts";

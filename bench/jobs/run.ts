@@ -11,7 +11,7 @@ import { writeFiles } from "../compare/publish.ts";
 import type { Results } from "../compare/results.ts";
 import { checkMachine, select, settingsOf } from "../compare/setup.ts";
 import { portOf, proglogSystem, type System } from "../compare/systems.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { loadBullMq, openProglog } from "./queues.ts";
 import { publishedFiles, sectionsOf } from "./report.ts";
 import { WORKLOADS, type Workload } from "./workloads.ts";

@@ -21,7 +21,7 @@ import { Deployment } from "../compare/deployment.ts";
 import { buildGenerator } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";
 import { proglogSystem } from "../compare/systems.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { median, rounded } from "../rpc/rounds.ts";
 import { cpuSecondsOf } from "../rpc/servers.ts";
 import { printBanner } from "../support/banner.ts";

@@ -9,7 +9,7 @@ import { writeFiles } from "../compare/publish.ts";
 import { BASELINE, formatNumber, type Results, type Run } from "../compare/results.ts";
 import { checkMachine, settingsOf } from "../compare/setup.ts";
 import { KAFKA, proglogSystem, type System } from "../compare/systems.ts";
-import { type Bench, withBench } from "../rpc/bench-folder.ts";
+import { type Bench, withBench } from "../rpc/bench-directory.ts";
 import type { DefaultsOptions } from "./defaults.ts";
 import { CLIENT, defaultsStage, KAFKA_DEFAULTS, SERVER_COUNTS } from "./defaults.ts";
 import {

@@ -16,7 +16,7 @@ import {
 import { checkMachine, select, settingsOf } from "../compare/setup.ts";
 import { NATS, proglogSystem, type System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { CONFIGURATIONS, measurePrefixes, GENERATOR as PREFIX_GENERATOR } from "./prefixes.ts";
 import { PREFIXES_PATH, prefixTablesOf, RESULTS_PATH, tablesOf } from "./report.ts";
 import { CONNECTIONS, GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";

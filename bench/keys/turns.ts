@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Deployment } from "../compare/deployment.ts";
 import { type Measurement, measurementOf, type Sample } from "../compare/results.ts";
 import type { InstalledSystem } from "../compare/systems.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { cpuSecondsOf } from "../rpc/servers.ts";
 
 export interface Plan {

@@ -2,7 +2,7 @@ import { type ClientHttp2Session, connect } from "node:http2";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { partitionName, partitionOfKey } from "../../src/base/partitions.ts";
 import { ProduceRequestSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { compare, type Entrant, sumOf } from "../rpc/rounds.ts";
 import { clientsOf, type LoadOptions, startCluster, usedBy } from "./cluster.ts";
 

@@ -5,7 +5,7 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { ClusterService } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { cpuSecondsOf, type Runtime, type Server, startProglog } from "../rpc/servers.ts";
 
 const POLL_MS = 250;

@@ -4,7 +4,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { forEachOf } from "../../src/base/for-each.ts";
 import { partitionName } from "../../src/base/partitions.ts";
 import { ReplicaRole } from "../../src/gen/proglog/v1/cluster_service_pb.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { rounded, type Sample, say, sumOf } from "../rpc/rounds.ts";
 import {
   cpuSecondsOf,

@@ -12,7 +12,7 @@
  * Prints JSON lines.
  */
 import { parseArgs } from "node:util";
-import { type Bench, withBench } from "../rpc/bench-folder.ts";
+import { type Bench, withBench } from "../rpc/bench-directory.ts";
 import { RUNTIMES } from "../rpc/servers.ts";
 import { printBanner } from "../support/banner.ts";
 import { measureBatches } from "./batches.ts";

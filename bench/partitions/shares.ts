@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/sdk/node.ts";
 import type { Topic } from "../../src/sdk/types.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { compare, type Entrant, type Sample, sumOf } from "../rpc/rounds.ts";
 import type { Server } from "../rpc/servers.ts";
 import { clientsOf, type LoadOptions, startCluster, usedBy } from "./cluster.ts";

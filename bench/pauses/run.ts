@@ -8,7 +8,7 @@ import { buildGenerator } from "../compare/generator.ts";
 import { describeProglog, runTool } from "../compare/install.ts";
 import { writeFiles } from "../compare/publish.ts";
 import { checkMachine, select } from "../compare/setup.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { DISK_PROGRAM } from "./disk.ts";
 import { measureElections } from "./elections.ts";
 import { FAULTS } from "./faults.ts";

@@ -6,7 +6,7 @@ import { delaySyncs, writeDelayedServer } from "../../test/support/child-process
 import { startDelayingProxy } from "../../test/support/delaying-proxy.ts";
 import { pathOf } from "../compare/generator.ts";
 import { DISK_PROGRAM } from "../pauses/disk.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 
 const ROUND_TRIP_MS = 100;
 

@@ -17,7 +17,7 @@ import { RELEASES } from "../../test/system/released/releases.ts";
 import { buildGenerator } from "../compare/generator.ts";
 import { select } from "../compare/setup.ts";
 import { DISK_PROGRAM } from "../pauses/disk.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { compare } from "../rpc/rounds.ts";
 import { printBanner } from "../support/banner.ts";
 import { CONDITIONS } from "./conditions.ts";

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/sdk/node.ts";
 import { ClusterProcesses } from "../../test/support/child-process/cluster.ts";
 import { eventually } from "../../test/support/eventually.ts";
-import type { Bench } from "../rpc/bench-folder.ts";
+import type { Bench } from "../rpc/bench-directory.ts";
 import { median, type Sample } from "../rpc/rounds.ts";
 import { memoryBytesOf } from "../rpc/servers.ts";
 import type { Condition } from "./conditions.ts";

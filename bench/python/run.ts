@@ -8,7 +8,7 @@ import { execFileSync } from "node:child_process";
 import { delimiter, join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { installPython } from "../../test/system/clients/support/python-packages.ts";
-import { withBench } from "../rpc/bench-folder.ts";
+import { withBench } from "../rpc/bench-directory.ts";
 import { compare } from "../rpc/rounds.ts";
 import { startExecutable } from "../rpc/servers.ts";
 import { printBanner } from "../support/banner.ts";

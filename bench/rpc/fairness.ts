@@ -22,7 +22,7 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { printBanner } from "../support/banner.ts";
 import { type AccessClient, accessOf } from "./access.ts";
-import { withBench } from "./bench-folder.ts";
+import { withBench } from "./bench-directory.ts";
 import { runClient } from "./load.ts";
 import { compare, type Entrant, type Sample } from "./rounds.ts";
 import { parseRunOptions } from "./run-options.ts";

@@ -9,7 +9,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { printBanner } from "../support/banner.ts";
-import { type Bench, withBench } from "./bench-folder.ts";
+import { type Bench, withBench } from "./bench-directory.ts";
 import { holdTails } from "./load.ts";
 import { compare, type Entrant, type Sample } from "./rounds.ts";
 import { parseRunOptions } from "./run-options.ts";

@@ -11,7 +11,7 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { printBanner } from "../support/banner.ts";
-import { withBench } from "./bench-folder.ts";
+import { withBench } from "./bench-directory.ts";
 import { type Contender, compareInTurns } from "./load.ts";
 import { parseRunOptions } from "./run-options.ts";
 import { type Server, startProglog } from "./servers.ts";

@@ -18,7 +18,7 @@ import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { printBanner } from "../support/banner.ts";
-import { type Bench, withBench } from "./bench-folder.ts";
+import { type Bench, withBench } from "./bench-directory.ts";
 import { runClient } from "./load.ts";
 import { compare, type Entrant, type Sample } from "./rounds.ts";
 import { cpuSecondsOf, RUNTIMES, type Runtime, type Server, startProglog } from "./servers.ts";

@@ -16,7 +16,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { printBanner } from "../support/banner.ts";
 import { accessOf } from "./access.ts";
-import { type Bench, withBench } from "./bench-folder.ts";
+import { type Bench, withBench } from "./bench-directory.ts";
 import { compareInTurns, runClient } from "./load.ts";
 import { compare, type Entrant } from "./rounds.ts";
 import { parseRunOptions } from "./run-options.ts";

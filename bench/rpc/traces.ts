@@ -10,7 +10,7 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { printBanner } from "../support/banner.ts";
-import { withBench } from "./bench-folder.ts";
+import { withBench } from "./bench-directory.ts";
 import { type Contender, compareInTurns } from "./load.ts";
 import { parseRunOptions } from "./run-options.ts";
 import { startProglog } from "./servers.ts";

@@ -4,7 +4,7 @@
  * | step | file | what happens |
  * | --- | --- | --- |
  * | 1 | `server/server.ts` | The server opens its port. Until the last step is done, probes report "not ready" and requests wait. |
- * | 2 | `startup/data-folder.ts` | The node locks the directory, reads `node.json` and opens the journal. |
+ * | 2 | `startup/data-directory.ts` | The node locks the directory, reads `node.json` and opens the journal. |
  * | 3 | `journal/recovery.ts` | The journal reads its files, and truncates a write that a crash interrupted. |
  * | 4 | `startup/bootstrap.ts` | `openCatalogue` opens the catalogue, which lists the replicas of this node. |
  * | 5 | `replicas/reconciler.ts` | `recover` opens each topic at its checkpoint, and applies the later entries of all topics in one pass over the journal. |
@@ -28,7 +28,7 @@ import { CONTRADICTED, LogContradictedError, OUTVOTED } from "../raft/errors.ts"
 import { FlowControl } from "../raft/flow-control.ts";
 import { RaftNode } from "../raft/raft-node.ts";
 import { BatchCache } from "../storage/batches/batch-cache.ts";
-import type { FolderLock } from "../storage/folder-lock.ts";
+import type { FolderLock } from "../storage/directory-lock.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import type { NodeIdentity } from "../storage/node-file.ts";
 import { OpenSegments } from "../storage/open-segments.ts";
@@ -69,7 +69,7 @@ import { ReplicaIndex } from "./replicas/replica-index.ts";
 import { Throttle } from "./replicas/throttle.ts";
 import { AddressClaim } from "./startup/address-claim.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
-import { type DataFolder, openDataFolder } from "./startup/data-folder.ts";
+import { type DataFolder, openDataFolder } from "./startup/data-directory.ts";
 import { awaitFirstVoters } from "./startup/first-voters.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { Survey } from "./status/survey.ts";

@@ -6,7 +6,7 @@ import type { RequestContext } from "../service/context.ts";
 import type { ServingState } from "../service/serving-state.ts";
 import { CallStats } from "../service/stats.ts";
 import { Call, type CallContext } from "./calls/call.ts";
-import type { DirectCall } from "./calls/direct-call.ts";
+import type { DirectCall } from "./calls/fast-call.ts";
 import { type Framing, framingOf, isJson, protocolOf } from "./calls/protocol.ts";
 import { ResponseCompression } from "./calls/response-compression.ts";
 import { SingleRequestCall } from "./calls/single-request-call.ts";

@@ -11,7 +11,7 @@ import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { flipByte } from "./support/log-folder.ts";
+import { flipByte } from "./support/log-directory.ts";
 
 let dir = "";
 before(() => {

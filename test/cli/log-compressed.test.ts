@@ -11,7 +11,7 @@ import { ZSTD } from "../../src/storage/batches/kafka-format.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
 import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
-import { flipByte } from "./support/log-folder.ts";
+import { flipByte } from "./support/log-directory.ts";
 
 const COUNT = 1_500;
 

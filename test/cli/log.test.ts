@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import { toOffset } from "../../src/base/units.ts";
 import { repairFolder } from "../../src/cli/commands/log-verify.ts";
-import { openFolder } from "../../src/cli/offline/data-folder.ts";
+import { openFolder } from "../../src/cli/offline/data-directory.ts";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { writeCheckpoint } from "../../src/storage/checkpoint.ts";
 import { decodeRecord } from "../../src/storage/frame.ts";
 import { Log } from "../../src/storage/log.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { flipByte, LogFolder, NUMBERED, SEGMENT_RECORDS } from "./support/log-folder.ts";
+import { flipByte, LogFolder, NUMBERED, SEGMENT_RECORDS } from "./support/log-directory.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
 
 // Goal: the offline tools tell the truth about a log, and repair mends what it can and never loses

@@ -18,7 +18,7 @@ import { eventually } from "../support/eventually.ts";
 import { startApi } from "../support/in-process/api.ts";
 import { connect2, RawConnection } from "../support/in-process/ports.ts";
 import { envelope, produceRequest } from "../support/raw-calls.ts";
-import { callFrame, dataFrame, FRAMES_HELLO } from "./calls/direct-wire.ts";
+import { callFrame, dataFrame, FRAMES_HELLO } from "./calls/fast-wire.ts";
 import {
   carry2,
   encode,

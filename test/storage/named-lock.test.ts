@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
 import type { FileSystem } from "../../src/platform/file-system.ts";
 import { isAlive, type ProcessIdentity, processIdentity } from "../../src/platform/process.ts";
-import { lockByName, type NamedLock } from "../../src/storage/folder-lock.ts";
+import { lockByName, type NamedLock } from "../../src/storage/directory-lock.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom, seedsFromEnv } from "../support/prng.ts";

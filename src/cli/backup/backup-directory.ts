@@ -21,7 +21,7 @@ import { isAlive, processIdentity } from "../../platform/process.ts";
 import { SystemClock, SystemRandom } from "../../platform/runtime.ts";
 import { openRaftCore } from "../../server/raft-core.ts";
 import type { CommandContext } from "../context.ts";
-import { type DataFolder, isInUse, openFolder } from "../offline/data-folder.ts";
+import { type DataFolder, isInUse, openFolder } from "../offline/data-directory.ts";
 import { printTime } from "../time.ts";
 import { printSaved } from "./backup-output.ts";
 import type { BackupRetention } from "./backup-retention.ts";

@@ -31,7 +31,7 @@ import { loadSettings, SettingError } from "../../server/load-settings.ts";
 import { readTlsFiles } from "../../server/tls-files.ts";
 import { warnOfDates } from "../../server/tls-warnings.ts";
 import { versionInfo } from "../../server/version.ts";
-import { holderOf } from "../../storage/folder-lock.ts";
+import { holderOf } from "../../storage/directory-lock.ts";
 import { readNodeFile } from "../../storage/node-file.ts";
 import type { TransportTls } from "../client/transport.ts";
 import { type Command, type CommandInput, commandInput, flag, OUTPUT_FLAG } from "../command.ts";

@@ -7,8 +7,8 @@ import { toOffset } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
+import type { FolderLock } from "../../storage/directory-lock.ts";
 import { readErased } from "../../storage/erased-file.ts";
-import type { FolderLock } from "../../storage/folder-lock.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
 import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
@@ -32,8 +32,8 @@ import {
   readState,
   takeFolder,
   topicIds,
-} from "../offline/data-folder.ts";
-import { readJournal } from "../offline/verify-folder.ts";
+} from "../offline/data-directory.ts";
+import { readJournal } from "../offline/verify-directory.ts";
 import { plural, progressOf } from "../results.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
 

@@ -21,8 +21,8 @@ import {
   readState,
   topicIds,
   warnOfHolder,
-} from "../offline/data-folder.ts";
-import { readJournal } from "../offline/verify-folder.ts";
+} from "../offline/data-directory.ts";
+import { readJournal } from "../offline/verify-directory.ts";
 import { columns, plural, table } from "../results.ts";
 import { printTime } from "../time.ts";
 

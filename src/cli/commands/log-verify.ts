@@ -26,9 +26,9 @@ import {
   openFolder,
   storeBytes,
   takeFolder,
-} from "../offline/data-folder.ts";
+} from "../offline/data-directory.ts";
 import type { Finding, Fix } from "../offline/findings.ts";
-import { verifyFolder, verifyLiveFolder } from "../offline/verify-folder.ts";
+import { verifyFolder, verifyLiveFolder } from "../offline/verify-directory.ts";
 import { plural, progressOf } from "../results.ts";
 
 export const logVerifyCommand: Command = {

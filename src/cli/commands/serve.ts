@@ -18,7 +18,7 @@ import {
 import { envNameOf, SETTING_NAMES, type SettingName, settingOf } from "../../server/settings.ts";
 import { readTlsFiles } from "../../server/tls-files.ts";
 import { checkAuthorities, warnOfTls } from "../../server/tls-warnings.ts";
-import { holderOf } from "../../storage/folder-lock.ts";
+import { holderOf } from "../../storage/directory-lock.ts";
 import {
   type Command,
   type CommandInput,
@@ -28,7 +28,7 @@ import {
   readValue,
 } from "../command.ts";
 import { endingOf } from "../errors.ts";
-import { openFolder } from "../offline/data-folder.ts";
+import { openFolder } from "../offline/data-directory.ts";
 import { table } from "../results.ts";
 
 const LOOK_MS = 50;

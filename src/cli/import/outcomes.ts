@@ -10,7 +10,7 @@ import type { FileSystem } from "../../platform/file-system.ts";
 import { TRANSACTIONS_NAME } from "../../storage/layout.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
-import type { DataFolder } from "../offline/data-folder.ts";
+import type { DataFolder } from "../offline/data-directory.ts";
 
 /**
  * The offset below which each record in a topic's directory is known to be committed or aborted.

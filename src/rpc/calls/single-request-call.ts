@@ -9,7 +9,6 @@ import { type JsonCodec, jsonCodecOf } from "../json/json-codec.ts";
 import type { Encoded, MessageSource, ServedServerStreaming, ServedUnary } from "../method.ts";
 import type { ClaimedMessage } from "./call.ts";
 import { decodingBytesOf } from "./decoding-bytes.ts";
-import { DirectCall, StreamOutput, sendAll } from "./direct-call.ts";
 import {
   bytesOf,
   ENVELOPE_HEADER_BYTES,
@@ -17,6 +16,7 @@ import {
   encodedOf,
   readLength,
 } from "./envelope.ts";
+import { DirectCall, StreamOutput, sendAll } from "./fast-call.ts";
 import { LargeMessage } from "./large-message.ts";
 
 /**

@@ -5,7 +5,7 @@ import { silentError } from "../../service/request-errors.ts";
 import { unreadableError } from "../fields.ts";
 import type { DuplexMethod, DuplexReceiver, Messages, ServedBidiStreaming } from "../method.ts";
 import type { ClaimedMessage } from "./call.ts";
-import { DirectCall, StreamOutput, sendAll } from "./direct-call.ts";
+import { DirectCall, StreamOutput, sendAll } from "./fast-call.ts";
 import { LargeMessage } from "./large-message.ts";
 import { isConnectGoOverHttp1 } from "./protocol.ts";
 

@@ -9,7 +9,7 @@ import { ENTRY_COMMAND } from "../../../src/raft/entries.ts";
 import { PartitionMachine } from "../../../src/topics/replica/partition-machine.ts";
 import { decodeEntry, encodeEntry } from "../../../src/topics/state/commands.ts";
 import fc from "../../support/fast-check.ts";
-import { readPackedFolder } from "../../support/packed-folder.ts";
+import { readPackedFolder } from "../../support/packed-directory.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { startOn, withEntries } from "../../support/simulated/stopped-node.ts";

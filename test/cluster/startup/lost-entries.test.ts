@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
-import { verifyFolder } from "../../../src/cli/offline/verify-folder.ts";
+import { verifyFolder } from "../../../src/cli/offline/verify-directory.ts";
 import { checkFrame } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";

@@ -5,7 +5,7 @@ import { MIB } from "../../../src/base/units.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
-import { readPackedFolder } from "../../support/packed-folder.ts";
+import { readPackedFolder } from "../../support/packed-directory.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { expectedTexts, flip, startOn, stoppedNode } from "../../support/simulated/stopped-node.ts";

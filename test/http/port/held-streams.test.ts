@@ -7,7 +7,7 @@ import {
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { FieldSection, type HttpStream, type StreamHandler } from "../../../src/http/stream.ts";
 import { recordOfValue } from "../../../src/topics/records/record.ts";
-import { callFrame, dataFrame } from "../../rpc/calls/direct-wire.ts";
+import { callFrame, dataFrame } from "../../rpc/calls/fast-wire.ts";
 import { makeCertificates } from "../../support/certificates.ts";
 import { clientsOf, startApi } from "../../support/in-process/api.ts";
 import { bodiesInTurn, connect2, openPort, pour } from "../../support/in-process/ports.ts";

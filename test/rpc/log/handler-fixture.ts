@@ -20,7 +20,7 @@ import {
 } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { HttpClient } from "../../../src/http/client.ts";
 import type { Call } from "../../../src/rpc/calls/call.ts";
-import { sendAll } from "../../../src/rpc/calls/direct-call.ts";
+import { sendAll } from "../../../src/rpc/calls/fast-call.ts";
 import { ForwardingClient } from "../../../src/rpc/forward/forwarding-client.ts";
 import { logService } from "../../../src/rpc/log/log-service.ts";
 import type {

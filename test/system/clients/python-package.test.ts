@@ -10,7 +10,7 @@ import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { VERSION } from "../../../scripts/build/compile.ts";
 import { EXECUTABLE } from "../../support/child-process/server.ts";
-import { checksums, RELEASE } from "../install/release-folder.ts";
+import { checksums, RELEASE } from "../install/release-directory.ts";
 import { checkGuide, GUIDE, install, startServer } from "./support/python-guide.ts";
 import { installCheckers, libraryEnvironment } from "./support/python-packages.ts";
 import { runBuildStep } from "./support/test-client.ts";

@@ -10,7 +10,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { outside } from "./first-record.ts";
 import { IMAGE } from "./image.ts";
-import { checksums, RELEASE } from "./release-folder.ts";
+import { checksums, RELEASE } from "./release-directory.ts";
 
 // Goal: the image works: its files are where its commands look for them, and its health check needs no
 // shell. Method: the instructions of the container file, carried out in a root folder that has nothing but

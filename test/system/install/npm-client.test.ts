@@ -17,7 +17,7 @@ import {
 } from "../../support/child-process/server.ts";
 import { ClientProject } from "./client-project.ts";
 import { loadAndBundleEntries } from "./packed.ts";
-import { checksums, RELEASE } from "./release-folder.ts";
+import { checksums, RELEASE } from "./release-directory.ts";
 
 // Goal: the client works with Node.js 20, TypeScript and Bun's bundler. Method: install it in a project, and use that.
 

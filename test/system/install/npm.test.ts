@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { list } from "tar";
 import { VERSION } from "../../../scripts/build/compile.ts";
-import { RELEASE } from "./release-folder.ts";
+import { RELEASE } from "./release-directory.ts";
 
 const PACKED_BYTES_MAX = 5_000_000;
 

@@ -26,7 +26,7 @@ import { protoFiles } from "../../../src/cli/commands/proto.ts";
 import { expectedFiles, filesIn } from "./archive-files.ts";
 import { outside, tailFirstRecord } from "./first-record.ts";
 import { textsIn } from "./packed.ts";
-import { checksums, RELEASE } from "./release-folder.ts";
+import { checksums, RELEASE } from "./release-directory.ts";
 
 /** Serves the release folder on loopback, as a host of downloads would. @returns its URL */
 async function serveRelease(t: TestContext, replaced: ReadonlyMap<string, string> = new Map()) {

@@ -17,7 +17,7 @@ import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
 import { Job, oldNodeDirectory } from "./job.ts";
 import { checkProtos, checkVersions, loadAndBundleEntries } from "./packed.ts";
-import { RELEASE } from "./release-folder.ts";
+import { RELEASE } from "./release-directory.ts";
 
 // Goal: each installation has the tested packages, and works on each runtime. Method: install outside the checkout,
 // compare with the lock file, tail a record with the command, and run an application with an embedded server. Clones

@@ -6,7 +6,7 @@ import { setImmediate } from "node:timers/promises";
 import { viewOf } from "../../../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { toPosition } from "../../../src/base/units.ts";
-import { verifyKeyFiles } from "../../../src/cli/offline/verify-folder.ts";
+import { verifyKeyFiles } from "../../../src/cli/offline/verify-directory.ts";
 import { crc32 } from "../../../src/platform/crc32.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { eventually } from "../../support/eventually.ts";
 import { envelope } from "../../support/raw-calls.ts";
-import { bidi, message, open, serverStream } from "./direct-methods.ts";
-import { BIDI, SERVER_STREAM, serveBothWays, serverStreamRequest } from "./direct-service.ts";
-import { call1 } from "./direct-wire.ts";
+import { bidi, message, open, serverStream } from "./fast-methods.ts";
+import { BIDI, SERVER_STREAM, serveBothWays, serverStreamRequest } from "./fast-service.ts";
+import { call1 } from "./fast-wire.ts";
 
 /** Resolves when `value` has stopped changing. */
 async function settled(value: () => number): Promise<number> {

@@ -8,7 +8,7 @@ import { diskFileSystem } from "../../platform/disk-file-system.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { isAlive, processIdentity } from "../../platform/process.ts";
 import { readCheckpoint } from "../../storage/checkpoint.ts";
-import { type FolderLock, holderOf, lockFolder } from "../../storage/folder-lock.ts";
+import { type FolderLock, holderOf, lockFolder } from "../../storage/directory-lock.ts";
 import {
   JOURNAL_DIR,
   joinPath,

@@ -15,8 +15,8 @@ import {
   serverStreamRequest,
   UNARY,
   unaryRequest,
-} from "./direct-service.ts";
-import { call1, call2, FORMS, type Form, type WireAnswer, type WireCall } from "./direct-wire.ts";
+} from "./fast-service.ts";
+import { call1, call2, FORMS, type Form, type WireAnswer, type WireCall } from "./fast-wire.ts";
 
 // Goal: nobody can tell by an answer which way a call took. Method: the same bytes to
 // both, and what comes back is compared byte for byte.

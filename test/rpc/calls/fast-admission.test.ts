@@ -26,8 +26,8 @@ import {
   serverStreamRequest,
   UNARY,
   unaryRequest,
-} from "./direct-service.ts";
-import { call1, call2, FORMS, type WireAnswer, type WireCall } from "./direct-wire.ts";
+} from "./fast-service.ts";
+import { call1, call2, FORMS, type WireAnswer, type WireCall } from "./fast-wire.ts";
 
 // Goal: no call gets by the admission, whatever way it takes. Method: every kind of call, in
 // every form, by both ways, against a admission that refuses or counts.

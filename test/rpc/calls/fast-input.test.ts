@@ -17,7 +17,7 @@ import {
   serverStreamRequest,
   UNARY,
   unaryRequest,
-} from "./direct-service.ts";
+} from "./fast-service.ts";
 import {
   call1,
   call2,
@@ -29,7 +29,7 @@ import {
   FRAMES_HELLO,
   GRPC_FORM,
   resetFrame,
-} from "./direct-wire.ts";
+} from "./fast-wire.ts";
 
 const bodyOf = (form: Form, message: Uint8Array) =>
   form.hasEnvelopes ? envelope(message) : message;

@@ -12,7 +12,7 @@ import { test } from "node:test";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { isAlive, processIdentity } from "../../src/platform/process.ts";
 import { IS_DENO } from "../../src/platform/runtime.ts";
-import { holderOf, lockByName, lockFolder } from "../../src/storage/folder-lock.ts";
+import { holderOf, lockByName, lockFolder } from "../../src/storage/directory-lock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
 import { fromTier } from "../support/tier.ts";
@@ -91,7 +91,7 @@ function holder(root: string, command: readonly string[] = []): ChildProcess {
   const module = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
   const program = `
     const { diskFileSystem } = await import(${module("../../src/platform/disk-file-system.ts")});
-    const { lockFolder } = await import(${module("../../src/storage/folder-lock.ts")});
+    const { lockFolder } = await import(${module("../../src/storage/directory-lock.ts")});
     const { isAlive, processIdentity } = await import(${module("../../src/platform/process.ts")});
     await lockFolder(diskFileSystem(${JSON.stringify(root)}), processIdentity(), isAlive);
     console.log("taken");

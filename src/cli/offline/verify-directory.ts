@@ -44,7 +44,7 @@ import {
 } from "../../topics/keys/key-format.ts";
 import { KeyMemory } from "../../topics/keys/memory.ts";
 import { plural } from "../results.ts";
-import { type DataFolder, topicIds } from "./data-folder.ts";
+import { type DataFolder, topicIds } from "./data-directory.ts";
 import { type Finding, type Fix, STOPS, type VerifyCounts } from "./findings.ts";
 import { verifySparse } from "./verify-sparse.ts";
 

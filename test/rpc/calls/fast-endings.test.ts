@@ -10,7 +10,7 @@ import { connect2, RawConnection, request2 } from "../../support/in-process/port
 import { envelope } from "../../support/raw-calls.ts";
 import { advanceThrough } from "../../support/simulated/clock.ts";
 import { ignoreStalls } from "../../support/stalls.ts";
-import { bidi, GRPC, message, open } from "./direct-methods.ts";
+import { bidi, GRPC, message, open } from "./fast-methods.ts";
 import {
   BIDI,
   bidiRequest,
@@ -19,7 +19,7 @@ import {
   serverStreamRequest,
   UNARY,
   unaryRequest,
-} from "./direct-service.ts";
+} from "./fast-service.ts";
 import {
   call1,
   call2,
@@ -28,7 +28,7 @@ import {
   FRAMES_HELLO,
   GRPC_FORM,
   resetFrame,
-} from "./direct-wire.ts";
+} from "./fast-wire.ts";
 
 for (const form of FORMS) {
   test(`the deadline ends calls whose handlers do not hear it (${form.name})`, async (t) => {

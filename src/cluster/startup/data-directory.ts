@@ -1,5 +1,5 @@
 import { Journal } from "../../journal/journal.ts";
-import { type FolderLock, lockFolder } from "../../storage/folder-lock.ts";
+import { type FolderLock, lockFolder } from "../../storage/directory-lock.ts";
 import { LocalServer } from "../local-server.ts";
 import { ALONE, type NodeOptions, type NodeSettings } from "../node-options.ts";
 import { Reserve } from "./reserve.ts";

@@ -18,7 +18,7 @@ import {
   serveBothWays,
   UNARY,
   unaryRequest,
-} from "./direct-service.ts";
+} from "./fast-service.ts";
 import {
   call2,
   callerOf,
@@ -27,7 +27,7 @@ import {
   GRPC_FORM,
   type WireAnswer,
   type WireCall,
-} from "./direct-wire.ts";
+} from "./fast-wire.ts";
 
 // Goal: a request that has begun and does not go on costs others nothing, and ends.
 
