@@ -64,7 +64,7 @@ function writeLines(path: string): void {
 }
 
 function goEntrants(bench: Bench, server: Server, lines: string): readonly Entrant[] {
-  const program = resolve(bench.folder("go-client"));
+  const program = resolve(bench.directory("go-client"));
   execFileSync("go", ["build", "-o", program, "./internal/bench"], { cwd: "clients/go" });
   return Object.entries({ AppendAll: "all", AppendAsync: "async" }).map(([method, mode]) => ({
     name: `${method}, Go`,
@@ -75,7 +75,7 @@ function goEntrants(bench: Bench, server: Server, lines: string): readonly Entra
 }
 
 function entrants(bench: Bench, server: Server): readonly Entrant[] {
-  const [lines, program] = [bench.folder("lines"), bench.folder("program.mjs")];
+  const [lines, program] = [bench.directory("lines"), bench.directory("program.mjs")];
   writeLines(lines);
   writeFileSync(program, PROGRAM);
   const produce = ["produce", "default", lines];
@@ -99,7 +99,7 @@ function entrants(bench: Bench, server: Server): readonly Entrant[] {
 
 await withBench("append-all", async (bench) => {
   printBanner({ disk: bench.dir, sync: "always", runtimes: RUNTIMES });
-  const server = await bench.start(startExecutable(bench.folder("data")));
+  const server = await bench.start(startExecutable(bench.directory("data")));
   const all = entrants(bench, server);
   for (const { run } of all) await run(); // the first run of a server is slower
   await compare(all, { rounds, rate: "recordsPerSecond", what: "append-all" });

@@ -20,8 +20,8 @@ import { KIB, parseSize } from "../src/base/units.ts";
 import { setAwsVariables } from "../test/support/aws-variables.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   ServerProcess,
 } from "../test/support/child-process/server.ts";
 import { Garage } from "../test/support/garage.ts";
@@ -117,7 +117,7 @@ async function withServer(dir: string, use: (server: ServerProcess) => Promise<u
     await use(server);
   } finally {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   }
 }
 
@@ -144,7 +144,7 @@ async function startBucket(): Promise<Garage> {
   return garage;
 }
 
-const dir = makeFolder("bench");
+const dir = makeDirectory("bench");
 const garage = values.bucket ? await startBucket() : undefined;
 try {
   printBanner({ disk: dir, sync: "always" });
@@ -164,5 +164,5 @@ try {
   if (values.publish) publish(dir);
 } finally {
   await garage?.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 }

@@ -12,8 +12,8 @@ import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../test/support/child-process/server.ts";
@@ -117,15 +117,15 @@ async function withServer(data: string, work: (server: ServerProcess) => Promise
   }
 }
 
-const dir = makeFolder("bench");
+const dir = makeDirectory("bench");
 try {
   printBanner({ disk: dir, sync: "always" });
   for (const keyCount of values.keys.split(",").map(Number)) {
     const data = join(dir, `${keyCount}`);
     await withServer(data, (server) => fill(server, keyCount));
     await withServer(data, (server) => measure(server, keyCount));
-    removeFolder(data);
+    removeDirectory(data);
   }
 } finally {
-  removeFolder(dir);
+  removeDirectory(dir);
 }

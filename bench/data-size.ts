@@ -10,7 +10,11 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { parseSize } from "../src/base/units.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../test/support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../test/support/child-process/server.ts";
 import { printBanner } from "./support/banner.ts";
 
 const RECORD_BYTES = 1024;
@@ -91,7 +95,7 @@ async function restart(dir: string, what: string): Promise<ServerProcess> {
   return server;
 }
 
-const dir = makeFolder("bench");
+const dir = makeDirectory("bench");
 try {
   printBanner({ disk: dir, sync: "always" });
   const data = join(dir, "data");
@@ -108,5 +112,5 @@ try {
   server = await restart(data, "start after a clean stop");
   await server.stop();
 } finally {
-  removeFolder(dir);
+  removeDirectory(dir);
 }

@@ -28,7 +28,7 @@ const recordsOf = (length: number) => Array(length).fill({ value: "r", size: REC
 
 await withBench("distance", async (bench) => {
   printBanner({ disk: bench.dir, sync: "always" });
-  const { address } = await bench.start(startExecutable(bench.folder("data")));
+  const { address } = await bench.start(startExecutable(bench.directory("data")));
   const proxy = await startDelayingProxy(address, Number(values["round-trip-ms"]));
   const log = connect(`http://${address}`);
   bench.onEnd(proxy.close);

@@ -14,8 +14,8 @@ import { createTableSql, DEFAULT_TABLE } from "../src/relay/schema.ts";
 import { connect } from "../src/sdk/node.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   ServerProcess,
 } from "../test/support/child-process/server.ts";
 import { eventually } from "../test/support/eventually.ts";
@@ -33,7 +33,7 @@ const { values: flags } = parseArgs({
 const INSERT = `INSERT INTO ${DEFAULT_TABLE} (topic, key, value)`;
 const IDLE_MS = 3_000;
 
-const dir = makeFolder("relay");
+const dir = makeDirectory("relay");
 printBanner({ disk: dir, sync: "always", runtimes: ["executable"] });
 const postgres = await Postgres.start();
 const database = await postgres.connect();
@@ -56,7 +56,7 @@ try {
   relay.kill("SIGKILL");
   await log.close();
   await Promise.all([server.kill(), postgres.close()]);
-  removeFolder(dir);
+  removeDirectory(dir);
 }
 
 /** From the start of the INSERT, which includes its commit, to the start of the handler. */

@@ -4,7 +4,7 @@
  *   scripts/cluster [--port 8401] [--data data-cluster] [-- FLAGS OF proglog serve]
  *
  * Takes `dist/proglog` when it is there, else the sources. Ctrl-C stops all three; the next start
- * with the same folder and ports goes on with the same data.
+ * with the same directory and ports goes on with the same data.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from "node:fs";
@@ -23,7 +23,7 @@ const HELP = `Starts three servers of one cluster on this machine; Ctrl-C stops 
   scripts/cluster [--port 8401] [--data data-cluster] [-- FLAGS OF proglog serve]
 
   --port BASE   Port of the first server; the others have the next two.
-  --data DIR    Folder of their data and logs. A second start goes on with it.
+  --data DIR    Directory of their data and logs. A second start goes on with it.
 `;
 
 interface Server {

@@ -5,7 +5,7 @@ import { readdir, readFile } from "node:fs/promises";
 import { posix } from "node:path";
 import { test } from "node:test";
 
-/** A folder may import from itself and from the folders listed here, nothing else. */
+/** A directory may import from itself and from the directories listed here, nothing else. */
 const MAY_IMPORT: Record<string, readonly string[]> = {
   base: [],
   gen: [],
@@ -84,7 +84,7 @@ const MAY_IMPORT: Record<string, readonly string[]> = {
 };
 
 /**
- * The generated field numbers and tags are plain constants. These folders have hand-written codecs, and may import that
+ * The generated field numbers and tags are plain constants. These directories have hand-written codecs, and may import that
  * file although they may not import the rest of `gen/`.
  */
 const FIELDS = "gen/fields.ts";
@@ -145,22 +145,26 @@ function withoutComments(text: string): string {
 test("imports follow the layers in ARCHITECTURE.md", async () => {
   const faults: string[] = [];
   for (const [path, text] of await sources()) {
-    const folder = path.includes("/") ? (path.split("/")[0] ?? "") : "";
-    if (folder === "") continue;
-    if (MAY_IMPORT[folder] === undefined) faults.push(`${path}: unknown folder ${folder}/`);
+    const directory = path.includes("/") ? (path.split("/")[0] ?? "") : "";
+    if (directory === "") continue;
+    if (MAY_IMPORT[directory] === undefined) faults.push(`${path}: unknown folder ${directory}/`);
     for (const [, specifier = ""] of text.matchAll(/\b(?:from|import\() ?"([^"]+)"/g)) {
       const isOurs = specifier.startsWith(".");
       const file = isOurs ? posix.join(posix.dirname(path), specifier) : undefined;
-      if (file === FIELDS && MAY_IMPORT_FIELDS.has(folder)) continue;
+      if (file === FIELDS && MAY_IMPORT_FIELDS.has(directory)) continue;
       const target = file?.split("/")[0];
       if (path === CLIENT_OVER_HTTP2 && target === "http") continue;
       if (path === CLIENT_WITH_PROCESSES && file === "platform/start-program.ts") continue;
-      if (target !== undefined && target !== folder && !MAY_IMPORT[folder]?.includes(target)) {
-        faults.push(`${path}: ${folder}/ must not import ${target}/`);
+      if (
+        target !== undefined &&
+        target !== directory &&
+        !MAY_IMPORT[directory]?.includes(target)
+      ) {
+        faults.push(`${path}: ${directory}/ must not import ${target}/`);
       }
       if (
         /^(node|bun):/.test(specifier) &&
-        !MAY_TOUCH_RUNTIME.has(folder) &&
+        !MAY_TOUCH_RUNTIME.has(directory) &&
         !CLIENT_OUTSIDE_BROWSERS.test(path)
       ) {
         faults.push(`${path}: "${specifier}" belongs in platform/`);
@@ -295,10 +299,11 @@ test("the directories of bench/ import each other without a cycle", async () => 
 test("runtimes, time, randomness and the environment are named only where they belong", async () => {
   const faults: string[] = [];
   for (const [path, text] of await sources()) {
-    const folder = path.includes("/") ? (path.split("/")[0] ?? "") : "server";
+    const directory = path.includes("/") ? (path.split("/")[0] ?? "") : "server";
     const code = withoutComments(text);
-    if (/\bBun\./.test(code) && folder !== "platform") faults.push(`${path}: Bun.* is platform/'s`);
-    if (MAY_READ_THE_WORLD.has(folder)) continue;
+    if (/\bBun\./.test(code) && directory !== "platform")
+      faults.push(`${path}: Bun.* is platform/'s`);
+    if (MAY_READ_THE_WORLD.has(directory)) continue;
     for (const [pattern, instead] of HANDED_IN) {
       if (path === READS_VARIABLES && pattern.test("process.env")) continue;
       if (path === WARNS_ON_CONSOLE && pattern.test("console.warn")) continue;
@@ -308,10 +313,10 @@ test("runtimes, time, randomness and the environment are named only where they b
   assert.deepEqual(faults, []);
 });
 
-test("only protobuf layers know protobuf, and no file re-exports another folder", async () => {
+test("only protobuf layers know protobuf, and no file re-exports another directory", async () => {
   const faults: string[] = [];
   for (const [path, text] of await sources()) {
-    const folder = path.split("/")[0] ?? "";
+    const directory = path.split("/")[0] ?? "";
     const below = [
       "base",
       "platform",
@@ -325,7 +330,7 @@ test("only protobuf layers know protobuf, and no file re-exports another folder"
       "service",
       "frontend",
     ];
-    if (below.includes(folder) && /from "@(bufbuild|connectrpc)\//.test(text)) {
+    if (below.includes(directory) && /from "@(bufbuild|connectrpc)\//.test(text)) {
       faults.push(`${path}: protobuf and Connect begin at rpc/`);
     }
     if (/^export (\*|\{[^}]*\}) from "\.\.\//m.test(text)) faults.push(`${path}: a barrel`);

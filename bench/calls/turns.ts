@@ -28,7 +28,7 @@ const PROBE_MS_MAX = 10_000;
 export async function measureCalls(bench: Bench, plan: Plan): Promise<Comparison[]> {
   const comparisons: Comparison[] = [];
   for (const [needsTls, rows] of Map.groupBy(plan.rows, (row) => row.needsTls === true)) {
-    const certs = needsTls ? bench.folder("certs") : undefined;
+    const certs = needsTls ? bench.directory("certs") : undefined;
     if (certs !== undefined) runTool([process.execPath, "src/main.ts", "cert", certs]);
     const systems = plan.systems
       .filter((system) => rows.some((row) => plan.takesPart(system, row)))

@@ -30,7 +30,7 @@ export class Deployment {
 
   private constructor(bench: Bench, system: InstalledSystem) {
     this.system = system;
-    this.dir = mkdtempSync(bench.folder(`${system.name}-`));
+    this.dir = mkdtempSync(bench.directory(`${system.name}-`));
     bench.onEnd(() => this.discard());
   }
 

@@ -41,7 +41,7 @@ async function startServers(bench: Bench): Promise<readonly Server[]> {
   for (let place = 0; place < Number(values.servers); place += 1) {
     const flags = ["--sync", values.sync];
     if (servers[0] !== undefined) flags.push("--join", servers[0].address);
-    const dir = bench.folder(`server-${place}`);
+    const dir = bench.directory(`server-${place}`);
     servers.push(await bench.start(startProglog(values.runtime as Runtime, dir, flags)));
   }
   return servers;

@@ -272,7 +272,7 @@ async function readAll(topic: KeyedTopic, key: string, limits: ReadLimits): Prom
 
 const round = (milliseconds: number) => Number(milliseconds.toFixed(2));
 
-/** Asks the system to drop the files of a folder from its cache. */
+/** Asks the system to drop the files of a directory from its cache. */
 function dropFromCache(dir: string): void {
   const script = 'sync; for f in "$1"/log/*; do dd if="$f" iflag=nocache count=0 status=none; done';
   execFileSync("sh", ["-c", script, "sh", dir]);

@@ -27,11 +27,11 @@ export async function startCluster(
   name: string,
   serverCount: number,
 ): Promise<[Server, ...Server[]]> {
-  const first = await bench.start(startProglog(runtime, bench.folder(`${name}-0`)));
+  const first = await bench.start(startProglog(runtime, bench.directory(`${name}-0`)));
   const servers: [Server, ...Server[]] = [first];
   for (let at = 1; at < serverCount; at += 1) {
     const flags = ["--join", first.address];
-    servers.push(await bench.start(startProglog(runtime, bench.folder(`${name}-${at}`), flags)));
+    servers.push(await bench.start(startProglog(runtime, bench.directory(`${name}-${at}`), flags)));
   }
   const { cluster } = clientsOf(first);
   await secondsUntil("the cluster is complete", async () => {

@@ -60,7 +60,7 @@ export async function measureMany(bench: Bench, runtime: Runtime, count: number)
   await idle("idle with a server down", rest);
 
   const flags = ["--listen", third.address];
-  const again = await bench.start(startProglog(runtime, bench.folder("many-2"), flags));
+  const again = await bench.start(startProglog(runtime, bench.directory("many-2"), flags));
   say({
     what: "restart",
     readySeconds: rounded(again.readyMs / 1_000),

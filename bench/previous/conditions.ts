@@ -25,7 +25,11 @@ export const CONDITIONS: readonly Condition[] = [
   {
     name: "slow-syncs",
     options: (executable, bench) => ({
-      executable: writeDelayedServer(bench.folder("server.sh"), pathOf(DISK_PROGRAM), executable),
+      executable: writeDelayedServer(
+        bench.directory("server.sh"),
+        pathOf(DISK_PROGRAM),
+        executable,
+      ),
     }),
     async begin({ nodes }) {
       for (const node of nodes) delaySyncs(node, "100ms");

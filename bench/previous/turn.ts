@@ -24,7 +24,7 @@ export async function runTurn(
   executable: string,
   seconds: number,
 ): Promise<Sample> {
-  const dir = bench.folder("cluster");
+  const dir = bench.directory("cluster");
   const options = { ...condition.options(executable, bench), dir, hasPings: false };
   const cluster = await ClusterProcesses.start(options);
   let closing: Promise<void> | undefined;

@@ -31,7 +31,7 @@ const env = {
 await withBench("python", async (bench) => {
   const python = execFileSync("python3", ["--version"], { encoding: "utf8" }).trim();
   printBanner({ disk: bench.dir, sync: "always", runtimes: [python] });
-  const { address } = await bench.start(startExecutable(bench.folder("data")));
+  const { address } = await bench.start(startExecutable(bench.directory("data")));
   const entrants = ["kafka-python", "submit", "append_all"].map((name) => ({
     name,
     fields: {},

@@ -13,7 +13,7 @@ export interface AccessClient {
   createToken(name: string, topic: string): Promise<string>;
 }
 
-/** @param dir the server's data folder */
+/** @param dir the server's data directory */
 export function accessOf(server: Server, dir: string): AccessClient {
   const [, administrator] = readFileSync(join(dir, "admin-token"), "utf8").split("\n");
   const transport = createGrpcTransport({ baseUrl: `http://${server.address}` });

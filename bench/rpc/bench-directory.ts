@@ -4,7 +4,7 @@ import type { Server } from "./servers.ts";
 
 /** What a benchmark has started and made; {@link Bench.end} leaves nothing behind. */
 export class Bench {
-  /** A fresh folder on the disk of the checkout. */
+  /** A fresh directory on the disk of the checkout. */
   readonly dir: string;
   readonly #endings: (() => Promise<void>)[] = [];
 
@@ -13,7 +13,7 @@ export class Bench {
     this.dir = mkdtempSync(join(resolve("dist/bench"), `${name}-`));
   }
 
-  folder(name: string): string {
+  directory(name: string): string {
     return join(this.dir, name);
   }
 

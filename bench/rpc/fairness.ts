@@ -5,7 +5,7 @@
  * - alone,
  * - beside another token with one single append in flight, or 1,000,
  * - beside another token with a stream of appends as fast as it goes,
- * - beside the same floods at another server, with a folder on the same disk: what of it is the machine's.
+ * - beside the same floods at another server, with a directory on the same disk: what of it is the machine's.
  *
  *   node bench/rpc/fairness.ts [--rounds 5] [--seconds 1] [--runtimes bun,node] [--only append|batch|read]
  *
@@ -74,7 +74,7 @@ await withBench("rpc-fairness", async (bench) => {
   printBanner({ disk: bench.dir, sync: "always", runtimes: options.runtimes });
   for (const runtime of options.runtimes) {
     const open = async (name: string) => {
-      const dir = bench.folder(`${name}-${runtime}`);
+      const dir = bench.directory(`${name}-${runtime}`);
       const server = await bench.start(startProglog(runtime, dir));
       const access = accessOf(server, dir);
       const flooding = await tokenFile(access, dir, "flooding");

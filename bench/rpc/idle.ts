@@ -56,7 +56,7 @@ function entrant(bench: Bench, name: string, start: (dir: string) => Promise<Ser
     fields: { tails: TAILS },
     run: () => {
       run += 1;
-      return measure(start, bench.folder(`${name}-${run}`));
+      return measure(start, bench.directory(`${name}-${run}`));
     },
   };
 }

@@ -47,7 +47,7 @@ await withBench("rpc-keys", async (bench) => {
   for (const runtime of options.runtimes) {
     const contenders: Contender[] = [];
     for (const name of ["not read by key", "read by key"]) {
-      const starting = startProglog(runtime, bench.folder(`${runtime}-${contenders.length}`), [
+      const starting = startProglog(runtime, bench.directory(`${runtime}-${contenders.length}`), [
         ...["--sync", "none", "--topic-retention-bytes", "1GiB"],
       ]);
       contenders.push({ name: `${name}, ${runtime}`, server: await bench.start(starting) });

@@ -112,8 +112,8 @@ function append(server: Server, forSeconds: number): Promise<Sample> {
 
 async function appendEntrants(bench: Bench, source: Source): Promise<Entrant[]> {
   const { name, other } = source;
-  const alone = await bench.start(start(source, bench.folder(`${name}-alone`)));
-  const beside = await bench.start(start(source, bench.folder(`${name}-beside`)));
+  const alone = await bench.start(start(source, bench.directory(`${name}-alone`)));
+  const beside = await bench.start(start(source, bench.directory(`${name}-beside`)));
   await createTopics(beside, Number(values.idle));
   // Compiled code first.
   for (const server of [alone, beside]) await append(server, WARM_SECONDS);
@@ -171,7 +171,7 @@ function topicsEntrant(bench: Bench, source: Source): Entrant {
     fields: { topics: Number(values.created) },
     run: () => {
       run += 1;
-      return measureTopics(source, bench.folder(`${name}-topics-${run}`));
+      return measureTopics(source, bench.directory(`${name}-topics-${run}`));
     },
     ...(other === undefined ? {} : { ratios: { toOther: other } }),
   };

@@ -33,7 +33,7 @@ const options = parseRunOptions({ rounds: 7, seconds: 1 });
 const client = buildClient();
 
 async function compareHandshakes(bench: Bench): Promise<void> {
-  const certs = bench.folder("certs");
+  const certs = bench.directory("certs");
   const words = ["cert", certs, "--client", "bench"];
   execFileSync("node_modules/.bin/node", ["src/main.ts", ...words], { stdio: "ignore" });
   const file = (name: string) => join(certs, name);
@@ -54,7 +54,7 @@ async function compareHandshakes(bench: Bench): Promise<void> {
   });
   const entrants: Entrant[] = [];
   for (const runtime of options.runtimes) {
-    const starting = startProglog(runtime, bench.folder(`tls-${runtime}`), flags);
+    const starting = startProglog(runtime, bench.directory(`tls-${runtime}`), flags);
     entrants.push(entrantOf(runtime, await bench.start(starting)));
   }
   const grpcGo = await bench.start(startGrpcGo(client, ["-certs", certs]));
@@ -84,8 +84,8 @@ async function guard(server: Server, dir: string): Promise<string> {
 
 async function compareCalls(bench: Bench, runtime: Runtime): Promise<void> {
   const [openDir, guardedDir] = [
-    bench.folder(`open-${runtime}`),
-    bench.folder(`guarded-${runtime}`),
+    bench.directory(`open-${runtime}`),
+    bench.directory(`guarded-${runtime}`),
   ];
   const first = await bench.start(startProglog(runtime, guardedDir));
   const tokenFile = await guard(first, guardedDir);

@@ -43,8 +43,8 @@ await withBench("rpc-traces", async (bench) => {
     for (const [name, ratio] of Object.entries(RATIOS)) {
       const flags =
         ratio === undefined ? [] : ["--otlp-endpoint", collector.url, "--trace-ratio", ratio];
-      const folder = bench.folder(`${name.replace(" %", "")}-${runtime}`);
-      const starting = startProglog(runtime, folder, ["--sync", "none", ...flags]);
+      const directory = bench.directory(`${name.replace(" %", "")}-${runtime}`);
+      const starting = startProglog(runtime, directory, ["--sync", "none", ...flags]);
       contenders.push({ name: `${name}, ${runtime}`, server: await bench.start(starting) });
     }
     await compareInTurns(client, contenders, { what: "traces" });

@@ -4,7 +4,7 @@ import { basename, relative, resolve } from "node:path";
 
 /** What a benchmark was run on; figures without it say nothing. */
 export interface BannerOptions {
-  /** A folder or file on the disk that is measured. */
+  /** A directory or file on the disk that is measured. */
   readonly disk: string;
   /** What is synced before an answer, such as `always`. */
   readonly sync: string;

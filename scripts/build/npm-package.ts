@@ -17,7 +17,7 @@ const CHECKOUT = JSON.parse(readFileSync("package.json", "utf8")) as {
 const WASM = "raft/wasm/raft.wasm";
 
 rmSync(DIR, { recursive: true, force: true });
-// The server finds `npm/` from there, as from the folder of its source.
+// The server finds `npm/` from there, as from the directory of its source.
 const program = [
   ...["src/main.ts", "src/server/start-server.ts", "src/server/server-thread.ts"],
   "src/testing/simulate.ts",

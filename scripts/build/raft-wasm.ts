@@ -18,7 +18,7 @@ const SOURCES = "src/raft/wasm";
 const MODULE = join(SOURCES, "raft.wasm");
 const BUILD_INFO = join(SOURCES, "BUILD_INFO.txt");
 
-/** Without paths and symbols: the same sources give the same bytes in every folder. */
+/** Without paths and symbols: the same sources give the same bytes in every directory. */
 const BUILD = ["build", "-trimpath", "-ldflags=-s -w", "-buildmode=c-shared"];
 
 const isCheck = process.argv.includes("--check");

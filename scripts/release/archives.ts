@@ -24,7 +24,7 @@ interface SpdxDocument {
 }
 
 /**
- * Packs a folder with its name.
+ * Packs a directory with its name.
  * @param out the archive to write: `.tar.gz` or `.zip`
  * @param time of all files, so that the same sources give the same bytes
  * @param gzip true, or a level

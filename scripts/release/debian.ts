@@ -58,7 +58,7 @@ const PLACES: Readonly<Record<string, string>> = {
 };
 
 /**
- * @param unpacked the folder of a release archive
+ * @param unpacked the directory of a release archive
  * @param out the package to write
  * @param time of all files, so that the same sources give the same bytes
  * @param gzip true, or a level
@@ -117,7 +117,7 @@ Description: Durable, replicated commit log
   rmSync(work, { recursive: true });
 }
 
-/** The size of a folder's files as Debian counts it: each one in whole KiB. */
+/** The size of a directory's files as Debian counts it: each one in whole KiB. */
 function kibibytes(dir: string): number {
   const entries = readdirSync(dir, { recursive: true, withFileTypes: true });
   const sizes = entries.map((entry) =>

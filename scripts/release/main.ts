@@ -5,7 +5,7 @@
  *
  *   npm run release                                for all platforms
  *   npm run release -- linux darwin                for those whose triple contains a word
- *   npm run release -- --url https://HOST/FOLDER   with a Homebrew formula that takes the archives from there
+ *   npm run release -- --url https://HOST/DIRECTORY   with a Homebrew formula that takes the archives from there
  *   npm run release -- --quick                     for tests: of this machine alone, not compressed, and with its
  *                                                  executable as dist/proglog
  */

@@ -8,7 +8,7 @@
  *
  * Every fault comes once before any comes again. `--only "cut off,kill"` takes those whose names
  * have one of the words; `--pace` is the pause of a producer between two batches, in ms. Ends with 0 when nothing that was acknowledged is lost, changed,
- * duplicated or out of order; else with 1, and the folder of the run has the history of all
+ * duplicated or out of order; else with 1, and the directory of the run has the history of all
  * answers, the servers' logs and data.
  */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -11,7 +11,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { createAdmin } from "../../src/sdk/admin.ts";
 import { ClusterProcesses } from "../../test/support/child-process/cluster.ts";
-import { makeFolder } from "../../test/support/child-process/server.ts";
+import { makeDirectory } from "../../test/support/child-process/server.ts";
 import { kafkaLoad } from "../../test/system/soak/kafka-load.ts";
 import { churnLoad, createTopics, open, steadyLoad } from "../../test/system/soak/native-load.ts";
 import { Progress } from "../../test/system/soak/progress.ts";
@@ -31,7 +31,7 @@ if (![minutes, speed].every((value) => value > 0 && Number.isFinite(value))) {
   process.exit(2);
 }
 const sampleMs = minutes < 10 ? 15_000 : 60_000;
-const dir = makeFolder("soak");
+const dir = makeDirectory("soak");
 const samples: Sample[] = [];
 
 function say(line: string): void {

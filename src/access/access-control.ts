@@ -60,9 +60,9 @@ interface AccessControlOptions {
   readonly clock: Clock;
   /** Undefined as long as the server has not recovered. */
   readonly cluster: () => ClusterAccess | undefined;
-  /** Hash of the administrator's token in this server's data folder. */
+  /** Hash of the administrator's token in this server's data directory. */
   readonly administrator: () => Uint8Array | undefined;
-  /** Undefined until the data folder is open. */
+  /** Undefined until the data directory is open. */
   readonly ticketSigner?: () => TicketSigner | undefined;
   /** Whether access control is enforced even before the first token or grant exists. */
   readonly isClosed?: () => boolean;

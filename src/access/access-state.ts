@@ -71,7 +71,7 @@ export const NO_LIMITS: CallerLimits = {
 export const HASH_BYTES = 32;
 const HASH = bytesOf(HASH_BYTES);
 
-/** The SHA-256 of a token. The token itself is not stored: nobody can read it in a data folder. */
+/** The SHA-256 of a token. The token itself is not stored: nobody can read it in a data directory. */
 const SECRET = struct({
   hash: HASH,
   createTimeUs: INTEGER,
@@ -93,7 +93,7 @@ export type Token = Decoded<typeof TOKEN>;
 const NAMED = struct({ name: TEXT, grants: GRANTS, limits: LIMITS });
 export type NamedGrants = Decoded<typeof NAMED>;
 
-/** The administrator's token of a server, which stands in its data folder. */
+/** The administrator's token of a server, which stands in its data directory. */
 const ADMINISTRATOR = struct({ nodeId: TEXT, hash: HASH });
 
 /** The Ed25519 public key with which a server signs tickets. */

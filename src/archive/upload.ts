@@ -471,8 +471,8 @@ async function mergedParts(
  * - The newest head is damaged. The one before it, or an empty one, counts again, with the parts that were uploaded
  *   since. See `writing/unlisted-parts.ts`.
  * - The topic has lost its end and has other records there, as after a power cut with `--sync none`, or with an old
- *   data folder. A renewal uploads all records again. The archived ones stay for restores of an earlier time.
- * - Parts are missing or damaged, as in a folder that was copied half. See `writing/repair.ts`.
+ *   data directory. A renewal uploads all records again. The archived ones stay for restores of an earlier time.
+ * - Parts are missing or damaged, as in a directory that was copied half. See `writing/repair.ts`.
  *
  * @param found damage that a verification has found: this function reads only the last part
  * @returns what was wrong; undefined when all is well
@@ -491,7 +491,7 @@ export async function findFault(
     if (relisted.length === 0 && orphaned.length === 0) return archive.damage;
     archive.damage ??= damagedObject(
       archive.store,
-      `${archive.folder}heads/`,
+      `${archive.directory}heads/`,
       "it is empty",
     ).message;
   }

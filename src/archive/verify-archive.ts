@@ -7,7 +7,7 @@ import { findRestorableTimes, type RestorableTimes } from "./cuts/restorable-tim
 import type { VerifiedCuts } from "./cuts/verify-cuts.ts";
 import { archivedTopicIds } from "./format/archived-topics.ts";
 import { clusterHeadsOf, topicOf } from "./format/cluster-archive.ts";
-import { folderOf, padded } from "./format/heads.ts";
+import { directoryOf, padded } from "./format/heads.ts";
 import { type AccessLack, findAccess } from "./restoring/archived-access.ts";
 import { type ArchiveStore, hasObject } from "./stores/store.ts";
 import { loadVerification, type Verification } from "./verifying/read-back.ts";
@@ -54,7 +54,7 @@ export interface VerifiedLists {
 /** @throws what the store throws */
 export async function verifyLists(store: ArchiveStore, clusterId: string): Promise<VerifiedLists> {
   const damage = await checkClusterLists(store, clusterId, { concurrency: READS_MAX });
-  const { verifiedUs } = (await loadVerification(store, folderOf(clusterId, undefined))) ?? {};
+  const { verifiedUs } = (await loadVerification(store, directoryOf(clusterId, undefined))) ?? {};
   const { lack } = await findAccess(store, clusterId);
   return {
     lack,
@@ -133,13 +133,13 @@ async function verifyTopic(
   expected: Map<number, string>,
   options: VerifyOptions,
 ): Promise<VerifiedPartition | undefined> {
-  const folder = folderOf(clusterId, topicId);
+  const prefix = directoryOf(clusterId, topicId);
   const has = async (directory: string) => {
-    for await (const _ of store.list(`${folder}${directory}`)) return true;
+    for await (const _ of store.list(`${prefix}${directory}`)) return true;
     return false;
   };
   // Before the heads are listed: it names one that existed.
-  const last = await loadVerification(store, folder);
+  const last = await loadVerification(store, prefix);
   let [isReadingParts, bytes] = [false, 0];
   const check = await PartitionCheck.open(store, clusterId, topicId, {
     concurrency: READS_MAX,
@@ -199,7 +199,7 @@ async function findLostHead(
   if (last?.head === undefined) return [];
   const { sequence, timeUs } = last.head;
   if (archive.heads.sequence >= sequence || (head?.state?.timeUs ?? 0) >= timeUs) return [];
-  const key = `${archive.folder}heads/${padded(sequence)}`;
+  const key = `${archive.directory}heads/${padded(sequence)}`;
   // A listing may be out of date.
   if (await hasObject(archive.store, key)) return [];
   return [{ kind: "head", key, why: "it is missing", isCurrent: true }];

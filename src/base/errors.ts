@@ -93,7 +93,7 @@ export function platformCode(thrown: unknown): string | undefined {
   return typeof code === "string" ? code : undefined;
 }
 
-/** What was `found`; undefined when there is no such file or folder. */
+/** What was `found`; undefined when there is no such file or directory. */
 export async function ifThere<T>(found: Promise<T>): Promise<T | undefined> {
   try {
     return await found;

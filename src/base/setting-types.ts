@@ -13,7 +13,7 @@ export interface SettingType<T> {
   readonly limits?: Limits;
   /** All values there are, when they are few: shell completion offers them. */
   readonly choices?: readonly string[];
-  /** "path": the name of a file or folder. "list": a list, also in files. */
+  /** "path": the name of a file or directory. "list": a list, also in files. */
   readonly holds?: "path" | "list";
   /** @throws {RangeError} whose message says what is wrong and what to write: `"x" is not ..., write ...`. */
   parse(text: string): T;
@@ -143,8 +143,8 @@ export const BASE_URL = text("URL", (raw) => {
   );
 });
 
-/** The name of a folder; it cannot be empty. */
-export const FOLDER: SettingType<string> = {
+/** The name of a directory; it cannot be empty. */
+export const DIRECTORY: SettingType<string> = {
   ...FILE,
   placeholder: "DIR",
   parse(value) {

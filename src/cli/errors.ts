@@ -133,15 +133,15 @@ function exitCodeOfReason(reason: Reason): number {
     return USAGE_REASONS.includes(reason) ? EXIT.usage : EXIT.failed;
   }
   if (code === "resource_exhausted") return retry === "no" ? EXIT.failed : EXIT.unavailable;
-  if (FOLDER_REASONS.includes(reason) || reason === "DISK_FAILED") return EXIT.failed;
+  if (DIRECTORY_REASONS.includes(reason) || reason === "DISK_FAILED") return EXIT.failed;
   return EXIT_OF_NAME[code] ?? EXIT.failed;
 }
 
 /** Reasons of INVALID_ARGUMENT for wrong command lines, not wrong data. */
 const USAGE_REASONS: readonly Reason[] = ["TOPIC_NAME_INVALID", "FIELD_INVALID", "SETTING_INVALID"];
 
-/** Only servers and offline tools give these: the folder cannot be used. */
-const FOLDER_REASONS: readonly Reason[] = [
+/** Only servers and offline tools give these: the directory cannot be used. */
+const DIRECTORY_REASONS: readonly Reason[] = [
   "DATA_DIR_LOCKED",
   "DATA_DIR_INVALID",
   "SERVER_ID_IN_USE",

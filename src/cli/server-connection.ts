@@ -143,7 +143,7 @@ export function tokenOf(input: CommandInput, context: CommandContext): TokenSour
 }
 
 /**
- * Without other credentials, a user who may read the data folder of a server on this machine calls as its
+ * Without other credentials, a user who may read the data directory of a server on this machine calls as its
  * administrator.
  *
  * @param onFound called before a token is returned
@@ -257,7 +257,7 @@ function hostOf(url: string): string {
 }
 
 /**
- * The administrator's token of a server on this machine, when its data folder is the one that a server
+ * The administrator's token of a server on this machine, when its data directory is the one that a server
  * would use here, and may be read.
  *
  * @param url where the server is

@@ -8,7 +8,7 @@ import type { ClusterOptions } from "./node-options.ts";
 import type { JoinRequest } from "./peers/peers.ts";
 
 /** Hidden files, files of a new file system, and files that an interrupted start leaves. */
-const MAY_BE_IN_A_NEW_FOLDER = /^(\.|lost\+found$|LOCK|reserve|node\.json\.|genesis\.json)/;
+const MAY_BE_IN_A_NEW_DIRECTORY = /^(\.|lost\+found$|LOCK|reserve|node\.json\.|genesis\.json)/;
 
 /** Hex digits of the random number that ids of topics begin at: below 2^40, so that they never come near 2^53. */
 const FIRST_TOPIC_ID_DIGITS = 10;
@@ -34,7 +34,7 @@ export class LocalServer {
   }
 
   /**
-   * Reads which server the data folder is of, and makes it one when it is new.
+   * Reads which server the data directory is of, and makes it one when it is new.
    * @throws DATA_DIR_INVALID when there is data that no node file belongs to
    */
   static async open(
@@ -100,7 +100,7 @@ export class LocalServer {
   }
 
   /**
-   * Where ids of topics begin in a cluster that it founds: by the random number that its folder was made
+   * Where ids of topics begin in a cluster that it founds: by the random number that its directory was made
    * with, so that the answer is the same when the catalogue's first checkpoint, which says it, is lost.
    */
   get firstTopicId(): number {
@@ -164,7 +164,7 @@ async function newIdentity(
   random: Random,
   createTimeUs: number,
 ): Promise<NodeIdentity> {
-  const foreign = (await fs.list("")).find((name) => !MAY_BE_IN_A_NEW_FOLDER.test(name));
+  const foreign = (await fs.list("")).find((name) => !MAY_BE_IN_A_NEW_DIRECTORY.test(name));
   if (foreign !== undefined) {
     throw new ProglogError(
       "DATA_DIR_INVALID",

@@ -11,7 +11,7 @@ import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../topics/defini
 import type { NodeNetwork } from "./peers/peers.ts";
 
 export interface NodeOptions {
-  /** Its root is the data folder. */
+  /** Its root is the data directory. */
   readonly fs: FileSystem;
   /** The path of that root, for messages. */
   readonly dataDir?: string;
@@ -34,7 +34,7 @@ export interface NodeOptions {
   readonly archive?: ArchiveOptions | "off" | undefined;
   /** Records the steps of appends that are part of traces; absent: there are no traces. */
   readonly tracer?: Tracer | undefined;
-  /** This process, as others see it in the folder's lock. */
+  /** This process, as others see it in the directory's lock. */
   readonly identity: ProcessIdentity;
   readonly isAlive: (holder: ProcessIdentity) => boolean | Promise<boolean>;
   /** Aborted when the node is to stop although it is not open yet: it may be waiting for others. */

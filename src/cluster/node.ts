@@ -28,7 +28,7 @@ import { CONTRADICTED, LogContradictedError, OUTVOTED } from "../raft/errors.ts"
 import { FlowControl } from "../raft/flow-control.ts";
 import { RaftNode } from "../raft/raft-node.ts";
 import { BatchCache } from "../storage/batches/batch-cache.ts";
-import type { FolderLock } from "../storage/directory-lock.ts";
+import type { DirectoryLock } from "../storage/directory-lock.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import type { NodeIdentity } from "../storage/node-file.ts";
 import { OpenSegments } from "../storage/open-segments.ts";
@@ -64,12 +64,12 @@ import { CatalogueClient } from "./replicas/catalogue-replica.ts";
 import { Checkpoints } from "./replicas/checkpoints.ts";
 import { metadataDiverged } from "./replicas/divergence-file.ts";
 import { Reconciler } from "./replicas/reconciler.ts";
-import { syncFolder } from "./replicas/replica-files.ts";
+import { syncDirectory } from "./replicas/replica-files.ts";
 import { ReplicaIndex } from "./replicas/replica-index.ts";
 import { Throttle } from "./replicas/throttle.ts";
 import { AddressClaim } from "./startup/address-claim.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
-import { type DataFolder, openDataFolder } from "./startup/data-directory.ts";
+import { type DataDirectory, openDataDirectory } from "./startup/data-directory.ts";
 import { awaitFirstVoters } from "./startup/first-voters.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { Survey } from "./status/survey.ts";
@@ -91,7 +91,7 @@ const CHECKPOINTS_AT_STOP_MS = 10_000;
 const TRANSFER_MS = 2_000;
 
 /**
- * One server's data: the journal, the catalogue and the topics in one folder, from
+ * One server's data: the journal, the catalogue and the topics in one directory, from
  * recovery to a clean stop.
  */
 export class Node implements NodeListener {
@@ -99,7 +99,7 @@ export class Node implements NodeListener {
   readonly cluster: ClusterView;
   readonly work: NodeWork;
   readonly #options: NodeOptions;
-  readonly #lock: FolderLock;
+  readonly #lock: DirectoryLock;
   readonly #failure: NodeFailure;
   readonly #bootstrap: Bootstrap;
   readonly #throttle: Throttle;
@@ -113,7 +113,7 @@ export class Node implements NodeListener {
   #closing: Promise<void> | undefined;
 
   /**
-   * Opens the data folder, or makes it: locks it, recovers the journal, opens every topic
+   * Opens the data directory, or makes it: locks it, recovers the journal, opens every topic
    * at its checkpoint and applies what the journal has beyond it. While the disk is full
    * that goes on in the background, and what is there can be read.
    *
@@ -126,8 +126,10 @@ export class Node implements NodeListener {
   static async open(options: NodeOptions): Promise<Node> {
     const settings = { ...DEFAULT_NODE_SETTINGS, ...options.settings };
     const failure = new NodeFailure(options);
-    const folder = await openDataFolder(options, settings, (error) => failure.report(error));
-    const node = new Node(options, settings, folder, failure);
+    const dataDirectory = await openDataDirectory(options, settings, (error) =>
+      failure.report(error),
+    );
+    const node = new Node(options, settings, dataDirectory, failure);
     try {
       await node.#start(options.signal ?? new AbortController().signal);
     } catch (error) {
@@ -147,8 +149,10 @@ export class Node implements NodeListener {
   ): Promise<T> {
     const settings = { ...DEFAULT_NODE_SETTINGS, ...options.settings };
     const failure = new NodeFailure(options);
-    const folder = await openDataFolder(options, settings, (error) => failure.report(error));
-    const node = new Node(options, settings, folder, failure);
+    const dataDirectory = await openDataDirectory(options, settings, (error) =>
+      failure.report(error),
+    );
+    const node = new Node(options, settings, dataDirectory, failure);
     try {
       const result = await use(node.work);
       if (failure.reason !== undefined) throw failure.error;
@@ -164,7 +168,7 @@ export class Node implements NodeListener {
   private constructor(
     options: NodeOptions,
     settings: NodeSettings,
-    folder: DataFolder,
+    dataDirectory: DataDirectory,
     failure: NodeFailure,
   ) {
     const {
@@ -175,7 +179,7 @@ export class Node implements NodeListener {
       buffers = poisoningPool(),
       tracer,
     } = options;
-    const { server, journal, unsynced, reserve } = folder;
+    const { server, journal, unsynced, reserve } = dataDirectory;
     const { peers, transport } = network;
     const state = new CatalogueState();
     const directory = new MemberDirectory(server, state, network);
@@ -290,7 +294,7 @@ export class Node implements NodeListener {
       listener: this,
     };
     this.#options = options;
-    this.#lock = folder.lock;
+    this.#lock = dataDirectory.lock;
     this.#failure = failure;
     const catalogue = new CatalogueClient(state, context);
     const stateMemory = new StateMemory({
@@ -375,7 +379,7 @@ export class Node implements NodeListener {
     const { checkpoints, archiver, survey } = this.work;
     // A process that was killed may have created a journal file without syncing its name. A power cut must not remove
     // that file when it has entries.
-    await syncFolder(fs, JOURNAL_DIR);
+    await syncDirectory(fs, JOURNAL_DIR);
     await replicas.loadDiverged();
     await this.#health.verdicts.load();
     raft.start();
@@ -386,7 +390,7 @@ export class Node implements NodeListener {
     checkpoints.start();
     archiver.start();
     this.#runner.start(this.#tasks.fromRecovery);
-    // At the same time, since the answer may take a while. Both end before the folder is released.
+    // At the same time, since the answer may take a while. Both end before the directory is released.
     const steps = [() => replicas.recover(), () => confirmMembership(this.work, catalogue, signal)];
     await forEachOf(steps, steps.length, (step) => step());
     await this.#catalogueArrived(signal);
@@ -472,7 +476,7 @@ export class Node implements NodeListener {
   }
 
   /**
-   * Stops the node and releases the folder. When it is well: refuses new writes, finishes what was begun, checkpoints
+   * Stops the node and releases the directory. When it is well: refuses new writes, finishes what was begun, checkpoints
    * what a start would have to apply again, and says in the journal that this was a clean stop. When the disk
    * is full, or the node has failed, it leaves things as they are: the journal has them.
    */

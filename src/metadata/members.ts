@@ -25,7 +25,7 @@ export const SERVER = struct({
   version: TEXT,
   /** Highest that it knows: below 2^32. See {@link FEATURE_LEVEL}. */
   featureLevel: INTEGER,
-  /** Made with its data folder, at most 64 hex digits: tells it from another server with its id. */
+  /** Made with its data directory, at most 64 hex digits: tells it from another server with its id. */
   folderNonce: TEXT,
 });
 export type ServerInfo = Decoded<typeof SERVER>;

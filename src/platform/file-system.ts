@@ -8,25 +8,25 @@ import type { Position } from "../base/units.ts";
  * made. Methods reject with the platform's own error (`code: "ENOSPC"`, ...);
  * the layers above turn those into ProglogError, no other code sees them. An error of a
  * system call names that call in `syscall`, by which `isFatal` decides whether a server must exit.
- * Files are made with mode 0600, folders with 0700.
+ * Files are made with mode 0600, directories with 0700.
  */
 export interface FileSystem {
-  /** Names in `dir`, in byte order. Rejects with ENOENT when there is no such folder. */
+  /** Names in `dir`, in byte order. Rejects with ENOENT when there is no such directory. */
   list(dir: string): Promise<readonly string[]>;
   /** Makes `dir` and its parents; resolves also when it is there. */
   makeDir(dir: string): Promise<void>;
   /** Rejects with ENOENT when a "read" or "write" finds no file. */
   open(path: string, options: OpenOptions): Promise<File>;
   /**
-   * Replaces `to` when it is there. Durable only after {@link syncDir} of both folders. Rejects with EXDEV for a
-   * folder that is, or is in part, on another disk or layer.
+   * Replaces `to` when it is there. Durable only after {@link syncDir} of both directories. Rejects with EXDEV for a
+   * directory that is, or is in part, on another disk or layer.
    */
   rename(from: string, to: string): Promise<void>;
   /** Deletes the file `path`; resolves also when it is already gone. */
   remove(path: string): Promise<void>;
   /** Deletes `dir` with all in it; resolves also when it is already gone. */
   removeDir(dir: string): Promise<void>;
-  /** True for a file or a folder. */
+  /** True for a file or a directory. */
   exists(path: string): Promise<boolean>;
   /**
    * Makes creations, renames and removals in `dir` survive a power cut.
@@ -36,7 +36,7 @@ export interface FileSystem {
   syncDir(dir: string): Promise<void>;
   /**
    * Has the system lock the file `path` for this process, and makes it when it is missing. The lock ends with the
-   * process, however that ends, and is known wherever the same folder is used: by another path, in another
+   * process, however that ends, and is known wherever the same directory is used: by another path, in another
    * container. Nothing else may open that file: the process that has the lock would lose it.
    *
    * @returns "taken": another one has it; "unsupported": the disk's file system has no locks

@@ -45,7 +45,11 @@ const DSYNC_FLAG =
   IS_DENO || ["darwin", "win32"].includes(process.platform) ? 0 : (fsConstants.O_DSYNC ?? 0);
 
 /** A file system that cannot sync directories returns one of these codes. A sync that fails returns EIO. */
-const CANNOT_SYNC_FOLDERS: readonly (string | undefined)[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP"];
+const CANNOT_SYNC_DIRECTORIES: readonly (string | undefined)[] = [
+  "EINVAL",
+  "ENOTSUP",
+  "EOPNOTSUPP",
+];
 
 /**
  * The adapter for Node.js: a directory on a real disk, accessed through `node:fs`. Every read, write and sync runs in
@@ -110,7 +114,7 @@ export class NodeFileSystem implements FileSystem {
       await call((done) => fsync(fd, naming("fsync", done)));
     } catch (error) {
       // Some network and user-space file systems do not support the call, and offer no alternative.
-      if (!CANNOT_SYNC_FOLDERS.includes(platformCode(error))) throw error;
+      if (!CANNOT_SYNC_DIRECTORIES.includes(platformCode(error))) throw error;
     } finally {
       await call((done) => fsClose(fd, done));
     }

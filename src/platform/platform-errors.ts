@@ -97,7 +97,7 @@ const WINDOWS_PATH = [
   "is a Windows path: use forward slashes and no drive letter",
 ] as const;
 
-/** Why a file or folder could not be read, for the end of a message. */
+/** Why a file or directory could not be read, for the end of a message. */
 export function describeUnreadable(path: string, cause: unknown): string {
   return (platformCode(cause) === "ENOENT" ? pathFault(path) : undefined) ?? stateOf(cause);
 }
@@ -110,10 +110,10 @@ export function pathFault(path: string, platform = process.platform): string | u
 }
 
 /**
- * Checks a path that looks like a mistake: a server would silently begin in another, empty folder.
+ * Checks a path that looks like a mistake: a server would silently begin in another, empty directory.
  * The only reader of paths.
  *
- * @returns a warning when a file or folder of exactly that name exists: then it is used
+ * @returns a warning when a file or directory of exactly that name exists: then it is used
  * @throws {RangeError} when none exists
  */
 export function checkPath(path: string): string | undefined {

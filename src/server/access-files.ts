@@ -22,7 +22,7 @@ const FOR = "# For the server at ";
 /** A line for the server itself: see {@link Administrator.isGuarded}. */
 const GUARDED = "# Access is by grants.";
 
-/** The administrator's token, for everybody who may read the server's data folder. It allows everything. */
+/** The administrator's token, for everybody who may read the server's data directory. It allows everything. */
 export interface Administrator {
   readonly secret: string;
   readonly hash: Uint8Array;
@@ -34,7 +34,7 @@ export interface Administrator {
 }
 
 /**
- * Reads the administrator's token in a data folder, or makes one.
+ * Reads the administrator's token in a data directory, or makes one.
  * @param address where the server listens; the file says it, so that readers know for which server the token is
  * @returns also whether it has to be stored
  */
@@ -62,7 +62,7 @@ export async function storeAdministrator(
 }
 
 /**
- * The token in a data folder; undefined when there is none, or it may not be read.
+ * The token in a data directory; undefined when there is none, or it may not be read.
  * @param isFor whether the server to call may be the one at this address: no other one may get the token
  */
 export async function findAdministratorToken(
@@ -230,7 +230,7 @@ export function isUrl(source: string): boolean {
 
 /**
  * A text that changes with the files, by their times and sizes. File system events are not reliable, and there are none
- * for a folder that is mounted over another. The time of the last status change reveals corrected permissions.
+ * for a directory that is mounted over another. The time of the last status change reveals corrected permissions.
  */
 export async function markOfFiles(settings: Settings): Promise<string> {
   const issuers = await readIssuers(settings).catch(() => []);

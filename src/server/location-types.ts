@@ -15,7 +15,7 @@ export const LABEL = text("NAME", (value) => {
   );
 });
 
-/** A folder or a bucket; empty: none. */
+/** A directory or a bucket; empty: none. */
 export const ARCHIVE_PLACE = text("DIR|s3://BUCKET/PREFIX", (value) => {
   if (value !== "") parseTarget(value);
   return value;

@@ -8,10 +8,10 @@ import { writeAtomically } from "../storage/atomic-file.ts";
 
 export const LOG_LEVELS = ["debug", "info", "warn", "error"] as const satisfies readonly LogLevel[];
 
-/** In the data folder: the level that `proglog config log-level` asks for, until the server has taken it. */
+/** In the data directory: the level that `proglog config log-level` asks for, until the server has taken it. */
 export const LOG_LEVEL_FILE = "log-level";
 
-/** Leaves a level for the server that uses the folder. It takes it at the next SIGHUP. */
+/** Leaves a level for the server that uses the directory. It takes it at the next SIGHUP. */
 export async function requestLogLevel(dataDir: string, level: LogLevel): Promise<void> {
   const fs = diskFileSystem(dataDir);
   await writeAtomically(fs, { dir: "", name: LOG_LEVEL_FILE }, Buffer.from(level));

@@ -134,7 +134,7 @@ export class ServerAccess {
   }
 
   /**
-   * To be called when the data folder is open: makes the administrator's token, and looks after the files from now on.
+   * To be called when the data directory is open: makes the administrator's token, and looks after the files from now on.
    * @param address where the server listens
    * @param reload reads the files again, and uses them
    */
@@ -218,7 +218,7 @@ export class ServerAccess {
     });
   }
 
-  /** Writes the administrator's token into the data folder. When the disk is full, it is tried again later. */
+  /** Writes the administrator's token into the data directory. When the disk is full, it is tried again later. */
   async #store(address: string, administrator: Administrator): Promise<void> {
     try {
       await storeAdministrator(this.#settings["data-dir"], address, administrator);

@@ -22,7 +22,7 @@ const stopping = new AbortController();
 parentPort?.once("message", () => stopping.abort());
 
 void run().finally(() => {
-  // Memory is freed later, and the folder must not wait for that.
+  // Memory is freed later, and the directory must not wait for that.
   releaseLocks();
   process.exit(0);
 });

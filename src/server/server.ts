@@ -355,7 +355,7 @@ export class Server {
     endLast();
   }
 
-  /** After the port was opened: a server that cannot listen leaves no folder behind. */
+  /** After the port was opened: a server that cannot listen leaves no directory behind. */
   async #openNode(): Promise<Node> {
     const settings = this.#settings;
     const dataDir = resolve(settings["data-dir"]);

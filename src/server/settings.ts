@@ -4,9 +4,9 @@ import {
   BOOTSTRAP_COUNT,
   choice,
   DIALLED,
+  DIRECTORY,
   duration,
   FILE,
-  FOLDER,
   HOST_NAMES,
   HOST_PORT,
   HTTP_URL,
@@ -61,7 +61,7 @@ const SETTINGS = {
     "Port 0 picks a free port, which is printed when the server is ready.",
     "An address that other machines can reach requires TLS and authentication (`--tls-client-ca`, `--access closed`, `--jwt-keys`, `--jwt-issuers` or `--acl-policy`), unless `--allow-insecure-public` is set.",
   ]),
-  "data-dir": setting("General", FOLDER, "./data", [
+  "data-dir": setting("General", DIRECTORY, "./data", [
     "Directory that stores the journal and the topics.",
     "It is created if it does not exist. Only one server can use it at a time.",
   ]),

@@ -12,7 +12,7 @@ export function versionInfo() {
     /** Commit that it was built from; `unknown` when it runs from its sources. */
     revision: typeof PROGLOG_REVISION === "undefined" ? fromManifest("revision") : PROGLOG_REVISION,
     runtime: runtime(),
-    /** Version of everything in a data folder: see docs/internals/formats.md. */
+    /** Version of everything in a data directory: see docs/internals/formats.md. */
     formatVersion: FORMAT_VERSION,
     platform: `${process.platform}-${process.arch}`,
   };

@@ -59,7 +59,7 @@ export async function readWhole(
 type JsonFields = { readonly [name in string]?: unknown };
 
 /**
- * Reads a file of the data folder that holds a JSON object.
+ * Reads a file of the data directory that holds a JSON object.
  * @returns undefined when it is not there; "invalid" when it holds something else
  * @throws DISK_FAILED
  */

@@ -85,7 +85,7 @@ const VERIFIED_BYTES = MIB;
 const CHECKPOINT_BYTES_MAX = 256 * 1024 * 1024;
 
 /**
- * Writes a topic's checkpoint; afterwards it is durable. One at a time a folder.
+ * Writes a topic's checkpoint; afterwards it is durable. One at a time a directory.
  *
  * @param name another one for a copy that is not adopted yet (`CHECKPOINT_PENDING_NAME`), and for a second one
  *   (`RESTORING_NAME`)
@@ -112,7 +112,7 @@ export async function markTransactions(fs: FileSystem, dir: string): Promise<voi
 }
 
 /**
- * Writes the first checkpoint into a new folder, without a sync: after a power cut it may be missing or damaged. Only for a
+ * Writes the first checkpoint into a new directory, without a sync: after a power cut it may be missing or damaged. Only for a
  * state that is known without it.
  *
  * @throws DISK_FULL, DISK_FAILED

@@ -6,26 +6,26 @@ import { readJson } from "./atomic-file.ts";
 import { namingPlatformErrors } from "./errors.ts";
 import { HELD_NAME, LOCK_NAME } from "./layout.ts";
 
-export interface FolderLock {
-  /** False when the file system has no locks: then a process in another container may use the folder, too. */
+export interface DirectoryLock {
+  /** False when the file system has no locks: then a process in another container may use the directory, too. */
   readonly isSure: boolean;
   release(): Promise<void>;
 }
 
 /**
- * Locks the data folder for this process: with a lock of the operating system, which ends with the process, and by name
+ * Locks the data directory for this process: with a lock of the operating system, which ends with the process, and by name
  * ({@link lockByName}), the only lock that servers up to 0.1.0 check.
  *
  * @param isAlive says whether a process still runs
  * @throws DATA_DIR_LOCKED (metadata `pid`) when another one has it; DISK_FULL, DISK_FAILED
  */
-export async function lockFolder(
+export async function lockDirectory(
   fs: FileSystem,
   self: ProcessIdentity,
   isAlive: (holder: ProcessIdentity) => boolean | Promise<boolean>,
-): Promise<FolderLock> {
+): Promise<DirectoryLock> {
   const held = await namingPlatformErrors(`lock "${HELD_NAME}"`, () => fs.lock(HELD_NAME));
-  if (held === "taken") throw folderLocked((await readHolder(fs)) ?? {});
+  if (held === "taken") throw directoryLocked((await readHolder(fs)) ?? {});
   const unlock = () => {
     if (held !== "unsupported") held.release();
   };
@@ -40,7 +40,7 @@ export async function lockFolder(
       // The system's lock is enough: a full disk may have no room even for a file's name.
       if (held === "unsupported" || !hasReason(error, "DISK_FULL")) throw error;
       const holder = await readHolder(fs);
-      if (holder !== undefined && (await isOtherAlive(holder))) throw folderLocked(holder);
+      if (holder !== undefined && (await isOtherAlive(holder))) throw directoryLocked(holder);
       return { release: () => fs.remove(LOCK_NAME) };
     });
     const release = () => named.release().finally(unlock);
@@ -61,7 +61,7 @@ function isAmbiguous({ startTime }: ProcessIdentity): boolean {
   return startTime === "";
 }
 
-/** The process that uses the folder now; undefined when none does. Changes nothing. */
+/** The process that uses the directory now; undefined when none does. Changes nothing. */
 export async function holderOf(
   fs: FileSystem,
   isAlive: (holder: ProcessIdentity) => boolean,
@@ -79,9 +79,9 @@ export interface NamedLock {
 const SPACE = 0x20;
 
 /**
- * Writes the name of this process into the data folder: for the error messages of other processes, and as a lock for
+ * Writes the name of this process into the data directory: for the error messages of other processes, and as a lock for
  * servers that check no other. A lock counts as long as its process runs. Processes in different containers cannot find
- * that out: see {@link lockFolder}.
+ * that out: see {@link lockDirectory}.
  *
  * The lock is the file `LOCK`, which names the process in JSON. A process first makes a claim, a file
  * `LOCK.<boot>.<pid>.<start>`: its name alone identifies the process, so it is complete at once. Then the process looks
@@ -126,12 +126,12 @@ async function refuseIfUsed(
   for (const name of await fs.list("")) {
     const other = name === claim ? undefined : parseClaim(name);
     if (other === undefined) continue;
-    if (await isAlive(other)) throw folderLocked(other);
+    if (await isAlive(other)) throw directoryLocked(other);
     oldClaims.push(name);
   }
   // After the claims: a claim that was just renamed is found here.
   const holder = await readHolder(fs);
-  if (holder !== undefined && (await isAlive(holder))) throw folderLocked(holder);
+  if (holder !== undefined && (await isAlive(holder))) throw directoryLocked(holder);
   return oldClaims;
 }
 
@@ -184,14 +184,14 @@ async function openClaim(
     return await fs.open(claim, { mode: "create-new" });
   } catch (error) {
     if (platformCode(error) !== "EEXIST") throw error;
-    // Another part of this very process is about to lock the folder.
-    if (await isAlive(self)) throw folderLocked(self);
+    // Another part of this very process is about to lock the directory.
+    if (await isAlive(self)) throw directoryLocked(self);
     return await fs.open(claim, { mode: "create" });
   }
 }
 
-/** @param holder the process that uses the folder, as far as it is known */
-function folderLocked({ pid, host }: Partial<ProcessIdentity>): ProglogError {
+/** @param holder the process that uses the directory, as far as it is known */
+function directoryLocked({ pid, host }: Partial<ProcessIdentity>): ProglogError {
   const who = pid === undefined ? "another process" : `process ${pid}`;
   const where = host === undefined ? "" : ` (on host ${host})`;
   return new ProglogError(

@@ -1,10 +1,10 @@
 import type { Offset } from "../base/units.ts";
 
 /**
- * Names of files and folders in a data folder:
+ * Names of files and directories in a data directory:
  *
  *     node.json                  which node this is
- *     LOCK                       which process uses the folder
+ *     LOCK                       which process uses the directory
  *     LOCK.held                  empty; the system has locked it for that process
  *     unsynced.json              there while the journal is written without syncing
  *     journal/                   the node's write-ahead log
@@ -96,12 +96,12 @@ export function topicDir(partitionId: number): string {
   return `${TOPICS_DIR}/${partitionId}`;
 }
 
-/** Where a topic's folder is renamed to before it is deleted. */
+/** Where a topic's directory is renamed to before it is deleted. */
 export function deletedTopicDir(partitionId: number): string {
   return `${topicDir(partitionId)}${DELETED_SUFFIX}`;
 }
 
-/** Where a folder is renamed to that is in the way of a new topic. */
+/** Where a directory is renamed to that is in the way of a new topic. */
 export function keptTopicDir(partitionId: number): string {
   return `${topicDir(partitionId)}.kept`;
 }
@@ -134,12 +134,12 @@ export function parseTopicDirName(name: string): TopicDirName | undefined {
   return { partitionId, isDeleted: found[2] !== undefined };
 }
 
-/** Joins a folder and a name; the root is "". */
+/** Joins a directory and a name; the root is "". */
 export function joinPath(dir: string, name: string): string {
   return dir === "" ? name : `${dir}/${name}`;
 }
 
-/** The folder that `path` is in; "" for the root and what is in it. */
+/** The directory that `path` is in; "" for the root and what is in it. */
 export function parentOf(path: string): string {
   const end = path.lastIndexOf("/");
   return end < 0 ? "" : path.slice(0, end);

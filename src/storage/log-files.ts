@@ -9,27 +9,27 @@ import type { LogWriter } from "./log-writer.ts";
 import { OpenSegments } from "./open-segments.ts";
 import { leased, type Segment } from "./segment.ts";
 
-/** Creates, writes, syncs and deletes the files of a log's segments, and syncs their folder. */
+/** Creates, writes, syncs and deletes the files of a log's segments, and syncs their directory. */
 export class LogFiles {
   readonly #fs: FileSystem;
   readonly #dir: string;
   readonly #open: OpenSegments;
   readonly #writer: LogWriter;
-  readonly #folder = new Dirty();
+  readonly #directory = new Dirty();
   readonly #parent = new Dirty();
   readonly #removals = new Serial();
   /** Segments that are being deleted and still have files, oldest first. */
   readonly #leaving = new Set<Segment>();
   #failedRemoval: { readonly error: unknown } | undefined;
 
-  /** @param isNew the folder's own entry may not be synced */
+  /** @param isNew the directory's own entry may not be synced */
   constructor({ fs, dir, openSegments }: LogOptions, writer: LogWriter, isNew: boolean) {
     this.#fs = fs;
     this.#dir = dir;
     this.#open = openSegments ?? new OpenSegments();
     this.#writer = writer;
     // Its files may also have been created by a process that was killed before it synced them.
-    this.#folder.mark();
+    this.#directory.mark();
     if (isNew) this.#parent.mark();
   }
 
@@ -45,9 +45,9 @@ export class LogFiles {
     );
   }
 
-  /** Called when a file in the folder was created or deleted. */
-  folderChanged(): void {
-    this.#folder.mark();
+  /** Called when a file in the directory was created or deleted. */
+  directoryChanged(): void {
+    this.#directory.mark();
   }
 
   /** Writes batches that follow each other. May be repeated when it rejects for lack of space. */
@@ -68,7 +68,7 @@ export class LogFiles {
     try {
       await segment.create();
     } finally {
-      this.folderChanged();
+      this.directoryChanged();
     }
   }
 
@@ -86,7 +86,7 @@ export class LogFiles {
     const whole = partial < 0 ? [...segments] : segments.slice(0, partial + 1);
     const extent = { segments: whole.map((segment) => segment.extentOf(segment.written)) };
     await this.#syncSegments([...this.#leaving, ...replaced, ...whole]);
-    await this.#syncFolder();
+    await this.#syncDirectory();
     return extent;
   }
 
@@ -99,10 +99,10 @@ export class LogFiles {
     });
   }
 
-  /** Syncs the folder, and when it is new the one that it is in. @throws DISK_FAILED */
-  async #syncFolder(): Promise<void> {
+  /** Syncs the directory, and when it is new the one that it is in. @throws DISK_FAILED */
+  async #syncDirectory(): Promise<void> {
     await this.#guard(`sync the directory "${this.#dir}"`, async () => {
-      await this.#folder.clean(() => this.#fs.syncDir(this.#dir));
+      await this.#directory.clean(() => this.#fs.syncDir(this.#dir));
       await this.#parent.clean(() => this.#fs.syncDir(parentOf(this.#dir)));
     });
   }
@@ -200,7 +200,7 @@ export class LogFiles {
         // Then they are created when the deletion has made room.
         if (!isNoSpace(error)) throw error;
       }
-      await this.#syncFolder();
+      await this.#syncDirectory();
     });
     await this.#delete(segment);
   }
@@ -213,8 +213,8 @@ export class LogFiles {
     await this.#writer.withSpace(`delete "${segment.store.path}"`, async () => {
       await this.#fs.remove(segment.store.path);
       await this.#fs.remove(segment.index.path);
-      this.folderChanged();
-      await this.#syncFolder();
+      this.directoryChanged();
+      await this.#syncDirectory();
     });
   }
 }

@@ -19,7 +19,7 @@ export interface SegmentLimits {
 
 export interface LogOptions extends SegmentLimits {
   readonly fs: FileSystem;
-  /** Folder of the log; made when it is missing. May hold other files too. */
+  /** Directory of the log; made when it is missing. May hold other files too. */
   readonly dir: string;
   readonly logger: Logger;
   /** For the pauses between attempts while the disk is full. */

@@ -47,7 +47,7 @@ import { measureStored } from "./sparse-walk.ts";
 import { batchOfRuns, framePerOffset, framesBetween, runsOf } from "./stored-runs.ts";
 
 /**
- * A totally ordered sequence of opaque records in a folder, in the format of proglog-rs:
+ * A totally ordered sequence of opaque records in a directory, in the format of proglog-rs:
  * segments, each a store and an index. Offsets begin at 0 and have no gaps.
  *
  * Records may also be stored many to a frame, compressed (`batches/`). Reads return the same for both forms.
@@ -113,7 +113,7 @@ export class Log {
     return log;
   }
 
-  /** Begins a log in a folder that is there and has no files of one. */
+  /** Begins a log in a directory that is there and has no files of one. */
   static begin(given: LogOptions): Log {
     const options = withCache(given);
     const segments = [new Segment(options, toOffset(0))];
@@ -122,7 +122,7 @@ export class Log {
 
   /**
    * Opens a log to read only, for tools: nothing is written, cut or refused, `recovery` reports.
-   * @throws DATA_DIR_INVALID when there is no such folder
+   * @throws DATA_DIR_INVALID when there is no such directory
    */
   static async openReadOnly(options: ReadOnlyOptions): Promise<Log> {
     const loaded = await naming(options, () => loadReadOnly(withCache(options)));
@@ -624,7 +624,7 @@ export class Log {
 
   /**
    * Writes what is pending, ends what is under way and closes the files; does not sync.
-   * @param options.discardPending leave what is not written unwritten: the folder is about to go
+   * @param options.discardPending leave what is not written unwritten: the directory is about to go
    * @throws DISK_FULL when there was no space for what is pending; the files are closed then too
    */
   async close(options: { readonly discardPending?: boolean } = {}): Promise<void> {

@@ -3,25 +3,25 @@ import type { FileSystem } from "../platform/file-system.ts";
 import { readJson, writeJson } from "./atomic-file.ts";
 import { NODE_FILE_NAME } from "./layout.ts";
 
-/** Version of everything in a data folder; a program reads only the ones that it knows. */
+/** Version of everything in a data directory; a program reads only the ones that it knows. */
 export const FORMAT_VERSION = 1;
 
-/** Which node a data folder belongs to. */
+/** Which node a data directory belongs to. */
 export interface NodeIdentity {
   /** Made once, never given to another node. */
   readonly nodeId: string;
   /** Of the cluster that it belongs to; empty until it does. */
   readonly clusterId: string;
-  /** Made with the folder, in hex: tells this node from another one with its id. */
+  /** Made with the directory, in hex: tells this node from another one with its id. */
   readonly folderNonce: string;
-  /** Microseconds since 1970 when the folder was made. */
+  /** Microseconds since 1970 when the directory was made. */
   readonly createTimeUs: number;
 }
 
 /**
  * Reads `node.json`.
  *
- * @returns undefined when there is none: the folder is new, or not a data folder
+ * @returns undefined when there is none: the directory is new, or not a data directory
  * @throws DATA_DIR_INVALID when it is not what {@link writeNodeFile} writes, or of another
  *   version; DISK_FAILED
  */

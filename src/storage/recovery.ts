@@ -38,7 +38,7 @@ import { lastIndexedFrame, measureStored } from "./sparse-walk.ts";
 export interface LoadedLog {
   readonly segments: Segment[];
   readonly recovery: LogRecovery;
-  /** The folder's own name may not be synced. */
+  /** The directory's own name may not be synced. */
   readonly isNew: boolean;
 }
 
@@ -177,7 +177,7 @@ export const READ_ONLY_DEFAULTS = {
 /**
  * Opens a log for tools: writes nothing, cuts off nothing, and reports what does not fit.
  *
- * @throws DATA_DIR_INVALID when there is no such folder
+ * @throws DATA_DIR_INVALID when there is no such directory
  */
 export async function loadReadOnly(options: ReadOnlyOptions): Promise<LoadedLog> {
   const { check, syncedEnd = 0 } = options;

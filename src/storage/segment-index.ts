@@ -17,7 +17,7 @@ import type { BatchTotals } from "./log-types.ts";
 import { HEADER_BYTES, RECORD_BYTES_MAX } from "./scan.ts";
 import { SegmentFile } from "./segment-file.ts";
 
-/** Segment files that are in a folder, by base offset, ascending. */
+/** Segment files that are in a directory, by base offset, ascending. */
 export interface SegmentListing {
   readonly stores: readonly Offset[];
   readonly indexes: readonly Offset[];
@@ -56,7 +56,7 @@ export async function listSegmentFiles(fs: FileSystem, dir: string): Promise<Seg
   return { stores, indexes: [...indexes].sort(ascending), generations, names };
 }
 
-/** As {@link listSegmentFiles}; makes the log's folder when it is missing. */
+/** As {@link listSegmentFiles}; makes the log's directory when it is missing. */
 export async function listOrMake(fs: FileSystem, dir: string): Promise<SegmentListing> {
   const found = await ifThere(listSegmentFiles(fs, dir));
   if (found !== undefined) return found;

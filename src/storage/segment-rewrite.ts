@@ -206,7 +206,7 @@ export class SegmentReplacer {
         segment.release();
       }
     }
-    this.#files.folderChanged();
+    this.#files.directoryChanged();
     this.replaced = [...this.replaced, ...old];
     this.#files.touch(made);
     // The new files may be larger: a run of one removed record takes a byte more than the frame that a copy has for it.

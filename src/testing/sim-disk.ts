@@ -3,7 +3,7 @@ import type { OpenOptions } from "../platform/file-system.ts";
 import { type SimOperation, simError } from "./sim-faults.ts";
 
 /**
- * What the simulated file system keeps: files and folders, each as it looks to
+ * What the simulated file system keeps: files and directories, each as it looks to
  * programs and as it would look after a power cut. See sim-file-system.ts for
  * the fault model.
  */
@@ -221,7 +221,7 @@ type SimNode = SimFileNode | SimDirNode;
 /** New meaning of each name; undefined: the name is gone. All of them or none survive. */
 type DirChange = ReadonlyMap<string, SimNode | undefined>;
 
-/** A folder: names and what they lead to. */
+/** A directory: names and what they lead to. */
 class SimDirNode extends SimEntry<DirChange> {
   readonly kind = "dir";
   readonly live = new Map<string, SimNode>();
@@ -256,7 +256,7 @@ class SimDirNode extends SimEntry<DirChange> {
     const result = new SimDirNode();
     done.set(this, result);
     for (const [name, node] of left) {
-      // A move between folders can leave a file in both of them.
+      // A move between directories can leave a file in both of them.
       const found = done.get(node) ?? node.afterPowerCut(survival, random, done);
       done.set(node, found);
       result.addSynced(name, found);
@@ -272,7 +272,7 @@ function applyEntries(target: Map<string, SimNode>, entries: DirChange): void {
   }
 }
 
-/** The folders of a simulated disk: paths, and what may be done to them. Nothing here takes time. */
+/** The directories of a simulated disk: paths, and what may be done to them. Nothing here takes time. */
 export class SimTree {
   #root = new SimDirNode();
 
@@ -391,7 +391,7 @@ export class SimTree {
     return node;
   }
 
-  /** The folder at `path`. */
+  /** The directory at `path`. */
   dir(path: string, op: SimOperation): SimDirNode {
     return this.#dir(split(path), op);
   }
@@ -402,7 +402,7 @@ export class SimTree {
     throw simError(node === undefined ? "ENOENT" : "ENOTDIR", op, parts.join("/"));
   }
 
-  /** The folder that `path`'s last name is in. */
+  /** The directory that `path`'s last name is in. */
   #place(path: string, op: SimOperation): { dir: SimDirNode; name: string } {
     const parts = split(path);
     const name = parts.pop();

@@ -68,10 +68,10 @@ interface SimOptions {
  * - Of a file's writes and truncations since its last sync, any subset, applied in their order. A write
  *   that is not kept whole may be cut at any byte, keep any of its 512-byte sectors, or leave
  *   zeros where it made the file longer. What was synced before is never harmed.
- * - Of a folder's changes (a name made, removed, renamed) since its last `syncDir`, any subset, in
- *   their order. A rename inside one folder is one change: it survives as a whole or not at all. A
- *   move between folders is one change in each: afterwards the file may be at both places or at none.
- * - A file whose entry was never synced can vanish though its content was synced, and so does a folder
+ * - Of a directory's changes (a name made, removed, renamed) since its last `syncDir`, any subset, in
+ *   their order. A rename inside one directory is one change: it survives as a whole or not at all. A
+ *   move between directories is one change in each: afterwards the file may be at both places or at none.
+ * - A file whose entry was never synced can vanish though its content was synced, and so does a directory
  *   with all in it.
  * - A write through `syncWrites` is durable when it resolves, alone; until then it is as any other.
  * - What a sync covers was written when it began, and is durable when it resolves. When it fails, each

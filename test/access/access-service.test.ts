@@ -17,7 +17,7 @@ import {
 } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { findAdministratorToken } from "../../src/server/access-files.ts";
 import { failsWith, GRPC, WAYS } from "../support/in-process/api.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const USAGE = 2;
 const DAY_US = DAY_MS * 1_000;
@@ -25,11 +25,11 @@ const GRANT = { actions: [Action.CONSUME], topic: "orders" };
 
 /** A server, and the options with which its administrator calls it. */
 async function start(t: TestContext) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const server = await LocalServer.start(dir);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const port = Number(server.address.split(":")[1]);
   const headers = { authorization: `Bearer ${await findAdministratorToken(dir, () => true)}` };

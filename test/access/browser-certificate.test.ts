@@ -6,7 +6,7 @@ import { request } from "node:https";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { makeCertificates } from "../support/certificates.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const NAMED = "https://app.example.com";
 const OTHER = "https://other.example.com";
@@ -16,7 +16,7 @@ type Headers = Record<string, string>;
 /** The access matrix checks every route with a foreign page. These tests decide which pages are foreign. */
 async function serve(t: TestContext, clientAuth: "request" | "require") {
   const { ca, client, server: own } = makeCertificates();
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const flags: Record<string, string> = {
     "cors-origins": `*,${NAMED}`,
     "tls-client-auth": clientAuth,
@@ -32,7 +32,7 @@ async function serve(t: TestContext, clientAuth: "request" | "require") {
   const server = await LocalServer.start(join(dir, "data"), flags);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const post = (path: string, headers: Headers, body: string) =>
     new Promise((resolve, reject) => {

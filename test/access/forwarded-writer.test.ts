@@ -6,18 +6,18 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { Node } from "../../src/cluster/node.ts";
 import { findAdministratorToken } from "../../src/server/access-files.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("servers that do not know each other's administrator tokens yet forward stamped appends", async (t) => {
   // This prolongs the first second after a start, in which only the server itself knows its token.
   t.mock.method(Node.prototype, "announceAdministrator", async () => {});
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const leader = await LocalServer.start(join(dir, "leader"));
   await leader.run("topic create t --stamp-writer on --replication-factor 1".split(" "));
   const other = await LocalServer.start(join(dir, "other"), { join: leader.address });
   t.after(async () => {
     await Promise.all([leader.stop(), other.stop()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const post = async ({ address }: LocalServer, path: string, body: object, more: object) => {
     const headers = { "content-type": "application/json", ...more };

@@ -11,7 +11,7 @@ import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
 import { eventually } from "../support/eventually.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const { INVALID_RECORD, NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER } = KAFKA_CODES;
 
@@ -21,8 +21,8 @@ async function start(t: TestContext) {
     dataDir = join(dir, "data");
     return {};
   });
-  const archive = makeFolder();
-  t.after(() => removeFolder(archive));
+  const archive = makeDirectory();
+  t.after(() => removeDirectory(archive));
   const run = async (...words: string[]) => {
     const { code, stdout, stderr } = await server.run(words);
     assert.equal(code, 0, stderr);

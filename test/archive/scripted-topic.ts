@@ -3,7 +3,7 @@ import { backUpCluster } from "../../src/archive/format/cluster-archive.ts";
 import {
   type ArchivedPart,
   type ArchiveHead,
-  folderOf,
+  directoryOf,
   hashOf,
   type StoredHead,
 } from "../../src/archive/format/heads.ts";
@@ -156,7 +156,7 @@ export class ScriptedTopic implements PartitionSource, Content {
   }
 
   keys(directory: string): string[] {
-    const prefix = folderOf(this.clusterId, this.topicId) + directory;
+    const prefix = directoryOf(this.clusterId, this.topicId) + directory;
     return [...this.store.objects.keys()].filter((key) => key.startsWith(prefix)).sort();
   }
 

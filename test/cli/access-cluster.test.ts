@@ -13,15 +13,15 @@ import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { failsWith } from "../support/in-process/api.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 let dir = "";
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
 });
 after(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 const NOT_ALLOWED = 6;

@@ -15,15 +15,15 @@ import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { MemoryLogger } from "../support/in-process/api.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 let dir = "";
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
 });
 after(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 function done({ code, stdout, stderr }: CliResult): string {
@@ -45,7 +45,7 @@ const MODEL = [
   "[matchers]\nm = r.sub == p.sub && r.obj == p.obj && r.act == p.act\n",
 ].join("\n");
 
-test("the first token keeps others out, and never the one who has the data folder", async () => {
+test("the first token keeps others out, and never the one who has the data directory", async () => {
   const dataDir = join(dir, "tokens");
   const server = await LocalServer.start(dataDir);
   const stranger = { PROGLOG_DATA_DIR: join(dir, "nothing") };
@@ -155,7 +155,7 @@ test("certificates are known by their names, next to tokens, and a policy file c
     /Cannot view topic "default": caller "guest" has no permissions on it/,
   );
 
-  // Without a certificate: the token in the data folder, and one of the first name that it can give.
+  // Without a certificate: the token in the data directory, and one of the first name that it can give.
   done(
     await server.run([
       "access",

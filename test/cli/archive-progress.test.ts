@@ -12,7 +12,7 @@ import { connect } from "../../src/cli/client/transport.ts";
 import { parseCommandLine } from "../../src/cli/command.ts";
 import { CommandContext } from "../../src/cli/context.ts";
 import { COMMANDS } from "../../src/cli/main.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: backups, restores and verifications show how far they are, and show no figure that they do not know.
 
@@ -93,11 +93,11 @@ function assertShows(lines: readonly string[], ...patterns: RegExp[]): void {
 }
 
 test("the commands report a partitioned topic as a whole, up to the end of its verification", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const server = await LocalServer.start(join(dir, "data"));
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const [archive, input] = [join(dir, "archive"), join(dir, "input")];
   writeFileSync(input, `${"x".repeat(1_000)}\n`.repeat(1_000));

@@ -5,14 +5,14 @@ import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("archive verify reports damaged objects and missing topics, and a backup repairs them", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const server = await LocalServer.start(join(dir, "data"));
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const archive = join(dir, "archive");
   const verify = async (...args: string[]) => {
@@ -44,14 +44,14 @@ test("archive verify reports damaged objects and missing topics, and a backup re
   const orders = healthy.lines.find(({ topic }) => topic === "orders");
   assert.deepEqual([orders.verifiedTimeUs, orders.restorable.length], [undefined, 1]);
 
-  const folderOf = ({ clusterId, topicId }: typeof orders) =>
+  const directoryOf = ({ clusterId, topicId }: typeof orders) =>
     join(archive, clusterId, "topics", topicId);
-  const [name = ""] = readdirSync(join(folderOf(orders), "parts"));
-  const part = join(folderOf(orders), "parts", name);
+  const [name = ""] = readdirSync(join(directoryOf(orders), "parts"));
+  const part = join(directoryOf(orders), "parts", name);
   writeFileSync(part, readFileSync(part).reverse());
   for (const line of healthy.lines) {
     if (line.partition === 1 || line.topic === "default")
-      rmSync(folderOf(line), { recursive: true });
+      rmSync(directoryOf(line), { recursive: true });
   }
   const lists = join(archive, orders.clusterId, "cluster", "heads");
   writeFileSync(join(lists, readdirSync(lists)[0] ?? ""), "");
@@ -70,18 +70,18 @@ test("archive verify reports damaged objects and missing topics, and a backup re
   const { code, stdout } = await server.run(["archive", "verify", archive, "orders", "events"]);
   assert.equal(code, 0);
   assert.match(stdout.toString(), /^orders +\d+ +ok +\d+B +\d{4}-.* to .*\(2\)$/m);
-  rmSync(folderOf(orders), { recursive: true });
+  rmSync(directoryOf(orders), { recursive: true });
   assert.deepEqual((await verify("orders")).statuses, ["orders missing"]);
 });
 
 test("the status commands show when a continuous archive was verified, and its lasting damage", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const archive = join(dir, "archive");
   const flags = { archive, "archive-interval": "1s", "archive-verify-interval": "1s" };
   const server = await LocalServer.start(join(dir, "data"), flags);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const output = async (...args: string[]) => (await server.run(args)).stdout.toString();
   const shows = (text: RegExp, ...args: string[]) =>

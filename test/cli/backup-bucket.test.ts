@@ -8,7 +8,7 @@ import { after, before, describe, test } from "node:test";
 import { setAwsVariables } from "../support/aws-variables.ts";
 import { type CliResult, killLeftovers, runProcess } from "../support/child-process/cli.ts";
 import { Garage } from "../support/garage.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: backups in a bucket. Method: a real service for it, and `proglog` in a process of its own, as it is installed.
 describe("a backup in a bucket", () => {
@@ -17,7 +17,7 @@ describe("a backup in a bucket", () => {
   let server: LocalServer;
   let other: LocalServer;
   before(async () => {
-    dir = makeFolder();
+    dir = makeDirectory();
     garage = await Garage.start();
     server = await LocalServer.start(join(dir, "data"));
     other = await LocalServer.start(join(dir, "other"));
@@ -28,7 +28,7 @@ describe("a backup in a bucket", () => {
     await server.stop();
     await other.stop();
     await garage.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
 
   function proglog(on: LocalServer, ...args: string[]): Promise<CliResult> {

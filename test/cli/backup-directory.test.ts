@@ -10,16 +10,16 @@ import { killLeftovers } from "../support/child-process/cli.ts";
 import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { flipByte } from "./support/log-directory.ts";
 
 let dir = "";
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
 });
 after(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 const SMALL_JOURNAL = { "journal-file-bytes": "1MiB" };

@@ -8,7 +8,7 @@ import { after, before, test } from "node:test";
 import { EXIT } from "../../src/base/command-errors.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: the commands for backups and for data directories treat a partitioned topic as one. Method: a server is backed
 // up while it runs and after it has stopped, and another one gets its topics.
@@ -53,7 +53,7 @@ function readKeys(topic: string): Promise<string[]> {
 }
 
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   other = await LocalServer.start(join(dir, "other"));
   const server = await LocalServer.start(join(dir, "data"));
   try {
@@ -82,7 +82,7 @@ before(async () => {
 after(async () => {
   killLeftovers();
   await other.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 test("a restore of all topics gives all partitions", async () => {

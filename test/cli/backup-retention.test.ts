@@ -6,15 +6,15 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { padded } from "../../src/archive/format/heads.ts";
 import { DAY_MS } from "../../src/base/units.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("only an explicit retention lets a backup remove a topic that was deleted 20 days ago", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const archive = join(dir, "archive");
   const server = await LocalServer.start(join(dir, "data"));
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (line: string) => {
     const words = line.split(" ").map((word) => (word === "ARCHIVE" ? archive : word));

@@ -13,7 +13,7 @@ import { PRODUCER_ID } from "../../src/topics/definitions/names.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
 import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { applyCommand } from "../topics/state/apply-command.ts";
 
 // Goal: backups and restores by the command line alone. Method: a server with topics, and another one, empty.
@@ -21,7 +21,7 @@ let dir = "";
 let server: LocalServer;
 let other: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"));
   other = await LocalServer.start(join(dir, "other"));
 });
@@ -29,7 +29,7 @@ after(async () => {
   killLeftovers();
   await server.stop();
   await other.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 async function run(on: LocalServer, ...args: string[]): Promise<string> {

@@ -13,13 +13,13 @@ import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { failsWith, MemoryLogger } from "../support/in-process/api.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 let dir = "";
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 async function run(server: LocalServer, args: readonly string[], input = "") {
   const { code, stdout, stderr } = await server.run(args, input);

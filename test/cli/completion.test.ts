@@ -4,7 +4,7 @@
 
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { Terminal, writeProgram } from "./support/terminal.ts";
 
 // Goal: the completion works in shells as people have them. Method: type in a real pseudo-terminal, and press Tab.
@@ -12,7 +12,7 @@ let dir = "";
 let server: LocalServer;
 let env: Record<string, string> = {};
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   writeProgram(dir);
   server = await LocalServer.start(join(dir, "data"));
   env = {
@@ -25,7 +25,7 @@ before(async () => {
 });
 after(async () => {
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 const SHELLS = [

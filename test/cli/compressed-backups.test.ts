@@ -9,7 +9,7 @@ import { remoteTarget } from "../../src/cli/backup/backup-client.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
 import { PartitionState } from "../../src/topics/state/partition-state.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const LINES = `${"a line that repeats ".repeat(10)}\n`.repeat(500);
 
@@ -20,13 +20,13 @@ async function run(server: LocalServer, line: string, input = ""): Promise<strin
 }
 
 test("backups of a compressed topic", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   await extract({ cwd: dir, file: "test/system/released/579f2a18/crash.tar.gz" });
   const older = await LocalServer.start(join(dir, "data"));
   const server = await LocalServer.start(join(dir, "new"));
   t.after(async () => {
     await Promise.all([server.stop(), older.stop()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const archive = join(dir, "backup");
   await run(server, "topic create packed --compression on");

@@ -3,17 +3,17 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 let dir = "";
 let server: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"));
 });
 after(async () => {
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 const run = (args: string, input = "") => server.run(args.split(" "), input);

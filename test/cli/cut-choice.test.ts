@@ -10,13 +10,13 @@ import { CutWriter } from "../../src/archive/cuts/cut-writer.ts";
 import { printTime } from "../../src/base/units.ts";
 import { Cuts } from "../../src/cluster/cuts/cuts.ts";
 import { connect } from "../../src/sdk/index.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 type Write = CutWriter["write"];
 
 /** The topics `left` and `right` have the transaction "first", and the archive has it in cut 1. */
 async function begin(t: TestContext) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const archive = join(dir, "archive");
   const source = await LocalServer.start(join(dir, "source"));
   const target = await LocalServer.start(join(dir, "target"));
@@ -26,7 +26,7 @@ async function begin(t: TestContext) {
     CutWriter.prototype.write = write;
     await log.close();
     await Promise.all([source.stop(), target.stop()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const runOn =
     (server: LocalServer) =>

@@ -8,17 +8,17 @@ import { test } from "node:test";
 import { startProducer } from "../kafka/support/transactions.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("the commands report the consistent cuts of a Kafka transaction", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   let server = await LocalServer.start(`${dir}/data`, {
     archive: `${dir}/archive`,
     "archive-interval": "1s",
   });
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (line: string, exitCode = 0) => {
     const { code, stdout, stderr } = await server.run(line.split(" "));

@@ -6,17 +6,17 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../src/sdk/index.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("what backup and restore say about consistent cuts", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const source = await LocalServer.start(join(dir, "source"));
   const target = await LocalServer.start(join(dir, "target"));
   const log = connect(`http://${source.address}`);
   t.after(async () => {
     await log.close();
     await Promise.all([source.stop(), target.stop()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (server: LocalServer, line: string, exitCode = 0) => {
     const { code, stdout, stderr } = await server.run(line.split(" "));

@@ -7,9 +7,9 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { killLeftovers } from "../support/child-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
-const dir = makeFolder();
+const dir = makeDirectory();
 let first: LocalServer;
 let servers: LocalServer[] = [];
 
@@ -32,7 +32,7 @@ before(async () => {
 after(async () => {
   killLeftovers();
   await Promise.all(servers.map((server) => server.stop()));
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 test("readers see delayed records at once, and a group only those that are due", async () => {

@@ -6,7 +6,7 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { KeyEraser } from "../../src/topics/erasure/key-eraser.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { appendAborted } from "../support/simulated/held-transactions.ts";
 import { startNode } from "../support/simulated/node.ts";
 import { toBody } from "../topics/cleanup/mirror.ts";
@@ -33,11 +33,11 @@ async function writeStopped(dir: string, aborts: boolean): Promise<string> {
 }
 
 test("the offline tools return no erased record, whether or not the files were rewritten", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const server = await LocalServer.start(join(dir, "target"));
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (line: string) => {
     const { code, stdout, stderr } = await server.run(line.split(" "));

@@ -8,7 +8,7 @@ import { createAdmin } from "proglog/admin";
 import { GroupsHandle } from "../../src/topics/groups-handle.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 
 // Goal: groups by the command line alone, as an operator and a script use them. Method: one server, a topic for each
@@ -16,14 +16,14 @@ import { ignoreStalls } from "../support/stalls.ts";
 let dir = "";
 let server: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   // A slow sync would let the short leases expire.
   server = await LocalServer.start(join(dir, "data"), { sync: "none" });
 });
 after(async () => {
   killLeftovers();
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 async function run(...args: string[]): Promise<string> {

@@ -7,16 +7,16 @@ import { test } from "node:test";
 import { EXIT } from "../../src/base/command-errors.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: cursors, data directories and backups continue across the growth of a topic from one partition to two and to three.
 
 test("a topic grows twice", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   let server = await LocalServer.start(join(dir, "data"));
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const wordsOf = (line: string) => line.split(" ").map((word) => word.replace(/^@/, `${dir}/`));
   const run = async (line: string, code = 0) => {

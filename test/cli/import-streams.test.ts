@@ -13,7 +13,7 @@ import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: HTTP streams read after `log import` as they did before. Method: the topics of a stopped server are imported into
 // another one, and the same requests are sent to both.
@@ -98,7 +98,7 @@ async function writeStreams(on: LocalServer, topic: string): Promise<void> {
 }
 
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   const old = await LocalServer.start(join(dir, "old"), { "retention-interval": "1s" });
   await run(old, "topic", "create", "trimmed");
   await old.run(["produce", "trimmed"], "1\n2\n3\n");
@@ -119,10 +119,10 @@ before(async () => {
 after(async () => {
   killLeftovers();
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
-function folderOf(topic: string): string {
+function directoryOf(topic: string): string {
   return join(dir, "old", "topics", ids.get(topic) ?? assert.fail());
 }
 
@@ -141,7 +141,7 @@ const WHOLE = {
 
 test("the streams of a trimmed topic keep their data, end, sequence and producers", async () => {
   await run(server, "topic", "create", "empty");
-  const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), "empty"]);
+  const { code, stderr } = await server.run(["log", "import", directoryOf("trimmed"), "empty"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /Added 1 record to delete expired streams\n.*consumer groups are not/);
   assert.deepEqual(expected.get("trimmed"), WHOLE);
@@ -161,7 +161,7 @@ test("streams are imported behind other records, and those that they replace are
   await server.run(["produce", "used"], "x\n".repeat(50));
   await send(server, "PUT", "used/adopted", "of the target");
   await send(server, "PUT", "used/other", "stays");
-  const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), "used"]);
+  const { code, stderr } = await server.run(["log", "import", directoryOf("trimmed"), "used"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /have replaced those of the same name in used: "adopted"\n/);
   assert.deepEqual(await readAll(server, "used"), WHOLE);
@@ -174,7 +174,7 @@ for (const ending of ["closed", "deleted"]) {
       await send(server, "PUT", path, "of the target", ending === "closed" ? CLOSED : {});
       if (ending === "deleted") await send(server, "DELETE", path);
     }
-    const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), ending]);
+    const { code, stderr } = await server.run(["log", "import", directoryOf("trimmed"), ending]);
     assert.equal(code, 0, stderr);
     assert.match(stderr, /HTTP does not return their imported records: "plain"\n/);
   });
@@ -184,7 +184,7 @@ test("the import names a plain key of the target that an imported stream replace
   await run(server, "topic", "create", "keyed");
   await send(server, "POST", "keyed/gone", "of the target");
   await send(server, "PUT", "keyed/plain", "stays open");
-  const { code, stderr } = await server.run(["log", "import", folderOf("trimmed"), "keyed"]);
+  const { code, stderr } = await server.run(["log", "import", directoryOf("trimmed"), "keyed"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /have replaced those of the same name in keyed: "gone"\n/);
   assert.doesNotMatch(stderr, /HTTP does not return/);
@@ -192,20 +192,20 @@ test("the import names a plain key of the target that an imported stream replace
 
 test("the streams of a compacted topic read as before", async () => {
   await run(server, "topic", "create", "whole");
-  const { code, stderr } = await server.run(["log", "import", folderOf("compacted"), "whole"]);
+  const { code, stderr } = await server.run(["log", "import", directoryOf("compacted"), "whole"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /the source topic was compacted but whole is not/);
   assert.deepEqual(await readAll(server, "whole"), expected.get("compacted"));
 });
 
 test("a damaged record is missing from its own stream only, and the import says so", async () => {
-  const [name = ""] = (await readdir(folderOf("damaged"))).filter((one) => one.endsWith(".log"));
-  const path = join(folderOf("damaged"), name);
+  const [name = ""] = (await readdir(directoryOf("damaged"))).filter((one) => one.endsWith(".log"));
+  const path = join(directoryOf("damaged"), name);
   const bytes = await readFile(path);
   bytes[bytes.indexOf("Once upon")] = 0;
   await writeFile(path, bytes);
   await run(server, "topic", "create", "saved");
-  const args = ["log", "import", folderOf("damaged"), "saved", "--skip-damaged"];
+  const args = ["log", "import", directoryOf("damaged"), "saved", "--skip-damaged"];
   const { code, stderr } = await server.run(args);
   assert.equal(code, 1);
   assert.match(

@@ -9,7 +9,7 @@ import { usesValues } from "../../src/cli/record-formats.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
 
 // Goal: reading, listing and deleting keys on the command line. Method: against a real server, with the same records in a
@@ -32,7 +32,7 @@ const linesOf = async (line: string, env = {}) =>
   (await run(line, "", env)).stdout.split("\n").slice(0, -1).join(" ");
 
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"), {
     sync: "none",
     "retention-interval": "1s",
@@ -46,7 +46,7 @@ before(async () => {
 
 after(async () => {
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 for (const topic of Object.keys(TOPICS)) {

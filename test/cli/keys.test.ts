@@ -7,14 +7,14 @@ import { create } from "@bufbuild/protobuf";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { StubServer } from "./support/stub-server.ts";
 
 // Goal: reading by key on the command line. Method: against a real server, and against one that has never heard of keys.
 let dir = "";
 let server: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"));
   await server.run(["topic", "create", "orders"]);
   for (const round of ["1", "2", "3"]) {
@@ -28,7 +28,7 @@ before(async () => {
 after(async () => {
   killLeftovers();
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 const consume = async (...args: string[]) => {

@@ -10,7 +10,7 @@ import { zstdCompressSync } from "node:zlib";
 import { ZSTD } from "../../src/storage/batches/kafka-format.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
 import { WireClient } from "../kafka/support/wire-client.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { flipByte } from "./support/log-directory.ts";
 
 const COUNT = 1_500;
@@ -34,7 +34,7 @@ async function consume(server: LocalServer, topic: string): Promise<string[]> {
 
 /** A stopped server with three batches, and another server for imports. */
 async function stopped(t: TestContext) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const data = join(dir, "data");
   const [source, target] = [
     await LocalServer.start(data),
@@ -42,7 +42,7 @@ async function stopped(t: TestContext) {
   ];
   t.after(async () => {
     await target.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   await source.run(["topic", "create", "events", "--compression", "on"]);
   await send(source, 0, 1, 2);

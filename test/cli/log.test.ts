@@ -5,73 +5,73 @@ import { mkdir, readFile, rm, stat, truncate, unlink, writeFile } from "node:fs/
 import { join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
 import { toOffset } from "../../src/base/units.ts";
-import { repairFolder } from "../../src/cli/commands/log-verify.ts";
-import { openFolder } from "../../src/cli/offline/data-directory.ts";
+import { repairDirectory } from "../../src/cli/commands/log-verify.ts";
+import { openDirectory } from "../../src/cli/offline/data-directory.ts";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { writeCheckpoint } from "../../src/storage/checkpoint.ts";
 import { decodeRecord } from "../../src/storage/frame.ts";
 import { Log } from "../../src/storage/log.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { flipByte, LogFolder, NUMBERED, SEGMENT_RECORDS } from "./support/log-directory.ts";
+import { flipByte, LogDirectory, NUMBERED, SEGMENT_RECORDS } from "./support/log-directory.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
 
 // Goal: the offline tools tell the truth about a log, and repair mends what it can and never loses
 // a record. Method: damage a log of three segments in every way, and look at what they say and leave.
-let folder: LogFolder;
+let directory: LogDirectory;
 beforeEach(async () => {
-  folder = await LogFolder.make();
+  directory = await LogDirectory.make();
 });
-afterEach(() => folder.remove());
+afterEach(() => directory.remove());
 
-test("a folder that holds no log is refused, with what is wrong about it", async () => {
-  await assert.rejects(openFolder(join(folder.dir, "none")), /no such directory/);
+test("a directory that holds no log is refused, with what is wrong about it", async () => {
+  await assert.rejects(openDirectory(join(directory.dir, "none")), /no such directory/);
   await assert.rejects(
-    openFolder(folder.dir),
+    openDirectory(directory.dir),
     /the directory contains neither server data nor log segments/,
   );
-  await writeFile(join(folder.dir, "file"), "");
-  await assert.rejects(openFolder(join(folder.dir, "file")), /no such directory/);
+  await writeFile(join(directory.dir, "file"), "");
+  await assert.rejects(openDirectory(join(directory.dir, "file")), /no such directory/);
   for (const verb of ["inspect", "verify"]) {
-    assert.equal((await runCli(["log", verb, folder.dir])).code, 1);
+    assert.equal((await runCli(["log", verb, directory.dir])).code, 1);
   }
 });
 
 test("a log without a fault has no findings, and verify exits with 0", async () => {
-  await folder.writeRaw();
-  assert.deepEqual(await folder.findings(), []);
-  const { code, stdout, stderr } = await runCli(["log", "verify", folder.dir]);
+  await directory.writeRaw();
+  assert.deepEqual(await directory.findings(), []);
+  const { code, stdout, stderr } = await runCli(["log", "verify", directory.dir]);
   assert.equal(code, 0);
   assert.equal(stdout.length, 0);
   assert.match(stderr, /Checked 25 records in 3 segments/);
 });
 
 test("a damaged length in a closed segment is found at its place, and the rest is still read", async () => {
-  await folder.writeRaw();
+  await directory.writeRaw();
   // Record 3: behind three frames of 8 + 8 bytes; its highest length byte.
-  await flipByte(folder.store(0), 3 * 16 + 7);
-  const [found, ...others] = await folder.findings();
+  await flipByte(directory.store(0), 3 * 16 + 7);
+  const [found, ...others] = await directory.findings();
   assert.deepEqual(others, []);
   assert.equal(found?.severity, "damage");
   assert.equal(found.offset, 3);
   assert.equal(found.position, 48);
   assert.equal(found.what, "a frame's length exceeds the maximum");
-  const { code, stdout } = await runCli(["log", "verify", folder.dir, "-o", "json"]);
+  const { code, stdout } = await runCli(["log", "verify", directory.dir, "-o", "json"]);
   assert.equal(code, 1);
   assert.equal((JSON.parse(stdout.toString()) as { offset: number }).offset, 3);
 });
 
 test("a damaged length without an index to go on by ends the segment, and says so", async () => {
-  await folder.writeRaw();
-  await flipByte(folder.store(0), 3 * 16 + 7);
-  await truncate(folder.index(0), 16);
-  const found = await folder.findings();
+  await directory.writeRaw();
+  await flipByte(directory.store(0), 3 * 16 + 7);
+  await truncate(directory.index(0), 16);
+  const found = await directory.findings();
   assert.match(found[0]?.what ?? "", /and the rest of this segment is unreadable$/);
 });
 
 test("a closed segment that is too short is a gap", async () => {
-  await folder.writeRaw();
-  await truncate(folder.store(10), 5 * 17);
-  const found = await folder.findings();
+  await directory.writeRaw();
+  await truncate(directory.store(10), 5 * 17);
+  const found = await directory.findings();
   assert.ok(
     found.some(({ severity, offset }) => severity === "damage" && offset === 15),
     JSON.stringify(found),
@@ -79,25 +79,25 @@ test("a closed segment that is too short is a gap", async () => {
 });
 
 test("inspect shows segments of a raw log, as a table and as JSON", async () => {
-  await folder.writeRaw();
-  const text = (await runCli(["log", "inspect", folder.dir])).stdout.toString();
+  await directory.writeRaw();
+  const text = (await runCli(["log", "inspect", directory.dir])).stdout.toString();
   assert.match(text, /^first offset {2}0\nnext offset {3}25\n/);
   assert.match(text, /\n20 +25 +5 +85 +80 +open\n/);
-  const json = await runCli(["log", "inspect", folder.dir, "-o", "json"]);
+  const json = await runCli(["log", "inspect", directory.dir, "-o", "json"]);
   const survey = JSON.parse(json.stdout.toString()) as { segments: unknown[]; nextOffset: number };
   assert.equal(survey.segments.length, 3);
   assert.equal(survey.nextOffset, 25);
-  assert.equal((await runCli(["log", "inspect", folder.dir, "1"])).code, 2);
+  assert.equal((await runCli(["log", "inspect", directory.dir, "1"])).code, 2);
 });
 
 test("verify finds a flipped bit anywhere in a record of a topic, and goes on after it", async () => {
-  const topic = await folder.writeTopic();
+  const topic = await directory.writeTopic();
   const path = topic.store(0);
   const whole = await readFile(path);
   const frameBytes = whole.length / SEGMENT_RECORDS;
   for (let byte = 0; byte < frameBytes; byte += 1) {
     await flipByte(path, 4 * frameBytes + byte);
-    const found = (await folder.findings()).filter(({ file }) => file.endsWith(".log"));
+    const found = (await directory.findings()).filter(({ file }) => file.endsWith(".log"));
     assert.deepEqual(
       found.map(({ severity, offset, topicId }) => [severity, offset, topicId]),
       [["damage", 4, 1]],
@@ -108,7 +108,7 @@ test("verify finds a flipped bit anywhere in a record of a topic, and goes on af
 });
 
 test("behind a topic's checkpoint an index that does not fit is a note, also of a later segment", async () => {
-  const topic = await folder.writeTopic();
+  const topic = await directory.writeTopic();
   await writeCheckpoint(topic.fs, "", {
     partitionId: 1,
     replicaId: 2,
@@ -121,7 +121,7 @@ test("behind a topic's checkpoint an index that does not fit is a note, also of 
     state: new Uint8Array(0),
   });
   const severities = async () =>
-    (await folder.findings()).flatMap(({ file, severity }) =>
+    (await directory.findings()).flatMap(({ file, severity }) =>
       file.endsWith(".idx") ? [severity] : [],
     );
   for (const base of [10, 20]) await truncate(topic.index(base), 17);
@@ -131,7 +131,7 @@ test("behind a topic's checkpoint an index that does not fit is a note, also of 
 });
 
 test("inspect says that a topic goes on behind a damaged record", async () => {
-  const topic = await folder.writeTopic();
+  const topic = await directory.writeTopic();
   await writeCheckpoint(topic.fs, "", {
     partitionId: 1,
     replicaId: 2,
@@ -145,102 +145,102 @@ test("inspect says that a topic goes on behind a damaged record", async () => {
   });
   const { length } = await readFile(topic.store(20));
   await flipByte(topic.store(20), (length / 5) * 2 - 1);
-  const text = (await runCli(["log", "inspect", folder.dir])).stdout.toString();
+  const text = (await runCli(["log", "inspect", directory.dir])).stdout.toString();
   assert.match(text, /\n1 +- +0 +25 +3 /);
   assert.match(
     text,
     /the record at offset 21 is corrupt; the records after it, up to at least offset 24, may be/,
   );
-  const one = (await runCli(["log", "inspect", folder.dir, "1"])).stdout.toString();
+  const one = (await runCli(["log", "inspect", directory.dir, "1"])).stdout.toString();
   assert.match(one, /\nnext offset {3}25\n/);
 });
 
 test("an index that is gone, cut or wrong is made anew by repair, byte for byte", async () => {
-  await folder.writeRaw();
-  const before = await Promise.all([0, 10, 20].map((base) => readFile(folder.index(base))));
-  await unlink(folder.index(0));
-  await flipByte(folder.index(10), 9);
-  await truncate(folder.index(20), 17);
+  await directory.writeRaw();
+  const before = await Promise.all([0, 10, 20].map((base) => readFile(directory.index(base))));
+  await unlink(directory.index(0));
+  await flipByte(directory.index(10), 9);
+  await truncate(directory.index(20), 17);
   assert.deepEqual(
-    (await folder.findings()).map(({ severity, offset }) => [severity, offset]),
+    (await directory.findings()).map(({ severity, offset }) => [severity, offset]),
     [
       ["damage", 0],
       ["damage", 10],
       ["damage", 20],
     ],
   );
-  const { code, stderr } = await runCli(["log", "repair", folder.dir, "--yes"]);
+  const { code, stderr } = await runCli(["log", "repair", directory.dir, "--yes"]);
   assert.equal(code, 0, stderr);
   assert.match(stderr, /Repaired 3 findings, 0 problems left/);
-  assert.deepEqual(await folder.findings(), []);
+  assert.deepEqual(await directory.findings(), []);
   assert.deepEqual(
-    await Promise.all([0, 10, 20].map((base) => readFile(folder.index(base)))),
+    await Promise.all([0, 10, 20].map((base) => readFile(directory.index(base)))),
     before,
   );
 });
 
 test("a torn tail is a note, and repair cuts exactly it", async () => {
-  await folder.writeRaw();
-  const whole = await readFile(folder.store(20));
+  await directory.writeRaw();
+  const whole = await readFile(directory.store(20));
   await writeFile(
-    folder.store(20),
+    directory.store(20),
     Buffer.concat([whole, Buffer.from([9, 0, 0, 0, 0, 0, 0, 0, 1])]),
   );
-  const found = await folder.findings();
+  const found = await directory.findings();
   assert.deepEqual(
     found.map(({ severity, offset, position }) => [severity, offset, position]),
     [["note", 25, whole.length]],
   );
-  assert.equal((await runCli(["log", "verify", folder.dir])).code, 0);
-  assert.equal((await runCli(["log", "repair", folder.dir, "--yes"])).code, 0);
-  assert.deepEqual(await readFile(folder.store(20)), whole);
+  assert.equal((await runCli(["log", "verify", directory.dir])).code, 0);
+  assert.equal((await runCli(["log", "repair", directory.dir, "--yes"])).code, 0);
+  assert.deepEqual(await readFile(directory.store(20)), whole);
 });
 
 test("repair leaves damaged records as they are, and exits with 1", async () => {
-  await folder.writeRaw();
-  await flipByte(folder.store(0), 3 * 16 + 7);
-  const before = await readFile(folder.store(0));
-  const { code, stdout } = await runCli(["log", "repair", folder.dir, "--yes"]);
+  await directory.writeRaw();
+  await flipByte(directory.store(0), 3 * 16 + 7);
+  const before = await readFile(directory.store(0));
+  const { code, stdout } = await runCli(["log", "repair", directory.dir, "--yes"]);
   assert.equal(code, 1);
   assert.match(stdout.toString(), /offset 3: a frame's length exceeds the maximum: not repaired/);
-  assert.deepEqual(await readFile(folder.store(0)), before);
+  assert.deepEqual(await readFile(directory.store(0)), before);
 });
 
 test("repair asks first, and without a terminal refuses", async () => {
-  await folder.writeRaw();
-  const { code, stderr } = await runCli(["log", "repair", folder.dir]);
+  await directory.writeRaw();
+  const { code, stderr } = await runCli(["log", "repair", directory.dir]);
   assert.equal(code, 2);
   assert.match(stderr, /Add --yes/);
 });
 
-test("repair refuses a folder that another process uses, and names it", async () => {
-  await folder.writeRaw();
+test("repair refuses a directory that another process uses, and names it", async () => {
+  await directory.writeRaw();
   const { processIdentity } = await import("../../src/platform/process.ts");
   const holder = { ...processIdentity(), pid: process.ppid, startTime: "" };
-  await writeFile(join(folder.dir, "LOCK"), JSON.stringify(holder));
-  const { code, stderr } = await runCli(["log", "repair", folder.dir, "--yes"]);
+  await writeFile(join(directory.dir, "LOCK"), JSON.stringify(holder));
+  const { code, stderr } = await runCli(["log", "repair", directory.dir, "--yes"]);
   assert.equal(code, 1);
   assert.match(stderr, new RegExp(`in use by process ${process.ppid}`));
-  const verify = await runCli(["log", "verify", folder.dir]);
+  const verify = await runCli(["log", "verify", directory.dir]);
   assert.equal(verify.code, 0);
   assert.match(verify.stderr, /: 0 problems/);
 });
 
 test("a repair can be repeated: the second one finds nothing", async () => {
-  await folder.writeRaw();
-  await unlink(folder.index(10));
-  const opened = await openFolder(folder.dir);
+  await directory.writeRaw();
+  await unlink(directory.index(10));
+  const opened = await openDirectory(directory.dir);
   let steps = 0;
-  for await (const step of repairFolder(opened, false)) {
+  for await (const step of repairDirectory(opened, false)) {
     assert.notEqual(step.done, undefined);
     steps += 1;
   }
   assert.equal(steps, 1);
-  for await (const step of repairFolder(opened, false)) assert.fail(step.finding.what);
+  for await (const step of repairDirectory(opened, false)) assert.fail(step.finding.what);
 });
 
 test("quarantine gives up exactly the damaged records of a topic, and keeps their bytes", async () => {
-  const topic = await folder.writeTopic();
+  const topic = await directory.writeTopic();
   const path = topic.store(0);
   const whole = await readFile(path);
   const frameBytes = whole.length / SEGMENT_RECORDS;
@@ -250,13 +250,13 @@ test("quarantine gives up exactly the damaged records of a topic, and keeps thei
     await flipByte(path, record * frameBytes + (record === 5 ? 6 : frameBytes - 1));
   }
   const before = await readFile(path);
-  const plain = await runCli(["log", "repair", folder.dir, "--yes"]);
+  const plain = await runCli(["log", "repair", directory.dir, "--yes"]);
   assert.equal(plain.code, 1);
   assert.deepEqual(await readFile(path), before);
-  const { stdout } = await runCli(["log", "repair", folder.dir, "--quarantine", "--yes"]);
+  const { stdout } = await runCli(["log", "repair", directory.dir, "--quarantine", "--yes"]);
   assert.equal(stdout.toString().match(/quarantined the record/g)?.length, damaged.length);
   assert.deepEqual(
-    (await folder.findings()).filter(({ file }) => file.endsWith(".log")),
+    (await directory.findings()).filter(({ file }) => file.endsWith(".log")),
     [],
   );
   for (const record of damaged) {
@@ -284,7 +284,7 @@ for (const [what, base, keptFrames, firstLost] of [
   ["before its first record", 0, 0, 0],
 ] as const) {
   test(`quarantine gives up the records of a store that was cut ${what}, and the log opens again`, async () => {
-    const topic = await folder.writeTopic();
+    const topic = await directory.writeTopic();
     const { extent } = topic;
     await writeCheckpoint(topic.fs, "", {
       partitionId: 1,
@@ -309,7 +309,7 @@ for (const [what, base, keptFrames, firstLost] of [
     assert.match(done ?? "", new RegExp(`offsets ${firstLost} to ${lastLost} are lost`));
     assert.deepEqual(others, []);
     assert.deepEqual(
-      (await folder.findings()).filter(({ file }) => /\.(log|idx)$/.test(file)),
+      (await directory.findings()).filter(({ file }) => /\.(log|idx)$/.test(file)),
       [],
     );
     const log = await topic.open();
@@ -330,7 +330,7 @@ for (const [what, base, keptFrames, firstLost] of [
 /** What was done about each damage of a store. */
 async function repairStores({ doesQuarantine }: { readonly doesQuarantine: boolean }) {
   const done: (string | undefined)[] = [];
-  for await (const step of repairFolder(await openFolder(folder.dir), doesQuarantine)) {
+  for await (const step of repairDirectory(await openDirectory(directory.dir), doesQuarantine)) {
     if (step.finding.file.endsWith(".log")) done.push(step.done);
   }
   return done;
@@ -339,53 +339,53 @@ async function repairStores({ doesQuarantine }: { readonly doesQuarantine: boole
 test("repair never makes records of zeros that the index does not vouch for", async () => {
   // Whether the index is there, and what follows the zeros.
   for (const fault of ["index as it was", "index gone", "index cut", "garbage behind"]) {
-    await folder.writeRaw(["a", "b", "c", "d"]);
+    await directory.writeRaw(["a", "b", "c", "d"]);
     const zeros = 8 * 1_000;
-    const bytes = (await readFile(folder.store(0))).length;
-    await truncate(folder.store(0), bytes + zeros);
-    await truncate(folder.index(0), (4 + 10) * 16);
-    if (fault === "index gone") await unlink(folder.index(0));
-    if (fault === "index cut") await truncate(folder.index(0), 16);
+    const bytes = (await readFile(directory.store(0))).length;
+    await truncate(directory.store(0), bytes + zeros);
+    await truncate(directory.index(0), (4 + 10) * 16);
+    if (fault === "index gone") await unlink(directory.index(0));
+    if (fault === "index cut") await truncate(directory.index(0), 16);
     if (fault === "garbage behind") {
       await writeFile(
-        folder.store(0),
-        Buffer.concat([await readFile(folder.store(0)), Buffer.from([9, 0, 1])]),
+        directory.store(0),
+        Buffer.concat([await readFile(directory.store(0)), Buffer.from([9, 0, 1])]),
       );
     }
-    const { code, stdout, stderr } = await runCli(["log", "repair", folder.dir, "--yes"]);
+    const { code, stdout, stderr } = await runCli(["log", "repair", directory.dir, "--yes"]);
     assert.equal(code, 0, `${fault}: ${stdout}${stderr}`);
-    const log = await Log.openReadOnly({ fs: diskFileSystem(folder.dir), dir: "" });
+    const log = await Log.openReadOnly({ fs: diskFileSystem(directory.dir), dir: "" });
     assert.equal(log.recovery.unvouchedFrom?.offset, 4, `${fault}: ${stdout}`);
     await log.close();
     assert.match(stdout.toString(), /empty records/, fault);
-    assert.equal((await runCli(["log", "verify", folder.dir])).code, 0, fault);
-    await rm(folder.dir, { recursive: true });
-    await mkdir(folder.dir);
+    assert.equal((await runCli(["log", "verify", directory.dir])).code, 0, fault);
+    await rm(directory.dir, { recursive: true });
+    await mkdir(directory.dir);
   }
 });
 
 test("empty records that the index vouches for are records, and stay so", async () => {
-  await folder.writeRaw(["a", "", ""]);
-  const before = await readFile(folder.index(0));
+  await directory.writeRaw(["a", "", ""]);
+  const before = await readFile(directory.index(0));
   await writeFile(
-    folder.store(0),
-    Buffer.concat([await readFile(folder.store(0)), Buffer.from([9, 0, 1])]),
+    directory.store(0),
+    Buffer.concat([await readFile(directory.store(0)), Buffer.from([9, 0, 1])]),
   );
-  assert.equal((await runCli(["log", "repair", folder.dir, "--yes"])).code, 0);
-  assert.deepEqual(await readFile(folder.index(0)), before);
+  assert.equal((await runCli(["log", "repair", directory.dir, "--yes"])).code, 0);
+  assert.deepEqual(await readFile(directory.index(0)), before);
 });
 
 test("import appends each frame as the value of a record", async () => {
-  await folder.writeRaw(["a", "", "b"]);
+  await directory.writeRaw(["a", "", "b"]);
   const server = await new StubServer().start();
   try {
     const env = { PROGLOG_SERVER: server.address };
-    const { code, stderr } = await runCli(["log", "import", folder.dir, "orders"], { env });
+    const { code, stderr } = await runCli(["log", "import", directory.dir, "orders"], { env });
     assert.equal(code, 0, stderr);
     assert.match(stderr, /Imported 3 records to orders, offsets 0-2/);
     const values = server.records.map(({ value }) => Buffer.from(value).toString());
     assert.deepEqual(values, ["a", "", "b"]);
-    const missing = await runCli(["log", "import", folder.dir, "nosuch"], { env });
+    const missing = await runCli(["log", "import", directory.dir, "nosuch"], { env });
     assert.equal(missing.code, 3);
   } finally {
     await server.stop();
@@ -395,7 +395,7 @@ test("import appends each frame as the value of a record", async () => {
 test("import continues after a change of the leader and after a lost response", async (t) => {
   // Each of these fills a batch.
   const values = ["a", "b", "c"].map((letter) => letter.repeat(200_000));
-  await folder.writeRaw(values);
+  await directory.writeRaw(values);
   const server = await new StubServer().start();
   t.after(() => server.stop());
   server.onBatch = () => {
@@ -406,19 +406,19 @@ test("import continues after a change of the leader and after a lost response", 
     if (server.records.length === 2) server.cut();
   };
   const env = { PROGLOG_SERVER: server.address };
-  const { code, stderr } = await runCli(["log", "import", folder.dir, "orders"], { env });
+  const { code, stderr } = await runCli(["log", "import", directory.dir, "orders"], { env });
   assert.equal(code, 0, stderr);
   const initials = server.records.map(({ value }) => Buffer.from(value).toString("utf8", 0, 1));
   assert.deepEqual(initials, ["a", "b", "c"]);
 });
 
 test("import begins at --offset, and refuses one beyond the log", async () => {
-  await folder.writeRaw(["a", "b", "c"]);
+  await directory.writeRaw(["a", "b", "c"]);
   const server = await new StubServer().start();
   try {
     const env = { PROGLOG_SERVER: server.address };
     const importFrom = (offset: string) =>
-      runCli(["log", "import", folder.dir, "orders", "--offset", offset], { env });
+      runCli(["log", "import", directory.dir, "orders", "--offset", offset], { env });
     assert.deepEqual([(await importFrom("4")).code, (await importFrom("1")).code], [3, 0]);
     const values = server.records.map(({ value }) => Buffer.from(value).toString());
     assert.deepEqual(values, ["b", "c"]);
@@ -428,13 +428,13 @@ test("import begins at --offset, and refuses one beyond the log", async () => {
 });
 
 test("import stops before zeros that the index does not vouch for, and says so", async () => {
-  await folder.writeRaw(["a", "", "b"]);
-  await truncate(folder.store(0), 1_000);
-  await truncate(folder.index(0), 1_000);
+  await directory.writeRaw(["a", "", "b"]);
+  await truncate(directory.store(0), 1_000);
+  await truncate(directory.index(0), 1_000);
   const server = await new StubServer().start();
   try {
     const env = { PROGLOG_SERVER: server.address };
-    const { code, stderr } = await runCli(["log", "import", folder.dir, "orders"], { env });
+    const { code, stderr } = await runCli(["log", "import", directory.dir, "orders"], { env });
     assert.equal(code, 0, stderr);
     assert.equal(server.records.length, 3);
     assert.match(stderr, /Ignored \d+ empty records from offset 3 onward/);
@@ -444,12 +444,12 @@ test("import stops before zeros that the index does not vouch for, and says so",
 });
 
 test("import appends what comes before damage, then says where it stopped", async () => {
-  await folder.writeRaw();
-  await flipByte(folder.store(0), 3 * 16 + 7);
+  await directory.writeRaw();
+  await flipByte(directory.store(0), 3 * 16 + 7);
   const server = await new StubServer().start();
   try {
     const env = { PROGLOG_SERVER: server.address };
-    const { code, stderr } = await runCli(["log", "import", folder.dir, "orders"], { env });
+    const { code, stderr } = await runCli(["log", "import", directory.dir, "orders"], { env });
     assert.equal(code, 1);
     assert.equal(server.records.length, 3);
     assert.match(stderr, /Imported 3 records/);

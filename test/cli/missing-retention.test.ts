@@ -6,15 +6,15 @@ import { globSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("doctor and the status report an archive without a retention until one is set, and exit with 0", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const [data, archive] = [join(dir, "data"), join(dir, "archive")];
   let server = await LocalServer.start(data);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (...words: string[]) => {
     const { code, stdout, stderr } = await server.run(words);

@@ -10,7 +10,7 @@ import { fromTier } from "../support/tier.ts";
 import { follow } from "./support/follow.ts";
 
 // Goal: whoever follows the pages about operations gets what they say. Method: their blocks are run as they stand
-// there, one after the other by one shell, in an empty folder; only the ports are free ones.
+// there, one after the other by one shell, in an empty directory; only the ports are free ones.
 
 test("compaction", async () => {
   const serve =

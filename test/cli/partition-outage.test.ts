@@ -10,11 +10,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 
 test("commands name a partition without a leader, and doctor finds the changes that it has missed", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const common = { "cluster-secret-file": join(dir, "secret"), sync: "none" };
   await writeFile(common["cluster-secret-file"], "0123456789abcdef".repeat(4), { mode: 0o600 });
   const first = await LocalServer.start(join(dir, "1"), common);
@@ -25,7 +25,7 @@ test("commands name a partition without a leader, and doctor finds the changes t
   });
   t.after(async () => {
     await Promise.all([first.stop(), second.stop()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (args: string, input = "") => {
     const { code, stdout, stderr } = await first.run(args.split(" "), input);

@@ -7,10 +7,10 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { partitionOfId, partitionOfKey } from "../../src/base/partitions.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 
-const dir = makeFolder();
+const dir = makeDirectory();
 let server: LocalServer;
 
 before(async () => {
@@ -18,7 +18,7 @@ before(async () => {
 });
 after(async () => {
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 async function run(args: string, input = "", expected = 0) {

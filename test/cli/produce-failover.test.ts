@@ -11,10 +11,10 @@ import { test } from "node:test";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 test("produce with one address follows the leader", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const common = { "cluster-secret-file": join(dir, "secret"), sync: "none" };
   await writeFile(common["cluster-secret-file"], "0123456789abcdef".repeat(4), { mode: 0o600 });
   const first = await LocalServer.start(join(dir, "0"), common);
@@ -25,7 +25,7 @@ test("produce with one address follows the leader", async (t) => {
   t.after(async () => {
     killLeftovers();
     await Promise.all(servers.map((server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = (args: string) =>
     eventually(args, async () => {

@@ -7,17 +7,17 @@ import { partitionOfKey } from "../../src/base/partitions.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
 
 for (const count of [1, 2]) {
   test(`produce appends each line once while a topic grows from ${count} to 5 partitions`, async (t) => {
-    const dir = makeFolder();
+    const dir = makeDirectory();
     const server = await LocalServer.start(dir);
     t.after(async () => {
       killLeftovers();
       await server.stop();
-      removeFolder(dir);
+      removeDirectory(dir);
     });
     const run = async (line: string) => {
       const { code, stdout, stderr } = await server.run(line.split(" "));

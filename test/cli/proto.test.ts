@@ -6,12 +6,12 @@ import { existsSync, globSync, readFileSync, rmSync, symlinkSync, writeFileSync 
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { runCli } from "../support/in-process/cli.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: `proglog proto` writes the whole public API, and never destroys a user's work.
 // test/system/clients/connect-guide.test.ts generates and runs the clients.
-const root = makeFolder();
-after(() => removeFolder(root));
+const root = makeDirectory();
+after(() => removeDirectory(root));
 const read = (...path: string[]) => readFileSync(join(...path), "utf8");
 
 test("proto writes a module that buf builds, with the public protos and their comments", async () => {

@@ -9,9 +9,9 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { killLeftovers } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
-const dir = makeFolder();
+const dir = makeDirectory();
 let first: LocalServer;
 let servers: LocalServer[] = [];
 let token = "";
@@ -45,7 +45,7 @@ before(async () => {
 after(async () => {
   killLeftovers();
   await Promise.all(servers.map((server) => server.stop()));
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 async function send(server: LocalServer, method: string, path: string, body: unknown, more = {}) {
@@ -152,13 +152,13 @@ test("a caller cannot choose its stamp, and a copy gets the stamp of its copier"
   const copied = await run(first, "consume copy --format %h\\n");
   assert.equal(copied.stdout, "proglog-writer=administrator\n".repeat(2));
 
-  const folder = join(dir, "1", "topics", (await first.topicIds()).get("default") ?? "");
+  const directory = join(dir, "1", "topics", (await first.topicIds()).get("default") ?? "");
   // Acknowledged records reach their segment a little later, and an import fails if its source grows.
   await eventually("the records to reach their segment", async () => {
-    const survey = await run(first, `log inspect ${folder} -o json`);
+    const survey = await run(first, `log inspect ${directory} -o json`);
     return Number(JSON.parse(survey.stdout).nextOffset) === start + 5 || undefined;
   });
-  assert.equal((await first.run(["log", "import", folder, "copy"])).code, 0);
+  assert.equal((await first.run(["log", "import", directory, "copy"])).code, 0);
   const imported = await run(first, "consume copy --key cli --format %h\\n");
   assert.equal(imported.stdout, "proglog-writer=administrator\n".repeat(4));
 });

@@ -10,14 +10,14 @@ import {
   TopicSettingsSchema,
 } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 async function start(t: TestContext, flags: Record<string, string> = {}) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const server = await LocalServer.start(join(dir, "data"), flags);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (line: string, input = "") => {
     const { code, stdout, stderr } = await server.run(line.split(" "), input);

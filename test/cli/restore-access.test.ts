@@ -6,7 +6,7 @@ import { cpSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: the loss of a list of tokens is noticed, and never leaves protected records in an open cluster.
 
@@ -18,13 +18,13 @@ async function run(on: LocalServer, ...args: string[]): Promise<string> {
 
 /** An archive with one list, from before the source got its first token. */
 async function start(t: TestContext) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const source = await LocalServer.start(join(dir, "source"));
   const target = await LocalServer.start(join(dir, "target"));
   t.after(async () => {
     await source.stop();
     await target.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const archive = join(dir, "archive");
   await run(source, "topic", "create", "salaries");

@@ -6,7 +6,7 @@ import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { propose } from "../../src/cluster/transactions/propose.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { appendAborted, appendOpen } from "../support/simulated/held-transactions.ts";
 import { startNode } from "../support/simulated/node.ts";
 import { toBody } from "../topics/cleanup/mirror.ts";
@@ -66,12 +66,12 @@ function writeFiles(dir: string, files: Iterable<readonly [string, Uint8Array]>)
 }
 
 test("saving a topic with an aborted and an open transaction", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const stopped = await writeStopped(join(dir, "stopped"));
   const server = await LocalServer.start(await writeStopped(join(dir, "running")));
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (line: string, exitCode = 0) => {
     const { code, stdout, stderr } = await server.run(line.split(" "));

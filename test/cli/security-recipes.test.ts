@@ -9,11 +9,11 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { promisify } from "node:util";
 import { freePort } from "../support/free-port.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { writeProgram } from "./support/terminal.ts";
 
 // Goal: whoever follows docs/operations/authentication.md gets what it says. Method: its blocks are run as they stand there, by a
-// shell in an empty folder; only the port is a free one.
+// shell in an empty directory; only the port is a free one.
 
 const run = promisify(execFile);
 const PATIENCE_MS = 30_000;
@@ -31,7 +31,7 @@ function blocksOf(recipe: string): readonly Block[] {
     .map(([, language = "", , code = ""]) => ({ language, code }));
 }
 
-/** A folder where `proglog` is the command line under test. */
+/** A directory where `proglog` is the command line under test. */
 class Shell {
   readonly #dir: string;
   readonly #port: number;
@@ -50,8 +50,8 @@ class Shell {
   }
 
   static async open(t: TestContext): Promise<Shell> {
-    const dir = makeFolder();
-    t.after(() => removeFolder(dir));
+    const dir = makeDirectory();
+    t.after(() => removeDirectory(dir));
     return new Shell(dir, await freePort());
   }
 
@@ -59,7 +59,7 @@ class Shell {
   async run(t: TestContext, { language, code }: Block, before = ""): Promise<string> {
     if (language === "js") {
       const file = join(this.#dir, "backend.mjs");
-      // The folder may be outside the checkout.
+      // The directory may be outside the checkout.
       writeFileSync(file, code.replace('"jose"', JSON.stringify(import.meta.resolve("jose"))));
       return (await run(process.execPath, [file], { cwd: this.#dir })).stdout;
     }

@@ -8,19 +8,19 @@ import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { examineAccess } from "../../src/cli/status/access-checks.ts";
 import type { Diagnosis } from "../../src/cli/status/diagnosis.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { pasted } from "./support/shell.ts";
 
 // Goal: a command that leaves a risky setting says so, doctor reports it, and the printed command removes it.
 // Method: the server is named only by --server, so a remedy that omits the flag fails.
 
 async function startSite(t: TestContext, settings: Parameters<typeof LocalServer.start>[1] = {}) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const dataDir = join(dir, "data");
   const server = await LocalServer.start(dataDir, { sync: "none", ...settings });
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const env: Record<string, string> = { PROGLOG_SERVER: "127.0.0.1:1", PROGLOG_DATA_DIR: dataDir };
   const call = async (words: readonly string[], expected = 0) => {

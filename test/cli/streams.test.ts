@@ -8,7 +8,7 @@ import { type Record as LogRecord, RecordSchema } from "../../src/gen/proglog/v1
 import { IS_BUN } from "../../src/platform/runtime.ts";
 import { CliProcess, killLeftovers, runProcess } from "../support/child-process/cli.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { refusal, StubServer } from "./support/stub-server.ts";
 
 // Goal: the client's own behaviour, faults first. Method: the command line against a server in
@@ -263,8 +263,8 @@ test("a file that is not there is noticed before the server is called", async ()
   const missing = await runCli(["produce", "orders", "/no/such/file"], { env: nowhere });
   assert.equal(missing.code, 1);
   assert.equal(missing.stderr, "proglog: Cannot read /no/such/file: no such file or directory\n");
-  const folder = await runCli(["produce", "orders", "/"], { env: nowhere });
-  assert.match(folder.stderr, /Cannot read \/: expected a file, got a directory/);
+  const directory = await runCli(["produce", "orders", "/"], { env: nowhere });
+  assert.match(directory.stderr, /Cannot read \/: expected a file, got a directory/);
 });
 
 const hasFullDevice = existsSync("/dev/full");
@@ -516,8 +516,8 @@ test("compressed input and pretty-printed JSON append nothing", async () => {
 });
 
 test("a producer that the topic has forgotten is opened again, also for a file", async (t) => {
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   const file = join(dir, "lines");
   writeFileSync(file, "a\n");
   for (const [at, source] of ["-", file].entries()) {
@@ -534,8 +534,8 @@ test("a producer that the topic has forgotten is opened again, also for a file",
 });
 
 test("a file whose topic was replaced fails without a retry", async (t) => {
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   const file = join(dir, "lines");
   writeFileSync(file, "a\n");
   let batchCount = 0;

@@ -3,14 +3,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FolderStore } from "../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../src/archive/stores/directory-store.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { ArchivedServer } from "./support/archived-server.ts";
 
 test("a topic is deleted although its last upload fails, and the command says so", async (t) => {
   const site = await ArchivedServer.start(t);
-  const { putIfAbsent } = FolderStore.prototype;
-  FolderStore.prototype.putIfAbsent = () =>
+  const { putIfAbsent } = DirectoryStore.prototype;
+  DirectoryStore.prototype.putIfAbsent = () =>
     Promise.reject(new ProglogError("ARCHIVE_REFUSED", "The archive is read-only"));
   try {
     await site.create("orders", "unsaved");
@@ -19,6 +19,6 @@ test("a topic is deleted although its last upload fails, and the command says so
       /Deleted topic orders.*may lack the last changes of orders,/s,
     );
   } finally {
-    FolderStore.prototype.putIfAbsent = putIfAbsent;
+    DirectoryStore.prototype.putIfAbsent = putIfAbsent;
   }
 });

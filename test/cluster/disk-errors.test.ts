@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { writeFile } from "../storage/fixture.ts";
 import { type Life, readAll, startNode, texts } from "../support/simulated/node.ts";
 
-/** A node with a topic that holds `one`; its folder is `dir`. */
+/** A node with a topic that holds `one`; its directory is `dir`. */
 async function withTopic(): Promise<Life & { readonly dir: string }> {
   const life = await startNode();
   const created = life.node.topics.create("a", {});
@@ -27,7 +27,7 @@ for (const { op, code } of [
   { op: "rename", code: "EBUSY" },
   { op: "removeDir", code: "EACCES" },
 ] as const) {
-  test(`a topic's folder that gives ${code} at ${op} is deleted all the same`, async () => {
+  test(`a topic's directory that gives ${code} at ${op} is deleted all the same`, async () => {
     const life = await withTopic();
     const { fs, node, clock, failures, dir } = life;
     fs.failNext({ op, path: new RegExp(`^${dir}`) }, code);
@@ -70,7 +70,7 @@ for (const { op, path, code } of [
   });
 }
 
-test("a server whose data folder was deleted ends; one that cannot look goes on", async () => {
+test("a server whose data directory was deleted ends; one that cannot look goes on", async () => {
   const { fs, node, clock, failures } = await startNode();
   fs.failNext({ op: "exists", path: /^node\.json$/, times: 3 }, "EACCES");
   await clock.advance(20_000);
@@ -102,7 +102,7 @@ test("a server whose journal was deleted and another one put in its place ends, 
   await node.close();
 });
 
-test("a topic whose folder was deleted under the server is served no longer, and others are", async () => {
+test("a topic whose directory was deleted under the server is served no longer, and others are", async () => {
   const life = await withTopic();
   await life.fs.removeDir(life.dir);
   await life.clock.advance(6_000);
@@ -119,7 +119,7 @@ test("a topic whose folder was deleted under the server is served no longer, and
   await life.node.close();
 });
 
-test("a folder that cannot be opened for a moment, to be synced, keeps no topic from being deleted", async () => {
+test("a directory that cannot be opened for a moment, to be synced, keeps no topic from being deleted", async () => {
   const { fs, node, clock, failures } = await startNode();
   const { id } = await node.topics.create("b", {});
   const syncDir = fs.syncDir.bind(fs);

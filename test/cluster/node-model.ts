@@ -75,7 +75,7 @@ export class NodeModel {
   readonly deletedIds = new Set<number>();
   /** Of the last batch that was sent. */
   batchNumber: number;
-  /** With `--sync none` a power cut may take the catalogue's entry and leave the folder made for it, empty. */
+  /** With `--sync none` a power cut may take the catalogue's entry and leave the directory made for it, empty. */
   mayForgetCreation = false;
 
   constructor(batchNumber = 0) {
@@ -90,7 +90,7 @@ export class NodeModel {
   /** Compares a node that has just started with what is known, and learns what was not. */
   async verify(node: Node, fs: SimFileSystem): Promise<void> {
     this.#verifyCatalogue(node);
-    this.#verifyFolders(fs);
+    this.#verifyDirectories(fs);
     for (const model of this.topics.values()) {
       const topic = node.topics.topic(model.name, model.id);
       verifySettings(topic, model);
@@ -99,7 +99,7 @@ export class NodeModel {
   }
 
   /** Nothing is left of topics that are gone. */
-  #verifyFolders(fs: SimFileSystem): void {
+  #verifyDirectories(fs: SimFileSystem): void {
     const ids = new Set(["0", ...Array.from(this.topics.values(), ({ id }) => `${id}`)]);
     for (const path of fs.sizes().keys()) {
       const [top, id = "", name = ""] = path.split("/");

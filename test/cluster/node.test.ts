@@ -40,7 +40,7 @@ test("what was appended is there after a clean stop, which the next start neithe
   assert.deepEqual([...first.failures, ...second.failures], []);
 });
 
-test("a second node on the same folder is refused, and changes nothing", async () => {
+test("a second node on the same directory is refused, and changes nothing", async () => {
   const first = await startNode();
   const before = first.fs.dump();
   const second = Node.open({ ...nodeOptions(first.fs, 2), isAlive: ({ pid }) => pid === 1 });
@@ -122,7 +122,7 @@ for (const [kind, topicDefaults] of [
   });
 }
 
-test("a folder with data of no node, or of a lost journal, is refused and kept", async () => {
+test("a directory with data of no node, or of a lost journal, is refused and kept", async () => {
   const { node, fs } = await startNode();
   await node.topics.topic("default").produce({ records: texts("a") });
   await node.close();
@@ -142,7 +142,7 @@ test("a folder with data of no node, or of a lost journal, is refused and kept",
   );
 });
 
-test("an unlisted folder is kept and reported, a half deleted one is deleted", async () => {
+test("an unlisted directory is kept and reported, a half deleted one is deleted", async () => {
   const { node, fs } = await startNode();
   await node.close();
   const files = fs.dump();

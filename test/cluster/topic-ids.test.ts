@@ -12,7 +12,7 @@ const CATALOGUE_CHECKPOINT = "topics/0/checkpoint";
 interface Start {
   /** Of the server's random numbers. */
   readonly seed?: number;
-  /** 1: makes a folder as they were before ids began anywhere. */
+  /** 1: makes a directory as they were before ids began anywhere. */
   readonly firstTopicId?: number;
 }
 
@@ -25,7 +25,7 @@ async function start(
   return { fs, node, idOf: (topic: string) => node.topics.topic(topic).info.id };
 }
 
-/** A folder with a record in "orders", of a server that was killed. */
+/** A directory with a record in "orders", of a server that was killed. */
 async function killed(options?: Start) {
   const { fs, node, idOf } = await start(new Map(), options);
   await node.topics.create("orders", {});
@@ -52,7 +52,7 @@ test("another cluster has other ids", async () => {
   assert.ok(Math.abs(one.ids.default - other.ids.default) > 2 ** 20);
 });
 
-test("a folder whose ids began at 1 counts on from its own", async () => {
+test("a directory whose ids began at 1 counts on from its own", async () => {
   const { files, ids } = await killed({ firstTopicId: 1 });
   assert.deepEqual(ids, { default: 1, orders: 2 });
   const { node } = await start(files);
@@ -64,7 +64,7 @@ for (const [which, options] of [
   ["a new", {}],
   ["an old", { firstTopicId: 1 }],
 ] as const) {
-  test(`${which} folder has the same ids again when the catalogue's checkpoint is lost`, async () => {
+  test(`${which} directory has the same ids again when the catalogue's checkpoint is lost`, async () => {
     const { files, ids } = await killed(options);
     assert.ok(files.delete(CATALOGUE_CHECKPOINT));
     const { node, idOf } = await start(files);
@@ -74,7 +74,7 @@ for (const [which, options] of [
   });
 }
 
-test("a folder that came from another cluster is kept", async () => {
+test("a directory that came from another cluster is kept", async () => {
   const { files } = await killed();
   files.set(
     "topics/2/00000000000000000000.log",

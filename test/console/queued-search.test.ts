@@ -10,18 +10,18 @@ import {
 } from "../../src/console/queued-search.ts";
 import { type Group, Outcome } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { connect } from "../../src/sdk/node.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../support/child-process/server.ts";
+import { makeDirectory, removeDirectory, ServerProcess } from "../support/child-process/server.ts";
 import { eventually } from "../support/eventually.ts";
 
 describe("the search for queued jobs", () => {
-  const dir = makeFolder("queued");
+  const dir = makeDirectory("queued");
   let server: ServerProcess;
   before(async () => {
     server = await ServerProcess.start(dir);
   });
   after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
 
   async function createQueue(topic: string) {

@@ -33,7 +33,7 @@ test("files are used again once all their entries are in checkpoints", async () 
   assert.ok(journal.usedBytes <= 4 * SMALL.fileBytes);
 });
 
-test("a file is free also when the folder could not be opened for a moment", async () => {
+test("a file is free also when the directory could not be opened for a moment", async () => {
   const { fs, journal, clock } = await opened();
   await appendMany(journal, 30);
   await journal.idle();

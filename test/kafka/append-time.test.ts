@@ -8,7 +8,7 @@ import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { API_VERSIONS, LIST_OFFSETS, SHARE_FETCH } from "../../src/kafka/gen/messages.ts";
 import { eventually } from "../support/eventually.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { alter, createTopic, entriesOf } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce, readBatches, TEST_TIME_MS } from "./support/batches.ts";
 import { startKafka } from "./support/server.ts";
@@ -113,8 +113,8 @@ test("LogAppendTime", async (t) => {
   });
 
   await t.test("it needs feature level 14, and a restore keeps the times", async (t) => {
-    const archive = makeFolder();
-    t.after(() => removeFolder(archive));
+    const archive = makeDirectory();
+    t.after(() => removeDirectory(archive));
     assert.equal((await server.run(["backup", archive, TOPIC])).code, 0);
     const old = await startKafka(t, async (cwd) => {
       await extract({ cwd, file: "test/system/released/4b74c3e2/crash.tar.gz" });

@@ -8,7 +8,7 @@ import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { alter, describe } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
 import { startKafka } from "./support/server.ts";
@@ -27,11 +27,11 @@ test("an upgraded server refuses Kafka's protocol until the feature level is rai
 });
 
 test("only the leader serves a partition, and its successor recognizes a retry", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const servers = new Map<number, LocalServer>();
   t.after(async () => {
     await Promise.all(Array.from(servers.values(), (server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   // Each server advertises its number as its port.
   for (const number of [1, 2, 3]) {

@@ -10,7 +10,7 @@ import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { KAFKA_CONFIG_NAMES } from "../../src/topics/definitions/kafka-configs.ts";
 import { levelOfSetting } from "../../src/topics/definitions/settings.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import {
   alter,
   BROKER_RESOURCE,
@@ -292,9 +292,9 @@ test("Kafka's topic settings", async (t) => {
       numPartitions: 2,
       configs: entriesOf(GIVEN),
     });
-    const folder = makeFolder();
-    t.after(() => removeFolder(folder));
-    const archive = join(folder, "archive");
+    const directory = makeDirectory();
+    t.after(() => removeDirectory(directory));
+    const archive = join(directory, "archive");
     assert.equal((await server.run(["backup", archive, name])).code, 0);
     assert.equal((await server.run(["restore", archive, name, "--as", "copy"])).code, 0);
     const unlimited = { ...GIVEN, "cleanup.policy": "delete", "retention.ms": "-1" };

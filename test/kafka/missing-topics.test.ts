@@ -12,7 +12,7 @@ import {
 import { METADATA } from "../../src/kafka/gen/messages.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { startKafka } from "./support/server.ts";
 import { WireClient } from "./support/wire-client.ts";
 
@@ -102,14 +102,14 @@ test("each token has its own part of the list", async (t) => {
 });
 
 test("doctor names a topic that a client has requested from another server", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const first = await LocalServer.start(join(dir, "1"));
   const second = await LocalServer.start(join(dir, "2"), { join: first.address });
   const client = await WireClient.connect(second.address);
   t.after(async () => {
     client.close();
     await Promise.all([first.stop(), second.stop()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   let output = "";
   await eventually("doctor to report the missing topic", async () => {

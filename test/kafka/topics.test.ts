@@ -15,7 +15,7 @@ import {
   METADATA,
 } from "../../src/kafka/gen/messages.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { alter, createTopic, deleteRecords, describe, entriesOf } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
 import { startKafka } from "./support/server.ts";
@@ -189,13 +189,13 @@ test("a topic is created on first use if the server, the client and the grants a
 });
 
 test("every server of three administers topics", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const servers: LocalServer[] = [];
   const clients: WireClient[] = [];
   t.after(async () => {
     for (const client of clients) client.close();
     await Promise.all(servers.map((server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   for (const name of ["a", "b", "c"]) {
     const flags = { sync: "none", ...(servers[0] && { join: servers[0].address }) };

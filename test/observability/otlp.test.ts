@@ -13,7 +13,7 @@ import { openOtlpSender } from "../../src/observability/exporters.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { Server } from "../../src/server/server.ts";
 import { eventually } from "../support/eventually.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { readFileWithoutNames } from "../support/silent-names.ts";
 import { fromTier } from "../support/tier.ts";
 import { Collector, type SentSpan } from "./collector.ts";
@@ -32,7 +32,7 @@ async function startServer(
   collector: Collector,
   flags: Readonly<Record<string, string>> = {},
 ): Promise<Server> {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const { settings } = resolveSettings({
     flags: { "data-dir": dir, listen: "127.0.0.1:0", "otlp-endpoint": collector.url, ...flags },
     env: {},
@@ -41,7 +41,7 @@ async function startServer(
   const server = await Server.open(settings, SILENT_LOGGER, new AbortController().signal, fail);
   collector.stops.push(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   return server;
 }
@@ -132,8 +132,8 @@ test("a consumer is linked to who produced its records, and callers decide what 
 
 test("metrics are sent by the names of the conventions, at the latest when the server stops", async (t) => {
   const collector = await Collector.start(t);
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   const flags = { "data-dir": dir, listen: "127.0.0.1:0", "otlp-endpoint": `${collector.url}/` };
   const { settings } = resolveSettings({ flags, env: {} });
   const fail = (error: unknown) => assert.fail(String(error));

@@ -46,7 +46,7 @@ test(
   "by default, not even a small read from the page cache runs on the main thread",
   skipOnDeno("Deno takes a result at once if the other thread is quick"),
   () =>
-    inFolder(async (root) => {
+    inDirectory(async (root) => {
       await writeFile(join(root, "file"), "cached");
       const file = await diskFileSystem(root).open("file", { mode: "read" });
       try {
@@ -65,7 +65,7 @@ test(
 
 function diskContract(adapter: DiskAdapter): void {
   test("the bytes of a write and of a read pass through another thread", { skip: !isLinux }, () =>
-    inFolder(async (root) => {
+    inDirectory(async (root) => {
       const bytesOfThisThread = () => {
         const counts = readFileSync("/proc/thread-self/io", "utf8").matchAll(/^[rw]char: (\d+)/gm);
         return [...counts].reduce((sum, [, count]) => sum + Number(count), 0);
@@ -97,7 +97,7 @@ function diskContract(adapter: DiskAdapter): void {
     "files have mode 0600 and directories 0700, even with a umask of 0",
     { skip: isWindows },
     () =>
-      inFolder(async (root) => {
+      inDirectory(async (root) => {
         const program = `
         await fs.makeDir("dir/below");
         await fs.open("dir/below/a", { mode: "create" });
@@ -111,7 +111,7 @@ function diskContract(adapter: DiskAdapter): void {
   );
 
   test("the root itself is made by makeDir()", () =>
-    inFolder(async (root) => {
+    inDirectory(async (root) => {
       const fs = adapter.at(join(root, "new/root"));
       assert.equal(await fs.exists(""), false);
       await rejectsWith("ENOENT", fs.list(""));
@@ -120,7 +120,7 @@ function diskContract(adapter: DiskAdapter): void {
     }));
 
   test("positions go beyond 4 GiB", { skip: isWindows }, () =>
-    inFolder(async (root) => {
+    inDirectory(async (root) => {
       const fs = adapter.at(root);
       await withFile(fs.open("a", { mode: "create" }), async (file) => {
         await file.write([bytes("far")], toPosition(5 * GIB + 1));
@@ -147,8 +147,8 @@ function diskContract(adapter: DiskAdapter): void {
     }
   });
 
-  // Folders and files of /proc cannot be synced, and say so: the call does reach the system.
-  test("syncs that the system refuses reject, but for those of folders that cannot be synced", {
+  // Directories and files of /proc cannot be synced, and say so: the call does reach the system.
+  test("syncs that the system refuses reject, but for those of directories that cannot be synced", {
     skip: !isLinux,
   }, async () => {
     const fs = adapter.at("/proc");
@@ -169,7 +169,7 @@ function diskContract(adapter: DiskAdapter): void {
 
   // A process may write files of a certain size only: the last write that fits in part is short.
   test("write() goes on after a short write", { skip: !isLinux }, () =>
-    inFolder(async (root) => {
+    inDirectory(async (root) => {
       const program = `
         const file = await fs.open("a", { mode: "create" });
         const parts = [new Uint8Array(3000).fill(1), new Uint8Array(3000).fill(2)];
@@ -189,7 +189,7 @@ function diskContract(adapter: DiskAdapter): void {
     "a synced write asks the system for O_DSYNC",
     { skip: !isLinux, ...skipOnDeno("Deno syncs after the write instead") },
     () =>
-      inFolder(async (root) => {
+      inDirectory(async (root) => {
         const fs = adapter.at(root);
         const flags = async () => {
           const [fd] = await descriptorsOf(join(root, "a"));
@@ -210,7 +210,7 @@ function diskContract(adapter: DiskAdapter): void {
     "errors name their system call, so that only a failed change of a file is fatal",
     { skip: !isLinux },
     () =>
-      inFolder(async (root) => {
+      inDirectory(async (root) => {
         const fs = adapter.at(root);
         await fs.makeDir("dir");
         await putText(fs, "a", "x");
@@ -230,7 +230,7 @@ function diskContract(adapter: DiskAdapter): void {
   );
 
   test("an open file has one descriptor, and a closed file has none", { skip: !isLinux }, () =>
-    inFolder(async (root) => {
+    inDirectory(async (root) => {
       const fs = adapter.at(root);
       await putText(fs, "a", "x");
       await withFile(fs.open("a", { mode: "read" }), async (file) => {
@@ -251,7 +251,7 @@ function diskContract(adapter: DiskAdapter): void {
     "a file is mapped only with mmap, and only if it is opened for reading",
     { skip: !isLinux },
     () =>
-      inFolder(async (root) => {
+      inDirectory(async (root) => {
         for (const mode of ["write", "read"] as const) {
           await writeFile(join(root, mode), "x");
           await withFile(adapter.at(root).open(mode, { mode }), async (file) => {
@@ -267,7 +267,7 @@ function diskContract(adapter: DiskAdapter): void {
 }
 
 test("each runtime gets its own adapter, and only Bun's uses mmap", { skip: !isLinux }, () =>
-  inFolder(async (root) => {
+  inDirectory(async (root) => {
     const fs = diskFileSystem(root, { mmap: true });
     assert.equal(fs instanceof BunFileSystem, IS_BUN);
     await putText(fs, "a", "x");
@@ -337,7 +337,7 @@ test("any other error is told at once", async () => {
   assert.equal(tries, 1);
 });
 
-async function inFolder(work: (root: string) => Promise<void>): Promise<void> {
+async function inDirectory(work: (root: string) => Promise<void>): Promise<void> {
   const root = await mkdtemp(join(tmpdir(), "proglog-disk-"));
   try {
     await work(root);

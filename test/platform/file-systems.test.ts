@@ -13,14 +13,15 @@ import { DISK_ADAPTERS } from "../support/disk-adapters.ts";
 import { makeRandom } from "../support/prng.ts";
 import { type FileSystemSubject, fileSystemSuite } from "../support/suites/file-system-suite.ts";
 
-for (const { at, ...subject } of DISK_ADAPTERS) fileSystemSuite({ ...subject, make: inFolder(at) });
+for (const { at, ...subject } of DISK_ADAPTERS)
+  fileSystemSuite({ ...subject, make: inDirectory(at) });
 fileSystemSuite({
   name: "overlay",
-  make: inFolder((root) => new OverlayFileSystem(diskFileSystem(root))),
+  make: inDirectory((root) => new OverlayFileSystem(diskFileSystem(root))),
 });
 fileSystemSuite({
   name: "with quotas",
-  make: inFolder((root) => {
+  make: inDirectory((root) => {
     const one = new FairLimiter(1);
     const quotas = { reads: one, writes: one, syncs: one, journalReads: one };
     return new QuotaFileSystem(diskFileSystem(root), quotas, "journal");
@@ -29,7 +30,7 @@ fileSystemSuite({
 fileSystemSuite({ name: "simulated", make: simulated(3) });
 fileSystemSuite({ name: "simulated, slow", make: simulated(40) });
 
-function inFolder(open: (root: string) => FileSystem): FileSystemSubject["make"] {
+function inDirectory(open: (root: string) => FileSystem): FileSystemSubject["make"] {
   return async () => {
     const root = await mkdtemp(join(tmpdir(), "proglog-files-"));
     return {

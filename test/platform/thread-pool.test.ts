@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 import { generateKeyPair, SignJWT } from "jose";
 import { jwtVerifier } from "../../src/access/jwt.ts";
-import { FolderStore } from "../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../src/archive/stores/directory-store.ts";
 import { toPosition } from "../../src/base/units.ts";
 import { decompressInBackground } from "../../src/platform/codecs/decompress.ts";
 import { compress } from "../../src/platform/compression.ts";
@@ -18,7 +18,7 @@ import { QuotaFileSystem } from "../../src/platform/quota-file-system.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
 import { readSettingsFile } from "../../src/platform/settings-files.ts";
 import { enforceQuotas, QUOTAS } from "../../src/platform/thread-pool.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const BYTES = Buffer.from("record");
 const RULES = {
@@ -30,8 +30,8 @@ const RULES = {
 };
 const START = toPosition(0);
 
-const dir = makeFolder();
-after(() => removeFolder(dir));
+const dir = makeDirectory();
+after(() => removeDirectory(dir));
 const fs = new QuotaFileSystem(diskFileSystem(dir), QUOTAS, "journal");
 await fs.makeDir("journal");
 await fs.makeDir("topic");
@@ -52,7 +52,7 @@ const JOBS: readonly (readonly [keyof typeof QUOTAS, () => Promise<unknown>])[] 
   ["syncs", () => segment.sync()],
   ["syncs", () => fs.syncDir("topic")],
   ["journalReads", () => wal.read(new Uint8Array(1), START)],
-  ["archives", () => new FolderStore(dir).get("missing")],
+  ["archives", () => new DirectoryStore(dir).get("missing")],
   ["settings", () => readSettingsFile(import.meta.filename)],
   ["lookups", () => lookup("localhost")],
   ["computation", () => compress("gzip", BYTES)],

@@ -13,7 +13,7 @@ import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { startRelay as startProxy } from "../support/held-relay.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { withServers } from "./setup.ts";
 
 const setUpServers = withServers();
@@ -203,14 +203,14 @@ test("a relay exits if its password is refused, or its statements are, for longe
 
 test("a relay whose only permission comes from a policy moves rows", async (t) => {
   const { startProbed, insert, untilRows } = await setUp(t);
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const flags = { "acl-model": join(dir, "model.conf"), "acl-policy": join(dir, "policy.csv") };
   writeFileSync(flags["acl-model"], CASBIN_MODEL);
   writeFileSync(flags["acl-policy"], "p, anonymous, default, produce\n");
   const server = await LocalServer.start(join(dir, "data"), flags);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   await insert("'a'", "1", 1, "default");
   const relay = await startProbed([], { PROGLOG_SERVER: server.address });

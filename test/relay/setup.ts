@@ -3,7 +3,7 @@ import { after, before, type TestContext } from "node:test";
 import { createTableSql } from "../../src/relay/schema.ts";
 import { CliProcess } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { Postgres } from "../support/postgres.ts";
 
 /** Starts both servers for a file. @returns a function that gives a test an empty table, and a topic of its own */
@@ -13,14 +13,14 @@ export function withServers() {
   let dir: string;
   let testCount = 0;
   before(async () => {
-    dir = makeFolder();
+    dir = makeDirectory();
     postgres = await Postgres.start("fsync=off");
     server = await LocalServer.start(dir);
   });
   after(async () => {
     await postgres.close();
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
 
   async function run(line: string): Promise<string> {

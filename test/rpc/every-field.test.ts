@@ -17,7 +17,7 @@ import { freePort } from "../support/free-port.ts";
 import { infoOf, MemoryLogger } from "../support/in-process/api.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { connect2 } from "../support/in-process/ports.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { callOn, envelope, type RawAnswer } from "../support/raw-calls.ts";
 import { isAtLeast } from "../support/tier.ts";
 import { proveServer } from "./peer/prove-server.ts";
@@ -54,9 +54,9 @@ let servers: LocalServer[] = [];
 /** Of all servers. */
 const logger = new MemoryLogger();
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 const dataDir = (number: number) => join(dir, `${number}`);
 

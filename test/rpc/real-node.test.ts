@@ -8,8 +8,8 @@ import { clientsOf, collect, failsWith, GRPC, text, WAYS } from "../support/in-p
 import { startNodeApi } from "../support/in-process/node-api.ts";
 
 // Goal: the API over the real topics behaves as over those in memory, on which the
-// other tests of this folder rely. Method: the calls whose answers depend on the
-// contract between the two, on a real folder, and again after a restart.
+// other tests of this directory rely. Method: the calls whose answers depend on the
+// contract between the two, on a real directory, and again after a restart.
 
 const TOPIC = { topic: "default" };
 

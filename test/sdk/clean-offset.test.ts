@@ -9,7 +9,7 @@ import { connect, type Log } from "proglog";
 import { PartitionHandle } from "../../src/topics/partition-handle.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
 import { freePort } from "../support/free-port.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 /** More than a message has, and less than all records. */
@@ -23,7 +23,7 @@ before(async () => {
   const marks = { cleanOffset: 1_000, marksBefore: 1_000 };
   const mocked = mock.getter(PartitionHandle.prototype, "marks", () => marks);
   unmock = () => mocked.mock.restore();
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"), { listen: `127.0.0.1:${await freePort()}` });
   log = connect(`http://${server.address}`);
 });
@@ -32,7 +32,7 @@ after(async () => {
   await log.close();
   await server.stop();
   unmock();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 /** Appends where no reader sees it, and restarts: the server checks only reads from disk. */

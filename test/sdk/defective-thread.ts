@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { workerData } from "node:worker_threads";
 import type { ThreadData } from "../../src/server/server-thread.ts";
 
-// A server's thread with a defect: it throws when its folder has a file of that name.
+// A server's thread with a defect: it throws when its directory has a file of that name.
 
 const { dataDir } = workerData as ThreadData;
 setInterval(() => {

@@ -13,9 +13,9 @@ import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import {
   LocalServer,
-  makeFolder,
+  makeDirectory,
   makeOldDataDir,
-  removeFolder,
+  removeDirectory,
 } from "../support/in-process/server.ts";
 import { isAtLeast } from "../support/tier.ts";
 import { textsOf, withFetch } from "./support.ts";
@@ -25,7 +25,7 @@ import { textsOf, withFetch } from "./support.ts";
 
 const TOPIC = "default";
 
-const dir = makeFolder();
+const dir = makeDirectory();
 const addresses: string[] = [];
 const servers = new Map<string, RealServer>();
 let admin: Log;
@@ -46,7 +46,7 @@ before(async () => {
 after(async () => {
   await Promise.all([...servers.values()].map((server) => server.kill()));
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 function post(address: string, method: string, body: object, headers = {}): Promise<Response> {

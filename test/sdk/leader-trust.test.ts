@@ -21,7 +21,7 @@ import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { refusal } from "../cli/support/stub-server.ts";
 import { type Certificate, makeCertificates } from "../support/certificates.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: credentials and records go only to servers that the configured trust covers. Method: a mock server names a second
 // mock as the leader, and the second one records everything that reaches it.
@@ -29,11 +29,11 @@ import { makeFolder, removeFolder } from "../support/in-process/server.ts";
 const RECORD_COUNT = 30;
 const TOKEN = "secret";
 
-const dir = makeFolder();
+const dir = makeDirectory();
 const certificates = makeCertificates();
 after(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 function file(name: string, text: string): string {

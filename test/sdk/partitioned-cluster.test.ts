@@ -10,17 +10,17 @@ import { createAdmin } from "proglog/admin";
 import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { textsOf, withFetch } from "./support.ts";
 
 // Goal: no append of the library is forwarded, and a follower, a writer and a list outlive a server with some partitions.
 // Method: three servers in processes of their own, and a client that knows one of them.
 
-const dir = makeFolder();
+const dir = makeDirectory();
 const servers: RealServer[] = [];
 after(async () => {
   await Promise.all(servers.map((server) => server.kill()));
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 test("appends go straight to the leader of each partition, and others work while some have none", async () => {

@@ -61,7 +61,7 @@ await listKeys(log.topic("a"));
 
 const { version, revision } = RELEASES.at(-1) ?? assert.fail();
 mkdirSync("dist", { recursive: true });
-// Within the checkout, "proglog" is this package, except in the folder that has the release's package.json.
+// Within the checkout, "proglog" is this package, except in the directory that has the release's package.json.
 const dir = mkdtempSync(resolve("dist/released-types-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
 const released = join(dir, "released");

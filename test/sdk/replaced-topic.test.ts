@@ -23,14 +23,14 @@ import type { KeptBatch, OutboxStore } from "../../src/sdk/outbox/store.ts";
 import type { FetchCalls } from "../../src/sdk/transport/fetch-calls.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { textsOf } from "./support.ts";
 
 let dir = "";
 let server: LocalServer;
 let log: Log;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"));
   log = connect(`http://${server.address}`);
 });
@@ -38,7 +38,7 @@ after(async () => {
   killLeftovers();
   await log.close();
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 async function run(...args: string[]): Promise<void> {

@@ -9,7 +9,7 @@ import { createAdmin } from "proglog/admin";
 import { startInThread } from "../../src/server/start-server.ts";
 import { textsOf } from "./support.ts";
 
-// Goal: a server in a program never ends it, and leaves its folder free. Method: stop it, and have its thread fail.
+// Goal: a server in a program never ends it, and leaves its directory free. Method: stop it, and have its thread fail.
 
 /** The npm package when PROGLOG_BIN names its command: its threads start faster than those of the sources. */
 const program = process.env["PROGLOG_BIN"] ?? "";
@@ -21,7 +21,7 @@ const { startServer } = createRequire(import.meta.url)(library) as typeof import
 const dir = mkdtempSync(join(tmpdir(), "proglog-embedded-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
-test("a server keeps its records, and one at a time uses a folder", async () => {
+test("a server keeps its records, and one at a time uses a directory", async () => {
   const dataDir = join(dir, "kept");
   const events = ["SIGINT", "SIGTERM", "SIGHUP", "uncaughtException", "unhandledRejection"];
   const listeners = () => events.map((name) => process.listenerCount(name));
@@ -64,7 +64,7 @@ test("a setting that is no text is named", async () => {
   });
 });
 
-test("an exception that nobody caught in the server does not end the program, and frees the folder", async () => {
+test("an exception that nobody caught in the server does not end the program, and frees the directory", async () => {
   const dataDir = join(dir, "defective");
   const thread = new URL("./defective-thread.ts", import.meta.url);
   const server = await startInThread({ dataDir, settings: { "log-level": "error" } }, thread);

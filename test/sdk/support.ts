@@ -8,7 +8,7 @@ import { LocalServer } from "../support/in-process/server.ts";
 
 type Settings = Readonly<Record<string, string>>;
 
-/** A server in this process, with a new folder that goes with it. */
+/** A server in this process, with a new directory that goes with it. */
 export class ServerForTests {
   /** A URL. */
   readonly address: string;

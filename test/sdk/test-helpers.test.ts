@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "proglog";
 import { testJob } from "proglog/test-helpers";
-import { EXECUTABLE, makeFolder, removeFolder } from "../support/child-process/server.ts";
+import { EXECUTABLE, makeDirectory, removeDirectory } from "../support/child-process/server.ts";
 import { eventually } from "../support/eventually.ts";
 
 test("a test job shows the ID and the due time of what it has staged", async () => {
@@ -28,8 +28,8 @@ test("a test job shows the ID and the due time of what it has staged", async () 
 });
 
 test("a test server stops when its test is killed, and Git ignores its data", async (t) => {
-  const dir = makeFolder("test-server");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("test-server");
+  t.after(() => removeDirectory(dir));
   const program = `import { startTestServer } from "proglog/test-helpers";
     process.stdout.write((await startTestServer()).address, () => process.kill(process.pid, "SIGKILL"));`;
   const env = { ...process.env, PROGLOG_BIN: EXECUTABLE, TMPDIR: dir };

@@ -8,17 +8,17 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { CliProcess, runProcess } from "../support/child-process/cli.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: a CA that only Node.js supports crashes neither a server that connects to another, nor a command.
 
 test("servers and commands connect to a server whose CA has a Brainpool key", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const servers: CliProcess[] = [];
   t.after(async () => {
     for (const { child } of servers) child.kill("SIGKILL");
     await Promise.all(servers.map(({ ended }) => ended));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const issue = (name: string, curve: string, rest = "") => {
     const words = `req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:${curve} -subj /CN=${name} -keyout ${name}.key -out ${name}.pem ${rest}`;

@@ -21,7 +21,7 @@ import { SystemClock } from "../../src/platform/runtime.ts";
 import { eventually } from "../support/eventually.ts";
 import { FOR_EVER_MS } from "../support/for-ever.ts";
 import { MemoryLogger } from "../support/in-process/api.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const HOST = "127.0.0.1";
 const VALIDITY = validFor(Date.now(), 90 * DAY_MS);
@@ -58,7 +58,7 @@ async function issueWithoutClientAuth(authority: KeyPair): Promise<Files> {
 
 /** Starts a server, and a client that keeps one connection to it. */
 async function start(t: TestContext, proof: Proof, authority: KeyPair, more = {}) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const file = (name: string) => join(dir, "tls", name);
   const write = (files: Files) => {
     for (const [name, text] of Object.entries(files)) writeFileSync(file(name), text);
@@ -82,7 +82,7 @@ async function start(t: TestContext, proof: Proof, authority: KeyPair, more = {}
   t.after(async () => {
     client.close();
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   return {
     address: server.address,

@@ -22,7 +22,7 @@ import {
 } from "../../src/server/expiries.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const days = (count: number) => validFor(Date.now(), count * DAY_MS);
 /** The last days of a year. */
@@ -30,7 +30,7 @@ const lastDays = (count: number) => validFor(Date.now() - (365 - count) * DAY_MS
 const issue = (name: string, by: KeyPair) => makeCertificate(name, ["127.0.0.1"], by, days(90));
 
 async function start(t: TestContext, issuer: KeyPair, clientCa?: string) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const file = (name: string, text: string) => {
     writeFileSync(join(dir, name), text);
     return join(dir, name);
@@ -43,7 +43,7 @@ async function start(t: TestContext, issuer: KeyPair, clientCa?: string) {
   });
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (words: string, client?: KeyPair) => {
     const flags = client
@@ -151,8 +151,8 @@ test("a credential is due near the end of a long life", () => {
 });
 
 test("proglog cert warns of a certificate that outlives its CA", async (t) => {
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   assert.doesNotMatch((await runCli(["cert", dir, "--expires", "10d"])).stderr, /outlives/);
   const { code, stderr } = await runCli(["cert", dir, "--client", "ops"]);
   assert.equal(code, 0);

@@ -15,16 +15,16 @@ import { WireClient } from "../kafka/support/wire-client.ts";
 import { eventually, succeeds } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { request } from "../support/in-process/ports.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const EXTERNAL = { "external-listen": "127.0.0.1:0" };
 
 function serversOf(t: TestContext) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const servers: LocalServer[] = [];
   t.after(async () => {
     await Promise.all(servers.map((server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   return async (flags: Record<string, string>, archive?: string) => {
     if (archive !== undefined) await extract({ cwd: dir, file: archive });
@@ -145,8 +145,8 @@ test("the status reports servers that advertise the same external address", asyn
 
 test("servers learn each other's external addresses when the feature level is raised", async (t) => {
   const start = serversOf(t);
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   const flags = { ...EXTERNAL, "cluster-secret-file": join(dir, "secret") };
   writeFileSync(flags["cluster-secret-file"], randomUUID(), { mode: 0o600 });
   const first = await start(flags, "test/system/released/e9e6049c/crash.tar.gz");

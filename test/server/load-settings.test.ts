@@ -420,7 +420,7 @@ test("a file that was named must exist", async () => {
   }
 });
 
-test("a data folder without a name is refused, from wherever it comes", () => {
+test("a data directory without a name is refused, from wherever it comes", () => {
   const asFlag = { flags: { "data-dir": "" }, env: {} };
   assert.throws(() => resolveSettings(asFlag), /Cannot read --data-dir: the path is empty; use/);
   const file = { path: "p.toml", values: { "data-dir": "" } };
@@ -453,7 +453,7 @@ test("values are read as people write them", () => {
   );
 });
 
-test("a path that is hardly meant makes no other data folder", async () => {
+test("a path that is hardly meant makes no other data directory", async () => {
   const dir = await mkdtemp(join(tmpdir(), "proglog-paths-"));
   try {
     for (const [name, fault] of [

@@ -7,11 +7,11 @@ import { GroupService } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { resolveSettings } from "../../src/server/load-settings.ts";
 import { METRIC_TABLES, Server } from "../../src/server/server.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 /** @returns its address, and that of its port for probes */
 async function startServer(t: TestContext): Promise<{ address: string; probeAddress: string }> {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const { settings } = resolveSettings({
     flags: {
       "data-dir": dir,
@@ -32,7 +32,7 @@ async function startServer(t: TestContext): Promise<{ address: string; probeAddr
   const server = await Server.open(settings, logger, new AbortController().signal, fail);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   return { address: server.address, probeAddress: `127.0.0.1:${probePort}` };
 }

@@ -9,11 +9,11 @@ import { IS_BUN } from "../../src/platform/runtime.ts";
 import { killLeftovers, runProcess } from "../support/child-process/cli.ts";
 import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
-const root = makeFolder();
+const root = makeDirectory();
 afterEach(killLeftovers);
-after(() => removeFolder(root));
+after(() => removeDirectory(root));
 
 // Node.js needs WebAssembly to strip types, so only our own modules fail there.
 const PRELOAD = join(root, "preload.cjs");

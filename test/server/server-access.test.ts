@@ -20,7 +20,7 @@ import { resolveSettings } from "../../src/server/load-settings.ts";
 import { requestLogLevel } from "../../src/server/log-level-request.ts";
 import { ServerAccess } from "../../src/server/server-access.ts";
 import { RealServer } from "../support/child-process/serve.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const MODEL = [
   "[request_definition]\nr = sub, obj, act\n[policy_definition]\np = sub, obj, act",
@@ -32,8 +32,8 @@ type Texts = Readonly<Record<string, string>>;
 
 /** The access of a server without tokens and grants. @param files their content, by the names of their settings */
 async function open(t: TestContext, files: Texts, more: Texts = {}) {
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   const write = async (texts: Texts) => {
     for (const [name, text] of Object.entries(texts)) await writeFile(join(dir, name), text);
   };
@@ -196,13 +196,13 @@ test("--tls-client-auth request permits a public address, and in a cluster needs
 test("SIGHUP applies a new log level although a file cannot be used", {
   skip: process.platform === "win32",
 }, async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const [data, keys] = [join(dir, "data"), join(dir, "keys")];
   await writeFile(keys, (await newIssuer()).keys);
   const server = await RealServer.start(data, ["--jwt-keys", keys, "--log-level", "error"]);
   t.after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   await writeFile(keys, "");
   await requestLogLevel(data, "info");

@@ -13,7 +13,7 @@ import { Server } from "../../src/server/server.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: a mistake in the settings of a secured cluster gets a message that names the setting. Method: real certificates
 // and servers, with one mistake at a time.
@@ -27,8 +27,8 @@ const CORRECT = { ...pair("server"), ...CA };
 
 /** Writes the files that the cases name, and returns their directory. */
 async function writeFiles(t: TestContext): Promise<string> {
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   const valid = validFor(Date.now(), 100 * DAY_MS);
   // Both CAs have the same name, as after running the same command twice.
   const [ca, otherCa] = [await makeAuthority("CA", valid), await makeAuthority("CA", valid)];

@@ -23,15 +23,15 @@ import { killLeftovers, PROGLOG } from "../support/child-process/cli.ts";
 import { RealServer } from "../support/child-process/serve.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
-import { makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 const POSIX = { skip: process.platform === "win32" };
 /** More than the pool has threads. */
 const CALLERS = 100;
 
-const root = makeFolder();
+const root = makeDirectory();
 afterEach(killLeftovers);
-after(() => removeFolder(root));
+after(() => removeDirectory(root));
 
 function hang(paths: readonly string[]): void {
   execFileSync(

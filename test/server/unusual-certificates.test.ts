@@ -18,7 +18,7 @@ import { Certificate, loadCertificateLibrary } from "../../src/platform/certific
 import { IS_BUN, IS_DENO } from "../../src/platform/runtime.ts";
 import { printSubject } from "../../src/server/expiries.ts";
 import { runCli } from "../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 /** Self-signed CAs that not every runtime can create. */
 const P521_WITH_SHA256 = `-----BEGIN CERTIFICATE-----
@@ -70,9 +70,9 @@ IFKBBUoVC2loPi5tdgIhANDlRASnhEL6XQTzv8i1IAWwDAr5vwcjT6s8cRaD7ScC
 -----END CERTIFICATE-----
 `;
 
-function folder(t: TestContext) {
-  const dir = makeFolder();
-  t.after(() => removeFolder(dir));
+function directory(t: TestContext) {
+  const dir = makeDirectory();
+  t.after(() => removeDirectory(dir));
   return (name: string, text: string) => {
     writeFileSync(join(dir, name), text);
     return join(dir, name);
@@ -80,7 +80,7 @@ function folder(t: TestContext) {
 }
 
 async function check(t: TestContext, { cert, key }: KeyPair, ca: string, flags = "") {
-  const file = folder(t);
+  const file = directory(t);
   const { code, stderr } = await runCli([
     ...`serve --check-config ${flags}`.trim().split(" "),
     ...["--tls-cert", file("cert", cert), "--tls-key", file("key", key)],
@@ -114,8 +114,8 @@ test("a certificate that never expires works in every call that reports on it", 
   };
   const ca = await makeAuthority("ca", validity);
   const own = await makeCertificate("ann", ["127.0.0.1"], ca, validity);
-  const dir = makeFolder();
-  const file = folder(t);
+  const dir = makeDirectory();
+  const file = directory(t);
   const [cert, key, authority] = [
     file("cert", own.cert),
     file("key", own.key),
@@ -128,7 +128,7 @@ test("a certificate that never expires works in every call that reports on it", 
   });
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const run = async (words: string) => {
     const tls = ["--tls-ca", authority, "--client-cert", cert, "--client-key", key];

@@ -21,7 +21,7 @@ import { batchOf, fetchFrom, produce, type TestRecord } from "../kafka/support/b
 import { WireClient } from "../kafka/support/wire-client.ts";
 import { eventually } from "../support/eventually.ts";
 import { clientsOf, collect, text, WAYS } from "../support/in-process/api.ts";
-import { LocalServer, makeFolder, removeFolder } from "../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 /** A record as Kafka's clients have it, with the time only if the read has returned one. */
 type Plain = Omit<TestRecord, "timeMs"> & { readonly timeMs?: number };
@@ -77,12 +77,12 @@ function contentOf({ key, value, headers }: Plain, omitted = /^$/) {
 }
 
 test("every append path accepts the records of every read", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const first = await LocalServer.start(join(dir, "1"));
   const servers = [first];
   t.after(async () => {
     await Promise.all(servers.map((server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   for (const path of ["on", "off"])
     servers.push(
@@ -206,13 +206,13 @@ test("every append path accepts the records of every read", async (t) => {
   await check("produce --input json", reads, dueTime);
   await run("produce target --input json", await run("consume source --format json"));
   await check("consume | produce", stored, dueTime);
-  const folder = join(dir, "1", "topics", (await first.topicIds()).get(topic) ?? "");
+  const directory = join(dir, "1", "topics", (await first.topicIds()).get(topic) ?? "");
   // Acknowledged records reach their segment a little later. The fifth is the copy of the delayed one.
   await eventually(
     "the records to reach their segment",
-    async () => JSON.parse(await run(`log inspect ${folder} -o json`)).nextOffset >= 5,
+    async () => JSON.parse(await run(`log inspect ${directory} -o json`)).nextOffset >= 5,
   );
-  await run(`log import ${folder} target`);
+  await run(`log import ${directory} target`);
   await check("log import", stored, dueTime);
 
   const withValues = reads.filter(({ value, timeMs }) => value !== null && timeMs === undefined);

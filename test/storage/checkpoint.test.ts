@@ -165,7 +165,7 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 50 : 17)) {
     const random = makeRandom(seed);
     let fs = new SimFileSystem(random);
     await fs.makeDir(DIR);
-    await syncFolders(fs);
+    await syncDirectories(fs);
     let written = -1;
     for (let life = 0; life < 3; life += 1) {
       const end = fs.steps + 1 + Math.floor(random() * 40);
@@ -194,7 +194,7 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 50 : 17)) {
   });
 }
 
-async function syncFolders(fs: FileSystem): Promise<void> {
+async function syncDirectories(fs: FileSystem): Promise<void> {
   for (const dir of [DIR, "topics", ""]) await fs.syncDir(dir);
 }
 

@@ -12,7 +12,7 @@ import { test } from "node:test";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
 import { isAlive, processIdentity } from "../../src/platform/process.ts";
 import { IS_DENO } from "../../src/platform/runtime.ts";
-import { holderOf, lockByName, lockFolder } from "../../src/storage/directory-lock.ts";
+import { holderOf, lockByName, lockDirectory } from "../../src/storage/directory-lock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { makeRandom } from "../support/prng.ts";
 import { fromTier } from "../support/tier.ts";
@@ -21,37 +21,37 @@ import { onDisks } from "./fixture.ts";
 const nobodyIsAlive = () => false;
 
 // In two containers both are process 1, and neither sees the other.
-onDisks("a folder has one user, also when processes cannot see each other", async (fs) => {
+onDisks("a directory has one user, also when processes cannot see each other", async (fs) => {
   await fs.makeDir("");
   const self = { bootId: "boot", pid: 1, startTime: "7", host: "a" };
-  const lock = await lockFolder(fs, self, nobodyIsAlive);
+  const lock = await lockDirectory(fs, self, nobodyIsAlive);
   assert.equal(lock.isSure, true);
   const other = { ...self, startTime: "9", host: "b" };
-  await assert.rejects(lockFolder(fs, other, nobodyIsAlive), {
+  await assert.rejects(lockDirectory(fs, other, nobodyIsAlive), {
     reason: "DATA_DIR_LOCKED",
     message: "Cannot use the data directory: it is in use by process 1 (on host a)",
     metadata: { pid: "1" },
   });
   await lock.release();
-  const next = await lockFolder(fs, other, nobodyIsAlive);
+  const next = await lockDirectory(fs, other, nobodyIsAlive);
   await next.release();
   assert.deepEqual(await fs.list(""), ["LOCK.held"]);
 });
 
-test("a full disk that has no room even for a name does not keep a server from its folder", async () => {
+test("a full disk that has no room even for a name does not keep a server from its directory", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   await fs.makeDir("");
   const self = { bootId: "boot", pid: 11, startTime: "7" };
   const other = { ...self, pid: 12 };
-  await lockFolder(fs, self, nobodyIsAlive);
+  await lockDirectory(fs, self, nobodyIsAlive);
   const full = fs.reopen();
   full.failNext({ op: "open", path: /LOCK\.boot/, times: 2 }, "ENOSPC");
   await assert.rejects(
-    lockFolder(full, other, () => true),
+    lockDirectory(full, other, () => true),
     { metadata: { pid: "11" } },
   );
-  const lock = await lockFolder(full, other, nobodyIsAlive);
-  await assert.rejects(lockFolder(full, self, nobodyIsAlive), { reason: "DATA_DIR_LOCKED" });
+  const lock = await lockDirectory(full, other, nobodyIsAlive);
+  await assert.rejects(lockDirectory(full, self, nobodyIsAlive), { reason: "DATA_DIR_LOCKED" });
   await lock.release();
 });
 
@@ -61,16 +61,16 @@ onDisks("a server that only knows the lock by name is respected, and respects ou
   assert.ok(old !== undefined && ours !== undefined);
   const alive = () => true;
   const named = await lockByName(fs, old, alive);
-  await assert.rejects(lockFolder(fs, ours, alive), { metadata: { pid: "11" } });
+  await assert.rejects(lockDirectory(fs, ours, alive), { metadata: { pid: "11" } });
   await named.release();
-  const lock = await lockFolder(fs, ours, alive);
+  const lock = await lockDirectory(fs, ours, alive);
   await assert.rejects(lockByName(fs, old, alive), { metadata: { pid: "12" } });
   await lock.release();
 });
 
 // Windows tells no start time, and soon reuses the ID of a server that was killed.
 onDisks(
-  "a process that only has the ID of the last holder does not keep the folder",
+  "a process that only has the ID of the last holder does not keep the directory",
   async (fs) => {
     await fs.makeDir("");
     const [killed, next] = [11, 12].map((pid) => ({ bootId: "", pid, startTime: "" }));
@@ -79,21 +79,21 @@ onDisks(
     await lockByName(fs, killed, alive);
     // Offline commands cannot tell whether the file system has locks, so they must assume that it still runs.
     assert.equal((await holderOf(fs, alive))?.pid, 11);
-    const lock = await lockFolder(fs, next, alive);
+    const lock = await lockDirectory(fs, next, alive);
     assert.equal((await holderOf(fs, alive))?.pid, 12);
-    await assert.rejects(lockFolder(fs, killed, alive), { metadata: { pid: "12" } });
+    await assert.rejects(lockDirectory(fs, killed, alive), { metadata: { pid: "12" } });
     await lock.release();
   },
 );
 
-/** Takes the folder, says so, and keeps it until it is killed. */
+/** Takes the directory, says so, and keeps it until it is killed. */
 function holder(root: string, command: readonly string[] = []): ChildProcess {
   const module = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
   const program = `
     const { diskFileSystem } = await import(${module("../../src/platform/disk-file-system.ts")});
-    const { lockFolder } = await import(${module("../../src/storage/directory-lock.ts")});
+    const { lockDirectory } = await import(${module("../../src/storage/directory-lock.ts")});
     const { isAlive, processIdentity } = await import(${module("../../src/platform/process.ts")});
-    await lockFolder(diskFileSystem(${JSON.stringify(root)}), processIdentity(), isAlive);
+    await lockDirectory(diskFileSystem(${JSON.stringify(root)}), processIdentity(), isAlive);
     console.log("taken");
     setInterval(() => {}, 1000);`;
   const [name = process.execPath, ...args] = [...command, process.execPath];
@@ -102,7 +102,7 @@ function holder(root: string, command: readonly string[] = []): ChildProcess {
   });
 }
 
-async function inFolder(work: (root: string) => Promise<void>): Promise<void> {
+async function inDirectory(work: (root: string) => Promise<void>): Promise<void> {
   const root = await mkdtemp(join(tmpdir(), "proglog-lock-"));
   try {
     await work(root);
@@ -111,10 +111,10 @@ async function inFolder(work: (root: string) => Promise<void>): Promise<void> {
   }
 }
 
-const take = (root: string) => lockFolder(diskFileSystem(root), processIdentity(), isAlive);
+const take = (root: string) => lockDirectory(diskFileSystem(root), processIdentity(), isAlive);
 
-test("a process that is killed gives the folder free, and another path is the same folder", () =>
-  inFolder(async (root) => {
+test("a process that is killed gives the directory free, and another path is the same directory", () =>
+  inDirectory(async (root) => {
     await mkdir(join(root, "data"));
     await symlink("data", join(root, "link"), "junction");
     const child = holder(join(root, "data"));
@@ -134,8 +134,8 @@ test("a process that is killed gives the folder free, and another path is the sa
 
 const CONTAINER = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child"];
 
-test("a process in another container keeps the folder", fromTier("ci"), () =>
-  inFolder(async (root) => {
+test("a process in another container keeps the directory", fromTier("ci"), () =>
+  inDirectory(async (root) => {
     const child = holder(root, [...CONTAINER, "--mount-proc"]);
     const ended = once(child, "exit");
     try {

@@ -123,7 +123,7 @@ export async function readFile(fs: FileSystem, path: string): Promise<Uint8Array
   }
 }
 
-/** Makes the file hold `bytes` and nothing else; makes its folder too. */
+/** Makes the file hold `bytes` and nothing else; makes its directory too. */
 export async function writeFile(fs: FileSystem, path: string, bytes: Uint8Array): Promise<void> {
   await fs.makeDir(path.slice(0, path.lastIndexOf("/")));
   const file = await fs.open(path, { mode: "create" });

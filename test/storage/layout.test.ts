@@ -40,7 +40,7 @@ test("a segment's files are named by its base in 20 digits, and read back", () =
   assert.equal(storeName(toOffset(42), 3), "00000000000000000042.3.log");
 });
 
-test("topic folders are read back, and nothing else is one", () => {
+test("topic directories are read back, and nothing else is one", () => {
   assert.deepEqual(parseTopicDirName("17"), { partitionId: 17, isDeleted: false });
   assert.deepEqual(parseTopicDirName("17.deleted"), { partitionId: 17, isDeleted: true });
   assert.equal(topicDir(17), "topics/17");

@@ -38,7 +38,7 @@ test("a trim removes from the front, each segment durably before the next", asyn
   ]);
 });
 
-/** Removals and syncs of the folder that `work` does, in order. */
+/** Removals and syncs of the directory that `work` does, in order. */
 async function removals(fs: SimFileSystem, work: () => Promise<unknown>): Promise<string[]> {
   const seen: string[] = [];
   fs.onStep((_step, op, path) => {

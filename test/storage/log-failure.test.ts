@@ -11,7 +11,7 @@ import { appendRaw, newLog } from "../support/raw-log.ts";
 import { appendAll, machine, TEXTS } from "./failing-log.ts";
 import { allTexts, names, STORE_0, utf8 } from "./fixture.ts";
 
-test("a log whose folder is about to go is closed without writing", async () => {
+test("a log whose directory is about to go is closed without writing", async () => {
   const { fs, options } = machine();
   const log = await newLog(options);
   fs.setCapacity(0);
@@ -39,7 +39,7 @@ for (let after = 0; after < 10; after += 1) {
   });
 }
 
-// Syncs of this run: (0, 1) at its roll, store, index; folder; (2, 3) likewise; then all of sync().
+// Syncs of this run: (0, 1) at its roll, store, index; directory; (2, 3) likewise; then all of sync().
 for (let after = 0; after < 6; after += 1) {
   test(`a failed sync, number ${after + 1}, is final and is not tried again`, async () => {
     const { fs, clock, failures, options } = machine(after + 1, { segmentRecordsMax: 2 });
@@ -63,7 +63,7 @@ for (let after = 0; after < 6; after += 1) {
   });
 }
 
-test("a failed sync of the folder is final", async () => {
+test("a failed sync of the directory is final", async () => {
   const { fs, failures, options } = machine();
   const log = await newLog(options);
   appendRaw(log, [utf8("a")]);

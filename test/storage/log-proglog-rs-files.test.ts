@@ -1,6 +1,6 @@
 // @runtimes bun node
 
-// Folders as proglog-rs leaves them when it is killed: it writes through memory-mapped files that it extends
+// Directories as proglog-rs leaves them when it is killed: it writes through memory-mapped files that it extends
 // with zeros.
 import assert from "node:assert/strict";
 import { concat } from "../../src/base/bytes.ts";
@@ -61,7 +61,7 @@ async function vouchedTexts(fs: FileSystem): Promise<string[]> {
 }
 
 onDisks(
-  "the folder of a killed proglog-rs: 8 records, zeros up to 1 MiB, an index of 1000 entries",
+  "the directory of a killed proglog-rs: 8 records, zeros up to 1 MiB, an index of 1000 entries",
   async (fs) => {
     const texts = ["one", "two", "", "four", "five", "six", "seven", "eight"];
     await writeSegment(fs, texts);

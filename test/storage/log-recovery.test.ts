@@ -1,6 +1,6 @@
 // @runtimes bun node
 
-// What opening makes of a folder that a crash or a bad disk left: the newest segment.
+// What opening makes of a directory that a crash or a bad disk left: the newest segment.
 import assert from "node:assert/strict";
 import { concat, spansOf } from "../../src/base/bytes.ts";
 import { toOffset } from "../../src/base/units.ts";

@@ -38,7 +38,7 @@ async function basesOf(fs: FileSystem): Promise<number[]> {
     .map((name) => Number.parseInt(name, 10));
 }
 
-test("trimming goes on after a moment in which the folder could not be opened to be synced", async () => {
+test("trimming goes on after a moment in which the directory could not be opened to be synced", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   const clock = new SimClock();
   const log = await newLog(logOptions(fs, { segmentRecordsMax: 2, clock }));

@@ -31,7 +31,7 @@ class Machine {
   }
 }
 
-onDisks("a folder that a living process has is refused, and says which one", async (fs) => {
+onDisks("a directory that a living process has is refused, and says which one", async (fs) => {
   await fs.makeDir("");
   const machine = new Machine();
   await machine.lock(fs, 11);
@@ -46,7 +46,7 @@ onDisks("a folder that a living process has is refused, and says which one", asy
   assert.deepEqual(JSON.parse(text(await readFile(fs, "LOCK"))), processOf(11));
 });
 
-onDisks("a folder that was given free, or whose process is gone, is taken", async (fs) => {
+onDisks("a directory that was given free, or whose process is gone, is taken", async (fs) => {
   await fs.makeDir("");
   const machine = new Machine();
   const first = await machine.lock(fs, 11);
@@ -82,7 +82,7 @@ onDisks("claims of dead processes are cleared away, those of living ones refuse"
   await assert.rejects(machine.lock(fs, 11), { metadata: { pid: "21" } });
 });
 
-onDisks("this very process locks a folder once", async (fs) => {
+onDisks("this very process locks a directory once", async (fs) => {
   await fs.makeDir("");
   const lock = await lockByName(fs, processIdentity(), isAlive);
   await assert.rejects(lockByName(fs, processIdentity(), isAlive), { reason: "DATA_DIR_LOCKED" });
@@ -135,11 +135,11 @@ for (const op of ["write", "sync", "list", "rename"] as const) {
   });
 }
 
-// Goal: two never have the folder, however they interleave, over a dead one's lock or none,
+// Goal: two never have the directory, however they interleave, over a dead one's lock or none,
 // and nobody is locked out by what dead ones left. Method: several try at once, some die at a
 // random step; those that won are counted; afterwards one more tries alone.
 for (const seed of seedsFromEnv(isAtLeast("release") ? 60 : 20)) {
-  test(`at most one process has the folder (seed ${seed})`, async () => {
+  test(`at most one process has the directory (seed ${seed})`, async () => {
     const random = makeRandom(seed);
     const machine = new Machine();
     let fs = new SimFileSystem(random, { turnsMax: 6 });
@@ -151,7 +151,7 @@ for (const seed of seedsFromEnv(isAtLeast("release") ? 60 : 20)) {
         try {
           const lock = await machine.lock(fs, pid);
           holders.add(pid);
-          assert.deepEqual([...holders], [pid], "two have the folder");
+          assert.deepEqual([...holders], [pid], "two have the directory");
           for (let turns = random() * 30; turns > 0; turns -= 1) await undefined;
           holders.delete(pid);
           // Some end without giving it free.

@@ -12,7 +12,7 @@ const IDENTITY = {
 };
 
 onDisks("node.json that is not ours, or of another version, is refused", async (fs) => {
-  await writeFile(fs, "x/y", utf8("a folder that is not empty"));
+  await writeFile(fs, "x/y", utf8("a directory that is not empty"));
   assert.equal(await readNodeFile(fs), undefined);
   const good = { ...IDENTITY, formatVersion: 1 };
   for (const content of [

@@ -2,8 +2,8 @@ import { buffer } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { list } from "tar";
 
-/** Reads a data folder that was packed by `tar -czf FILE -C FOLDER .`, as `SimFileSystem.dump` gives one. */
-export async function readPackedFolder(file: URL): Promise<Map<string, Uint8Array>> {
+/** Reads a data directory that was packed by `tar -czf FILE -C DIRECTORY .`, as `SimFileSystem.dump` gives one. */
+export async function readPackedDirectory(file: URL): Promise<Map<string, Uint8Array>> {
   const files: Promise<readonly [string, Uint8Array]>[] = [];
   await list({
     file: fileURLToPath(file),

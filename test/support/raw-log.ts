@@ -5,7 +5,7 @@ import { Log } from "../../src/storage/log.ts";
 import type { LogOptions } from "../../src/storage/log-types.ts";
 import { HEADER_BYTES } from "../../src/storage/scan.ts";
 
-/** Opens a log in a folder that has none. */
+/** Opens a log in a directory that has none. */
 export function newLog(options: LogOptions): Promise<Log> {
   return Log.openAt(options, { segments: [] });
 }

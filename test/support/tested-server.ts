@@ -28,7 +28,7 @@ export class TestedServer {
     return Number(answer.status.nextOffset);
   }
 
-  /** Ids of the topics by name, in name order: their folders are named by them. */
+  /** Ids of the topics by name, in name order: their directories are named by them. */
   async topicIds(): Promise<ReadonlyMap<string, string>> {
     const { stdout } = await this.run(["topic", "list", "-o", "json"]);
     const lines = stdout.toString().trim().split("\n");

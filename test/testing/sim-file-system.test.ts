@@ -79,19 +79,19 @@ describe("after a power cut", () => {
     assert.deepEqual(await outcomes(100, (fs) => cut(fs, true)), ["a=01"]);
   });
 
-  test("a synced file can vanish when its folder was not synced", async () => {
-    const put = async (fs: FileSystem, isFolderSynced: boolean) => {
+  test("a synced file can vanish when its directory was not synced", async () => {
+    const put = async (fs: FileSystem, isDirectorySynced: boolean) => {
       await withFile(fs.open("a", { mode: "create" }), async (file) => {
         await file.write([bytes("x")], toPosition(0));
         await file.sync();
       });
-      if (isFolderSynced) await fs.syncDir("");
+      if (isDirectorySynced) await fs.syncDir("");
     };
     assert.deepEqual(await outcomes(100, (fs) => put(fs, false)), ["", "a=x"]);
     assert.deepEqual(await outcomes(100, (fs) => put(fs, true)), ["a=x"]);
   });
 
-  test("a folder can vanish with all in it when its parent was not synced", async () => {
+  test("a directory can vanish with all in it when its parent was not synced", async () => {
     const found = await outcomes(100, async (fs) => {
       await fs.makeDir("dir");
       await putSynced(fs, "dir/a", "x", "dir");
@@ -99,7 +99,7 @@ describe("after a power cut", () => {
     assert.deepEqual(found, ["", "dir/a=x"]);
   });
 
-  test("a rename inside a folder has happened or has not, and nothing between", async () => {
+  test("a rename inside a directory has happened or has not, and nothing between", async () => {
     const rename = async (fs: FileSystem, isSynced: boolean) => {
       await putSynced(fs, "new", "2");
       await putSynced(fs, "name", "1");
@@ -110,7 +110,7 @@ describe("after a power cut", () => {
     assert.deepEqual(await outcomes(100, (fs) => rename(fs, true)), ["name=2"]);
   });
 
-  test("a move between folders may be seen at both places or at none", async () => {
+  test("a move between directories may be seen at both places or at none", async () => {
     const found = await outcomes(200, async (fs) => {
       await fs.makeDir("a");
       await fs.makeDir("b");
@@ -121,7 +121,7 @@ describe("after a power cut", () => {
     assert.deepEqual(found, ["", "a/x=1", "a/x=1 b/x=1", "b/x=1"]);
   });
 
-  test("a removal may be undone until its folder is synced", async () => {
+  test("a removal may be undone until its directory is synced", async () => {
     const remove = async (fs: FileSystem, isSynced: boolean) => {
       await putSynced(fs, "a", "1");
       await putSynced(fs, "b", "2");
@@ -134,7 +134,7 @@ describe("after a power cut", () => {
     assert.deepEqual(await outcomes(100, (fs) => remove(fs, true)), [""]);
   });
 
-  test("a folder that was being deleted keeps any of its files", async () => {
+  test("a directory that was being deleted keeps any of its files", async () => {
     const found = await outcomes(300, async (fs) => {
       await fs.makeDir("dir/below");
       await fs.syncDir("");
@@ -230,7 +230,7 @@ describe("a sync", () => {
     assert.deepEqual(found, ["a=new", "a=old"]);
   });
 
-  test("of a folder that failed may have lost its changes for good", async () => {
+  test("of a directory that failed may have lost its changes for good", async () => {
     const found = await outcomes(
       100,
       async (fs) => {

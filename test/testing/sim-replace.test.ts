@@ -13,11 +13,11 @@ import { integerFrom, makeRandom, seedsFromEnv } from "../support/prng.ts";
 describe("replacing a file", () => {
   const SEEDS = seedsFromEnv(300);
 
-  test("by new file, sync, rename and sync of the folder survives every crash", async () => {
+  test("by new file, sync, rename and sync of the directory survives every crash", async () => {
     for (const seed of SEEDS) assert.equal(await crashWhileReplacing(seed, "right"), "", `${seed}`);
   });
 
-  for (const way of ["no sync", "no folder sync", "in place", "sync after rename"] as const) {
+  for (const way of ["no sync", "no directory sync", "in place", "sync after rename"] as const) {
     test(`is found out when it is done wrong: ${way}`, async () => {
       let failures = 0;
       for (let seed = 1; seed <= 300; seed += 1) {
@@ -28,7 +28,7 @@ describe("replacing a file", () => {
   }
 });
 
-type Way = "right" | "no sync" | "no folder sync" | "in place" | "sync after rename";
+type Way = "right" | "no sync" | "no directory sync" | "in place" | "sync after rename";
 
 /** @returns what was wrong with the file afterwards; empty: nothing */
 async function crashWhileReplacing(seed: number, way: Way): Promise<string> {
@@ -63,5 +63,5 @@ async function replaceFile(fs: FileSystem, text: string, way: Way): Promise<void
     if (way !== "no sync") await file.sync();
   });
   if (way === "right" || way.startsWith("no")) await fs.rename(name, "name");
-  if (way !== "no folder sync") await fs.syncDir("");
+  if (way !== "no directory sync") await fs.syncDir("");
 }

@@ -4,7 +4,7 @@ import { parsePartitionName } from "../../base/partitions.ts";
 import { topicIdOf } from "../../topics/records/partitioning.ts";
 import { type ArchiveStore, unlessRefused } from "../stores/store.ts";
 import { damagedObject } from "./damaged-objects.ts";
-import { folderOf, Heads } from "./heads.ts";
+import { directoryOf, Heads } from "./heads.ts";
 import { lastReceipt, putReceipt, shouldHaveList } from "./list-receipts.ts";
 
 interface ListedTopic {
@@ -114,7 +114,7 @@ export async function* clusterLists(
   const heads = clusterHeadsOf(store, clusterId);
   const sequences = await heads.sequences(await lastReceipt(store, clusterId));
   if (sequences.length === 0 && (await shouldHaveList(store, clusterId)))
-    yield damagedObject(store, `${folderOf(clusterId, undefined)}heads/`);
+    yield damagedObject(store, `${directoryOf(clusterId, undefined)}heads/`);
   for (const [age, sequence] of sequences.toReversed().entries()) {
     // A backup may delete old heads meanwhile, but never the newest one.
     const found = await (age === 0 ? heads.at(sequence) : heads.find(sequence)).catch((error) => {
@@ -142,7 +142,7 @@ export async function findList(
 }
 
 export function clusterHeadsOf(store: ArchiveStore, clusterId: string): Heads<ArchivedCluster> {
-  return new Heads(store, `${folderOf(clusterId, undefined)}heads/`);
+  return new Heads(store, `${directoryOf(clusterId, undefined)}heads/`);
 }
 
 function isSame(left: ArchivedCluster, right: ArchivedCluster): boolean {

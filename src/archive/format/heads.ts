@@ -231,7 +231,7 @@ function sequenceOf({ key }: StoredObject): number {
  * The prefix of the keys of a topic's objects. It ends with "/".
  * @param topicId undefined: the cluster's lists of topics
  */
-export function folderOf(clusterId: string, topicId: number | undefined): string {
+export function directoryOf(clusterId: string, topicId: number | undefined): string {
   return topicId === undefined ? `${clusterId}/cluster/` : `${clusterId}/topics/${topicId}/`;
 }
 
@@ -250,15 +250,15 @@ export class Heads<T extends object> {
   /** The newest one that is known here. */
   newest: T | undefined;
   readonly #store: ArchiveStore;
-  readonly #folder: string;
+  readonly #directory: string;
   /** When the newest head was written that was seen here, by the store's clock, in milliseconds since 1970. */
   storeMs = 0;
   #sequence = 0;
 
-  /** @param folder ends with "/" */
-  constructor(store: ArchiveStore, folder: string) {
+  /** @param directory ends with "/" */
+  constructor(store: ArchiveStore, directory: string) {
     this.#store = store;
-    this.#folder = folder;
+    this.#directory = directory;
   }
 
   /** That of {@link newest}. */
@@ -328,9 +328,9 @@ export class Heads<T extends object> {
   /** By rising sequence, whatever the order of the store's listing. */
   async #objects(after?: string): Promise<readonly StoredObject[]> {
     const found: StoredObject[] = [];
-    for await (const object of this.#store.list(this.#folder, { after })) {
+    for await (const object of this.#store.list(this.#directory, { after })) {
       // Others may have put something there, such as a copy with another name.
-      if (!/^\d{16}$/.test(object.key.slice(this.#folder.length))) continue;
+      if (!/^\d{16}$/.test(object.key.slice(this.#directory.length))) continue;
       found.push(object);
       this.storeMs = Math.max(this.storeMs, object.modifiedMs);
     }
@@ -451,6 +451,6 @@ export class Heads<T extends object> {
   }
 
   #keyOf(sequence: number): string {
-    return `${this.#folder}${padded(sequence)}`;
+    return `${this.#directory}${padded(sequence)}`;
   }
 }

@@ -27,8 +27,8 @@ import {
   type ArchivedState,
   type ArchiveHead,
   decodePart,
+  directoryOf,
   encodePart,
-  folderOf,
   Heads,
   hashOf,
   padded,
@@ -90,7 +90,7 @@ export class PartitionArchive {
   readonly clusterId: string;
   readonly topicId: number;
   /** Ends with "/". */
-  readonly folder: string;
+  readonly directory: string;
   readonly heads: Heads<StoredHead>;
   readonly states: StateObjects;
   readonly #lists: PartLists;
@@ -103,9 +103,9 @@ export class PartitionArchive {
     this.store = store;
     this.clusterId = clusterId;
     this.topicId = topicId;
-    this.folder = folderOf(clusterId, topicId);
-    this.heads = new Heads(store, `${this.folder}heads/`);
-    this.states = new StateObjects(store, `${this.folder}states/`, this.#mayExpire);
+    this.directory = directoryOf(clusterId, topicId);
+    this.heads = new Heads(store, `${this.directory}heads/`);
+    this.states = new StateObjects(store, `${this.directory}states/`, this.#mayExpire);
     this.#lists = new PartLists(store, (part) => this.keyOf(part), this.#mayExpire);
   }
 
@@ -171,7 +171,7 @@ export class PartitionArchive {
     clusterId: string,
     topicId: number,
   ): Promise<ArchivedTopic | undefined> {
-    const heads = new Heads<StoredHead>(store, `${folderOf(clusterId, topicId)}heads/`);
+    const heads = new Heads<StoredHead>(store, `${directoryOf(clusterId, topicId)}heads/`);
     const damage = await heads.refreshWhole();
     return heads.newest && { ...describe(heads.newest), ...(damage !== undefined && { damage }) };
   }
@@ -349,7 +349,7 @@ export class PartitionArchive {
   async listParts(): Promise<readonly ArchivedPart[]> {
     // A copy counts only if its size differs from the original's.
     const found = new Map<string, ArchivedPart>();
-    for await (const { key, bytes } of this.store.list(`${this.folder}parts/`)) {
+    for await (const { key, bytes } of this.store.list(`${this.directory}parts/`)) {
       const [, first, end, sha256] = PART_NAME.exec(key) ?? [];
       if (sha256 !== undefined)
         found.set(`${originalOf(key)} ${bytes}`, {
@@ -393,7 +393,7 @@ export class PartitionArchive {
   /** Deletes the parts and lists that no head has listed since `usedMs`. @returns true if unlisted ones are left */
   async #tidyParts(usedMs: number): Promise<boolean> {
     const objects: StoredObject[] = [];
-    for await (const object of this.store.list(`${this.folder}parts/`)) {
+    for await (const object of this.store.list(`${this.directory}parts/`)) {
       if (PART_NAME.test(object.key)) objects.push(object);
     }
     const copies = Map.groupBy(objects, ({ key }) => originalOf(key));
@@ -492,7 +492,7 @@ export class PartitionArchive {
   }
 
   keyOf({ first, end, sha256 }: ArchivedPart): string {
-    return `${this.folder}parts/${padded(first)}-${padded(end)}-${sha256}`;
+    return `${this.directory}parts/${padded(first)}-${padded(end)}-${sha256}`;
   }
 }
 

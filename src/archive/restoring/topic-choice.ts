@@ -4,7 +4,7 @@ import { printTime } from "../../base/units.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { ArchivedCluster } from "../format/cluster-archive.ts";
 import { clusterLists } from "../format/cluster-archive.ts";
-import { folderOf } from "../format/heads.ts";
+import { directoryOf } from "../format/heads.ts";
 import { PartitionArchive } from "../format/partition-archive.ts";
 import { beforeGrowth, membersOf, type WholeTopic } from "../format/partitioned-topics.ts";
 import type { ArchiveStore } from "../stores/store.ts";
@@ -302,7 +302,7 @@ export async function deletionTimeUs(
   topicId: number,
 ): Promise<number | undefined> {
   let timeUs: number | undefined;
-  for await (const { key } of store.list(`${folderOf(clusterId, topicId)}deleted/`)) {
+  for await (const { key } of store.list(`${directoryOf(clusterId, topicId)}deleted/`)) {
     const [, timeMs] = /\/(?:recorded|expired)-(\d{16})$/.exec(key) ?? [];
     // The name has whole milliseconds.
     if (timeMs !== undefined) timeUs = Math.max(timeUs ?? 0, Number(timeMs) * 1_000 + 999);

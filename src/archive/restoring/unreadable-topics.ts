@@ -3,7 +3,7 @@
 import { hasReason } from "../../base/errors.ts";
 import { ownIdOf } from "../../base/generations.ts";
 import { archivedTopicIds } from "../format/archived-topics.ts";
-import { folderOf } from "../format/heads.ts";
+import { directoryOf } from "../format/heads.ts";
 import { type ArchivedTopic, PartitionArchive } from "../format/partition-archive.ts";
 import type { WholeTopic } from "../format/partitioned-topics.ts";
 import type { ArchiveStore } from "../stores/store.ts";
@@ -48,7 +48,7 @@ async function storedEnd(
   { clusterId, topicId }: Pick<ArchivedTopic, "clusterId" | "topicId">,
 ): Promise<number> {
   let end = 0;
-  for await (const { key } of store.list(`${folderOf(clusterId, topicId)}parts/`)) {
+  for await (const { key } of store.list(`${directoryOf(clusterId, topicId)}parts/`)) {
     end = Math.max(end, Number(/\/\d{16}-(\d{16})-[0-9a-f]{64}$/.exec(key)?.[1] ?? 0));
   }
   return end;

@@ -50,8 +50,8 @@ async function* inWrites(body: Uint8Array | AsyncIterable<Uint8Array>) {
   if (write.bytes > 0) yield write;
 }
 
-/** An archive in a folder: an object is a file with the key as its path. */
-export class FolderStore implements ArchiveStore {
+/** An archive in a directory: an object is a file with the key as its path. */
+export class DirectoryStore implements ArchiveStore {
   readonly name: string;
   readonly #fs: FileSystem;
   readonly #signal: AbortSignal | undefined;
@@ -69,7 +69,7 @@ export class FolderStore implements ArchiveStore {
     if (exists ?? (await isListed(this, key))) return false;
     return await this.#do("write", key, async () => {
       return await this.#write(body, async (written) => {
-        await this.#makeFolder(dirname(key));
+        await this.#makeDirectory(dirname(key));
         if (!(await this.#link(written, key))) return false;
         await this.#fs.syncDir(dirname(key));
         return true;
@@ -98,23 +98,23 @@ export class FolderStore implements ArchiveStore {
     yield* this.#walk(prefix.slice(0, prefix.lastIndexOf("/") + 1), prefix, options);
   }
 
-  /** @param folder empty, or ends with "/" */
+  /** @param directory empty, or ends with "/" */
   async *#walk(
-    folder: string,
+    directory: string,
     prefix: string,
     { includesEmpty, isShallow }: ListOptions = {},
   ): AsyncGenerator<StoredObject, void, void> {
-    const dir = folder === "" ? "" : checkKey(folder.slice(0, -1));
+    const dir = directory === "" ? "" : checkKey(directory.slice(0, -1));
     const entries = await this.#do("list", dir, () =>
       ifThere(readdir(join(this.name, dir), { withFileTypes: true })),
     );
     const keys: string[] = [];
     for (const entry of entries ?? []) {
-      const key = folder + entry.name;
+      const key = directory + entry.name;
       // Others' files, such as "lost+found" and ".DS_Store", are no objects.
       if (!/^[a-z0-9-]+$/.test(entry.name) || !key.startsWith(prefix)) continue;
       const isFollowed =
-        entry.isSymbolicLink() && (folder === "" ? OWN_TOP_NAME : OWN_NAME).test(entry.name);
+        entry.isSymbolicLink() && (directory === "" ? OWN_TOP_NAME : OWN_NAME).test(entry.name);
       const isDirectory = isFollowed ? await this.#linksToDirectory(key) : entry.isDirectory();
       keys.push(isDirectory ? `${key}/` : key);
     }
@@ -186,7 +186,7 @@ export class FolderStore implements ArchiveStore {
     body: Uint8Array | AsyncIterable<Uint8Array>,
     place: (written: string) => Promise<T>,
   ): Promise<T> {
-    await this.#makeFolder(UNFINISHED);
+    await this.#makeDirectory(UNFINISHED);
     const written = `${UNFINISHED}/${randomUUID()}`;
     const file = await this.#fs.open(written, { mode: "create-new" });
     try {
@@ -223,7 +223,7 @@ export class FolderStore implements ArchiveStore {
   }
 
   /** Makes `dir` and its parents so that they survive a power cut. */
-  async #makeFolder(dir: string): Promise<void> {
+  async #makeDirectory(dir: string): Promise<void> {
     const path = join(this.name, dir);
     const first = await mkdir(path, { recursive: true, mode: 0o700 });
     if (first === undefined) return;

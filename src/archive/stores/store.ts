@@ -20,13 +20,13 @@ export interface ListOptions {
 }
 
 /**
- * The storage of archives: a folder or a bucket. Keys are `[a-z0-9/-]`, 1 to 200 characters, and do not begin with `/`.
+ * The storage of archives: a directory or a bucket. Keys are `[a-z0-9/-]`, 1 to 200 characters, and do not begin with `/`.
  *
  * Methods retry what the service asks to be retried. Then they throw ARCHIVE_UNAVAILABLE: it may work later;
  * ARCHIVE_REFUSED: it will not work until something is changed; DISK_FULL.
  */
 export interface ArchiveStore {
-  /** For people: `s3://bucket/prefix`, or the folder. */
+  /** For people: `s3://bucket/prefix`, or the directory. */
   readonly name: string;
   /**
    * Creates an object, completely or not at all. It is durable when this resolves. No method replaces an object, because a

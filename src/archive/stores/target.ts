@@ -6,7 +6,7 @@ import { checkPath } from "../../platform/platform-errors.ts";
 import type { ArchiveStore } from "./store.ts";
 
 /**
- * Opens the store that `target` names: `s3://bucket/prefix`, `file:///folder` or a folder's path. The store is
+ * Opens the store that `target` names: `s3://bucket/prefix`, `file:///directory` or a directory's path. The store is
  * not accessed before its first use, and the S3 client is loaded only for a bucket.
  *
  * @param signal cancels all operations of the store, now and later
@@ -18,12 +18,12 @@ export async function openStore(target: string, signal?: AbortSignal): Promise<A
     const { S3Store } = await import("./s3-store.ts");
     return await S3Store.open(place.bucket, place.prefix, signal);
   }
-  const { FolderStore } = await import("./directory-store.ts");
-  return new FolderStore(place.dir, signal);
+  const { DirectoryStore } = await import("./directory-store.ts");
+  return new DirectoryStore(place.dir, signal);
 }
 
 type Target =
-  | { readonly kind: "folder"; readonly dir: string }
+  | { readonly kind: "directory"; readonly dir: string }
   | {
       readonly kind: "bucket";
       readonly bucket: string;
@@ -40,13 +40,13 @@ const BUCKET = /^[A-Za-z0-9][A-Za-z0-9._-]{1,254}$/;
 const PREFIX_BYTES_MAX = 800;
 
 /**
- * Reads where an archive is to be: `s3://bucket/prefix`, `file:///folder`, or a path.
+ * Reads where an archive is to be: `s3://bucket/prefix`, `file:///directory`, or a path.
  * @throws {RangeError} that says what to write instead
  */
 export function parseTarget(text: string): Target {
   if (text === "") throw new RangeError(`The archive location is empty, ${EXAMPLES}`);
   const scheme = /^([a-z][a-z0-9+.-]+):\/*/i.exec(text)?.[1]?.toLowerCase();
-  if (scheme === "file") return { kind: "folder", dir: pathOf(text) };
+  if (scheme === "file") return { kind: "directory", dir: pathOf(text) };
   if (scheme === "s3") return parseBucket(text);
   if (scheme !== undefined && text.slice(scheme.length).startsWith("://")) {
     throw new RangeError(
@@ -55,7 +55,7 @@ export function parseTarget(text: string): Target {
     );
   }
   checkPath(text);
-  return { kind: "folder", dir: text };
+  return { kind: "directory", dir: text };
 }
 
 function pathOf(url: string): string {

@@ -5,7 +5,7 @@
 
 import { encodeText } from "../../base/bytes.ts";
 import { readObject, unlessDamaged } from "../format/damaged-objects.ts";
-import { type ArchivedPart, folderOf, hashOf } from "../format/heads.ts";
+import { type ArchivedPart, directoryOf, hashOf } from "../format/heads.ts";
 import { UNUSED_MS } from "../format/partition-archive.ts";
 import { putVersion, versionsOf } from "../format/status-objects.ts";
 import { type ArchiveStore, unlessRefused } from "../stores/store.ts";
@@ -56,15 +56,16 @@ export interface StepOptions extends ReadBackOptions {
 /** @returns undefined when there is none, or when it is damaged: then the next pass begins anew */
 export async function loadVerification(
   store: ArchiveStore,
-  folder: string,
+  directory: string,
 ): Promise<Verification | undefined> {
-  const newestKey = async () => (await versionsOf(store, `${folder}${VERIFIED_NAME}`)).at(-1)?.key;
+  const newestKey = async () =>
+    (await versionsOf(store, `${directory}${VERIFIED_NAME}`)).at(-1)?.key;
   const key = await newestKey();
   if (key === undefined) return undefined;
   const bytes = await unlessDamaged(readObject(store, key, { start: 0, end: OBJECT_BYTES_MAX }));
   // A writer may have superseded and deleted it meanwhile.
   if (bytes === undefined && ((await newestKey()) ?? "") > key)
-    return await loadVerification(store, folder);
+    return await loadVerification(store, directory);
   const [line, json = ""] = new TextDecoder().decode(bytes).split("\n");
   return line === firstLineOf(json) ? JSON.parse(json) : undefined;
 }
@@ -75,7 +76,7 @@ function firstLineOf(json: string): string {
 
 async function save(
   store: ArchiveStore,
-  folder: string,
+  directory: string,
   found: Verification,
 ): Promise<Verification> {
   const worstFirst = found.damage.toSorted((a, b) => Number(b.isCurrent) - Number(a.isCurrent));
@@ -83,7 +84,7 @@ async function save(
   const json = JSON.stringify(verification);
   await putVersion(
     store,
-    `${folder}${VERIFIED_NAME}`,
+    `${directory}${VERIFIED_NAME}`,
     encodeText(`${firstLineOf(json)}\n${json}\n`),
   );
   return verification;
@@ -101,7 +102,7 @@ export async function readBackTopic(
   options: StepOptions,
 ): Promise<Verification | undefined> {
   const { nowUs, mode, onRead, onProgress } = options;
-  const folder = folderOf(clusterId, topicId);
+  const directory = directoryOf(clusterId, topicId);
   let [doneBytes, bytes] = [0, 0];
   const check = await PartitionCheck.open(store, clusterId, topicId, {
     ...options,
@@ -113,7 +114,7 @@ export async function readBackTopic(
   });
   const { archive } = check;
   if (archive.heads.sequence === 0) return undefined;
-  const last = await loadVerification(store, folder);
+  const last = await loadVerification(store, directory);
   const isNew = mode === "restart" || (mode === "continue" && last?.pass === undefined);
   let pass = isNew ? { beganUs: nowUs, after: "" } : last?.pass;
   let verifiedUs = last?.verifiedUs;
@@ -144,11 +145,11 @@ export async function readBackTopic(
     await options.repair(damage);
     damage = await check.confirm(damage);
   }
-  damage = await withoutExpiredHeads(store, folder, damage, options);
+  damage = await withoutExpiredHeads(store, directory, damage, options);
   const savedUs = check.head?.state?.timeUs;
   const head =
     savedUs === undefined ? undefined : { sequence: archive.heads.sequence, timeUs: savedUs };
-  return await save(store, folder, { verifiedUs, pass, damage, timeUs: nowUs, head });
+  return await save(store, directory, { verifiedUs, pass, damage, timeUs: nowUs, head });
 }
 
 /** As {@link readBackTopic}, for the cluster's lists of topics. They are small, so a pass is one step. */
@@ -157,14 +158,14 @@ export async function readBackCluster(
   clusterId: string,
   options: ReadBackOptions,
 ): Promise<Verification> {
-  const folder = folderOf(clusterId, undefined);
+  const directory = directoryOf(clusterId, undefined);
   let damage = await checkClusterLists(store, clusterId, options);
   if (damage.some(({ isCurrent }) => isCurrent)) {
     await options.repair(damage);
     damage = await checkClusterLists(store, clusterId, options);
   }
-  damage = await withoutExpiredHeads(store, folder, damage, options);
-  return await save(store, folder, { verifiedUs: options.nowUs, damage, timeUs: options.nowUs });
+  damage = await withoutExpiredHeads(store, directory, damage, options);
+  return await save(store, directory, { verifiedUs: options.nowUs, damage, timeUs: options.nowUs });
 }
 
 /**
@@ -173,17 +174,17 @@ export async function readBackCluster(
  */
 async function withoutExpiredHeads(
   store: ArchiveStore,
-  folder: string,
+  directory: string,
   damage: readonly Damage[],
   { nowUs, retentionMs }: ReadBackOptions,
 ): Promise<readonly Damage[]> {
   if (!damage.some(({ kind }) => kind === "head")) return damage;
   const written = new Map<string, number>();
-  for await (const { key, modifiedMs } of store.list(`${folder}heads/`)) {
+  for await (const { key, modifiedMs } of store.list(`${directory}heads/`)) {
     if (/\/heads\/\d{16}$/.test(key)) written.set(key, modifiedMs);
   }
   // Not by the writer's clock alone, which may be ahead. The last verification shows the store's clock.
-  const storeMs = (await versionsOf(store, `${folder}${VERIFIED_NAME}`)).at(-1)?.modifiedMs ?? 0;
+  const storeMs = (await versionsOf(store, `${directory}${VERIFIED_NAME}`)).at(-1)?.modifiedMs ?? 0;
   const oldestMs = Math.min(nowUs / 1_000, storeMs) - Math.max(retentionMs, UNUSED_MS);
   for (const { key } of damage) written.delete(key);
   const kept: Damage[] = [];

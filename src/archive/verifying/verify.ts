@@ -22,8 +22,8 @@ import {
 } from "../format/hashed-objects.ts";
 import {
   type ArchivedPart,
+  directoryOf,
   encodePart,
-  folderOf,
   Heads,
   padded,
   type StoredHead,
@@ -120,7 +120,7 @@ export class PartitionCheck {
       }
     }
     if (head?.orphans !== undefined) {
-      const key = `${archive.folder}parts/`;
+      const key = `${archive.directory}parts/`;
       const why = `a lost manifest listed records between offsets ${head.orphans.first} and ${head.orphans.end - 1} that cannot be restored without it`;
       damage.set(key, { kind: "orphans", key, why, isCurrent: false });
     }
@@ -136,10 +136,10 @@ export class PartitionCheck {
 
   /** Reads the heads that `isWanted` selects by their keys and the number of newer ones. */
   checkHeads(isWanted: (key: string, age: number) => boolean): Promise<readonly Damage[]> {
-    const { store, folder, states } = this.archive;
+    const { store, directory, states } = this.archive;
     return checkHeads<StoredHead>(
       store,
-      `${folder}heads/`,
+      `${directory}heads/`,
       this.#options,
       isWanted,
       (head, age) => {
@@ -186,10 +186,10 @@ export class PartitionCheck {
 
   /** Finds the parts that a restore cannot read until they are retrieved from their storage class. */
   async checkStorageClasses(): Promise<readonly Damage[]> {
-    const { store, folder } = this.archive;
+    const { store, directory } = this.archive;
     const why = "it must be retrieved from its storage class before it can be read";
     const cold = new Set<string>();
-    for await (const { key, hasColdClass } of store.list(`${folder}parts/`))
+    for await (const { key, hasColdClass } of store.list(`${directory}parts/`))
       if (hasColdClass) cold.add(originalOf(key));
     const suspects = this.parts
       .map((part) => this.#damageOf(part, why))
@@ -348,26 +348,26 @@ class BlockCheck {
 }
 
 /**
- * Reads the heads in a folder. One that a writer deletes meanwhile is not damage.
+ * Reads the heads in a directory. One that a writer deletes meanwhile is not damage.
  * @param isWanted gets the key of a head, and the number of newer ones
  */
 async function checkHeads<T extends { readonly clusterId: string; readonly topicId?: number }>(
   store: ArchiveStore,
-  folder: string,
+  directory: string,
   { concurrency = 1, onRead }: CheckOptions,
   isWanted: (key: string, age: number) => boolean = () => true,
   onHead: (head: T, age: number) => void = () => {},
 ): Promise<readonly Damage[]> {
-  const heads = new Heads<T>(store, folder);
+  const heads = new Heads<T>(store, directory);
   const found: Damage[] = [];
   const sequences = (await heads.sequences()).toReversed();
   await forEachOf([...sequences.entries()], concurrency, async ([age, sequence]) => {
-    const key = `${folder}${padded(sequence)}`;
+    const key = `${directory}${padded(sequence)}`;
     if (!isWanted(key, age)) return;
     const flaw = await heads.find(sequence).then(
       (head) => {
         const owner = head?.topicId === undefined ? "cluster" : `topics/${head.topicId}`;
-        const isForeign = head !== undefined && !folder.endsWith(`/${owner}/heads/`);
+        const isForeign = head !== undefined && !directory.endsWith(`/${owner}/heads/`);
         if (head !== undefined && !isForeign) onHead(head, age);
         return isForeign ? { why: "it belongs in another directory" } : undefined;
       },
@@ -388,10 +388,12 @@ export async function checkClusterLists(
   clusterId: string,
   options: CheckOptions = {},
 ): Promise<readonly Damage[]> {
-  const folder = `${folderOf(clusterId, undefined)}heads/`;
-  const suspects = new Set((await checkHeads(store, folder, options)).map(({ key }) => key));
+  const directory = `${directoryOf(clusterId, undefined)}heads/`;
+  const suspects = new Set((await checkHeads(store, directory, options)).map(({ key }) => key));
   const found =
-    suspects.size === 0 ? [] : await checkHeads(store, folder, options, (key) => suspects.has(key));
+    suspects.size === 0
+      ? []
+      : await checkHeads(store, directory, options, (key) => suspects.has(key));
   // The listing does not show a newest list that is missing.
   const { damage } = await findList(store, clusterId);
   const key = `${damage?.metadata["key"]}`;

@@ -1,7 +1,7 @@
 import { encodeText } from "../../base/bytes.ts";
 import { HOUR_MS } from "../../base/units.ts";
 import { archivedTopicIds } from "../format/archived-topics.ts";
-import { folderOf, padded } from "../format/heads.ts";
+import { directoryOf, padded } from "../format/heads.ts";
 import { UNUSED_MS } from "../format/partition-archive.ts";
 import { versionsOf } from "../format/status-objects.ts";
 import { type ArchiveStore, type StoredObject, unlessRefused } from "../stores/store.ts";
@@ -40,7 +40,7 @@ export async function purgeDeletedTopics(
   const expired: number[] = [];
   const topicIds = await archivedTopicIds(store, clusterId, { includesEmpty: true });
   for (const topicId of await findDeleted(topicIds)) {
-    const topic = new DeletedPartition(store, folderOf(clusterId, topicId), nowMs);
+    const topic = new DeletedPartition(store, directoryOf(clusterId, topicId), nowMs);
     if (await topic.advance(retentionMs)) expired.push(topicId);
   }
   return expired;
@@ -53,7 +53,7 @@ export async function markDeleted(
   topicId: number,
   nowMs: number,
 ): Promise<void> {
-  await new DeletedPartition(store, folderOf(clusterId, topicId), nowMs).mark("recorded");
+  await new DeletedPartition(store, directoryOf(clusterId, topicId), nowMs).mark("recorded");
 }
 
 class DeletedPartition {

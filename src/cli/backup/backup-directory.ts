@@ -21,7 +21,7 @@ import { isAlive, processIdentity } from "../../platform/process.ts";
 import { SystemClock, SystemRandom } from "../../platform/runtime.ts";
 import { openRaftCore } from "../../server/raft-core.ts";
 import type { CommandContext } from "../context.ts";
-import { type DataFolder, isInUse, openFolder } from "../offline/data-directory.ts";
+import { type DataDirectory, isInUse, openDirectory } from "../offline/data-directory.ts";
 import { printTime } from "../time.ts";
 import { printSaved } from "./backup-output.ts";
 import type { BackupRetention } from "./backup-retention.ts";
@@ -54,9 +54,9 @@ interface DirectoryBackup {
  * Opens the source of `proglog backup --from-dir`. Call it before the target is opened, which may create directories.
  * @throws DATA_DIR_INVALID; UsageError when the backup would write into the directory
  */
-export async function openBackupSource(name: string, target: string): Promise<DataFolder> {
-  const folder = await openFolder(name);
-  if (folder.kind !== "data") {
+export async function openBackupSource(name: string, target: string): Promise<DataDirectory> {
+  const directory = await openDirectory(name);
+  if (directory.kind !== "data") {
     throw new UsageError(
       `Cannot back up ${name}: it contains a single log. Specify the whole data directory`,
     );
@@ -66,7 +66,7 @@ export async function openBackupSource(name: string, target: string): Promise<Da
   if (isInside && !target.includes("://")) {
     throw new UsageError(`Cannot write to ${target}: it is inside the data directory ${name}`);
   }
-  return folder;
+  return directory;
 }
 
 /** The real path of `path`, or of its nearest ancestor that exists. */
@@ -77,7 +77,7 @@ async function nearestExisting(path: string): Promise<string> {
 
 /** Archives the topics of a stopped server, and says what the archive lacks or may lack. */
 export async function backUpDirectory(
-  folder: DataFolder,
+  directory: DataDirectory,
   backup: DirectoryBackup,
   context: CommandContext,
 ): Promise<void> {
@@ -87,7 +87,7 @@ export async function backUpDirectory(
     if (topic !== undefined && cause === undefined) context.say(`Topic ${topic}: ${message}`);
   };
   const options = {
-    fs: folder.fs,
+    fs: directory.fs,
     clock: new SystemClock(),
     random: new SystemRandom(),
     logger: { ...SILENT_LOGGER, error },
@@ -97,9 +97,9 @@ export async function backUpDirectory(
   };
   await readStoppedServer(options, (server) => backUpServer(server, backup, context));
   // A directory that is read-only here, or was last used by release 0.1.0, cannot be locked.
-  if (await isInUse(folder)) {
+  if (await isInUse(directory)) {
     throw new CommandError(
-      `A server started on ${folder.name} during the backup, so the archive may be incomplete. Stop the server and run the backup again`,
+      `A server started on ${directory.name} during the backup, so the archive may be incomplete. Stop the server and run the backup again`,
     );
   }
 }

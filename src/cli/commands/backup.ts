@@ -107,13 +107,13 @@ export const backupCommand: Command = {
     if (input.value("server") !== undefined) {
       throw new UsageError("Cannot use --from-dir with --server: set one of them");
     }
-    const folder = await openBackupSource(dir, target);
+    const directory = await openBackupSource(dir, target);
     await withStore(target, context, (store) => {
       const { requestedMs, withoutList: isPartial } = options;
       const retention = backupRetention(store, { requestedMs, isPartial }, context);
       const save = (topic: string, source: PartitionSource, progress?: BackupProgress) =>
         saveTopic(store, topic, source, { ...options, retention, progress }, context);
-      return backUpDirectory(folder, { store, target, names: given, retention, save }, context);
+      return backUpDirectory(directory, { store, target, names: given, retention, save }, context);
     });
   },
 };

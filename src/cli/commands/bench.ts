@@ -40,8 +40,8 @@ const REACHED_SHARE = 0.9;
 const TOPIC_RETENTION_S = 3_600n;
 const TOPIC_PREFIX = "proglog-bench-";
 
-/** Folders of runs; the number is that of the process, so that a later run can remove those of killed ones. */
-const FOLDER_PREFIX = "proglog-bench-";
+/** Directories of runs; the number is that of the process, so that a later run can remove those of killed ones. */
+const DIRECTORY_PREFIX = "proglog-bench-";
 
 export const benchCommand: Command = {
   words: ["bench"],
@@ -138,7 +138,7 @@ async function measureBare(dir: string, { interrupted }: CommandContext) {
   return { fileSystem, freeBytes, bareP50Ms, bareP99Ms };
 }
 
-/** A server that does not sync leaves a file in its data folder. */
+/** A server that does not sync leaves a file in its data directory. */
 function syncModeOf(dataDir: string | undefined): string {
   if (dataDir === undefined) return "unknown";
   return existsSync(join(dataDir, UNSYNCED_NAME)) ? "none" : "always";
@@ -199,7 +199,7 @@ async function measureAppends(
   }
 }
 
-/** Runs a server in a new folder, and removes both. */
+/** Runs a server in a new directory, and removes both. */
 async function withOwnServer<T>(
   dir: string,
   sync: string,
@@ -208,7 +208,7 @@ async function withOwnServer<T>(
 ): Promise<T> {
   const { Server } = await import("../../server/server.ts");
   await removeLeftovers(dir);
-  const dataDir = join(resolve(dir), `${FOLDER_PREFIX}${process.pid}`);
+  const dataDir = join(resolve(dir), `${DIRECTORY_PREFIX}${process.pid}`);
   await mkdir(dataDir, { mode: 0o700 });
   try {
     const flags = { "data-dir": dataDir, listen: "127.0.0.1:0", sync };
@@ -231,10 +231,10 @@ async function withOwnServer<T>(
   }
 }
 
-/** Removes folders of runs that were killed. */
+/** Removes directories of runs that were killed. */
 async function removeLeftovers(dir: string): Promise<void> {
   for (const name of await readdir(dir)) {
-    const pid = Number(new RegExp(`^${FOLDER_PREFIX}(\\d+)$`).exec(name)?.[1] ?? Number.NaN);
+    const pid = Number(new RegExp(`^${DIRECTORY_PREFIX}(\\d+)$`).exec(name)?.[1] ?? Number.NaN);
     const isLeft = Number.isFinite(pid) && !isAlive({ bootId: "", pid, startTime: "" });
     if (isLeft) await rm(join(dir, name), { recursive: true, force: true });
   }

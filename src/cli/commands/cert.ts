@@ -148,7 +148,7 @@ export const certCommand: Command = {
     const hosts = given.length === 0 ? splitList(HOSTS) : given;
     const validity = validFor(Date.now(), input.read("expires", LIFETIME) ?? LIFETIME_MS);
     await mkdir(dir, { recursive: true });
-    /** The certificate and key in the folder; made when they are not there. */
+    /** The certificate and key in the directory; made when they are not there. */
     const ensure = async (name: string, create: () => Promise<KeyPair>): Promise<KeyPair> => {
       const [certFile, keyFile] = [join(dir, `${name}.pem`), join(dir, `${name}.key`)];
       const cert = await ifThere(readFile(certFile, "utf8"));

@@ -94,7 +94,7 @@ export const doctorCommand: Command = {
         take(examineServers(server, named, isTls ? tls : undefined)),
       );
     } else {
-      await take(examineFolder(target, input.value("config"), context));
+      await take(examineDirectory(target, input.value("config"), context));
     }
     if (context.interrupted.aborted) throw new InterruptedError();
     const rows = found.flatMap(({ severity, check, what, fix }) => [
@@ -110,7 +110,7 @@ export const doctorCommand: Command = {
   },
 };
 
-/** A folder may be named like an address. */
+/** A directory may be named like an address. */
 function isAddress(target: string): boolean {
   if (existsSync(target)) return false;
   const names = splitList(target);
@@ -132,17 +132,17 @@ const FREE_FILES_LOW = 1_000;
 const OPEN_FILES_WANTED = 8_192;
 const OPEN_FILES_SHARE = 0.8;
 
-/** Looks at a data folder, its disk, and what a server on this machine would run with. */
-async function* examineFolder(
+/** Looks at a data directory, its disk, and what a server on this machine would run with. */
+async function* examineDirectory(
   dir: string,
   config: string | undefined,
   { env, interrupted }: CommandContext,
 ): AsyncGenerator<Diagnosis> {
-  const isFolder = await stat(dir).then(
+  const isDirectory = await stat(dir).then(
     (found) => found.isDirectory(),
     () => false,
   );
-  if (!isFolder) {
+  if (!isDirectory) {
     const message = `Cannot examine "${withoutSecrets(dir)}": it is neither an existing directory nor a HOST:PORT address`;
     throw new CommandError(message, { exitCode: EXIT.notFound });
   }
@@ -216,7 +216,7 @@ async function* examineDisk(dir: string): AsyncGenerator<Diagnosis> {
   }
 }
 
-/** Looks at the limit of the server that uses the folder; without one, at that of this shell. */
+/** Looks at the limit of the server that uses the directory; without one, at that of this shell. */
 async function examineOpenFiles(dir: string): Promise<Diagnosis> {
   const check = "open files";
   const holder = await holderOf(diskFileSystem(resolve(dir)), isAlive);

@@ -7,7 +7,7 @@ import { toOffset } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
-import type { FolderLock } from "../../storage/directory-lock.ts";
+import type { DirectoryLock } from "../../storage/directory-lock.ts";
 import { readErased } from "../../storage/erased-file.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
 import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
@@ -25,12 +25,12 @@ import { decidedEndByJournal, decidedEndOf, describeUndecided } from "../import/
 import type { ImportedRecord } from "../import/target.ts";
 import { ImportTopic } from "../import/topic.ts";
 import {
-  type DataFolder,
-  dataFolderOf,
-  openFolder,
+  type DataDirectory,
+  dataDirectoryOf,
+  openDirectory,
   readEntries,
   readState,
-  takeFolder,
+  takeDirectory,
   topicIds,
 } from "../offline/data-directory.ts";
 import { readJournal } from "../offline/verify-directory.ts";
@@ -93,20 +93,21 @@ export const logImportCommand: Command = {
   async run(input, context) {
     const name = input.argument("DIR");
     const offset = input.read("offset", COUNT) ?? 0;
-    const folder = await openFolder(name);
-    if (folder.kind === "data") {
-      const example = (await topicIds(folder)).find((id) => id !== CATALOGUE_PARTITION_ID) ?? "ID";
+    const directory = await openDirectory(name);
+    if (directory.kind === "data") {
+      const example =
+        (await topicIds(directory)).find((id) => id !== CATALOGUE_PARTITION_ID) ?? "ID";
       throw new CommandError(
         `Cannot import ${name}: it is a server's data directory. Specify the directory of one topic, such as ${join(name, TOPICS_DIR, `${example}`)}. To keep offsets, consumer groups and settings, run proglog backup TARGET --from-dir ${name}`,
       );
     }
     // No server writes to the directory of a diverged replica.
     const isKept = parseDivergedDirName(basename(await realpath(name))) !== undefined;
-    const data = isKept ? undefined : await dataFolderOf(folder);
+    const data = isKept ? undefined : await dataDirectoryOf(directory);
     const lock = data === undefined ? undefined : await keepSource(data, context);
     let log: Log | undefined;
     try {
-      const source = await openSource(folder.fs, input.has("raw"));
+      const source = await openSource(directory.fs, input.has("raw"));
       log = source.log;
       if (offset > source.end) {
         throw new CommandError(
@@ -116,14 +117,15 @@ export const logImportCommand: Command = {
       }
       if (source.kind === "records") {
         context.say(`${name} is a proglog topic: importing its records with keys and headers`);
-        if (data !== undefined) source.decidedEnd = await decidedEndByJournal(data, folder, source);
+        if (data !== undefined)
+          source.decidedEnd = await decidedEndByJournal(data, directory, source);
       }
-      if (data !== undefined && lock !== "taken") await warnOfCrash(data, folder, context);
+      if (data !== undefined && lock !== "taken") await warnOfCrash(data, directory, context);
       await withServer(input, context, (server) =>
         importTo(server, source, offset, input, context),
       );
-      await warnOfPartitions(data, folder, source, context);
-      if (lock === "taken") await refuseGrown(folder, source, input);
+      await warnOfPartitions(data, directory, source, context);
+      if (lock === "taken") await refuseGrown(directory, source, input);
     } finally {
       await log?.close();
       if (lock !== "taken") await lock?.release();
@@ -132,17 +134,17 @@ export const logImportCommand: Command = {
 };
 
 /**
- * Locks the data folder of the log against a start of its server. A running server may be the one to import to: it does
+ * Locks the data directory of the log against a start of its server. A running server may be the one to import to: it does
  * not use the files of a damaged topic, which are imported into another one.
  *
  * @returns "taken" when a server runs; undefined when the disk is read-only
  */
 async function keepSource(
-  data: DataFolder,
+  data: DataDirectory,
   context: CommandContext,
-): Promise<FolderLock | "taken" | undefined> {
+): Promise<DirectoryLock | "taken" | undefined> {
   try {
-    return await takeFolder(data);
+    return await takeDirectory(data);
   } catch (error) {
     if (!(error instanceof ProglogError)) throw error;
     if (!hasReason(error, "DATA_DIR_LOCKED")) return undefined;
@@ -155,8 +157,8 @@ async function keepSource(
 
 /** After a crash of its server the newest entries of a topic may only be in the journal. */
 async function warnOfCrash(
-  data: DataFolder,
-  { fs, name }: DataFolder,
+  data: DataDirectory,
+  { fs, name }: DataDirectory,
   context: CommandContext,
 ): Promise<void> {
   const checkpoint = await readCheckpoint(fs, "");
@@ -172,8 +174,8 @@ async function warnOfCrash(
 
 /** Only the catalogue has the current count. A partition's own settings have the count at its creation. */
 async function warnOfPartitions(
-  data: DataFolder | undefined,
-  { name }: DataFolder,
+  data: DataDirectory | undefined,
+  { name }: DataDirectory,
   { state }: ImportSource,
   context: CommandContext,
 ): Promise<void> {
@@ -190,7 +192,7 @@ async function warnOfPartitions(
 
 /** Not all records were imported if a server has written more to the log since. @throws {CommandError} */
 async function refuseGrown(
-  { fs, name }: DataFolder,
+  { fs, name }: DataDirectory,
   { log }: ImportSource,
   input: CommandInput,
 ): Promise<void> {
@@ -232,7 +234,7 @@ interface ImportSource {
 }
 
 /**
- * Opens the one log in a folder. One valid checksum proves that it is a topic of this
+ * Opens the one log in a directory. One valid checksum proves that it is a topic of this
  * program, since the frames of proglog-rs have none.
  *
  * @param isRaw take frames as values whatever they are

@@ -14,9 +14,9 @@ import { CLUSTER_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { partitionOf } from "../../topics/records/partitioning.ts";
 import { COUNT, type Command, OUTPUT_FLAG, readValue } from "../command.ts";
 import {
-  type DataFolder,
+  type DataDirectory,
   DIR_ARGUMENT,
-  openFolder,
+  openDirectory,
   readEntries,
   readState,
   topicIds,
@@ -42,22 +42,22 @@ export const logInspectCommand: Command = {
     "This command modifies nothing, and works whether or not a server is using the directory. Topic names are taken from the last checkpoint. Each partition of a partitioned topic has its own ID, and a name such as events~3.",
   ],
   async run(input, context) {
-    const folder = await openFolder(input.argument("DIR"));
+    const directory = await openDirectory(input.argument("DIR"));
     const text = input.optionalArgument("TOPIC-ID");
     const topicId = text === undefined ? undefined : readValue(text, "TOPIC-ID", COUNT);
-    await warnOfHolder(context, folder);
-    if (folder.kind === "raw") {
+    await warnOfHolder(context, directory);
+    if (directory.kind === "raw") {
       if (topicId !== undefined) {
-        const what = `${folder.name} contains a single log, not a server's topics`;
+        const what = `${directory.name} contains a single log, not a server's topics`;
         throw new UsageError(`Cannot show topic ${topicId}: ${what}`);
       }
-      const survey = await surveyLog(folder.fs, "");
+      const survey = await surveyLog(directory.fs, "");
       return context.print(JSON.stringify(survey), describeLog(survey));
     }
     if (topicId !== undefined) {
-      const [topic] = await surveyTopics(folder, topicId);
+      const [topic] = await surveyTopics(directory, topicId);
       if (topic === undefined) {
-        throw new CommandError(`Cannot show topic ${topicId}: it is not in ${folder.name}`, {
+        throw new CommandError(`Cannot show topic ${topicId}: it is not in ${directory.name}`, {
           exitCode: EXIT.notFound,
         });
       }
@@ -68,8 +68,8 @@ export const logInspectCommand: Command = {
       ]);
       return context.print(JSON.stringify(toJson(topic)), head + describeLog(topic));
     }
-    const node = await surveyNode(folder);
-    const topics = await surveyTopics(folder);
+    const node = await surveyNode(directory);
+    const topics = await surveyTopics(directory);
     const json = JSON.stringify({ ...node, topics: topics.map(toJson) });
     context.print(json, describeNode(node) + describeTopics(topics));
   },
@@ -209,27 +209,27 @@ type LogSurvey = Awaited<ReturnType<typeof surveyLog>> &
   Partial<Pick<TopicSurvey, "id" | "checkpoint">>;
 type TopicSurvey = Awaited<ReturnType<typeof surveyTopics>>[number];
 
-/** A data folder without its topics. `faults` say why node file or journal could not be read. */
-export async function surveyNode(folder: DataFolder) {
+/** A data directory without its topics. `faults` say why node file or journal could not be read. */
+export async function surveyNode(directory: DataDirectory) {
   const faults: string[] = [];
-  const node = await orFault(faults, () => readNodeFile(folder.fs));
-  const journal = await orFault(faults, () => readJournal(folder));
+  const node = await orFault(faults, () => readNodeFile(directory.fs));
+  const journal = await orFault(faults, () => readJournal(directory));
   return { node, journal, faults };
 }
 
 /** All topics, or only that one, by id. */
-export async function surveyTopics(folder: DataFolder, only?: number) {
-  const entries = await readEntries(folder.fs);
+export async function surveyTopics(directory: DataDirectory, only?: number) {
+  const entries = await readEntries(directory.fs);
   const surveys = [];
-  for (const id of await topicIds(folder)) {
+  for (const id of await topicIds(directory)) {
     if (only !== undefined && id !== only) continue;
     const dir = topicDir(id);
-    const checkpoint = await readCheckpoint(folder.fs, dir);
+    const checkpoint = await readCheckpoint(directory.fs, dir);
     // As the last checkpoint of the catalogue knows it: a newer topic has none.
     const entry = entries.get(id);
     const name = id === CATALOGUE_PARTITION_ID ? CLUSTER_TOPIC_NAME : entry?.name;
     const { index: partition, topic } = (entry && partitionOf(entry)) ?? {};
-    const log = await surveyLog(folder.fs, dir, checkFrame);
+    const log = await surveyLog(directory.fs, dir, checkFrame);
     const start = typeof checkpoint === "object" ? checkpoint.startOffset : 0;
     const firstOffset = toOffset(Math.max(log.firstOffset, start));
     const hasState = typeof checkpoint === "object" && id !== CATALOGUE_PARTITION_ID;

@@ -20,15 +20,15 @@ import { ENTRY_BYTES, listSegmentFiles, type StoreSize } from "../../storage/seg
 import { rebuildIndex } from "../../storage/segment-repair.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import {
-  type DataFolder,
+  type DataDirectory,
   DIR_ARGUMENT,
   isInUse,
-  openFolder,
+  openDirectory,
   storeBytes,
-  takeFolder,
+  takeDirectory,
 } from "../offline/data-directory.ts";
 import type { Finding, Fix } from "../offline/findings.ts";
-import { verifyFolder, verifyLiveFolder } from "../offline/verify-directory.ts";
+import { verifyDirectory, verifyLiveDirectory } from "../offline/verify-directory.ts";
 import { plural, progressOf } from "../results.ts";
 
 export const logVerifyCommand: Command = {
@@ -47,18 +47,20 @@ export const logVerifyCommand: Command = {
     "A finding marked `damage` is corruption. A finding marked `note` is a normal result of a crash, which the server repairs the next time it starts.",
   ],
   async run(input, context) {
-    const folder = await openFolder(input.argument("DIR"));
-    const isLive = await isInUse(folder);
+    const directory = await openDirectory(input.argument("DIR"));
+    const isLive = await isInUse(directory);
     const counts = { segments: 0, records: 0, bytes: 0 };
     const found = { damage: 0, note: 0 };
     const progress = progressOf("records checked");
-    const totalBytes = Math.max(1, await storeBytes(folder));
+    const totalBytes = Math.max(1, await storeBytes(directory));
     // Findings are printed at the end, so standard output is free.
     const endProgress = context.showProgress("none", () =>
       progress(counts.records, counts.bytes / totalBytes),
     );
     try {
-      const findings = isLive ? verifyLiveFolder(folder, counts) : verifyFolder(folder, counts);
+      const findings = isLive
+        ? verifyLiveDirectory(directory, counts)
+        : verifyDirectory(directory, counts);
       for await (const finding of findings) {
         found[finding.severity] += 1;
         const text = `${finding.severity}: ${describe(finding)}\n`;
@@ -99,17 +101,17 @@ export const logRepairCommand: Command = {
     "With --quarantine, the server fetches the corrupt and missing records from the other replicas when it starts. Those that no replica has are permanently lost, and all other records keep their offsets. The corrupt bytes are saved in NNN.log.damaged-POSITION. Recover from a backup instead if you can. See docs/operations/corruption.md.",
   ],
   async run(input, context) {
-    const folder = await openFolder(input.argument("DIR"));
+    const directory = await openDirectory(input.argument("DIR"));
     const doesQuarantine = input.has("quarantine");
     const loss = doesQuarantine ? "and discard corrupt records " : "";
-    const what = `Modify files ${loss}in ${folder.name}`;
+    const what = `Modify files ${loss}in ${directory.name}`;
     await context.confirm(what, input.has("yes"));
-    const lock = await takeFolder(folder);
+    const lock = await takeDirectory(directory);
     let mended = 0;
     let left = 0;
     let hasQuarantined = false;
     try {
-      for await (const { finding, done } of repairFolder(folder, doesQuarantine)) {
+      for await (const { finding, done } of repairDirectory(directory, doesQuarantine)) {
         if (done !== undefined) mended += 1;
         else if (finding.severity === "damage") left += 1;
         const kind = finding.fix?.kind;
@@ -139,7 +141,7 @@ function toJson({ severity, topicId, file, position, offset, what }: Finding) {
   return { severity, topicId, file, position, offset, what };
 }
 
-interface LogFolder {
+interface LogDirectory {
   readonly fs: FileSystem;
   readonly dir: string;
 }
@@ -150,31 +152,35 @@ type LosslessFix = Exclude<Fix, FrameFix | RestFix>;
 
 /**
  * Mends what can be mended without losing a record: makes indexes anew, cuts what
- * a crash left behind the last whole record. The caller holds the lock of the folder.
+ * a crash left behind the last whole record. The caller holds the lock of the directory.
  *
  * @param doesQuarantine also put damaged records aside, so that those after them can be read. They are lost.
  * @returns each finding with what was done; undefined when it was left as it is
  */
-export async function* repairFolder(
-  folder: DataFolder,
+export async function* repairDirectory(
+  directory: DataDirectory,
   doesQuarantine: boolean,
 ): AsyncGenerator<{ readonly finding: Finding; readonly done: string | undefined }> {
   // All findings first: the log must not change while it is read.
   const findings: Finding[] = [];
   const counts = { segments: 0, records: 0, bytes: 0 };
-  for await (const finding of verifyFolder(folder, counts)) findings.push(finding);
+  for await (const finding of verifyDirectory(directory, counts)) findings.push(finding);
   for (const finding of findings) {
     const { fix, topicId } = finding;
-    const log = { fs: folder.fs, dir: topicId === undefined ? "" : topicDir(topicId) };
+    const log = { fs: directory.fs, dir: topicId === undefined ? "" : topicDir(topicId) };
     let done: string | undefined;
-    if (fix?.kind === "index" || fix?.kind === "tail") done = await mend(log, folder.kind, fix);
+    if (fix?.kind === "index" || fix?.kind === "tail") done = await mend(log, directory.kind, fix);
     else if (fix?.kind === "frame" && doesQuarantine) done = await quarantineFrame(log, fix);
     else if (fix?.kind === "rest" && doesQuarantine) done = await quarantineRest(log, fix);
     yield { finding, done };
   }
 }
 
-async function mend(log: LogFolder, kind: DataFolder["kind"], fix: LosslessFix): Promise<string> {
+async function mend(
+  log: LogDirectory,
+  kind: DataDirectory["kind"],
+  fix: LosslessFix,
+): Promise<string> {
   const { fs, dir } = log;
   const segment = new Segment({ fs, dir }, fix.base, fix.generation);
   const { store } = segment;
@@ -203,7 +209,7 @@ async function mend(log: LogFolder, kind: DataFolder["kind"], fix: LosslessFix):
 
 /** Writes the index anew out of this much of the store. */
 async function remakeIndex(
-  { fs, dir }: LogFolder,
+  { fs, dir }: LogDirectory,
   segment: Segment,
   size: StoreSize,
 ): Promise<void> {
@@ -230,7 +236,7 @@ async function remakeIndex(
  * empty records.
  */
 async function vouchedSize(
-  { fs, dir }: LogFolder,
+  { fs, dir }: LogDirectory,
   { base, size }: LosslessFix,
 ): Promise<StoreSize> {
   const log = await Log.openReadOnly({ fs, dir });
@@ -248,7 +254,7 @@ async function vouchedSize(
  *
  * @returns what was done; undefined when a removed record does not fit there
  */
-async function quarantineFrame(log: LogFolder, fix: FrameFix): Promise<string | undefined> {
+async function quarantineFrame(log: LogDirectory, fix: FrameFix): Promise<string | undefined> {
   const { fs, dir } = log;
   const segment = new Segment({ fs, dir }, fix.base, fix.generation);
   const { store } = segment;
@@ -292,7 +298,7 @@ async function quarantineFrame(log: LogFolder, fix: FrameFix): Promise<string | 
  * @returns what was done; undefined when removed records do not fit there
  */
 async function quarantineRest(
-  log: LogFolder,
+  log: LogDirectory,
   { base, generation, sound, synced }: RestFix,
 ): Promise<string | undefined> {
   const { fs, dir } = log;
@@ -368,7 +374,7 @@ async function missingFrameCount(
 
 /** The record before number `record` of the segment, also when that is in the segment before. */
 async function recordBefore(
-  { fs, dir }: LogFolder,
+  { fs, dir }: LogDirectory,
   segment: Segment,
   record: number,
 ): Promise<DecodedRecord | undefined> {
@@ -385,7 +391,11 @@ async function recordBefore(
 }
 
 /** A copy that is there already came from a repair that was cut short: it is kept. */
-async function saveDamaged({ fs, dir }: LogFolder, name: string, bytes: Uint8Array): Promise<void> {
+async function saveDamaged(
+  { fs, dir }: LogDirectory,
+  name: string,
+  bytes: Uint8Array,
+): Promise<void> {
   try {
     const file = await fs.open(joinPath(dir, name), { mode: "create-new" });
     try {

@@ -28,7 +28,7 @@ import {
   readValue,
 } from "../command.ts";
 import { endingOf } from "../errors.ts";
-import { openFolder } from "../offline/data-directory.ts";
+import { openDirectory } from "../offline/data-directory.ts";
 import { table } from "../results.ts";
 
 const LOOK_MS = 50;
@@ -64,7 +64,7 @@ export const logLevelCommand: Command = {
         `Cannot change the log level: Windows cannot send SIGHUP. Restart the server with --log-level ${level}`,
       );
     }
-    const { fs } = await openFolder(name);
+    const { fs } = await openDirectory(name);
     const pid = (await holderOf(fs, isAlive))?.pid;
     if (pid === undefined) {
       const message = `Cannot change the log level: no server is using ${name}`;

@@ -10,7 +10,7 @@ import type { FileSystem } from "../../platform/file-system.ts";
 import { TRANSACTIONS_NAME } from "../../storage/layout.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
-import type { DataFolder } from "../offline/data-directory.ts";
+import type { DataDirectory } from "../offline/data-directory.ts";
 
 /**
  * The offset below which each record in a topic's directory is known to be committed or aborted.
@@ -28,8 +28,8 @@ export async function decidedEndOf(
 
 /** Lowers that offset to the checkpoint's end if the journal shows that the topic's first transaction came later. */
 export async function decidedEndByJournal(
-  data: DataFolder,
-  topic: DataFolder,
+  data: DataDirectory,
+  topic: DataDirectory,
   { decidedEnd, end, syncedEnd }: { decidedEnd: number; end: number; syncedEnd: number },
 ): Promise<number> {
   if (Math.min(decidedEnd, end) <= syncedEnd) return decidedEnd;

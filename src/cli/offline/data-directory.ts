@@ -8,7 +8,7 @@ import { diskFileSystem } from "../../platform/disk-file-system.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { isAlive, processIdentity } from "../../platform/process.ts";
 import { readCheckpoint } from "../../storage/checkpoint.ts";
-import { type FolderLock, holderOf, lockFolder } from "../../storage/directory-lock.ts";
+import { type DirectoryLock, holderOf, lockDirectory } from "../../storage/directory-lock.ts";
 import {
   JOURNAL_DIR,
   joinPath,
@@ -27,7 +27,7 @@ export const DIR_ARGUMENT: ArgumentSpec = {
   help: "A server's data directory, or a directory that contains a single log in the proglog-rs format.",
 };
 
-export interface DataFolder {
+export interface DataDirectory {
   readonly fs: FileSystem;
   /** As the user wrote it. */
   readonly name: string;
@@ -36,7 +36,7 @@ export interface DataFolder {
 }
 
 /** @throws DATA_DIR_INVALID when it is neither */
-export async function openFolder(name: string): Promise<DataFolder> {
+export async function openDirectory(name: string): Promise<DataDirectory> {
   const found = await ifThere(stat(name));
   if (found?.isDirectory() !== true) throw invalid(name, "no such directory");
   const fs = diskFileSystem(resolve(name));
@@ -48,19 +48,19 @@ export async function openFolder(name: string): Promise<DataFolder> {
   throw invalid(name, "the directory contains neither server data nor log segments");
 }
 
-/** Takes the folder for this process. @throws DATA_DIR_LOCKED naming who has it */
-export function takeFolder({ fs }: DataFolder): Promise<FolderLock> {
-  return lockFolder(fs, processIdentity(), isAlive);
+/** Takes the directory for this process. @throws DATA_DIR_LOCKED naming who has it */
+export function takeDirectory({ fs }: DataDirectory): Promise<DirectoryLock> {
+  return lockDirectory(fs, processIdentity(), isAlive);
 }
 
-/** Whether a server uses the folder, or the one that the topic's folder is in. */
-export async function isInUse(folder: DataFolder): Promise<boolean> {
-  const data = folder.kind === "data" ? folder : await dataFolderOf(folder);
+/** Whether a server uses the directory, or the one that the topic's directory is in. */
+export async function isInUse(directory: DataDirectory): Promise<boolean> {
+  const data = directory.kind === "data" ? directory : await dataDirectoryOf(directory);
   return data !== undefined && (await holderOf(data.fs, isAlive)) !== undefined;
 }
 
-/** Warns when a process uses the folder, since what it writes meanwhile may look torn. */
-export async function warnOfHolder(context: CommandContext, { fs }: DataFolder): Promise<void> {
+/** Warns when a process uses the directory, since what it writes meanwhile may look torn. */
+export async function warnOfHolder(context: CommandContext, { fs }: DataDirectory): Promise<void> {
   const holder = await holderOf(fs, isAlive);
   if (holder === undefined) return;
   const who = holder.pid === undefined ? "another process" : `process ${holder.pid}`;
@@ -69,8 +69,8 @@ export async function warnOfHolder(context: CommandContext, { fs }: DataFolder):
   );
 }
 
-/** The server's folder that a topic's folder is in; undefined for any other log. */
-export async function dataFolderOf({ name }: DataFolder): Promise<DataFolder | undefined> {
+/** The server's directory that a topic's directory is in; undefined for any other log. */
+export async function dataDirectoryOf({ name }: DataDirectory): Promise<DataDirectory | undefined> {
   const parent = dirname(await realpath(name));
   if (basename(parent) !== TOPICS_DIR) return undefined;
   const root = dirname(parent);
@@ -78,10 +78,10 @@ export async function dataFolderOf({ name }: DataFolder): Promise<DataFolder | u
   return (await fs.exists(NODE_FILE_NAME)) ? { fs, name: root, kind: "data" } : undefined;
 }
 
-/** Bytes of all stores in the folder. Files that are removed meanwhile are left out. */
-export async function storeBytes(folder: DataFolder): Promise<number> {
-  const { fs, kind } = folder;
-  const dirs = kind === "raw" ? [""] : (await topicIds(folder)).map(topicDir);
+/** Bytes of all stores in the directory. Files that are removed meanwhile are left out. */
+export async function storeBytes(directory: DataDirectory): Promise<number> {
+  const { fs, kind } = directory;
+  const dirs = kind === "raw" ? [""] : (await topicIds(directory)).map(topicDir);
   let sum = 0;
   for (const dir of dirs) {
     const names = await fs.list(dir).catch(() => []);
@@ -94,8 +94,8 @@ export async function storeBytes(folder: DataFolder): Promise<number> {
   return sum;
 }
 
-/** Ids of the topics that have a folder, ascending. */
-export async function topicIds({ fs }: DataFolder): Promise<readonly number[]> {
+/** Ids of the topics that have a directory, ascending. */
+export async function topicIds({ fs }: DataDirectory): Promise<readonly number[]> {
   if (!(await fs.exists(TOPICS_DIR))) return [];
   const names = await fs.list(TOPICS_DIR);
   return names

@@ -44,7 +44,7 @@ import {
 } from "../../topics/keys/key-format.ts";
 import { KeyMemory } from "../../topics/keys/memory.ts";
 import { plural } from "../results.ts";
-import { type DataFolder, topicIds } from "./data-directory.ts";
+import { type DataDirectory, topicIds } from "./data-directory.ts";
 import { type Finding, type Fix, STOPS, type VerifyCounts } from "./findings.ts";
 import { verifySparse } from "./verify-sparse.ts";
 
@@ -237,17 +237,17 @@ const LOOK_AGAIN_MS = 500;
 const LOOKS_MAX = 4;
 
 /**
- * As {@link verifyFolder}, while a server uses the folder. Writes and removals in progress look like damage, so only
+ * As {@link verifyDirectory}, while a server uses the directory. Writes and removals in progress look like damage, so only
  * damage that is still there after several checks is reported. There are no notes, since a running server has already
  * repaired what a crash leaves.
  */
-export async function* verifyLiveFolder(
-  folder: DataFolder,
+export async function* verifyLiveDirectory(
+  directory: DataDirectory,
   counts: VerifyCounts,
 ): AsyncGenerator<Finding> {
   const look = async (seen: VerifyCounts, topics?: ReadonlySet<number>) => {
     const found: Finding[] = [];
-    for await (const finding of verifyFolder(folder, seen, topics)) {
+    for await (const finding of verifyDirectory(directory, seen, topics)) {
       if (finding.severity === "damage") found.push(finding);
     }
     return found;
@@ -267,29 +267,29 @@ function isSame(one: Finding, other: Finding): boolean {
   return keys.every((key) => one[key] === other[key]);
 }
 
-/** Reads everything in the folder. Changes nothing. @param topics only the records of these; undefined: of all */
-export async function* verifyFolder(
-  folder: DataFolder,
+/** Reads everything in the directory. Changes nothing. @param topics only the records of these; undefined: of all */
+export async function* verifyDirectory(
+  directory: DataDirectory,
   counts: VerifyCounts,
   topics?: ReadonlySet<number>,
 ): AsyncGenerator<Finding> {
-  if (folder.kind === "raw") {
-    const { fs } = folder;
+  if (directory.kind === "raw") {
+    const { fs } = directory;
     const log = await Log.openReadOnly({ fs, dir: "" });
     const { unvouchedFrom } = log.recovery;
     await log.close();
     yield* verifyLog({ fs, dir: "", counts, unvouchedFrom });
     return;
   }
-  yield* verifyNodeFile(folder);
-  const present = await topicIds(folder);
+  yield* verifyNodeFile(directory);
+  const present = await topicIds(directory);
   // Before the journal is read, since a running server writes to the journal first.
-  const proven = await provenEntries(folder, present);
-  const journal = yield* verifyJournal(folder, present);
+  const proven = await provenEntries(directory, present);
+  const journal = yield* verifyJournal(directory, present);
   if (journal?.isAlwaysSynced === true) yield* judgeJournalEnd(proven, journal);
   for (const topicId of present.filter((id) => topics?.has(id) !== false)) {
     try {
-      yield* verifyTopic(folder.fs, topicId, journal, counts);
+      yield* verifyTopic(directory.fs, topicId, journal, counts);
     } catch (error) {
       // A running server removes old segments, and topics, at any time.
       if (platformCode(error) !== "ENOENT") throw error;
@@ -301,9 +301,9 @@ export async function* verifyFolder(
 }
 
 /** Reads the journal; undefined when there is none. @throws JOURNAL_CORRUPT, DATA_DIR_INVALID */
-export async function readJournal(folder: DataFolder): Promise<JournalSummary | undefined> {
-  if (!(await folder.fs.exists(JOURNAL_DIR))) return undefined;
-  const recovery = new Recovery(folder.fs, SILENT_LOGGER, "read");
+export async function readJournal(directory: DataDirectory): Promise<JournalSummary | undefined> {
+  if (!(await directory.fs.exists(JOURNAL_DIR))) return undefined;
+  const recovery = new Recovery(directory.fs, SILENT_LOGGER, "read");
   await recovery.run();
   await recovery.closeAll();
   const records = recovery.replicas.all().map(({ record, entries }) => {
@@ -316,7 +316,7 @@ export async function readJournal(folder: DataFolder): Promise<JournalSummary | 
   };
 }
 
-async function* verifyNodeFile({ fs }: DataFolder): AsyncGenerator<Finding> {
+async function* verifyNodeFile({ fs }: DataDirectory): AsyncGenerator<Finding> {
   try {
     if ((await readNodeFile(fs)) !== undefined) return;
     yield { severity: "damage", file: "node.json", what: "the file is missing" };
@@ -327,12 +327,12 @@ async function* verifyNodeFile({ fs }: DataFolder): AsyncGenerator<Finding> {
 }
 
 async function* verifyJournal(
-  folder: DataFolder,
+  directory: DataDirectory,
   present: readonly number[],
 ): AsyncGenerator<Finding, JournalSummary | undefined> {
   let journal: JournalSummary | undefined;
   try {
-    journal = await readJournal(folder);
+    journal = await readJournal(directory);
   } catch (error) {
     if (!hasReason(error, "JOURNAL_CORRUPT") && !hasReason(error, "DATA_DIR_INVALID")) throw error;
     yield journalDamage(error);
@@ -340,7 +340,7 @@ async function* verifyJournal(
   }
   // The same rule as at a start: only a node that has never held anything may have no journal.
   const isKnown = journal?.topicIds.includes(CATALOGUE_PARTITION_ID) === true;
-  if (!isKnown && ((journal?.topicIds.length ?? 0) > 0 || (await isUsed(folder, present)))) {
+  if (!isKnown && ((journal?.topicIds.length ?? 0) > 0 || (await isUsed(directory, present)))) {
     const state =
       journal === undefined
         ? "the journal directory is missing"
@@ -361,7 +361,7 @@ async function* verifyJournal(
 
 /** Replicas whose records prove which entries the journal must have; see `provenEntry`. */
 async function provenEntries(
-  { fs }: DataFolder,
+  { fs }: DataDirectory,
   present: readonly number[],
 ): Promise<readonly (Checkpoint & { readonly provenIndex: number })[]> {
   if (await fs.exists(UNSYNCED_NAME)) return [];
@@ -391,8 +391,8 @@ function* judgeJournalEnd(
   }
 }
 
-/** True when the folder has more than an interrupted first start leaves. */
-async function isUsed({ fs }: DataFolder, present: readonly number[]): Promise<boolean> {
+/** True when the directory has more than an interrupted first start leaves. */
+async function isUsed({ fs }: DataDirectory, present: readonly number[]): Promise<boolean> {
   if (present.some((topicId) => topicId !== CATALOGUE_PARTITION_ID)) return true;
   const catalogue = await readCheckpoint(fs, topicDir(CATALOGUE_PARTITION_ID));
   return typeof catalogue === "object" && catalogue.appliedIndex > FIRST_INDEX;
@@ -422,7 +422,7 @@ async function* verifyTopic(
   const isKnown = checkpoint !== undefined && checkpoint !== "damaged";
   if (!isKnown) {
     const replica = journal?.replicas.find((record) => record.partitionId === topicId);
-    // The creation of the topic was cut short: `compareTopics` reports the folder.
+    // The creation of the topic was cut short: `compareTopics` reports the directory.
     const isUnused = journal !== undefined && journal.topicIds.length > 0 && replica === undefined;
     const usesTransactions = await fs.exists(joinPath(dir, TRANSACTIONS_NAME));
     const what = `the checkpoint is ${checkpoint === undefined ? "missing" : "corrupt"}; ${usesTransactions ? OUTCOMES_LOST : withoutCheckpoint(topicId, replica)}`;
@@ -458,7 +458,7 @@ function* compareTopics(
   present: readonly number[],
   journal: JournalSummary | undefined,
 ): Generator<Finding> {
-  // Without the catalogue the journal is of another folder or new, which `verifyJournal` reports.
+  // Without the catalogue the journal is of another directory or new, which `verifyJournal` reports.
   if (journal?.topicIds.includes(CATALOGUE_PARTITION_ID) !== true) return;
   for (const topicId of journal.topicIds.filter((id) => !present.includes(id))) {
     const isWhole = isAllJournalled(

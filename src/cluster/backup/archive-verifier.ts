@@ -1,4 +1,4 @@
-import { folderOf } from "../../archive/format/heads.ts";
+import { directoryOf } from "../../archive/format/heads.ts";
 import {
   loadVerification,
   readBackCluster,
@@ -162,8 +162,8 @@ export class ArchiveVerifier {
 
   async #load(subject: Subject): Promise<void> {
     const { clusterId } = this.#session.node.catalogue.state;
-    const folder = folderOf(clusterId, subject.led?.open.entry.id);
-    subject.verification = await loadVerification(await this.#session.store(), folder);
+    const directory = directoryOf(clusterId, subject.led?.open.entry.id);
+    subject.verification = await loadVerification(await this.#session.store(), directory);
     subject.isKnown = true;
   }
 

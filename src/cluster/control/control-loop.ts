@@ -39,7 +39,7 @@ import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
-import { inspectFolders } from "../replicas/replica-files.ts";
+import { inspectDirectories } from "../replicas/replica-files.ts";
 import { joinCluster } from "../startup/bootstrap.ts";
 import { hasExpectedVoters, isEstablished } from "../startup/first-voters.ts";
 import { callerOf } from "../waiting.ts";
@@ -251,7 +251,7 @@ export class ControlLoop {
   /** Called when the catalogue is known to be up to date. An older one must not cause deletions. */
   async #catalogueIsCurrent(): Promise<void> {
     const { catalogue, replicas } = this.#node;
-    await inspectFolders(this.#node, catalogue.state, (partitionId) =>
+    await inspectDirectories(this.#node, catalogue.state, (partitionId) =>
       replicas.isHere(partitionId),
     );
     this.#isCatalogueCurrent = true;
@@ -327,7 +327,7 @@ export class ControlLoop {
 
   /**
    * Logs once that the feature level can be raised. Saves a raised one in a checkpoint, so that older programs refuse
-   * the folder with a clear error.
+   * the directory with a clear error.
    */
   async checkLevel(): Promise<void> {
     const { featureLevel, featureLevelKnown } = this.#node.catalogue.state;

@@ -5,7 +5,7 @@ import { readJson, writeJson } from "../../storage/atomic-file.ts";
 import { namingPlatformErrors } from "../../storage/errors.ts";
 import { DIFFERENCES_NAME, joinPath, TOPICS_DIR, topicDir } from "../../storage/layout.ts";
 import type { LocalNode } from "../local-node.ts";
-import { syncFolder } from "../replicas/replica-files.ts";
+import { syncDirectory } from "../replicas/replica-files.ts";
 
 /** Files that are read at the same time. */
 const AT_ONCE = 64;
@@ -131,12 +131,12 @@ export class OpenCases {
     if (cases.length === 0) {
       const path = pathOf(partitionId);
       await namingPlatformErrors(`delete "${path}"`, () => ifThere(fs.remove(path)));
-      await syncFolder(fs, dir);
+      await syncDirectory(fs, dir);
       return;
     }
     await reserve.orWith(() => writeJson(fs, DIFFERENCES_NAME, { cases }, 2, dir));
     // The name of a new topic's directory may not be durable yet.
-    await syncFolder(fs, TOPICS_DIR);
+    await syncDirectory(fs, TOPICS_DIR);
   }
 }
 

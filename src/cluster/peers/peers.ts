@@ -237,7 +237,7 @@ export interface NodeNetwork {
   close(): Promise<void>;
 }
 
-/** The network of a node that has none: nobody can be reached. For a folder that is opened without a server. */
+/** The network of a node that has none: nobody can be reached. For a directory that is opened without a server. */
 export function offlineNetwork(): NodeNetwork {
   return {
     transport: { send: () => false },

@@ -81,7 +81,7 @@ export class CatalogueClient {
   /**
    * Opens the replica here at its checkpoint. What the journal has beyond it is not applied yet.
    *
-   * @param firstTopicId where ids of topics began when this program made the folder
+   * @param firstTopicId where ids of topics began when this program made the directory
    * @throws STORE_CORRUPT when the checkpoint is lost and the journal does not have everything
    */
   async open(replicaId: number, firstTopicId: number): Promise<void> {
@@ -105,7 +105,7 @@ export class CatalogueClient {
       "The checkpoint of the cluster metadata is missing or corrupt; recovering it from the journal",
       { dir },
     );
-    // In a folder that is older than random first ids the topics have lower ones.
+    // In a directory that is older than random first ids the topics have lower ones.
     const ids = journal.replicas().map((replica) => replica.partitionId);
     const isRandom = ids.every((id) => id === partitionId || id >= firstTopicId);
     this.state.become(new CatalogueState(isRandom ? firstTopicId : 1));

@@ -76,7 +76,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
   isStopped = false;
   readonly #context: NodeContext;
   readonly #dir: string;
-  /** Writes to the folder run one after the other. */
+  /** Writes to the directory run one after the other. */
   readonly #turns = new Serial();
   #savedIndex: number;
   /** The index up to which the journal was told to drop entries. */

@@ -43,7 +43,7 @@ import {
 } from "./divergence-file.ts";
 import { type LocalEntry, openPartition } from "./open-partition.ts";
 import { peerHistory } from "./peer-history.ts";
-import { syncFolder } from "./replica-files.ts";
+import { syncDirectory } from "./replica-files.ts";
 
 /** After a failure, the journal is not read again for this long. */
 const RETRY_MS = 10_000;
@@ -188,7 +188,7 @@ export class DivergedReplicas {
     await this.#write(pending.divergence);
     await namingPlatformErrors(`rename the directory "${dir}"`, () => fs.rename(dir, keptDir));
     this.#kept.add({ ...pending.divergence, dir: keptDir, keptReplicaId: pending.replicaId });
-    await syncFolder(fs, TOPICS_DIR);
+    await syncDirectory(fs, TOPICS_DIR);
     const { firstOffset, nextOffset } = lost;
     const range = firstOffset < nextOffset && { firstOffset, lastOffset: nextOffset - 1 };
     const fields = { topic: topic.name, ...range, dir: keptDir };
@@ -200,7 +200,7 @@ export class DivergedReplicas {
     const { fs, reserve } = this.#context;
     await reserve.orWith(() => writeJson(fs, DIVERGED_NAME, file, 2, dir));
     // The name of a new topic's directory may not be durable yet.
-    await syncFolder(fs, TOPICS_DIR);
+    await syncDirectory(fs, TOPICS_DIR);
   }
 
   /** Steps 2 and 3. Entries that are not known to be committed are included: a follower learns of a commit after the client. */

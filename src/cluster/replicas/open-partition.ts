@@ -66,11 +66,11 @@ import {
   type Place,
   type ReplicaBeginning,
   readSaved,
-  removeFolder,
+  removeDirectory,
   restoreCommit,
   settlePending,
   settleSecond,
-  syncFolder,
+  syncDirectory,
 } from "./replica-files.ts";
 
 /** A topic of which this node has a replica, or will have one. */
@@ -98,11 +98,11 @@ export async function createPartition(
   // An attempt before this one may have come so far.
   const isBegun = context.journal.replica(entry.replicaId) !== undefined;
   if (isBegun) return await openPartition(context, entry);
-  const isEmpty = await clearFolder(context, entry);
+  const isEmpty = await clearDirectory(context, entry);
   const state = firstStateOf(entry).encode();
-  // Version 0.1.0 takes a topic whose folder is missing for a damaged one.
-  const isFolderSynced = !isEmpty || !context.hasLevel(LEVELS.journalRecovery);
-  await addReplica(context, placeOf(entry), beginningOf(entry), state, isFolderSynced);
+  // Version 0.1.0 takes a topic whose directory is missing for a damaged one.
+  const isDirectorySynced = !isEmpty || !context.hasLevel(LEVELS.journalRecovery);
+  await addReplica(context, placeOf(entry), beginningOf(entry), state, isDirectorySynced);
   const found = { ...nothingApplied(entry), isUnsaved: false };
   return await openFound(context, entry, found, { isNew: true, isEmpty });
 }
@@ -111,9 +111,9 @@ export async function createPartition(
  * A crash may have left the beginnings of this very replica, or what a replica before it held that the journal has
  * removed already: that is deleted. Other files were put there by a person: they are renamed.
  *
- * @returns true when there is no folder
+ * @returns true when there is no directory
  */
-async function clearFolder(context: NodeContext, entry: LocalEntry): Promise<boolean> {
+async function clearDirectory(context: NodeContext, entry: LocalEntry): Promise<boolean> {
   const { fs, journal, logger } = context;
   const dir = topicDir(entry.id);
   if (!(await fs.exists(dir))) return true;
@@ -121,7 +121,7 @@ async function clearFolder(context: NodeContext, entry: LocalEntry): Promise<boo
   const isOurs = typeof checkpoint === "object" && checkpoint.partitionId === entry.id;
   const owner = isOurs ? checkpoint.replicaId : entry.replicaId;
   if (owner !== entry.replicaId && journal.replica(owner) === undefined) {
-    await removeFolder(fs, entry.id);
+    await removeDirectory(fs, entry.id);
     return true;
   }
   const names = await fs.list(dir);
@@ -133,7 +133,7 @@ async function clearFolder(context: NodeContext, entry: LocalEntry): Promise<boo
   if (await fs.exists(kept))
     throw damaged(entry, `both "${dir}" and "${kept}" contain records of another topic`);
   await namingPlatformErrors(`rename the directory "${dir}"`, () => fs.rename(dir, kept));
-  await syncFolder(fs, TOPICS_DIR);
+  await syncDirectory(fs, TOPICS_DIR);
   logger.warn(
     "The directory for a new topic already contained unknown records; renamed it to keep them",
     {
@@ -147,7 +147,7 @@ async function clearFolder(context: NodeContext, entry: LocalEntry): Promise<boo
 /**
  * Opens a topic's replica at its checkpoint, or without one. Later entries of the journal are not applied yet.
  *
- * @throws STORE_CORRUPT when the folder or a file in it is missing or damaged and cannot be restored from the
+ * @throws STORE_CORRUPT when the directory or a file in it is missing or damaged and cannot be restored from the
  *   journal; nothing is cut off then
  */
 export async function openPartition(
@@ -161,9 +161,9 @@ export async function openPartition(
   const checkpoint = await loadCheckpoint(context, placeOf(entry));
   if (checkpoint === undefined || checkpoint === "damaged") {
     const isWhole = isAllJournalled(context, entry);
-    const hasFolder = await fs.exists(dir);
-    if (!isWhole && !hasFolder) throw damaged(entry, `its directory "${dir}" is missing`);
-    if (copied === undefined && isWhole && hasFolder) {
+    const hasDirectory = await fs.exists(dir);
+    if (!isWhole && !hasDirectory) throw damaged(entry, `its directory "${dir}" is missing`);
+    if (copied === undefined && isWhole && hasDirectory) {
       await refuseLostEntries(context, entry, nothingApplied(entry));
     }
     return await openFound(context, entry, await withoutCheckpoint(context, entry));
@@ -245,11 +245,11 @@ function atCheckpoint({ name }: LocalEntry, checkpoint: Checkpoint): FoundPartit
 interface FoundFiles {
   /** The beginning of a copy. */
   readonly copied?: CopiedExtent | undefined;
-  /** The folder has a second checkpoint. */
+  /** The directory has a second checkpoint. */
   readonly hasSecond?: boolean;
   /** The replica was made a moment ago. */
   readonly isNew?: boolean;
-  /** The folder has no records, nor what is left of any. */
+  /** The directory has no records, nor what is left of any. */
   readonly isEmpty?: boolean;
 }
 

@@ -66,12 +66,12 @@ export const KNOWS_NOTHING: ReplicaBeginning = {
 };
 
 /**
- * Makes a replica: its folder with a first checkpoint, then its place in the journal, which is durable on return. In
+ * Makes a replica: its directory with a first checkpoint, then its place in the journal, which is durable on return. In
  * this order, so that only a power cut leaves one that the journal knows without a checkpoint.
  *
  * @param state of the machine before its first entry
- * @param isFolderSynced false when the folder may get lost in a power cut, since its content is known without it. The
- *   journal keeps all of the replica until the next checkpoint, before which `Log.sync` syncs the folder's name. So a
+ * @param isDirectorySynced false when the directory may get lost in a power cut, since its content is known without it. The
+ *   journal keeps all of the replica until the next checkpoint, before which `Log.sync` syncs the directory's name. So a
  *   new replica needs no sync of its own
  * @throws DISK_FULL: it may be tried again; DISK_FAILED
  */
@@ -80,7 +80,7 @@ export async function addReplica(
   { partitionId, replicaId }: Place,
   { appliedIndex, appliedTerm, conf }: ReplicaBeginning,
   state: Uint8Array,
-  isFolderSynced: boolean,
+  isDirectorySynced: boolean,
 ): Promise<void> {
   const dir = topicDir(partitionId);
   await namingPlatformErrors(`create the directory "${dir}"`, () => fs.makeDir(dir));
@@ -95,9 +95,9 @@ export async function addReplica(
     extent: { segments: [] },
     state,
   };
-  if (isFolderSynced) {
+  if (isDirectorySynced) {
     await writeCheckpoint(fs, dir, checkpoint);
-    await syncFolder(fs, TOPICS_DIR);
+    await syncDirectory(fs, TOPICS_DIR);
   } else {
     await writeFirstCheckpoint(fs, dir, checkpoint);
   }
@@ -127,7 +127,7 @@ export async function loadCheckpoint(
     typeof first === "object" ? first : ((await readCheckpoint(fs, dir, RESTORING_NAME)) ?? first);
   if (typeof checkpoint !== "object") return checkpoint;
   if (checkpoint.appliedIndex >= journal.firstIndex(replicaId)) {
-    await syncFolder(fs, dir);
+    await syncDirectory(fs, dir);
   }
   return checkpoint;
 }
@@ -159,7 +159,7 @@ export async function settleSecond(fs: FileSystem, checkpoint: Checkpoint): Prom
       }
     });
   }
-  await syncFolder(fs, dir);
+  await syncDirectory(fs, dir);
   return true;
 }
 
@@ -206,19 +206,19 @@ export async function settlePending(
 }
 
 /**
- * Removes a replica that is closed, or finishes doing so: its place in the journal, then its folder.
- * The folder is renamed first, so that a half deleted one is never taken for a whole one.
+ * Removes a replica that is closed, or finishes doing so: its place in the journal, then its directory.
+ * The directory is renamed first, so that a half deleted one is never taken for a whole one.
  */
 export async function removeReplica(
   { fs, journal }: Disk,
   { partitionId, replicaId }: Place,
 ): Promise<void> {
   if (journal.replica(replicaId) !== undefined) await journal.removeReplica(replicaId);
-  await removeFolder(fs, partitionId);
+  await removeDirectory(fs, partitionId);
 }
 
-/** Removes a topic's folder, of which the journal knows nothing. */
-export async function removeFolder(fs: FileSystem, partitionId: number): Promise<void> {
+/** Removes a topic's directory, of which the journal knows nothing. */
+export async function removeDirectory(fs: FileSystem, partitionId: number): Promise<void> {
   const dir = topicDir(partitionId);
   const deleted = deletedTopicDir(partitionId);
   await namingPlatformErrors(`delete the directory "${dir}"`, async () => {
@@ -228,8 +228,8 @@ export async function removeFolder(fs: FileSystem, partitionId: number): Promise
     await fs.rename(dir, deleted);
   });
   // Also when it had been renamed before: that may not have been durable.
-  await syncFolder(fs, TOPICS_DIR);
-  await deleteFolder(fs, deletedTopicDir(partitionId));
+  await syncDirectory(fs, TOPICS_DIR);
+  await deleteDirectory(fs, deletedTopicDir(partitionId));
 }
 
 /** @returns false when it could not be renamed now */
@@ -239,7 +239,7 @@ async function isRenamed(fs: FileSystem, dir: string, deleted: string): Promise<
     return true;
   } catch (error) {
     const code = platformCode(error);
-    // A folder that came with an image's layer, or is a mount, has to stay where it is.
+    // A directory that came with an image's layer, or is a mount, has to stay where it is.
     if (code === "EXDEV") await deleteInPlace(fs, dir);
     return code === "EXDEV" || code === "ENOENT";
   }
@@ -254,12 +254,12 @@ async function deleteInPlace(fs: FileSystem, dir: string): Promise<void> {
   await fs.removeDir(dir);
 }
 
-async function deleteFolder(fs: FileSystem, dir: string): Promise<void> {
+async function deleteDirectory(fs: FileSystem, dir: string): Promise<void> {
   await namingPlatformErrors(`delete the directory "${dir}"`, () => fs.removeDir(dir));
-  await syncFolder(fs, TOPICS_DIR);
+  await syncDirectory(fs, TOPICS_DIR);
 }
 
-/** The folder of all topics, by file system: many change it at a time, and one sync serves them. */
+/** The directory of all topics, by file system: many change it at a time, and one sync serves them. */
 const topicsDirs = new WeakMap<FileSystem, Dirty>();
 
 function syncTopicsDir(fs: FileSystem): Promise<void> {
@@ -269,20 +269,20 @@ function syncTopicsDir(fs: FileSystem): Promise<void> {
   return names.clean(() => fs.syncDir(TOPICS_DIR));
 }
 
-/** The error of a failed sync of a folder, by file system. It ends the process, and until then every other sync fails, too. */
+/** The error of a failed sync of a directory, by file system. It ends the process, and until then every other sync fails, too. */
 const failedSyncs = new WeakMap<FileSystem, unknown>();
 
 /**
- * Makes what changed in a folder durable.
+ * Makes what changed in a directory durable.
  * @throws DISK_FAILED for every error, also one about space: what a failed sync has lost a second one does not bring back
  */
-export async function syncFolder(fs: FileSystem, dir: string): Promise<void> {
+export async function syncDirectory(fs: FileSystem, dir: string): Promise<void> {
   try {
     await (dir === TOPICS_DIR ? syncTopicsDir(fs) : fs.syncDir(dir));
     // One that failed meanwhile may have lost what this one was for.
     if (failedSyncs.has(fs)) throw failedSyncs.get(fs);
   } catch (cause) {
-    // Else no sync was tried, as when the folder could not be opened.
+    // Else no sync was tried, as when the directory could not be opened.
     if (isFatal(cause)) failedSyncs.set(fs, cause);
     throw platformCode(cause) === undefined
       ? cause
@@ -343,16 +343,16 @@ export async function refuseLostJournal(
 
 export async function makeTopicsDir(fs: FileSystem): Promise<void> {
   await namingPlatformErrors(`create the directory "${TOPICS_DIR}"`, () => fs.makeDir(TOPICS_DIR));
-  await syncFolder(fs, "");
+  await syncDirectory(fs, "");
 }
 
 /**
- * Compares the folders and the journal with a catalogue that is known to be up to date: removes replicas that it lists no more,
+ * Compares the directories and the journal with a catalogue that is known to be up to date: removes replicas that it lists no more,
  * finishes deletions, keeps and reports what nobody knows.
  *
  * @throws JOURNAL_CORRUPT when the journal has a replica that the catalogue never made
  */
-export async function inspectFolders(
+export async function inspectDirectories(
   { server, fs, journal, logger }: NodeContext,
   catalogue: CatalogueState,
   isHere: (partitionId: number) => boolean,
@@ -379,11 +379,11 @@ export async function inspectFolders(
   }
   for (const { partitionId, isDeleted, name } of await topicDirs(fs)) {
     const dir = joinPath(TOPICS_DIR, name);
-    if (isDeleted) await orNextTime(logger, partitionId, () => deleteFolder(fs, dir));
+    if (isDeleted) await orNextTime(logger, partitionId, () => deleteDirectory(fs, dir));
     else if (partitionId === CATALOGUE_PARTITION_ID || isHere(partitionId)) continue;
     else if (listedId(partitionId) === undefined) {
       if (catalogue.wasGiven(partitionId)) {
-        await orNextTime(logger, partitionId, () => removeFolder(fs, partitionId));
+        await orNextTime(logger, partitionId, () => removeDirectory(fs, partitionId));
       } else
         logger.warn(
           "Found a topic directory that is not in the cluster metadata; leaving it in place",

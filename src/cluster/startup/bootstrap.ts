@@ -71,7 +71,7 @@ export class Bootstrap {
 
   /**
    * Opens this server's replica of the catalogue, or makes it: as the founder of a cluster, or as a member of one
-   * that others have founded. A folder that belongs to a cluster never founds another one.
+   * that others have founded. A directory that belongs to a cluster never founds another one.
    *
    * @param firstTopicId where ids of topics begin in a cluster that this server founds
    * @param signal aborted when the server is to stop before it has begun

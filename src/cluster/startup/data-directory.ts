@@ -1,13 +1,13 @@
 import { Journal } from "../../journal/journal.ts";
-import { type FolderLock, lockFolder } from "../../storage/directory-lock.ts";
+import { type DirectoryLock, lockDirectory } from "../../storage/directory-lock.ts";
 import { LocalServer } from "../local-server.ts";
 import { ALONE, type NodeOptions, type NodeSettings } from "../node-options.ts";
 import { Reserve } from "./reserve.ts";
 import { UnsyncedMark } from "./unsynced-mark.ts";
 
-/** The data folder while this process holds it: locked, with its identity read and its journal open. */
-export interface DataFolder {
-  readonly lock: FolderLock;
+/** The data directory while this process holds it: locked, with its identity read and its journal open. */
+export interface DataDirectory {
+  readonly lock: DirectoryLock;
   readonly reserve: Reserve;
   readonly server: LocalServer;
   readonly unsynced: UnsyncedMark;
@@ -18,14 +18,14 @@ export interface DataFolder {
  * @param onFailure called when the disk fails afterwards
  * @throws DATA_DIR_LOCKED, DATA_DIR_INVALID, JOURNAL_CORRUPT, DISK_FULL, DISK_FAILED
  */
-export async function openDataFolder(
+export async function openDataDirectory(
   options: NodeOptions,
   { sync, journalFileBytes: fileBytes }: NodeSettings,
   onFailure: (error: unknown) => void,
-): Promise<DataFolder> {
+): Promise<DataDirectory> {
   const { fs, clock, random, logger, identity, isAlive, cluster = ALONE } = options;
   const reserve = new Reserve(fs, random);
-  const lock = await reserve.orWithAll(() => lockFolder(fs, identity, isAlive));
+  const lock = await reserve.orWithAll(() => lockDirectory(fs, identity, isAlive));
   if (!lock.isSure) {
     logger.warn(
       "The file system of the data directory does not support locks; make sure that no other machine or container uses the directory",

@@ -5,7 +5,7 @@ import { UNSYNCED_NAME } from "../../storage/layout.ts";
 import type { NodeSettings } from "../node-options.ts";
 
 /**
- * A file in the data folder that exists while its journal is written without syncing. It has the id of the machine's
+ * A file in the data directory that exists while its journal is written without syncing. It has the id of the machine's
  * boot, and is removed at a clean stop. If a start finds it after another boot, a power cut may have lost the last
  * acknowledged records. After the same boot only the process had ended, and nothing is lost.
  */

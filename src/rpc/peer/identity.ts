@@ -141,7 +141,7 @@ export interface PeerProcess {
 }
 
 /**
- * Knows the process of each server. Two processes with the same server id run on copies of one data folder. The
+ * Knows the process of each server. Two processes with the same server id run on copies of one data directory. The
  * second one is refused as long as the first is there, since votes and acknowledgements of both would count as those
  * of one server.
  */

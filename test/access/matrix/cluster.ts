@@ -22,7 +22,7 @@ import {
 } from "../../../src/topics/state/partition-data.ts";
 import { eventually } from "../../support/eventually.ts";
 import { infoOf } from "../../support/in-process/api.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { Provider, writeIssuers } from "../issuers.ts";
 import {
   bearer,
@@ -48,7 +48,7 @@ export class GuardedCluster {
   readonly issuer: Issuer;
   readonly servers: LocalServer[] = [];
   readonly #named = new Provider("named");
-  readonly #dir = makeFolder();
+  readonly #dir = makeDirectory();
   readonly #credentials = new Map<string, Credential>();
   readonly #listenerTurns = new Map<string, number>();
   readonly #sessions: Http2SessionManager[] = [];
@@ -70,7 +70,7 @@ export class GuardedCluster {
   async stop(): Promise<void> {
     for (const session of this.#sessions) session.abort();
     await Promise.all(this.servers.map((server) => server.stop()));
-    removeFolder(this.#dir);
+    removeDirectory(this.#dir);
   }
 
   /** The listeners take turns within each series of requests, and in beginning a series. */

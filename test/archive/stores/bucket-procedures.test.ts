@@ -10,7 +10,7 @@ import { openStore } from "../../../src/archive/stores/target.ts";
 import { setAwsVariables } from "../../support/aws-variables.ts";
 import { eventually } from "../../support/eventually.ts";
 import { Garage } from "../../support/garage.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: the procedures of the manual for verification, repair and restore work with a real S3 service.
 
@@ -40,13 +40,13 @@ describe("an archive in a bucket", () => {
   let dir = "";
   let garage: Garage;
   before(async () => {
-    dir = makeFolder();
+    dir = makeDirectory();
     garage = await Garage.start();
     setAwsVariables(garage.variables);
   });
   after(async () => {
     await garage.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
 
   async function bucketFor(t: TestContext, prefix: string) {

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
-import { FolderStore } from "../../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../../src/archive/stores/directory-store.ts";
 import { OBJECT_BYTES_MAX } from "../../../src/archive/stores/store.ts";
 import { EMPTY_BYTES } from "../../../src/base/bytes.ts";
 import { NodeFileSystem } from "../../../src/platform/node-file-system.ts";
@@ -13,7 +13,7 @@ import { collect } from "../../support/collect.ts";
 async function start(t: TestContext) {
   const dir = await mkdtemp(join(tmpdir(), "proglog-archive-"));
   t.after(() => rm(dir, { recursive: true }));
-  const store = new FolderStore(dir);
+  const store = new DirectoryStore(dir);
   await store.putIfAbsent("a/b", Uint8Array.of(1));
   return store;
 }

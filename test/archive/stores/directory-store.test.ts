@@ -13,7 +13,7 @@ import { after, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { putHashed, readHashed } from "../../../src/archive/format/hashed-objects.ts";
 import { hashOf } from "../../../src/archive/format/heads.ts";
-import { FolderStore } from "../../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../../src/archive/stores/directory-store.ts";
 import { openStore } from "../../../src/archive/stores/target.ts";
 import { purgeDeletedTopics } from "../../../src/archive/writing/purge.ts";
 import { hasReason } from "../../../src/base/errors.ts";
@@ -28,7 +28,7 @@ import {
 import { fromTier } from "../../support/tier.ts";
 
 const root = mkdtempSync(join(tmpdir(), "proglog-archive-"));
-const newFolder = (): string => join(root, randomUUID());
+const newDirectory = (): string => join(root, randomUUID());
 
 const NOBODY = 65_534;
 
@@ -40,19 +40,19 @@ function refusedAs(reason: Reason, message: RegExp): (error: unknown) => boolean
   };
 }
 
-archiveStoreSuite("folder", async () => new FolderStore(join(newFolder(), "1+1 & #%41 ü'")));
+archiveStoreSuite("folder", async () => new DirectoryStore(join(newDirectory(), "1+1 & #%41 ü'")));
 
-test("a path and a file:// URL name the same folder", async () => {
-  const dir = newFolder();
+test("a path and a file:// URL name the same directory", async () => {
+  const dir = newDirectory();
   await (await openStore(dir)).putIfAbsent("a", text("x"));
   const store = await openStore(pathToFileURL(dir).href);
   assert.equal(store.name, dir);
   assert.equal(textOf(await store.get("a")), "x");
 });
 
-test("reading a folder that is not there makes none", async () => {
-  const dir = newFolder();
-  const store = new FolderStore(dir);
+test("reading a directory that is not there makes none", async () => {
+  const dir = newDirectory();
+  const store = new DirectoryStore(dir);
   assert.deepEqual(await keysOf(store), []);
   assert.equal(await store.get("a"), undefined);
   await store.delete("a");
@@ -60,7 +60,7 @@ test("reading a folder that is not there makes none", async () => {
 });
 
 test("a deleted topic leaves no directories, also if an earlier version has emptied them", async () => {
-  const store = new FolderStore(newFolder());
+  const store = new DirectoryStore(newDirectory());
   const topics = join(store.name, "c/topics");
   const marker = `1/deleted/expired-${"0".repeat(16)}`;
   for (const key of [marker, `1/states/${"a".repeat(64)}`])
@@ -74,11 +74,11 @@ test("a deleted topic leaves no directories, also if an earlier version has empt
   assert.deepEqual(left.sort(), ["3", "3/NOTES.txt", "4", "4/parts"]);
 });
 
-test("others' files in the folder are no objects, and only the owner may read ours", async () => {
-  const dir = newFolder();
+test("others' files in the directory are no objects, and only the owner may read ours", async () => {
+  const dir = newDirectory();
   await mkdir(join(dir, "lost+found"), { recursive: true });
   await writeFile(join(dir, ".DS_Store"), "");
-  const store = new FolderStore(dir);
+  const store = new DirectoryStore(dir);
   await store.putIfAbsent("a/b", text("x"));
   assert.deepEqual(await keysOf(store), ["a/b"]);
   assert.equal((await stat(join(dir, "a/b"))).mode & 0o777, 0o600);
@@ -86,22 +86,22 @@ test("others' files in the folder are no objects, and only the owner may read ou
 });
 
 test("what a crash left unfinished is deleted after a day", async () => {
-  const dir = newFolder();
+  const dir = newDirectory();
   const unfinished = join(dir, ".unfinished");
   await mkdir(unfinished, { recursive: true });
   for (const name of ["old", "new"]) await writeFile(join(unfinished, name), "half an obj");
   const yesterday = Date.now() / 1000 - 25 * 60 * 60;
   await utimes(join(unfinished, "old"), yesterday, yesterday);
-  const store = new FolderStore(dir);
+  const store = new DirectoryStore(dir);
   await store.putIfAbsent("a", text("x"));
   assert.deepEqual(await readdir(unfinished), ["new"]);
   assert.deepEqual(await keysOf(store), ["a"]);
 });
 
 test("an aborted store does nothing more, and leaves no part of an object", async () => {
-  const dir = newFolder();
+  const dir = newDirectory();
   const abort = new AbortController();
-  const store = new FolderStore(dir, abort.signal);
+  const store = new DirectoryStore(dir, abort.signal);
   async function* pieces(): AsyncGenerator<Uint8Array> {
     yield text("x");
     abort.abort(new Error("stopped"));
@@ -110,23 +110,23 @@ test("an aborted store does nothing more, and leaves no part of an object", asyn
   await assert.rejects(store.putIfAbsent("a", pieces()), /stopped/);
   await assert.rejects(store.get("a"), /stopped/);
   assert.deepEqual(await readdir(join(dir, ".unfinished")), []);
-  assert.deepEqual(await keysOf(new FolderStore(dir)), []);
+  assert.deepEqual(await keysOf(new DirectoryStore(dir)), []);
 });
 
-test("a file in the place of a folder, and a circle of links, are named", async () => {
-  const dir = newFolder();
+test("a file in the place of a directory, and a circle of links, are named", async () => {
+  const dir = newDirectory();
   await mkdir(dir);
   await writeFile(join(dir, "file"), "");
   await symlink("circle", join(dir, "circle"));
   await assert.rejects(
-    new FolderStore(join(dir, "file")).putIfAbsent("a", text("x")),
+    new DirectoryStore(join(dir, "file")).putIfAbsent("a", text("x")),
     refusedAs(
       "ARCHIVE_REFUSED",
       /^Cannot write .*\/file\/a: .*(is not a directory|already exists)$/,
     ),
   );
   await assert.rejects(
-    new FolderStore(join(dir, "circle")).putIfAbsent("a", text("x")),
+    new DirectoryStore(join(dir, "circle")).putIfAbsent("a", text("x")),
     refusedAs(
       "ARCHIVE_REFUSED",
       /^Cannot list .*\/circle: .*(symbolic links|is not a directory|already exists)/,
@@ -143,9 +143,9 @@ test("missing rights are named", async (t) => {
   const program = join(dir, "write.mjs");
   await writeFile(
     program,
-    `import { FolderStore } from "${import.meta.resolve("../../../src/archive/stores/directory-store.ts")}";
+    `import { DirectoryStore } from "${import.meta.resolve("../../../src/archive/stores/directory-store.ts")}";
     if (process.getuid() === 0) process.setuid(${NOBODY});
-    await new FolderStore(process.argv[2]).putIfAbsent("a/c", new Uint8Array(1))
+    await new DirectoryStore(process.argv[2]).putIfAbsent("a/c", new Uint8Array(1))
       .catch((error) => console.log(error.reason, error.message));`,
   );
   assert.match(
@@ -157,11 +157,11 @@ test("missing rights are named", async (t) => {
 after(() => rm(root, { recursive: true, force: true }));
 
 test("a full disk and a read-only one are named, and lose nothing", fromTier("ci"), async (t) => {
-  const dir = newFolder();
+  const dir = newDirectory();
   mkdirSync(dir);
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=1m,mode=0700", "tmpfs", dir]);
   t.after(() => execFileSync("umount", [dir]));
-  const store = new FolderStore(dir);
+  const store = new DirectoryStore(dir);
   await store.putIfAbsent("a", text("kept"));
   const isFull = refusedAs("DISK_FULL", /^Cannot write .*\/b: the disk is full$/);
   await assert.rejects(store.putIfAbsent("b", new Uint8Array(2_000_000)), isFull);
@@ -173,12 +173,12 @@ test("a full disk and a read-only one are named, and lose nothing", fromTier("ci
 });
 
 test("a file whose contents or inode cannot be read is damage, and is repaired with a copy", async (t) => {
-  const dir = newFolder();
+  const dir = newDirectory();
   const { open } = NodeFileSystem.prototype;
   t.after(() => {
     NodeFileSystem.prototype.open = open;
   });
-  const store = new FolderStore(dir);
+  const store = new DirectoryStore(dir);
   const body = text("x");
   const keyIn = (directory: string) => `c/${directory}/${hashOf([body])}`;
   for (const directory of ["intact", "sector", "inode"])

@@ -8,10 +8,10 @@ test("the place of an archive is a bucket, a URL of a file or a path", () => {
   assert.deepEqual(parseTarget("s3://backups/"), bucket("backups", ""));
   assert.deepEqual(parseTarget("s3://backups//eu/proglog/"), bucket("backups", "eu/proglog/"));
   assert.deepEqual(parseTarget("S3://my.bucket/Größe 1"), bucket("my.bucket", "Größe 1/"));
-  assert.deepEqual(parseTarget("/var/backups"), { kind: "folder", dir: "/var/backups" });
-  assert.deepEqual(parseTarget("backups"), { kind: "folder", dir: "backups" });
+  assert.deepEqual(parseTarget("/var/backups"), { kind: "directory", dir: "/var/backups" });
+  assert.deepEqual(parseTarget("backups"), { kind: "directory", dir: "backups" });
   assert.deepEqual(parseTarget("file:///var/my%20backups"), {
-    kind: "folder",
+    kind: "directory",
     dir: "/var/my backups",
   });
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { folderOf, padded } from "../../../src/archive/format/heads.ts";
+import { directoryOf, padded } from "../../../src/archive/format/heads.ts";
 import {
   loadVerification,
   readBackCluster,
@@ -26,7 +26,7 @@ test("a topic without a head has no verification", async () => {
   const topic = new ScriptedTopic();
   assert.equal(await step(topic), undefined);
   topic.store.get = () => assert.fail("There is nothing to read");
-  assert.equal(await loadVerification(topic.store, folderOf("c", 1)), undefined);
+  assert.equal(await loadVerification(topic.store, directoryOf("c", 1)), undefined);
 });
 
 test("a pass continues where its last step ended, and repairs what it finds", async () => {
@@ -52,7 +52,7 @@ test("a verification that is superseded during its read is read again", async ()
     await step(topic, { nowUs: 2 });
     return await get(key);
   };
-  assert.equal((await loadVerification(topic.store, folderOf("c", 1)))?.timeUs, 2);
+  assert.equal((await loadVerification(topic.store, directoryOf("c", 1)))?.timeUs, 2);
 });
 
 test("after the retention a corrupt head is deleted, and an unreadable one is no longer reported", async () => {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { folderOf } from "../../../src/archive/format/heads.ts";
+import { directoryOf } from "../../../src/archive/format/heads.ts";
 import { loadVerification } from "../../../src/archive/verifying/read-back.ts";
 import { purgeDeletedTopics } from "../../../src/archive/writing/purge.ts";
 import { describeArchiveDamage, describeVerified } from "../../../src/base/archive-status.ts";
@@ -146,7 +146,7 @@ test("a topic whose heads began again is not reported as lacking the last verifi
     store.objects.delete(key);
   await rounds();
   const [clusterId = "", , topicId] = keys("/topics/")[0]?.split("/") ?? [];
-  const saved = await loadVerification(store, folderOf(clusterId, Number(topicId)));
+  const saved = await loadVerification(store, directoryOf(clusterId, Number(topicId)));
   assert.equal(saved?.head?.sequence, keys(`/${topicId}/heads/`).length);
 });
 

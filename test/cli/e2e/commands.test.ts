@@ -9,7 +9,7 @@ import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { appendRaw, newLog } from "../../support/raw-log.ts";
 
 // Goal: every command against the real server, faults first. Method: one server for all tests,
@@ -17,13 +17,13 @@ import { appendRaw, newLog } from "../../support/raw-log.ts";
 let dir = "";
 let server: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"));
 });
 after(async () => {
   killLeftovers();
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 const run = (...args: string[]) => server.run(args);

@@ -8,19 +8,19 @@ import { after, before, test } from "node:test";
 import { killLeftovers } from "../../support/child-process/cli.ts";
 import { eventually } from "../../support/eventually.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: compaction as its users see it, from the command line.
 let dir = "";
 let server: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   server = await LocalServer.start(join(dir, "data"), { "retention-interval": "1s" });
 });
 after(async () => {
   killLeftovers();
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 async function run(...args: string[]): Promise<string> {
@@ -79,22 +79,22 @@ test("a deletion mark needs a key, and has no value", async () => {
 test("the offline tools read compacted files", async () => {
   const id = (await server.topicIds()).get("orders");
   await server.stop();
-  const folder = join(dir, "data");
-  const verified = await runCli(["log", "verify", folder]);
+  const directory = join(dir, "data");
+  const verified = await runCli(["log", "verify", directory]);
   assert.equal(verified.code, 0, verified.stderr);
-  const inspected = await runCli(["log", "inspect", join(folder, "topics", `${id}`)]);
+  const inspected = await runCli(["log", "inspect", join(directory, "topics", `${id}`)]);
   assert.equal(inspected.code, 0, inspected.stderr);
   assert.match(inspected.stdout.toString(), /^0 +\d+/m);
 
-  const topicDir = join(folder, "topics", `${id}`);
+  const topicDir = join(directory, "topics", `${id}`);
   const name = readdirSync(topicDir).find((file) => /\.\d+\.log$/.test(file)) ?? "";
   const bytes = readFileSync(join(topicDir, name));
   bytes[bytes.length - 1] = 0xee;
   writeFileSync(join(topicDir, name), bytes);
-  const damaged = await runCli(["log", "verify", folder]);
+  const damaged = await runCli(["log", "verify", directory]);
   assert.match(damaged.stderr, /: 1 problem,/);
-  const repaired = await runCli(["log", "repair", folder, "--quarantine", "--yes"]);
+  const repaired = await runCli(["log", "repair", directory, "--quarantine", "--yes"]);
   assert.equal(repaired.code, 0, repaired.stderr);
-  const again = await runCli(["log", "verify", folder]);
+  const again = await runCli(["log", "verify", directory]);
   assert.equal(again.code, 0, again.stderr);
 });

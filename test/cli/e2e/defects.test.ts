@@ -8,17 +8,17 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { killLeftovers, runProcess } from "../../support/child-process/cli.ts";
 import { RealServer } from "../../support/child-process/serve.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: a defect is told from a failure, and never ends with 0. Method: code that runs before the
 // program and breaks something.
 let dir = "";
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
 });
 after(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 function preload(name: string, code: string): Record<string, string> {

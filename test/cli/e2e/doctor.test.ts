@@ -3,20 +3,20 @@ import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: what `proglog doctor` has from the system and the runtime is right on each: disks, limits, clocks, certificates.
 let dir = "";
 let data = "";
 let server: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   data = join(dir, "data");
   server = await LocalServer.start(data);
 });
 after(async () => {
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 interface Diagnosis {
@@ -31,7 +31,7 @@ function diagnosesOf(stdout: Buffer): Diagnosis[] {
   return lines.map((line) => JSON.parse(line) as Diagnosis);
 }
 
-test("doctor examines the folder of a running server and leaves nothing in it", async () => {
+test("doctor examines the directory of a running server and leaves nothing in it", async () => {
   const before = readdirSync(data);
   const { code, stdout, stderr } = await runCli(["doctor", data, "-o", "json"]);
   const found = diagnosesOf(stdout);
@@ -52,7 +52,7 @@ test("doctor examines the folder of a running server and leaves nothing in it", 
   assert.deepEqual(readdirSync(data), before);
 });
 
-test("doctor says what to do about settings and folders that cannot be used", async () => {
+test("doctor says what to do about settings and directories that cannot be used", async () => {
   const config = join(dir, "broken.toml");
   writeFileSync(config, 'tls-cert = "/nosuch.pem"\ntls-key = "/nosuch.key"\n');
   const broken = await runCli(["doctor", data, "--config", config]);

@@ -6,14 +6,14 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { test } from "node:test";
 import { PROGLOG } from "../../support/child-process/cli.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: neither clients nor topics use up the files that a process may have open. Method: a server that may open 160,
 // more connections than that, and among them topics with two files each.
 test("a server that may open few files outlives more connections and topics than those", {
   skip: process.platform === "win32",
 }, async () => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const limited = 'ulimit -n 160; exec "$0" "$@"';
   const serve = ["serve", "--listen", "127.0.0.1:0", "--data-dir", dir];
   const child = spawn("sh", ["-c", limited, ...PROGLOG, ...serve], {
@@ -70,6 +70,6 @@ test("a server that may open few files outlives more connections and topics than
     for (const socket of sockets) socket.destroy();
     child.kill("SIGKILL");
     await ended;
-    removeFolder(dir);
+    removeDirectory(dir);
   }
 });

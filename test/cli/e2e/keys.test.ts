@@ -11,7 +11,7 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { killLeftovers } from "../../support/child-process/cli.ts";
 import { RealServer } from "../../support/child-process/serve.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 
 // Goal: a server that is killed while it writes key files finds the same records afterwards. Method: reads of a key that
@@ -37,7 +37,7 @@ function keyFiles(data: string): string[] {
 for (const seed of seedsFromEnv(1)) {
   test(`kill -9 while key files are written (SEED=${seed})`, async () => {
     const random = makeRandom(seed);
-    const dir = makeFolder();
+    const dir = makeDirectory();
     const data = join(dir, "data");
     let server = await RealServer.start(data);
     const open = () => {
@@ -76,7 +76,7 @@ for (const seed of seedsFromEnv(1)) {
       assert.equal(code, 0, stdout.toString());
     } finally {
       await server.kill();
-      removeFolder(dir);
+      removeDirectory(dir);
     }
   });
 }

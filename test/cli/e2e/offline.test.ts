@@ -16,22 +16,22 @@ import { cp } from "node:fs/promises";
 import { join } from "node:path";
 import { after, afterEach, before, beforeEach, test } from "node:test";
 import { surveyNode, surveyTopics } from "../../../src/cli/commands/log-inspect.ts";
-import { openFolder } from "../../../src/cli/offline/data-directory.ts";
-import { verifyFolder } from "../../../src/cli/offline/verify-directory.ts";
+import { openDirectory } from "../../../src/cli/offline/data-directory.ts";
+import { verifyDirectory } from "../../../src/cli/offline/verify-directory.ts";
 import { type CliResult, killLeftovers, runProcess } from "../../support/child-process/cli.ts";
 import { RealServer } from "../../support/child-process/serve.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { readOnly } from "../../support/read-only.ts";
 
-// Goal: the offline tools and the server agree about a folder. Method: a real server's folder,
+// Goal: the offline tools and the server agree about a directory. Method: a real server's directory,
 // stopped cleanly, of which things are taken away.
 let original: string;
 let dir: string;
-/** Ids of its topics by name: they are the names of their folders. */
+/** Ids of its topics by name: they are the names of their directories. */
 let ids: ReadonlyMap<string, string>;
 before(async () => {
-  original = makeFolder();
+  original = makeDirectory();
   const server = await LocalServer.start(original);
   await server.run(["topic", "create", "orders"]);
   await server.run(["produce", "orders", "--key", "k", "-H", "h=1"], "a\nb\nc\n");
@@ -40,14 +40,14 @@ before(async () => {
   await server.stop();
 });
 beforeEach(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   await cp(original, dir, { recursive: true });
 });
 afterEach(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
-after(() => removeFolder(original));
+after(() => removeDirectory(original));
 
 const orders = () => join(dir, "topics", ids.get("orders") ?? "");
 const ordersStore = () => join(orders(), `${"".padStart(20, "0")}.log`);
@@ -58,7 +58,7 @@ const verify = () => runCli(["log", "verify", dir]);
 const start = (): Promise<CliResult> =>
   runProcess(["serve", "--data-dir", dir, "--listen", "127.0.0.1:0"]);
 
-/** Everything below the folder that a write would change. */
+/** Everything below the directory that a write would change. */
 function snapshot(): readonly unknown[] {
   return readdirSync(dir, { recursive: true, encoding: "utf8" })
     .toSorted()
@@ -71,17 +71,17 @@ function snapshot(): readonly unknown[] {
     });
 }
 
-function setModes(modes: { readonly file: number; readonly folder: number }): void {
+function setModes(modes: { readonly file: number; readonly directory: number }): void {
   const names = readdirSync(dir, { recursive: true, encoding: "utf8" });
   for (const path of [dir, ...names.map((name) => join(dir, name))]) {
-    chmodSync(path, statSync(path).isDirectory() ? modes.folder : modes.file);
+    chmodSync(path, statSync(path).isDirectory() ? modes.directory : modes.file);
   }
 }
 
-test("verify and inspect change nothing in a folder, and need no right to", async () => {
+test("verify and inspect change nothing in a directory, and need no right to", async () => {
   // As a crash leaves it: a node that ended well left nothing to be mended.
   appendFileSync(ordersStore(), Uint8Array.of(9, 0, 1));
-  setModes({ file: 0o400, folder: 0o500 });
+  setModes({ file: 0o400, directory: 0o500 });
   try {
     const before = snapshot();
     for (const verb of ["verify", "inspect"]) {
@@ -90,13 +90,13 @@ test("verify and inspect change nothing in a folder, and need no right to", asyn
     }
     assert.deepEqual(snapshot(), before);
   } finally {
-    setModes({ file: 0o600, folder: 0o700 });
+    setModes({ file: 0o600, directory: 0o700 });
   }
   // Who may do everything is stopped by no mode.
-  const folder = await openFolder(dir);
-  const guarded = { ...folder, fs: readOnly(folder.fs) };
+  const directory = await openDirectory(dir);
+  const guarded = { ...directory, fs: readOnly(directory.fs) };
   const counts = { segments: 0, records: 0, bytes: 0 };
-  for await (const { severity, what } of verifyFolder(guarded, counts)) {
+  for await (const { severity, what } of verifyDirectory(guarded, counts)) {
     assert.notEqual(severity, "damage", what);
   }
   assert.deepEqual((await surveyNode(guarded)).faults, []);
@@ -165,34 +165,34 @@ test("a topic whose creation was cut short is a note", async () => {
   assert.match(stdout.toString(), /^note: topics\/9: the journal does not refer to this directory/);
 });
 
-test("import appends a topic's folder as the records they were, without what was trimmed", async () => {
+test("import appends a topic's directory as the records they were, without what was trimmed", async () => {
   // The way out when the catalogue is lost.
   rmSync(join(dir, "topics", "0"), { recursive: true });
-  const fresh = makeFolder();
+  const fresh = makeDirectory();
   const server = await LocalServer.start(fresh);
   try {
-    const folder = orders();
+    const directory = orders();
     await server.run(["topic", "create", "orders"]);
     await server.run(["topic", "create", "values"]);
     const whole = await server.run(["log", "import", dir, "orders"]);
     assert.match(whole.stderr, /Specify the directory of one topic, such as .*topics\/\d+/);
-    const imported = await server.run(["log", "import", folder, "orders"]);
+    const imported = await server.run(["log", "import", directory, "orders"]);
     assert.equal(imported.code, 0, imported.stderr);
     assert.match(imported.stderr, /is a proglog topic/);
     const format = ["--format", "%o %k %v %h\\n"];
     const { stdout } = await server.run(["consume", "orders", ...format]);
     assert.equal(stdout.toString(), "0 k b h=1\n1 k c h=1\n");
-    const raw = await server.run(["log", "import", folder, "values", "--raw"]);
+    const raw = await server.run(["log", "import", directory, "values", "--raw"]);
     assert.equal(raw.code, 0, raw.stderr);
     assert.equal(await server.nextOffset("values"), 3);
     // Without its checkpoint nobody knows what was trimmed.
-    rmSync(join(folder, "checkpoint"));
-    assert.equal((await server.run(["log", "import", folder, "orders"])).code, 0);
+    rmSync(join(directory, "checkpoint"));
+    assert.equal((await server.run(["log", "import", directory, "orders"])).code, 0);
     const again = await server.run(["consume", "orders", "--offset", "2", ...format]);
     assert.equal(again.stdout.toString(), "2 k a h=1\n3 k b h=1\n4 k c h=1\n");
   } finally {
     await server.stop();
-    removeFolder(fresh);
+    removeDirectory(fresh);
   }
 });
 
@@ -217,7 +217,7 @@ test("import says so when a server appends to what it reads", async () => {
 });
 
 test("import says that records may be missing when their server has crashed", async () => {
-  const fresh = makeFolder();
+  const fresh = makeDirectory();
   const target = await LocalServer.start(fresh);
   try {
     const clean = await target.run(["log", "import", orders(), "default"]);
@@ -230,12 +230,12 @@ test("import says that records may be missing when their server has crashed", as
     assert.match(stderr, /Warning: the server of .* was not stopped cleanly/);
   } finally {
     await target.stop();
-    removeFolder(fresh);
+    removeDirectory(fresh);
   }
 });
 
 test("import says what is missing, and goes on after damage when told to", async () => {
-  const fresh = makeFolder();
+  const fresh = makeDirectory();
   const server = await LocalServer.start(fresh);
   let old: string;
   try {
@@ -252,28 +252,28 @@ test("import says what is missing, and goes on after damage when told to", async
   } finally {
     await server.stop();
   }
-  const folder = join(dir, "copy");
-  await cp(join(fresh, "topics", old), folder, { recursive: true });
+  const directory = join(dir, "copy");
+  await cp(join(fresh, "topics", old), directory, { recursive: true });
   const second = await LocalServer.start(fresh);
   try {
-    const store = join(folder, "00000000000000000000.log");
+    const store = join(directory, "00000000000000000000.log");
     truncateSync(store, statSync(store).size - 5);
-    const cut = await second.run(["log", "import", folder, "cut"]);
+    const cut = await second.run(["log", "import", directory, "cut"]);
     assert.equal(cut.code, 1);
     assert.equal(await second.nextOffset("cut"), 9);
-    const skipped = await second.run(["log", "import", folder, "skipped", "--skip-damaged"]);
+    const skipped = await second.run(["log", "import", directory, "skipped", "--skip-damaged"]);
     assert.equal(skipped.code, 1);
     assert.match(skipped.stderr, /Missing: the records from offset 9 to 9 are corrupt/);
     const { stdout } = await second.run(["consume", "skipped"]);
     const want = Array.from({ length: 30 }, (_, line) => `${line}`).filter((line) => line !== "9");
     assert.equal(stdout.toString(), `${want.join("\n")}\n`);
     rmSync(store);
-    const headless = await second.run(["log", "import", folder, "headless"]);
+    const headless = await second.run(["log", "import", directory, "headless"]);
     assert.equal(headless.code, 1);
     assert.match(headless.stderr, /from offset 0 to 9: their files are missing/);
     assert.equal(await second.nextOffset("headless"), 20);
   } finally {
     await second.stop();
-    removeFolder(fresh);
+    removeDirectory(fresh);
   }
 });

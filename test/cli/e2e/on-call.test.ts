@@ -8,24 +8,24 @@ import { after, before, test } from "node:test";
 import { killLeftovers } from "../../support/child-process/cli.ts";
 import { RealServer } from "../../support/child-process/serve.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: what somebody on call types at a running server. Method: one server for all tests.
 let dir = "";
 let data = "";
 let server: RealServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   data = join(dir, "data");
   server = await RealServer.start(data);
 });
 after(async () => {
   killLeftovers();
   await server.kill();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
-test("bench appends at the rate that was asked for, and leaves neither topic nor folder", async () => {
+test("bench appends at the rate that was asked for, and leaves neither topic nor directory", async () => {
   const load = ["--rate", "50", "--duration", "1s", "-o", "json"];
   const remote = await server.run(["bench", ...load, "--data-dir", data]);
   assert.equal(remote.code, 0, remote.stderr);
@@ -91,11 +91,11 @@ test("verify finds no damage in what a server is writing, and finds a flipped bi
   await server.stop();
   server = await RealServer.start(data);
   const id = (await server.topicIds()).get("busy");
-  const folder = join(data, "topics", `${id}`);
-  const [first = ""] = readdirSync(folder).filter((name) => name.endsWith(".log"));
-  const bytes = readFileSync(join(folder, first));
+  const directory = join(data, "topics", `${id}`);
+  const [first = ""] = readdirSync(directory).filter((name) => name.endsWith(".log"));
+  const bytes = readFileSync(join(directory, first));
   bytes[100] = (bytes[100] ?? 0) ^ 1;
-  writeFileSync(join(folder, first), bytes);
+  writeFileSync(join(directory, first), bytes);
   const { code, stdout } = await runCli(["log", "verify", data]);
   assert.equal(code, 1);
   assert.match(stdout.toString(), /^damage: topics\/\d+\/\d+\.log at byte \d+, offset \d+: /);

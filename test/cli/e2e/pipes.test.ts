@@ -8,23 +8,23 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { promisify } from "node:util";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { writeProgram } from "../support/terminal.ts";
 
 // Goal: what a shell passes to the program and takes from it stays the same bytes. Method: files and pipes of bash.
 let dir = "";
 let server: LocalServer;
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   writeProgram(dir);
   server = await LocalServer.start(join(dir, "data"));
 });
 after(async () => {
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
-/** Runs a line in the folder. @returns what it printed */
+/** Runs a line in the directory. @returns what it printed */
 async function shell(line: string): Promise<Buffer> {
   const env = {
     ...process.env,

@@ -10,21 +10,21 @@ import { CliProcess, killLeftovers, runProcess } from "../../support/child-proce
 import { RealServer } from "../../support/child-process/serve.ts";
 import { freePort } from "../../support/free-port.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: how a server's life begins and ends. Method: real processes and real signals.
 let dir = "";
 let place = 0;
 const running: RealServer[] = [];
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
 });
 afterEach(async () => {
   for (const server of running.splice(0)) await server.kill();
 });
 after(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 function dataDir(): string {
@@ -57,17 +57,17 @@ test("says once that it listens, in a plain line, whatever the log's format", as
   }
 });
 
-test("makes its folder for its own user only; a second server on it, or on the port, exits with 1", async () => {
+test("makes its directory for its own user only; a second server on it, or on the port, exits with 1", async () => {
   const data = join(dataDir(), "deeper");
   const first = await start(data);
   assert.equal(statSync(data).mode & 0o777, 0o700);
-  const [onFolder, onPort] = await Promise.all([
+  const [onDirectory, onPort] = await Promise.all([
     runProcess(["serve", "--listen", "127.0.0.1:0", "--data-dir", data]),
     runProcess(["serve", "--listen", first.address, "--data-dir", dataDir()]),
   ]);
-  assert.equal(onFolder.code, 1);
-  assert.match(onFolder.stderr, new RegExp(`in use by process ${first.process.child.pid}`));
-  assert.doesNotMatch(onFolder.stderr, /listening/);
+  assert.equal(onDirectory.code, 1);
+  assert.match(onDirectory.stderr, new RegExp(`in use by process ${first.process.child.pid}`));
+  assert.doesNotMatch(onDirectory.stderr, /listening/);
   assert.equal(onPort.code, 1);
   assert.equal(
     onPort.stderr,
@@ -75,7 +75,7 @@ test("makes its folder for its own user only; a second server on it, or on the p
   );
 });
 
-test("a data folder that is a file, or that this user may not use, is told in words", async () => {
+test("a data directory that is a file, or that this user may not use, is told in words", async () => {
   const file = join(dir, "file");
   writeFileSync(file, "");
   const { code, stderr } = await runProcess([
@@ -89,7 +89,7 @@ test("a data folder that is a file, or that this user may not use, is told in wo
   assert.match(stderr, /^proglog: Cannot .*file: a file with that name already exists/);
 });
 
-test("settings that cannot be used exit with 2 and leave no folder", async () => {
+test("settings that cannot be used exit with 2 and leave no directory", async () => {
   const data = dataDir();
   const config = join(dir, "bad.toml");
   writeFileSync(config, 'lisen = "127.0.0.1:1"\n');

@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { Terminal, writeProgram } from "../support/terminal.ts";
 
 // Goal: what people see. Method: the program in a real pseudo-terminal.
@@ -14,7 +14,7 @@ let dir = "";
 let server: LocalServer;
 let env: Record<string, string> = {};
 before(async () => {
-  dir = makeFolder();
+  dir = makeDirectory();
   writeProgram(dir);
   server = await LocalServer.start(join(dir, "data"));
   env = {
@@ -28,7 +28,7 @@ before(async () => {
 });
 after(async () => {
   await server.stop();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 test("topic list shows records, size and age within the width", async () => {

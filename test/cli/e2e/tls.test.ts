@@ -9,13 +9,13 @@ import { killLeftovers } from "../../support/child-process/cli.ts";
 import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: TLS from flags and files to the command line. Method: certificates of a CA made for the test.
 let dir = "";
 let made: Certificates;
 before(() => {
-  dir = makeFolder();
+  dir = makeDirectory();
   made = makeCertificates();
   put("ca.pem", made.ca);
   put("server.pem", made.server.cert);
@@ -27,7 +27,7 @@ before(() => {
 });
 after(() => {
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 function path(name: string): string {

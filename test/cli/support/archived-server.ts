@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import type { Transport } from "@connectrpc/connect";
 import { findList } from "../../../src/archive/format/cluster-archive.ts";
-import { FolderStore } from "../../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../../src/archive/stores/directory-store.ts";
 import { REMEDIES, type Remedy } from "../../../src/cli/backup/remedies.ts";
 import { connect } from "../../../src/cli/client/transport.ts";
 import { parseCommandLine } from "../../../src/cli/command.ts";
@@ -13,7 +13,7 @@ import { InterruptedError } from "../../../src/cli/errors.ts";
 import { COMMANDS } from "../../../src/cli/main.ts";
 import { eventually } from "../../support/eventually.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { pasted } from "./shell.ts";
 
 /** A server with a continuous archive, whose path needs quotes. In a command line, `@` stands for that path. */
@@ -28,7 +28,7 @@ export class ArchivedServer {
   #server: LocalServer | undefined;
 
   private constructor(archive: string | undefined) {
-    this.dir = makeFolder();
+    this.dir = makeDirectory();
     this.archive = archive ?? join(this.dir, "Bob's archive; (1)");
     this.dataDir = join(this.dir, "data");
     this.env = { PROGLOG_DATA_DIR: this.dataDir, PROGLOG_SERVER: "," };
@@ -39,7 +39,7 @@ export class ArchivedServer {
     const site = new ArchivedServer(archive);
     t.after(async () => {
       await site.stop();
-      removeFolder(site.dir);
+      removeDirectory(site.dir);
     });
     await site.open();
     site.clusterId = JSON.parse(await site.run("cluster status -o json")).clusterId;
@@ -137,7 +137,7 @@ export class ArchivedServer {
   /** Waits until the server has archived its list of topics, and these topics at least once. */
   async untilArchived(...topics: string[]): Promise<void> {
     const ids = await this.server.topicIds();
-    const store = new FolderStore(this.archive);
+    const store = new DirectoryStore(this.archive);
     const listed = async () => {
       const { cluster } = await findList(store, this.clusterId);
       return cluster?.topics

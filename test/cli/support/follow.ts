@@ -1,14 +1,14 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { freePort } from "../../support/free-port.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { writeProgram } from "./terminal.ts";
 
 const RUN_MS_MAX = 300_000;
 
 /** Runs a script with `-e`, and ends the servers that it began. @returns what it printed, without logs */
 export async function follow(script: string): Promise<string> {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   writeProgram(dir);
   const ports = await Promise.all(Array.from({ length: 6 }, freePort));
   const own = script
@@ -27,6 +27,6 @@ export async function follow(script: string): Promise<string> {
   try {
     return (await promisify(execFile)("bash", ["-c", whole], options)).stdout;
   } finally {
-    removeFolder(dir);
+    removeDirectory(dir);
   }
 }

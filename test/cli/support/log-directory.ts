@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { spansOf } from "../../../src/base/bytes.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { toOffset } from "../../../src/base/units.ts";
-import { openFolder } from "../../../src/cli/offline/data-directory.ts";
+import { openDirectory } from "../../../src/cli/offline/data-directory.ts";
 import type { Finding } from "../../../src/cli/offline/findings.ts";
-import { verifyFolder } from "../../../src/cli/offline/verify-directory.ts";
+import { verifyDirectory } from "../../../src/cli/offline/verify-directory.ts";
 import { diskFileSystem } from "../../../src/platform/disk-file-system.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SystemClock } from "../../../src/platform/runtime.ts";
@@ -20,8 +20,8 @@ export const SEGMENT_RECORDS = 10;
 /** Records of three segments. */
 export const NUMBERED: readonly string[] = Array.from({ length: 25 }, (_, at) => `record ${at}`);
 
-/** A log of one topic within a {@link LogFolder}. */
-export interface TopicFolder {
+/** A log of one topic within a {@link LogDirectory}. */
+export interface TopicDirectory {
   readonly fs: FileSystem;
   /** What a checkpoint would say of it. */
   readonly extent: LogExtent;
@@ -30,16 +30,16 @@ export interface TopicFolder {
   open(): Promise<Log>;
 }
 
-/** A folder for the offline tools to look at. */
-export class LogFolder {
+/** A directory for the offline tools to look at. */
+export class LogDirectory {
   readonly dir: string;
 
   private constructor(dir: string) {
     this.dir = dir;
   }
 
-  static async make(): Promise<LogFolder> {
-    return new LogFolder(await mkdtemp(join(tmpdir(), "proglog-tools-")));
+  static async make(): Promise<LogDirectory> {
+    return new LogDirectory(await mkdtemp(join(tmpdir(), "proglog-tools-")));
   }
 
   remove(): Promise<void> {
@@ -64,7 +64,7 @@ export class LogFolder {
   }
 
   /** The topic with id 1, without a checkpoint, with {@link NUMBERED} in envelopes. */
-  async writeTopic(): Promise<TopicFolder> {
+  async writeTopic(): Promise<TopicDirectory> {
     const dir = join(this.dir, "topics", "1");
     await mkdir(dir, { recursive: true });
     const fs = diskFileSystem(dir);
@@ -88,7 +88,7 @@ export class LogFolder {
   async findings(): Promise<Finding[]> {
     const found: Finding[] = [];
     const counts = { segments: 0, records: 0, bytes: 0 };
-    for await (const finding of verifyFolder(await openFolder(this.dir), counts)) {
+    for await (const finding of verifyDirectory(await openDirectory(this.dir), counts)) {
       found.push(finding);
     }
     return found;

@@ -2,19 +2,19 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before } from "node:test";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 /** Runs one server for the tests of the calling file. */
 export function sharedServer() {
   let dir = "";
   let server: LocalServer;
   before(async () => {
-    dir = makeFolder();
+    dir = makeDirectory();
     server = await LocalServer.start(join(dir, "data"), { sync: "none" });
   });
   after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   return {
     address: () => server.address,

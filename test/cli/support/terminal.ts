@@ -5,7 +5,7 @@ import { PROGLOG } from "../../support/child-process/cli.ts";
 
 const PATIENCE_MS = 20_000;
 
-/** Writes a program `proglog` into a folder, which runs {@link PROGLOG}. */
+/** Writes a program `proglog` into a directory, which runs {@link PROGLOG}. */
 export function writeProgram(dir: string): void {
   const path = join(dir, "proglog");
   writeFileSync(path, `#!/bin/sh\nexec ${PROGLOG.map((word) => `"${word}"`).join(" ")} "$@"\n`);

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { tidyCuts } from "../../../src/archive/cuts/cut-cleanup.ts";
-import { FolderStore } from "../../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../../src/archive/stores/directory-store.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
 import { commit } from "../transactions/native-commit.ts";
@@ -81,15 +81,15 @@ test("a cut is refused if its records were trimmed before their upload, or its s
 test("a cleanup removes the empty directories of old series", async (t) => {
   const { clusterId, saveCut, store } = await begin(t);
   await saveCut();
-  const folder = new FolderStore(await mkdtemp(join(tmpdir(), "proglog-cuts-")));
-  t.after(() => rm(folder.name, { recursive: true }));
+  const directory = new DirectoryStore(await mkdtemp(join(tmpdir(), "proglog-cuts-")));
+  t.after(() => rm(directory.name, { recursive: true }));
   for (const key of store.objects.keys())
-    await folder.putIfAbsent(key, (await store.get(key)) ?? assert.fail());
-  const states = join(folder.name, clusterId, "cuts/states");
+    await directory.putIfAbsent(key, (await store.get(key)) ?? assert.fail());
+  const states = join(directory.name, clusterId, "cuts/states");
   const used = await readdir(states);
   for (const series of ["1", "2"]) await mkdir(join(states, series));
   for (const series of ["1", ...used]) await utimes(join(states, series), 0, 0);
-  await tidyCuts(folder, clusterId, Date.now(), 0);
+  await tidyCuts(directory, clusterId, Date.now(), 0);
   assert.deepEqual(new Set(await readdir(states)), new Set(["2", ...used]));
 });
 

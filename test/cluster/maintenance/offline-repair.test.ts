@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { emptyBlock } from "../../../src/archive/format/slices.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
-import { repairFolder } from "../../../src/cli/commands/log-verify.ts";
+import { repairDirectory } from "../../../src/cli/commands/log-verify.ts";
 import { readStoppedServer } from "../../../src/cluster/backup/stopped-server.ts";
 import { SparseWriter } from "../../../src/storage/sparse-writer.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
@@ -87,9 +87,9 @@ async function quarantine(cluster: Several, name: string, damage: Damage): Promi
   const path = firstStore(cluster, name);
   await cluster.stop(name);
   await damage(cluster, name, path);
-  const folder = { fs: cluster.server(name).fs, name, kind: "data" } as const;
+  const directory = { fs: cluster.server(name).fs, name, kind: "data" } as const;
   let report = "";
-  for await (const { done } of repairFolder(folder, true)) report += done;
+  for await (const { done } of repairDirectory(directory, true)) report += done;
   assert.match(report, /quarantined|are lost/);
 }
 

@@ -9,7 +9,7 @@ import { ENTRY_COMMAND } from "../../../src/raft/entries.ts";
 import { PartitionMachine } from "../../../src/topics/replica/partition-machine.ts";
 import { decodeEntry, encodeEntry } from "../../../src/topics/state/commands.ts";
 import fc from "../../support/fast-check.ts";
-import { readPackedFolder } from "../../support/packed-directory.ts";
+import { readPackedDirectory } from "../../support/packed-directory.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { startOn, withEntries } from "../../support/simulated/stopped-node.ts";
@@ -22,8 +22,8 @@ const DEFAULT_REPLICA_ID = 2;
 // characters. That version took it, wrote the length as one byte, and ended there, at every start.
 const OVERSIZED = new URL("../testdata/oversized-producer-id.tar.gz", import.meta.url);
 
-test("a folder with an entry that no version can read opens whole, and says what it passed over", async () => {
-  const { node, messages, disk } = await startOn(await readPackedFolder(OVERSIZED));
+test("a directory with an entry that no version can read opens whole, and says what it passed over", async () => {
+  const { node, messages, disk } = await startOn(await readPackedDirectory(OVERSIZED));
   assert.match(messages.join("\n"), /cannot be decoded/);
   assert.deepEqual((await readAll(node, "default")).length, 1);
   assert.deepEqual((await readAll(node, "orders")).length, 3);

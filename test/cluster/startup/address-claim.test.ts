@@ -16,20 +16,20 @@ import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { runCli } from "../../support/in-process/cli.ts";
 import {
   LocalServer,
-  makeFolder,
+  makeDirectory,
   makeOldDataDir,
-  removeFolder,
+  removeDirectory,
 } from "../../support/in-process/server.ts";
 
 const FOREIGN = /the sender belongs to cluster "other"/;
 const REFUSAL = /another cluster expects a member at its address/;
 
 function serversOf(t: TestContext) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const running = new Map<string, LocalServer>();
   t.after(async () => {
     await Promise.all([...running.values()].map((server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const start = async (name: string, flags = {}) => {
     await running.get(name)?.stop();

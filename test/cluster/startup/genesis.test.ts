@@ -109,7 +109,7 @@ test("A voter whose journal is gone does not start", async () => {
   await assert.rejects(cluster.start("b"), { reason: "JOURNAL_CORRUPT" });
 });
 
-test("A server whose folder was wiped returns as a new one and loses nothing", async () => {
+test("A server whose directory was wiped returns as a new one and loses nothing", async () => {
   const cluster = await Several.three();
   await cluster.append("default", "one");
   const { id } = cluster.server("b");

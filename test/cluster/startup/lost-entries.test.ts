@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
-import { verifyFolder } from "../../../src/cli/offline/verify-directory.ts";
+import { verifyDirectory } from "../../../src/cli/offline/verify-directory.ts";
 import { checkFrame } from "../../../src/storage/frame.ts";
 import { Log } from "../../../src/storage/log.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
@@ -70,7 +70,7 @@ async function damageIn(files: Files): Promise<string[]> {
   const fs = SimFileSystem.fromDump(makeRandom(1), files);
   const counts = { segments: 0, records: 0, bytes: 0 };
   const found: string[] = [];
-  for await (const { severity, what } of verifyFolder({ fs, name: "", kind: "data" }, counts)) {
+  for await (const { severity, what } of verifyDirectory({ fs, name: "", kind: "data" }, counts)) {
     if (severity === "damage") found.push(what);
   }
   return found;

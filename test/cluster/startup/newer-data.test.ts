@@ -21,7 +21,7 @@ import {
   withEntries,
 } from "../../support/simulated/stopped-node.ts";
 
-// Goal: what a newer version wrote is neither passed over nor taken for damage. Method: a stopped node's folder with
+// Goal: what a newer version wrote is neither passed over nor taken for damage. Method: a stopped node's directory with
 // one thing in it as a newer version could leave it, checksums right; the start says so.
 
 type Files = Map<string, Uint8Array>;

@@ -170,7 +170,7 @@ test("of two servers the one that votes decides: the other one is replaced when 
   await cluster.closeAll();
 });
 
-test("a folder that does not say that it was not synced is found out by its leader", async () => {
+test("a directory that does not say that it was not synced is found out by its leader", async () => {
   const cluster = await Several.three(3, UNSYNCED);
   await write(cluster, 0, BEFORE);
   cluster.cutPower("c");

@@ -5,7 +5,7 @@ import { MIB } from "../../../src/base/units.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
-import { readPackedFolder } from "../../support/packed-directory.ts";
+import { readPackedDirectory } from "../../support/packed-directory.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { expectedTexts, flip, startOn, stoppedNode } from "../../support/simulated/stopped-node.ts";
@@ -55,7 +55,7 @@ test("damage below the checkpoint is told with topic and offset to its readers, 
 for (const [what, harm] of [
   ["is shorter than its checkpoint says", cutStore],
   ["is missing", (files: Map<string, Uint8Array>) => files.delete(FIRST_STORE)],
-  ["is in a folder that is missing", removeTopicFolder],
+  ["is in a directory that is missing", removeTopicDirectory],
 ] as const) {
   test(`a topic whose store ${what} is kept as it is, and the others are served`, async () => {
     const { life } = await stoppedNode();
@@ -102,16 +102,16 @@ for (const [what, harm] of [
 }
 
 // Goal: a new topic needs no syncs of its own. Method: the power goes before its first checkpoint, and takes all that was
-// not synced, also the topic's folder. Version 0.1.0 takes such a topic for a damaged one: for it the folder is synced.
-test("a power cut that takes a new topic's folder takes none of its records", async () => {
+// not synced, also the topic's directory. Version 0.1.0 takes such a topic for a damaged one: for it the directory is synced.
+test("a power cut that takes a new topic's directory takes none of its records", async () => {
   const released = new URL("../../system/released/4b59b1a/clean.tar.gz", import.meta.url);
-  const packed = [...(await readPackedFolder(released))].map(
+  const packed = [...(await readPackedDirectory(released))].map(
     ([path, bytes]) => [path.replace(/^data\//, ""), bytes] as const,
   );
   // Whose journal is longer than those of other tests may be.
   const settings = { journalBytesMax: 64 * MIB };
   const ofRelease = SimFileSystem.fromDump(makeRandom(2), new Map(packed));
-  for (const [fs, isFolderSynced] of [
+  for (const [fs, isDirectorySynced] of [
     [new SimFileSystem(makeRandom(1)), false],
     [ofRelease, true],
   ] as const) {
@@ -120,8 +120,8 @@ test("a power cut that takes a new topic's folder takes none of its records", as
     await first.node.topics.topic("new").produce({ records: texts("one", "two") });
     fs.crash(0);
     const disk = fs.reopen();
-    assert.equal(await disk.exists(`topics/${id}/checkpoint`), isFolderSynced);
-    assert.equal(await disk.exists(`topics/${id}`), isFolderSynced);
+    assert.equal(await disk.exists(`topics/${id}/checkpoint`), isDirectorySynced);
+    assert.equal(await disk.exists(`topics/${id}`), isDirectorySynced);
     const second = await startNode({ fs: disk, seed: 2, settings });
     assert.deepEqual(await readAll(second.node, "new"), ["one", "two"]);
     await second.node.close();
@@ -149,8 +149,8 @@ test("a damaged topic can be deleted, and its name used again", async () => {
   assert.deepEqual(left, []);
 });
 
-// Somebody restored a topic's folder by hand, under the next id that the server gives.
-test("a folder of records that is in the way of a new topic is kept under another name", async () => {
+// Somebody restored a topic's directory by hand, under the next id that the server gives.
+test("a directory of records that is in the way of a new topic is kept under another name", async () => {
   const { files } = await stoppedNode();
   const known = await startOn(files);
   const { id } = known.node.topics.topic("default").info;
@@ -215,13 +215,13 @@ function cutStore(files: Map<string, Uint8Array>): void {
   files.set(FIRST_STORE, (files.get(FIRST_STORE) ?? new Uint8Array()).slice(0, -1));
 }
 
-function removeTopicFolder(files: Map<string, Uint8Array>): void {
+function removeTopicDirectory(files: Map<string, Uint8Array>): void {
   for (const path of [...files.keys()]) if (path.startsWith("topics/1/")) files.delete(path);
 }
 
 // Goal: the journal never counts on a checkpoint that a power cut can take back. Method: kill the process between
-// the checkpoint's rename and the sync of its folder, start again, let the journal drop entries, cut the power.
-test("a checkpoint whose folder was not synced is made durable before the journal counts on it", async () => {
+// the checkpoint's rename and the sync of its directory, start again, let the journal drop entries, cut the power.
+test("a checkpoint whose directory was not synced is made durable before the journal counts on it", async () => {
   const settings = { topicDefaults: DEFAULT_TOPIC_SETTINGS };
   const first = await startNode({ settings });
   const { epoch } = await first.node.topics.topic("default").openProducer("p");
@@ -250,7 +250,7 @@ test("a checkpoint whose folder was not synced is made durable before the journa
   await third.node.close();
 });
 
-// The same of the journal's own files: kill the process before each sync of their folder, start again, append, cut
+// The same of the journal's own files: kill the process before each sync of their directory, start again, append, cut
 // the power.
 test("a journal file whose name was not synced is made durable before something is in it", async () => {
   let kills = 0;
@@ -271,7 +271,7 @@ test("a journal file whose name was not synced is made durable before something 
     const third = await startNode({ fs: second.fs.reopen(), seed: 3 });
     assert.deepEqual(await readAll(third.node, "default"), ["a"], `killed at sync ${kills}`);
   }
-  assert.ok(kills > 0, "the journal's folder was never synced");
+  assert.ok(kills > 0, "the journal's directory was never synced");
 });
 
 test("a start takes no longer for records that are checkpointed", async () => {
@@ -292,7 +292,7 @@ test("a start takes no longer for records that are checkpointed", async () => {
   assert.ok(few > 10 && many <= few + 20, `${few} operations for 10 batches, ${many} for 200`);
 });
 
-test("a folder of somebody else is left alone, and one that only a file system has touched is taken", async () => {
+test("a directory of somebody else is left alone, and one that only a file system has touched is taken", async () => {
   const foreign = new Map([["photos/cat.jpg", new Uint8Array(3)]]);
   await assert.rejects(
     startOn(foreign),

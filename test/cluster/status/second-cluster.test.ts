@@ -12,7 +12,7 @@ import { SILENT_LOGGER } from "../../../src/base/environment.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { runCli } from "../../support/in-process/cli.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 /** Repeats a command until it has this exit code and output. */
 function expectOutput(servers: string, line: string, code: number, output: RegExp) {
@@ -24,11 +24,11 @@ function expectOutput(servers: string, line: string, code: number, output: RegEx
 }
 
 test("a second cluster at a member's address refuses requests, and is reported", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const running = new Map<string, LocalServer>();
   t.after(async () => {
     await Promise.all([...running.values()].map((server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const errors: string[] = [];
   const logger = { ...SILENT_LOGGER, error: (message: string) => void errors.push(message) };

@@ -21,7 +21,7 @@ import {
   OFFSET_FETCH,
 } from "../../../src/kafka/gen/messages.ts";
 import { eventually } from "../../support/eventually.ts";
-import { LocalServer, makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { createTopic } from "../support/admin.ts";
 import { batchOf, produce } from "../support/batches.ts";
 import { commit, committed, heartbeat, join, joinAlone } from "../support/groups.ts";
@@ -227,13 +227,13 @@ test("heartbeats fail when the member's grant is revoked", async (t) => {
 });
 
 test("a reset is stored although a restore has come between it and an equal one", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const server = await LocalServer.start(joinPath(dir, "data"));
   const client = await WireClient.connect(server.address);
   t.after(async () => {
     client.close();
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const [archive, outside] = [joinPath(dir, "archive"), { groupId: "g" }];
   await createTopic(client, "orders");
@@ -248,11 +248,11 @@ test("a reset is stored although a restore has come between it and an equal one"
 });
 
 test("the next coordinator keeps the generation and the offsets", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const servers = new Map<number, LocalServer>();
   t.after(async () => {
     await Promise.all(Array.from(servers.values(), (server) => server.stop()));
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   for (const number of [1, 2, 3]) {
     const seed = servers.values().next().value?.address;

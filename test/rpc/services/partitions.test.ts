@@ -16,13 +16,13 @@ import { killLeftovers } from "../../support/child-process/cli.ts";
 import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: a caller that knows nothing of partitions gets the right partition or a refusal, never a part of the topic.
 // Method: three servers in processes of their own. Each partition has one replica, so most calls are forwarded.
 
 const COUNT = 6;
-const dir = makeFolder();
+const dir = makeDirectory();
 const addresses: string[] = [];
 const servers: RealServer[] = [];
 
@@ -41,7 +41,7 @@ before(async () => {
 after(async () => {
   await Promise.all(servers.map((server) => server.kill()));
   killLeftovers();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 // biome-ignore lint/suspicious/noExplicitAny: the responses of many methods, as JSON

@@ -80,7 +80,7 @@ export class ClusterNode {
     return child !== undefined && child.exitCode === null && child.signalCode === null;
   }
 
-  /** The id it made for itself, once it has a data folder. */
+  /** The id it made for itself, once it has a data directory. */
   get id(): string {
     const text = readFileSync(`${this.place.dataDir}/node.json`, "utf8");
     return (JSON.parse(text) as { readonly nodeId: string }).nodeId;

@@ -97,7 +97,7 @@ export class ClusterProcesses {
     return node;
   }
 
-  /** Runs again with an empty folder: it has to join as another server. */
+  /** Runs again with an empty directory: it has to join as another server. */
   async startEmpty(node: ClusterNode): Promise<void> {
     this.wipe(node);
     const others = this.nodes.filter((other) => other !== node);
@@ -110,7 +110,7 @@ export class ClusterProcesses {
     rmSync(node.place.dataDir, { recursive: true, force: true });
   }
 
-  /** Takes folders of a stopped server away, and puts them back when called. */
+  /** Takes directories of a stopped server away, and puts them back when called. */
   hide(node: ClusterNode, names: readonly string[]): () => void {
     const { dataDir } = node.place;
     const moves = names

@@ -13,13 +13,13 @@ if (!existsSync(EXECUTABLE)) throw new Error(`No ${EXECUTABLE}: run "npm run bui
 
 const READY_MS_MAX = 120_000;
 
-/** A fresh folder on the disk of the checkout: a RAM disk would hide what syncs do. */
-export function makeFolder(name: string): string {
+/** A fresh directory on the disk of the checkout: a RAM disk would hide what syncs do. */
+export function makeDirectory(name: string): string {
   mkdirSync("dist/e2e", { recursive: true });
   return mkdtempSync(join(resolve("dist/e2e"), `${name}-`));
 }
 
-export function removeFolder(dir: string): void {
+export function removeDirectory(dir: string): void {
   rmSync(dir, { recursive: true, force: true });
 }
 

@@ -28,7 +28,7 @@ async function openNode(root: string, settings: Partial<NodeSettings>): Promise<
   });
 }
 
-/** The API over a real node in a folder of its own. */
+/** The API over a real node in a directory of its own. */
 export async function startNodeApi(
   t: TestContext,
   options: ApiOptions = {},

@@ -8,15 +8,15 @@ import { Server } from "../../../src/server/server.ts";
 import { TestedServer } from "../tested-server.ts";
 
 /**
- * Makes a folder on the disk of the checkout, because a RAM disk would hide what syncs do. Tests put its path unquoted
+ * Makes a directory on the disk of the checkout, because a RAM disk would hide what syncs do. Tests put its path unquoted
  * into command lines, so a checkout whose path has a space uses the temporary directory.
  */
-export function makeFolder(): string {
+export function makeDirectory(): string {
   const parent = process.cwd().includes(" ") ? tmpdir() : resolve("node_modules");
   return mkdtempSync(join(parent, ".proglog-test-"));
 }
 
-export function removeFolder(dir: string): void {
+export function removeDirectory(dir: string): void {
   rmSync(dir, { recursive: true, force: true });
 }
 

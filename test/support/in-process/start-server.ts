@@ -2,7 +2,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import type { LogFields } from "../../../src/base/environment.ts";
-import { LocalServer, makeFolder, removeFolder } from "./server.ts";
+import { LocalServer, makeDirectory, removeDirectory } from "./server.ts";
 
 export type HeaderFields = Readonly<Record<string, string>>;
 
@@ -11,7 +11,7 @@ export async function startServer(
   t: TestContext,
   flags: (dir: string) => Promise<HeaderFields> | HeaderFields = () => ({}),
 ) {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const lines: (LogFields & { readonly message: string })[] = [];
   const note = (message: string, fields: LogFields = {}) => lines.push({ ...fields, message });
   const logger = { debug() {}, info: note, warn: note, error: note };
@@ -19,7 +19,7 @@ export async function startServer(
   const server = await LocalServer.start(dataDir, await flags(dir), logger);
   t.after(async () => {
     await server.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const [, secret] = (await readFile(join(dataDir, "admin-token"), "utf8")).split("\n");
   const admin = { authorization: `Bearer ${secret}` };

@@ -5,7 +5,7 @@ import type { FileSystemCase } from "./file-system-contents.ts";
 
 /** Part of file-system-suite.ts: what files are called and where they are. */
 export const NAMES: Readonly<Record<string, FileSystemCase>> = {
-  "list() gives files and folders in byte order": async (fs) => {
+  "list() gives files and directories in byte order": async (fs) => {
     assert.deepEqual(await fs.list(""), []);
     // In UTF-16, the order of JavaScript, the last two change places.
     const names = ["0", "10", "9", "B", "a", "a.b", "ä", "\u{ff21}", "\u{10400}"];
@@ -25,7 +25,7 @@ export const NAMES: Readonly<Record<string, FileSystemCase>> = {
     assert.deepEqual(await fs.list("dir/below"), []);
   },
 
-  "makeDir() makes parents, and is content with a folder that is there": async (fs) => {
+  "makeDir() makes parents, and is content with a directory that is there": async (fs) => {
     await fs.makeDir("a/b/c");
     await putText(fs, "a/b/c/file", "x");
     await fs.makeDir("a/b/c");
@@ -35,7 +35,7 @@ export const NAMES: Readonly<Record<string, FileSystemCase>> = {
     assert.equal(await getText(fs, "a/b/c/file"), "x");
   },
 
-  "exists() is true for files and folders only": async (fs) => {
+  "exists() is true for files and directories only": async (fs) => {
     await fs.makeDir("dir");
     await putText(fs, "dir/a", "");
     assert.equal(await fs.exists(""), true);
@@ -58,7 +58,7 @@ export const NAMES: Readonly<Record<string, FileSystemCase>> = {
     assert.deepEqual(await fs.list(""), ["dir"]);
   },
 
-  "rename() moves a folder with all in it": async (fs) => {
+  "rename() moves a directory with all in it": async (fs) => {
     await fs.makeDir("dir/below");
     await putText(fs, "dir/below/a", "x");
     await fs.rename("dir", "dir");

@@ -40,13 +40,13 @@ const REFUSALS: Readonly<Record<string, FileSystemCase>> = {
     assert.deepEqual(await fs.list(""), []);
   },
 
-  "open() in a missing folder rejects with ENOENT": async (fs) => {
+  "open() in a missing directory rejects with ENOENT": async (fs) => {
     await rejectsWith("ENOENT", fs.open("dir/a", { mode: "create" }));
     await rejectsWith("ENOENT", fs.open("dir/a", { mode: "create-new" }));
     assert.deepEqual(await fs.list(""), []);
   },
 
-  "open() to write rejects for a folder": async (fs) => {
+  "open() to write rejects for a directory": async (fs) => {
     await fs.makeDir("dir");
     await rejectsWith("EISDIR", fs.open("dir", { mode: "write" }));
   },
@@ -57,13 +57,13 @@ const REFUSALS: Readonly<Record<string, FileSystemCase>> = {
     assert.equal(await getText(fs, "a"), "kept");
   },
 
-  "list() and syncDir() of a missing folder reject with ENOENT, of a file with ENOTDIR": async (
+  "list() and syncDir() of a missing directory reject with ENOENT, of a file with ENOTDIR": async (
     fs,
   ) => {
     await putText(fs, "a", "");
     await rejectsWith("ENOENT", fs.list("dir"));
     await rejectsWith("ENOTDIR", fs.list("a"));
-    // A platform that cannot sync folders says nothing about them.
+    // A platform that cannot sync directories says nothing about them.
     if (process.platform !== "win32") await rejectsWith("ENOENT", fs.syncDir("dir"));
   },
 
@@ -74,16 +74,15 @@ const REFUSALS: Readonly<Record<string, FileSystemCase>> = {
     assert.equal(await getText(fs, "a"), "");
   },
 
-  "rename() of a missing file rejects with ENOENT, and so does one into a missing folder": async (
-    fs,
-  ) => {
-    await putText(fs, "a", "x");
-    await rejectsWith("ENOENT", fs.rename("b", "c"));
-    await rejectsWith("ENOENT", fs.rename("a", "dir/a"));
-    assert.equal(await getText(fs, "a"), "x");
-  },
+  "rename() of a missing file rejects with ENOENT, and so does one into a missing directory":
+    async (fs) => {
+      await putText(fs, "a", "x");
+      await rejectsWith("ENOENT", fs.rename("b", "c"));
+      await rejectsWith("ENOENT", fs.rename("a", "dir/a"));
+      assert.equal(await getText(fs, "a"), "x");
+    },
 
-  "rename() does not replace a folder by a file, nor one with something in it": async (fs) => {
+  "rename() does not replace a directory by a file, nor one with something in it": async (fs) => {
     await putText(fs, "file", "x");
     await fs.makeDir("full");
     await putText(fs, "full/a", "y");
@@ -94,7 +93,7 @@ const REFUSALS: Readonly<Record<string, FileSystemCase>> = {
     assert.equal(await getText(fs, "full/a"), "y");
   },
 
-  "remove() of a folder rejects and leaves it": async (fs) => {
+  "remove() of a directory rejects and leaves it": async (fs) => {
     await fs.makeDir("dir");
     await assert.rejects(fs.remove("dir"));
     assert.equal(await fs.exists("dir"), true);

@@ -10,7 +10,11 @@ import { after, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
 import { connect } from "proglog";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import { activeCalls, bundleApplication } from "./browser/application-page.ts";
@@ -22,8 +26,8 @@ import { servePages } from "./browser/page-server.ts";
 
 const CALLS_MS_MAX = 30_000;
 
-const dir = makeFolder("application");
-after(() => removeFolder(dir));
+const dir = makeDirectory("application");
+after(() => removeDirectory(dir));
 
 test("on plain HTTP a page appends, follows and works, also after the server was killed, and eight tabs follow at once", async (t) => {
   const outdir = resolve("dist/clients/browser");

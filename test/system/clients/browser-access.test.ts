@@ -10,8 +10,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -53,7 +53,7 @@ function proglog(server: ServerProcess, dataDir: string, args: readonly string[]
 }
 
 test("a tab tails with a token, and its streams end when that is revoked on another server", async (t) => {
-  const dir = makeFolder("browser-access");
+  const dir = makeDirectory("browser-access");
   const pages = await servePages({ "/": "test/system/clients/browser/page.html" });
   const secret = join(dir, "secret");
   writeFileSync(secret, execFileSync(EXECUTABLE, ["cluster", "secret"]));
@@ -65,7 +65,7 @@ test("a tab tails with a token, and its streams end when that is revoked on anot
   t.after(async () => {
     await pages.close();
     await Promise.all([second.kill(), first.kill()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   proglog(first, join(dir, "1"), ["produce", "default"], "hello tab\n");
   const token = proglog(first, join(dir, "1"), [

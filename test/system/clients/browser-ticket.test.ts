@@ -11,7 +11,7 @@ import { killLeftovers } from "../../support/child-process/cli.ts";
 import { RealServer } from "../../support/child-process/serve.ts";
 import { eventually } from "../../support/eventually.ts";
 import { lastingAddress } from "../../support/free-port.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
 
@@ -25,13 +25,13 @@ interface Following {
 test("EventSource follows a stream with a ticket through the death of the leader that signed it", {
   timeout: 120_000,
 }, async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const pages = await servePages({ "/": "test/system/clients/browser/page.html" });
   const servers: RealServer[] = [];
   t.after(async () => {
     killLeftovers();
     await Promise.all([pages.close(), ...servers.map((server) => server.kill())]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const auth0 = new Provider("auth0");
   writeFileSync(join(dir, "secret"), "the secret of the servers in this test");

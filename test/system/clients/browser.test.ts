@@ -8,7 +8,11 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { after, type TestContext, test } from "node:test";
 import type { BrowserContext } from "playwright-core";
 import { makeCertificates } from "../../support/certificates.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import { withChromium } from "./browser/chromium.ts";
 import { checkOrigins, openClients } from "./browser/client.ts";
@@ -77,11 +81,11 @@ test("Chromium", async (t) => {
 });
 
 async function tryReadme(t: TestContext, browser: BrowserContext): Promise<void> {
-  const dir = makeFolder("browser-readme");
+  const dir = makeDirectory("browser-readme");
   const server = await ServerProcess.start(dir, { flags: ["--cors-origins", pages.localhost] });
   t.after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   await bundleReadme(EXAMPLE_DIR, server.address);
   const page = await browser.newPage();
@@ -92,12 +96,12 @@ async function tryReadme(t: TestContext, browser: BrowserContext): Promise<void>
 }
 
 async function tryExample(t: TestContext, browser: BrowserContext, file: string): Promise<void> {
-  const dir = makeFolder("browser-example");
+  const dir = makeDirectory("browser-example");
   const flags = ["--cors-origins", pages.localhost, ...(await lastingAddress())];
   let running = await ServerProcess.start(dir, { flags });
   t.after(async () => {
     await running.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   // A clock belongs to a whole context, so this page gets its own.
   const page = (await browser.browser()?.newPage()) ?? assert.fail("The browser has closed");

@@ -38,8 +38,8 @@ import { connect } from "../../../src/sdk/node.ts";
 import { startProducer } from "../../kafka/support/transactions.ts";
 import { WireClient } from "../../kafka/support/wire-client.ts";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -60,7 +60,7 @@ const ITEMS = ["apple", "pear", "plum"];
 const RECORDS = 20_000;
 
 describe("the console", () => {
-  const dir = makeFolder("console");
+  const dir = makeDirectory("console");
   const registry = new FakeRegistry();
   let server: ServerProcess;
   let page: Page;
@@ -108,7 +108,7 @@ describe("the console", () => {
     registry.close();
     closeBrowser();
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
 
   /** Opens a page anew, so that a test does not end those after it. */

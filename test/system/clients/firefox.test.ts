@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { findFirefox } from "../../../scripts/test/programs.ts";
 import { makeCertificates } from "../../support/certificates.ts";
-import { makeFolder, removeFolder, runCommand } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory, runCommand } from "../../support/child-process/server.ts";
 import { CHECKS } from "./engines/checks.ts";
 import { Session } from "./engines/session.ts";
 import { startSite, writeTlsFiles } from "./engines/site.ts";
@@ -59,12 +59,12 @@ async function checkCertificate(t: TestContext, page: Session, home: string): Pr
 }
 
 test("pages work in Firefox", async (t) => {
-  const home = makeFolder("firefox");
+  const home = makeDirectory("firefox");
   const args = ["--headless", "--profile", makeProfile(home)];
   const options = { binary: findFirefox(), args, prefs: PREFERENCES };
   const capabilities = { "moz:firefoxOptions": options };
   const page = await Session.start(t, { command: ["geckodriver"], capabilities, home });
-  t.after(() => removeFolder(home));
+  t.after(() => removeDirectory(home));
   t.diagnostic(page.browser);
   for (const [name, check] of Object.entries(CHECKS)) await t.test(name, (t) => check(t, page));
   await t.test("a page of another origin uses the client certificate, as the guide says", (t) =>

@@ -13,7 +13,7 @@ import { cpSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { EXECUTABLE, removeFolder } from "../../support/child-process/server.ts";
+import { EXECUTABLE, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { codeBlocks, installScript, MODULE_DIR, startServer } from "./support/go-module.ts";
 import { runBuildStep } from "./support/test-client.ts";
@@ -30,7 +30,7 @@ test("the OpenTelemetry module for Go passes go vet and its tests", OPTIONS, asy
 
 test("the net/http recipe and the other examples for jobs in Go work", OPTIONS, async (context) => {
   const cwd = mkdtempSync(join(tmpdir(), "proglog-go-"));
-  context.after(() => removeFolder(cwd));
+  context.after(() => removeDirectory(cwd));
   const [recipe = "", ...examples] = codeBlocks(readFileSync("docs/guides/go-jobs.md", "utf8"));
   writeFileSync(join(cwd, "main_test.go"), examples.pop() ?? "");
   const program = recipe

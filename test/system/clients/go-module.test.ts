@@ -10,7 +10,7 @@ import { cpSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { removeFolder, runCommand } from "../../support/child-process/server.ts";
+import { removeDirectory, runCommand } from "../../support/child-process/server.ts";
 import { codeBlocks, installScript, MODULE_DIR, startServer } from "./support/go-module.ts";
 import { runBuildStep } from "./support/test-client.ts";
 
@@ -44,7 +44,7 @@ test(
   OPTIONS,
   async (context) => {
     const cwd = mkdtempSync(join(tmpdir(), "proglog-go-"));
-    context.after(() => removeFolder(cwd));
+    context.after(() => removeDirectory(cwd));
     const guide = readFileSync("docs/guides/go.md", "utf8");
     writeFileSync(join(cwd, "main.go"), guideProgram(guide, await startServer(context)));
     const script = `go mod init example.com/shop\n${installScript("go")}`;

@@ -15,7 +15,7 @@ import { ReadConsistency } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { SERVICES } from "../../support/all-services.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { freePort } from "../../support/free-port.ts";
 import { codeBlocks } from "./support/go-module.ts";
 import { buildJava, JAVA } from "./support/java-client.ts";
@@ -39,9 +39,9 @@ interface Program {
   readonly env?: Readonly<Record<string, string>>;
 }
 
-function makeDirectory(t: TestContext): string {
-  const dir = makeFolder("channel");
-  t.after(() => removeFolder(dir));
+function directoryFor(t: TestContext): string {
+  const dir = makeDirectory("channel");
+  t.after(() => removeDirectory(dir));
   return dir;
 }
 
@@ -107,7 +107,7 @@ test("the retry policy names only methods that exist and can be repeated", () =>
 });
 
 test("grpcio appends, reads and works although the leader freezes", async (t) => {
-  const dir = makeDirectory(t);
+  const dir = directoryFor(t);
   const protoc = resolve("dist/clients/python-protoc");
   await installPython(protoc, "clients/python/tests/requirements-protoc.txt");
   const protos = ["record", "log_service", "group_service"].map((one) => `proglog/v1/${one}.proto`);
@@ -120,7 +120,7 @@ test("grpcio appends, reads and works although the leader freezes", async (t) =>
 });
 
 test("grpc-java appends, reads and works although the leader freezes", async (t) => {
-  const dir = makeDirectory(t);
+  const dir = directoryFor(t);
   await buildJava();
   writeFileSync(join(dir, "hosts"), HOSTS.map((host) => `${host} proglog.example.com\n`).join(""));
   const command = [...JAVA, "-Djdk.net.hosts.file=hosts"];

@@ -10,8 +10,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { releasedExecutable } from "../e2e/released-executable.ts";
@@ -62,8 +62,8 @@ async function check(driver: DriverProcess, url: string, name: string, error: Fi
 }
 
 test("before feature level 24, prefixes and lists fail clearly, and pages work", async (t) => {
-  const dir = makeFolder("keys-before-upgrade");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("keys-before-upgrade");
+  t.after(() => removeDirectory(dir));
   const drivers = new Map<string, DriverProcess>();
   for (const language of ["typescript", "python", "go"] as const) {
     drivers.set(language, await startDriver(language));

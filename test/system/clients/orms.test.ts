@@ -18,7 +18,7 @@ import { type TestContext, test } from "node:test";
 import { withServers } from "../../relay/setup.ts";
 import { PROGLOG } from "../../support/child-process/cli.ts";
 import { eventually } from "../../support/eventually.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { recipe } from "../../support/recipe.ts";
 import { fromTier } from "../../support/tier.ts";
 import { installNpmProject } from "./kafka/install.ts";
@@ -32,8 +32,8 @@ const guide = (name: string) => recipe("guides/postgresql", name);
 async function setUp(t: TestContext) {
   const { postgres, topic, sql, start, values } = await setUpServers(t);
   await sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public");
-  const cwd = makeFolder();
-  t.after(() => removeFolder(cwd));
+  const cwd = makeDirectory();
+  t.after(() => removeDirectory(cwd));
   const write = (name: string, text: string) => {
     mkdirSync(dirname(join(cwd, name)), { recursive: true });
     writeFileSync(join(cwd, name), text, { mode: 0o755 });

@@ -11,7 +11,11 @@ import { test } from "node:test";
 import type { Page } from "playwright-core";
 import { connect } from "proglog";
 import { examplesOf } from "../../sdk/examples.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import { withChromium } from "./browser/chromium.ts";
 import { servePages } from "./browser/page-server.ts";
@@ -30,8 +34,8 @@ function build(entry: string, name: string): string {
 }
 
 test("an outbox appends once and in order, and says in words what it cannot do", async (t) => {
-  const dir = makeFolder("outbox");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("outbox");
+  t.after(() => removeDirectory(dir));
   const page = "test/system/clients/browser/application.html";
   mkdirSync(outdir, { recursive: true });
   const script = build("test/system/clients/browser/outbox.ts", "outbox.js");

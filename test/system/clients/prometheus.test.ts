@@ -5,7 +5,11 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { type TestContext, test } from "node:test";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 
 // Goal: Prometheus takes what the server and deploy/ give it. Method: its own promtool reads /metrics after some
 // calls, and runs the alert rules over series in which all is wrong, and over others in which all is well.
@@ -18,11 +22,11 @@ function check(args: readonly string[], input = ""): void {
 }
 
 test("promtool finds nothing to say about /metrics", async (t: TestContext) => {
-  const dir = makeFolder("prometheus");
+  const dir = makeDirectory("prometheus");
   const server = await ServerProcess.start(dir);
   t.after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const { log } = server.clients();
   await log.produce({ topic: "default", records: [{}] });

@@ -10,7 +10,11 @@ import { type TestContext, test } from "node:test";
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { makeCertificates } from "../../support/certificates.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { nginx, PROXIES, startProxy } from "./proxies/proxy.ts";
 import { type Client, SharedServer } from "./support/shared-server.ts";
 import { typeScriptClient } from "./typescript/client.ts";
@@ -60,11 +64,11 @@ test("every proxy lets every protocol through", async (t) => {
 
 for (const name of ["nginx", "HAProxy"] as const) {
   test(`${name} tells the server the scheme and host that its client has used`, async (t) => {
-    const dir = makeFolder("proxy-host");
+    const dir = makeDirectory("proxy-host");
     const server = await ServerProcess.start(dir);
     t.after(async () => {
       await server.kill();
-      removeFolder(dir);
+      removeDirectory(dir);
     });
     const { ca, server: tls } = makeCertificates();
     const proxy = await startProxy(PROXIES[name], { server: server.address, isHttp2: true, tls });
@@ -84,18 +88,18 @@ test("nginx lets the answers of the library's path through", async (t) => {
 
 // The shortest settings that people find: HTTP/1.0 to the server, and answers kept back.
 test("nginx with a plain proxy_pass: tails are live, and gRPC is refused, not half done", async (t) => {
-  const dir = makeFolder("plain-proxy");
+  const dir = makeDirectory("plain-proxy");
   const server = await ServerProcess.start(dir);
   t.after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const logBy = async (way: string) => {
     const isHttp2 = !way.endsWith("http1");
-    const prepare = async ({ port }: { readonly port: number }, folder: string) => {
+    const prepare = async ({ port }: { readonly port: number }, directory: string) => {
       const listen = `listen 127.0.0.1:${port}${isHttp2 ? " http2" : ""};`;
       const location = `location / { proxy_pass http://${server.address}; }`;
-      return nginx(`server { ${listen} ${location} }`, folder);
+      return nginx(`server { ${listen} ${location} }`, directory);
     };
     const proxy = await startProxy({ prepare }, { server: server.address, isHttp2 });
     t.after(() => proxy.stop());

@@ -10,7 +10,7 @@ import { once } from "node:events";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { type TestContext, test } from "node:test";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { blocksOf, startServer } from "./support/python-guide.ts";
 import { installCheckers, installPython, libraryEnvironment } from "./support/python-packages.ts";
@@ -44,8 +44,8 @@ app.conf.broker_transport_options = {"data_folder_in": "broker", "data_folder_ou
 ];
 
 async function setUp(t: TestContext) {
-  const cwd = makeFolder("python-hosts");
-  t.after(() => removeFolder(cwd));
+  const cwd = makeDirectory("python-hosts");
+  t.after(() => removeDirectory(cwd));
   mkdirSync(join(cwd, "broker"));
   for (const source of [...PROJECT, ...blocksOf(GUIDE, "python")]) {
     const file = join(cwd, source.slice(2, source.indexOf("\n")));

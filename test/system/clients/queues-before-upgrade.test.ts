@@ -11,15 +11,15 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
 import { findAdministratorToken } from "../../../src/server/access-files.ts";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { withServer } from "../released/with-server.ts";
 import { startDriver } from "./scenarios/drivers.ts";
 import { assertMatch } from "./scenarios/patterns.ts";
 import { type Fields, PATIENCE_MS } from "./scenarios/scenario.ts";
 
 test("below feature level 18, createQueue warns only of the settings that were asked for", async (t) => {
-  const cwd = makeFolder("queues");
-  t.after(() => removeFolder(cwd));
+  const cwd = makeDirectory("queues");
+  t.after(() => removeDirectory(cwd));
   await extract({ file: "test/system/released/6e8faf32/crash.tar.gz", cwd });
   const data = join(cwd, "data");
   await withServer(data, async ({ address }) => {

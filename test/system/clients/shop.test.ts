@@ -19,7 +19,7 @@ import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { EXECUTABLE, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import { EXECUTABLE, removeDirectory, ServerProcess } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { installScript, MODULE_DIR } from "./support/go-module.ts";
 import { runBuildStep } from "./support/test-client.ts";
@@ -110,7 +110,7 @@ async function checkShop(t: TestContext, shop: Shop): Promise<void> {
   const dir = mkdtempSync(join(tmpdir(), "proglog-shop-"));
   const [cwd, dataDir] = [join(dir, "shop"), join(dir, "data")];
   let server = await ServerProcess.start(dataDir);
-  t.after(() => server.kill().then(() => removeFolder(dir)));
+  t.after(() => server.kill().then(() => removeDirectory(dir)));
   cpSync(join("examples/shop", shop.language), cwd, { recursive: true });
   const source = readFileSync(join(cwd, shop.source), "utf8").replace(shop.uncounted ?? "", "");
   const { length } = source.match(/^.*\S/gm) ?? [];

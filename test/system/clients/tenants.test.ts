@@ -9,7 +9,11 @@ import type { ServerResponse } from "node:http";
 import { test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { prepareRecipe, SLOTS, startService } from "./support/tenant-recipe.ts";
 
@@ -18,7 +22,7 @@ const BACKLOG = 60;
 
 for (const language of ["ts", "python", "go"] as const) {
   test(`${language}: a tenant has its own concurrency, and its 429 pauses no other`, async (t) => {
-    const dir = makeFolder("tenants");
+    const dir = makeDirectory("tenants");
     const server = await ServerProcess.start(`${dir}/data`);
     const url = `http://${server.address}`;
     const log = connect(url);
@@ -37,7 +41,7 @@ for (const language of ["ts", "python", "go"] as const) {
     t.after(async () => {
       await log.close();
       await server.kill();
-      removeFolder(dir);
+      removeDirectory(dir);
     });
 
     await eventually("the last tenant", () => calls.small, { is: BACKLOG });

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { makeFolder, removeFolder, runCommand } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory, runCommand } from "../../support/child-process/server.ts";
 import { codeBlocks, MODULE_DIR, startServer } from "./support/go-module.ts";
 import { libraryEnvironment } from "./support/python-packages.ts";
 import { runBuildStep } from "./support/test-client.ts";
@@ -20,8 +20,8 @@ for (const [language, tool] of [
 ] as const) {
   test(`the guide to transactions runs with ${tool}`, async (t) => {
     // Within the checkout, where "proglog" is this package.
-    const dir = makeFolder("transactions-guide");
-    t.after(() => removeFolder(dir));
+    const dir = makeDirectory("transactions-guide");
+    t.after(() => removeDirectory(dir));
     const file = join(dir, `main.${language}`);
     const program = codeBlocks(GUIDE, language).join("");
     writeFileSync(file, program.replace("127.0.0.1:8400", await startServer(t)));

@@ -5,7 +5,11 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { SharedServer } from "./support/shared-server.ts";
 import { typeScriptClient } from "./typescript/client.ts";
 import { WAYS } from "./typescript/transports.ts";
@@ -43,7 +47,7 @@ async function documentTeller(address: string, producerId: string): Promise<Tell
 }
 
 test("the transfers of the documentation are each made once when two programs make many together", async () => {
-  const dir = makeFolder("document");
+  const dir = makeDirectory("document");
   const server = await ServerProcess.start(dir);
   try {
     const { log } = server.clients();
@@ -64,6 +68,6 @@ test("the transfers of the documentation are each made once when two programs ma
     assert.deepEqual(balances, [100, 86, 114]);
   } finally {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   }
 });

@@ -10,12 +10,12 @@ import { openStore } from "../../../src/archive/stores/target.ts";
 import { Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 
-// Goal: when all servers and their folders are gone, the archive has what was acknowledged up to its lag, and groups go on
+// Goal: when all servers and their directories are gone, the archive has what was acknowledged up to its lag, and groups go on
 // where they were. Method: writers and a member of a group at work, the topic's leader killed on the way, then kill -9
-// for all and their folders deleted; another cluster gets the archive, and is compared with what clients were told.
+// for all and their directories deleted; another cluster gets the archive, and is compared with what clients were told.
 const WRITERS = 4;
 /** Between two records of a writer. */
 const PACE_MS = 10;
@@ -24,9 +24,9 @@ const LEASE = { seconds: 5n, nanos: 0 };
 
 let dir = "";
 before(() => {
-  dir = makeFolder("archive");
+  dir = makeDirectory("archive");
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 test("a cluster that is lost with all its folders is restored from its archive", async () => {
   const archive = join(dir, "archive");

@@ -7,7 +7,11 @@ import { setTimeout as pause } from "node:timers/promises";
 import { createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 
 // Goal: a tail goes on though others of its connection are cancelled in the middle of what they read. Bun kept its
 // records and heartbeats back, for as long as the client said nothing, after 4 to 8 cancels. Needs a client whose
@@ -20,9 +24,9 @@ const PATIENCE_MS = 20_000;
 
 let dir = "";
 before(() => {
-  dir = makeFolder("cancelled");
+  dir = makeDirectory("cancelled");
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 test("a tail goes on when catch-ups on its connection are cancelled", async () => {
   const server = await ServerProcess.start(dir);

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
-import { makeFolder, removeFolder, runCommand } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory, runCommand } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { fromTier } from "../../support/tier.ts";
@@ -36,9 +36,9 @@ const SMOKE = [
 
 let dir = "";
 before(() => {
-  dir = makeFolder("cluster");
+  dir = makeDirectory("cluster");
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 test(`nothing acknowledged is lost, doubled or moved by faults (seed ${SEED})`, async (context) => {
   const faults = ALL_FAULTS.filter(({ name }) => SMOKE.includes(name));

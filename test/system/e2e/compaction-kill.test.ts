@@ -4,7 +4,11 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { makeRandom } from "../../support/prng.ts";
 
@@ -36,9 +40,9 @@ interface Last {
 
 let dir = "";
 before(() => {
-  dir = makeFolder("compaction");
+  dir = makeDirectory("compaction");
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 test(`compacted keys survive ${KILLS} kills, and deleted ones stay away (seed ${SEED})`, async () => {
   const random = makeRandom(SEED);

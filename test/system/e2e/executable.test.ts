@@ -13,8 +13,8 @@ import { WireClient } from "../../kafka/support/wire-client.ts";
 import { Collector } from "../../observability/collector.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -23,15 +23,15 @@ import { fromTier } from "../../support/tier.ts";
 
 const ROOM_MS_MAX = 60_000;
 
-// Goal: what a person downloads works, alone, in a folder of its own.
+// Goal: what a person downloads works, alone, in a directory of its own.
 let dir = "";
 before(() => {
-  dir = makeFolder("executable");
+  dir = makeDirectory("executable");
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 test("serves from an empty folder elsewhere, whatever lies in it", async () => {
-  const cwd = makeFolder("cwd");
+  const cwd = makeDirectory("cwd");
   // Files that the runtime inside the executable would read if it were let.
   writeFileSync(join(cwd, ".env"), "PROGLOG_DATA_DIR=/nonexistent/evil\n");
   writeFileSync(join(cwd, "bunfig.toml"), 'preload = ["./evil.ts"]\n');
@@ -45,7 +45,7 @@ test("serves from an empty folder elsewhere, whatever lies in it", async () => {
     assert.deepEqual(readdirSync(cwd).sort(), [".env", "bunfig.toml", "data", "evil.ts"]);
     assert.equal(statSync(join(cwd, "data")).mode & 0o777, 0o700);
   } finally {
-    removeFolder(cwd);
+    removeDirectory(cwd);
   }
 });
 
@@ -153,7 +153,7 @@ function writeJsonLines(file: string, sizeBytes: number): void {
 }
 
 test("a full disk refuses writes, keeps reads, and goes on by itself", fromTier("ci"), async () => {
-  const mount = makeFolder("small-disk");
+  const mount = makeDirectory("small-disk");
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=24m,mode=0700", "tmpfs", mount]);
   try {
     const flags = ["--journal-file-bytes", "1MiB", "--checkpoint-bytes", "2MiB"];
@@ -199,7 +199,7 @@ test("a full disk refuses writes, keeps reads, and goes on by itself", fromTier(
     assert.equal(await again.stop(), 0, again.errors);
   } finally {
     execFileSync("umount", ["-l", mount]);
-    removeFolder(mount);
+    removeDirectory(mount);
   }
 });
 

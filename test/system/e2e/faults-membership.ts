@@ -8,7 +8,7 @@ const REMOVED_MS_MAX = 300_000;
 /** Faults and changes that make or end members of the cluster. Servers that stay keep their ports. */
 export const MEMBERSHIP_FAULTS: readonly Fault[] = [
   { name: "journal and topics are gone", run: loseData },
-  { name: "a folder is gone", run: loseFolder },
+  { name: "a folder is gone", run: loseDirectory },
   { name: "add one, drain one, remove one", run: replaceOne },
   { name: "leaders move", run: moveLeaders },
   {
@@ -37,7 +37,7 @@ async function loseData(context: FaultContext): Promise<void> {
 }
 
 /** It comes back as another server; the one it was is removed by the operator. */
-async function loseFolder(context: FaultContext): Promise<void> {
+async function loseDirectory(context: FaultContext): Promise<void> {
   const { cluster, note } = context;
   const node = await leaderOf(context);
   const lostId = node.id;

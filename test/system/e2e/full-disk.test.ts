@@ -12,8 +12,8 @@ import { ConnectError } from "@connectrpc/connect";
 import { DISK_KINDS, type DiskKind, SmallDisk } from "../../support/child-process/cluster-disk.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
@@ -42,7 +42,7 @@ async function fill({ log }: Clients, topic: string): Promise<number> {
 }
 
 for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
-  const dir = makeFolder(`full-${kind}`);
+  const dir = makeDirectory(`full-${kind}`);
   test(`a full ${kind} loses nothing, starts again, and has room after a trim or a deletion`, async () => {
     const disk = SmallDisk.make(join(dir, "disk"), Math.max(160, DISK_KINDS[kind]), kind);
     let server = await ServerProcess.start(join(disk.dir, "data"), { flags: FLAGS });
@@ -84,10 +84,10 @@ for (const kind of Object.keys(DISK_KINDS) as DiskKind[]) {
       disk.close();
     }
   });
-  test.after(() => removeFolder(dir));
+  test.after(() => removeDirectory(dir));
 }
 
-const largeDir = makeFolder("full-after-large-append");
+const largeDir = makeDirectory("full-after-large-append");
 test("a server starts on a btrfs without a free block, although its last append was large", async () => {
   const disk = SmallDisk.make(join(largeDir, "disk"), 160, "btrfs");
   let server = await ServerProcess.start(join(disk.dir, "data"));
@@ -109,9 +109,9 @@ test("a server starts on a btrfs without a free block, although its last append 
     disk.close();
   }
 });
-test.after(() => removeFolder(largeDir));
+test.after(() => removeDirectory(largeDir));
 
-const xfsDir = makeFolder("full-without-sync");
+const xfsDir = makeDirectory("full-without-sync");
 test("a server starts on an xfs without a free block, says that it is full, and has room after a trim", async () => {
   const disk = SmallDisk.make(join(xfsDir, "disk"), DISK_KINDS.xfs, "xfs");
   // With this setting, a start has to create a file.
@@ -144,9 +144,9 @@ test("a server starts on an xfs without a free block, says that it is full, and 
     disk.close();
   }
 });
-test.after(() => removeFolder(xfsDir));
+test.after(() => removeDirectory(xfsDir));
 
-const dir = makeFolder("full-defaults");
+const dir = makeDirectory("full-defaults");
 test("with the default settings a trim to the end makes room, and a deletion gives all of it back", async () => {
   const disk = SmallDisk.make(join(dir, "disk"), 150);
   const server = await ServerProcess.start(join(disk.dir, "data"));
@@ -198,4 +198,4 @@ test("with the default settings a trim to the end makes room, and a deletion giv
     disk.close();
   }
 });
-test.after(() => removeFolder(dir));
+test.after(() => removeDirectory(dir));

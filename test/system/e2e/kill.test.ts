@@ -3,13 +3,17 @@
 
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { integerFrom, makeRandom } from "../../support/prng.ts";
 import { isAtLeast } from "../../support/tier.ts";
 
 // Goal: a killed server forgets nothing that it acknowledged. Method: load the
 // real executable from several clients at once, kill -9 it at a random moment,
-// start it again on the same folder, read everything, compare. KILLS=n SEED=n
+// start it again on the same directory, read everything, compare. KILLS=n SEED=n
 // make it longer or repeat its random choices (not the scheduling).
 const KILLS = Number(process.env["KILLS"] ?? (isAtLeast("ci") ? 10 : 2));
 const SEED = Number(process.env["SEED"] ?? 1);
@@ -32,9 +36,9 @@ interface Written {
 
 let dir = "";
 before(() => {
-  dir = makeFolder("kill");
+  dir = makeDirectory("kill");
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 test(`acknowledged records survive ${KILLS} kills, once and in order (seed ${SEED})`, async () => {
   const random = makeRandom(SEED);

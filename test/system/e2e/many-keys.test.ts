@@ -11,7 +11,7 @@ import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { EXECUTABLE } from "../../support/child-process/server.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { isAtLeast } from "../../support/tier.ts";
 import { fill, Load, TOPIC } from "./many-keys/load.ts";
 
@@ -73,7 +73,7 @@ function hasKeyFiles({ place }: ClusterNode): boolean {
 const skip = process.platform !== "linux" && "It reads the servers' memory from /proc";
 
 test(`${KEY_COUNT} keys are read through a failover and a replacement`, { skip }, async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const flags = IS_FULL ? FLAGS : [...FLAGS, ...SMALL_FLAGS];
   const executable = writeExecutable(dir);
   const cluster = await ClusterProcesses.start({ dir, flags, executable, hasPings: false });
@@ -85,7 +85,7 @@ test(`${KEY_COUNT} keys are read through a failover and a replacement`, { skip }
   let load: Load | undefined;
   t.after(async () => {
     clearInterval(sampling);
-    await Promise.all([load?.stop(), cluster.close()]).finally(() => removeFolder(dir));
+    await Promise.all([load?.stop(), cluster.close()]).finally(() => removeDirectory(dir));
   });
 
   const [{ calls } = assert.fail()] = cluster.nodes;

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "proglog";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { KeyedFlow } from "./keyed-flow.ts";
 
@@ -25,8 +25,8 @@ const WAIT_MS_MAX = 120_000 + RECORDS;
 test("keyed records pass through 12 partitions and ten workers while the servers change", {
   timeout: 5 * WAIT_MS_MAX,
 }, async (t) => {
-  const dir = makeFolder("partitions");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("partitions");
+  t.after(() => removeDirectory(dir));
   const cluster = await ClusterProcesses.start({ dir: join(dir, "servers"), hasPings: false });
   const urls = cluster.nodes.map(({ address }) => `http://${address}`);
   const flow = new KeyedFlow(() => connect(urls, { timeoutMs: WAIT_MS_MAX }), TOPIC);

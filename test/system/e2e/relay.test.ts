@@ -10,8 +10,8 @@ import { partitionOfKey } from "../../../src/base/partitions.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
 } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -63,7 +63,7 @@ const consume = async (topic: string) => (await run(`consume ${topic}`)).split("
 
 before(async () => {
   postgres = await Postgres.start();
-  cluster = await ClusterProcesses.start({ dir: makeFolder("relay"), hasPings: false });
+  cluster = await ClusterProcesses.start({ dir: makeDirectory("relay"), hasPings: false });
   await postgres.query(await run("relay --print-sql"));
   startRelay();
   startRelay();
@@ -73,7 +73,7 @@ after(async () => {
   for (const relay of relays) relay.kill("SIGKILL");
   await postgres.close();
   await cluster.close();
-  removeFolder(cluster.dir);
+  removeDirectory(cluster.dir);
 });
 
 test("each committed order is in the queue once, while the relay, PostgreSQL and the leader are killed", async (t) => {

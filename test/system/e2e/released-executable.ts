@@ -3,7 +3,7 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } f
 import { join, resolve } from "node:path";
 import { extractRevision } from "../released/extract.ts";
 
-const FOLDER = resolve("dist/released");
+const DIRECTORY = resolve("dist/released");
 const BUILD_SCRIPT = "scripts/build/executable.ts";
 const BUILD_SCRIPT_UNTIL_0_12 = "scripts/build.ts";
 
@@ -12,10 +12,10 @@ const BUILD_SCRIPT_UNTIL_0_12 = "scripts/build.ts";
  * @returns its path
  */
 export function releasedExecutable(revision: string): string {
-  const path = join(FOLDER, `proglog-${revision}`);
+  const path = join(DIRECTORY, `proglog-${revision}`);
   if (existsSync(path)) return path;
-  mkdirSync(FOLDER, { recursive: true });
-  const source = mkdtempSync(join(FOLDER, `${revision}-`));
+  mkdirSync(DIRECTORY, { recursive: true });
+  const source = mkdtempSync(join(DIRECTORY, `${revision}-`));
   try {
     extractRevision(revision, source);
     symlinkSync(resolve("node_modules"), join(source, "node_modules"));
@@ -24,7 +24,7 @@ export function releasedExecutable(revision: string): string {
       cwd: source,
       stdio: ["ignore", "ignore", "inherit"],
       // It would take the revision of this checkout for its own.
-      env: { ...process.env, GIT_CEILING_DIRECTORIES: FOLDER },
+      env: { ...process.env, GIT_CEILING_DIRECTORIES: DIRECTORY },
     });
     renameSync(join(source, "dist/proglog"), path);
   } finally {

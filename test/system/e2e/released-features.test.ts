@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { extract } from "tar";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -87,8 +87,8 @@ for (const release of RELEASES) {
     // The other two cases cover both formats. `npm run test:release` also combines them for the older releases.
     if (isBackup && version !== RELEASES.at(-1)?.version && !isAtLeast("release")) continue;
     test(`${name} of release ${version}`, async (t) => {
-      const dir = makeFolder("released");
-      t.after(() => removeFolder(dir));
+      const dir = makeDirectory("released");
+      t.after(() => removeDirectory(dir));
       await extract({ file: join(fixtures, file), cwd: dir });
       if (isBackup) {
         renameSync(join(dir, "data"), join(dir, "old"));

@@ -7,8 +7,8 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { extract } from "tar";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -27,13 +27,13 @@ const FLAGS = ["--retention-interval", "1d"];
  */
 const NOT_RESTARTED = ["0486b7d, clean stop", "0486b7d, killed", "b5c9747, clean stop"];
 
-for (const folder of FOLDERS) {
+for (const directory of FOLDERS) {
   // A killed server leaves both checkpoints and a journal. `open-folders.test.ts` verifies every directory offline.
-  if (!isAtLeast("release") && !folder.name.endsWith("killed")) continue;
-  test(`the executable opens a folder of ${folder.name}, and goes on`, async (t) => {
-    const dir = makeFolder("released");
-    t.after(() => removeFolder(dir));
-    await extract({ file: fileURLToPath(folder.file), cwd: dir });
+  if (!isAtLeast("release") && !directory.name.endsWith("killed")) continue;
+  test(`the executable opens a folder of ${directory.name}, and goes on`, async (t) => {
+    const dir = makeDirectory("released");
+    t.after(() => removeDirectory(dir));
+    await extract({ file: fileURLToPath(directory.file), cwd: dir });
     const data = join(dir, "data");
     const start = async (flags: readonly string[]) => {
       const server = await ServerProcess.start(data, { flags });
@@ -42,20 +42,20 @@ for (const folder of FOLDERS) {
     };
 
     let { server, transport } = await start(FLAGS);
-    await readBack(transport, folder);
-    const featureLevel = await goOn(transport, folder);
-    if (!NOT_RESTARTED.includes(folder.name)) {
+    await readBack(transport, directory);
+    const featureLevel = await goOn(transport, directory);
+    if (!NOT_RESTARTED.includes(directory.name)) {
       await server.kill();
       ({ server, transport } = await start(FLAGS));
     }
-    await readOn(transport, folder, featureLevel);
+    await readOn(transport, directory, featureLevel);
     assert.equal(await server.stop(), 0, server.errors);
     const { code, stdout, stderr } = await runCommand(["log", "verify", data]);
     assert.equal(code, 0, `${stdout}${stderr}`);
 
-    if (folder.topics.every(({ compaction }) => compaction === undefined)) return;
+    if (directory.topics.every(({ compaction }) => compaction === undefined)) return;
     ({ server, transport } = await start(["--retention-interval", "1s"]));
-    await compactOn(transport, folder);
+    await compactOn(transport, directory);
     assert.equal(await server.stop(), 0, server.errors);
   });
 }

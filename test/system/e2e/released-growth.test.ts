@@ -11,8 +11,8 @@ import { test } from "node:test";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -30,8 +30,8 @@ for (const count of [1, 2]) {
     timeout: 600_000,
   }, async (t) => {
     const released = releasedExecutable(RELEASE);
-    const cwd = makeFolder("released-growth");
-    t.after(() => removeFolder(cwd));
+    const cwd = makeDirectory("released-growth");
+    t.after(() => removeDirectory(cwd));
     const server = await ServerProcess.start(join(cwd, "data"));
     t.after(() => server.kill());
     const env = { PROGLOG_SERVER: server.address };
@@ -104,8 +104,8 @@ test(`a topic of ${RELEASE} grows once the feature level is raised`, {
   timeout: 600_000,
 }, async (t) => {
   const executable = releasedExecutable(RELEASE);
-  const dir = makeFolder("released-growth");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("released-growth");
+  t.after(() => removeDirectory(dir));
   const cluster = await ClusterProcesses.start({ dir, size: 1, executable, hasPings: false });
   t.after(() => cluster.close());
   const [node = assert.fail()] = cluster.nodes;

@@ -8,8 +8,8 @@ import { test } from "node:test";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -41,8 +41,8 @@ for (const [revision, commands] of Object.entries(COMMANDS)) {
     timeout: 600_000,
   }, async (t) => {
     const command = releasedExecutable(revision);
-    const cwd = makeFolder("released-partitions");
-    t.after(() => removeFolder(cwd));
+    const cwd = makeDirectory("released-partitions");
+    t.after(() => removeDirectory(cwd));
     const server = await ServerProcess.start(join(cwd, "data"));
     t.after(() => server.kill());
     const env = { PROGLOG_SERVER: server.address };
@@ -89,8 +89,8 @@ test("a cluster below feature level 9 refuses partitions and wide names", {
   timeout: 600_000,
 }, async (t) => {
   const executable = releasedExecutable(LAST);
-  const dir = makeFolder("released-partitions");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("released-partitions");
+  t.after(() => removeDirectory(dir));
   const cluster = await ClusterProcesses.start({ dir, size: 1, executable, hasPings: false });
   t.after(() => cluster.close());
   const [node = assert.fail()] = cluster.nodes;

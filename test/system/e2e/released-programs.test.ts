@@ -13,7 +13,7 @@ import { test } from "node:test";
 import { LATE_COMPILATION } from "../../../scripts/test/environment.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
-import { EXECUTABLE, makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { EXECUTABLE, makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { Postgres } from "../../support/postgres.ts";
 import { RELEASES } from "../released/releases.ts";
 import { ACCESS_KINDS } from "./released-programs/access.ts";
@@ -42,13 +42,13 @@ test(`programs for ${version} observe the same with this version`, {
   t.after(() => postgres.close());
   const outbox = { url: postgres.url(), client: await postgres.connect() };
   await outbox.client.query(await released("relay", "--print-sql"));
-  const folder = makeFolder("old-log");
-  t.after(() => removeFolder(folder));
-  const oldLog = await writeLog(folder, previous.executable);
+  const directory = makeDirectory("old-log");
+  t.after(() => removeDirectory(directory));
+  const oldLog = await writeLog(directory, previous.executable);
 
   for (const [kind, prepare] of KINDS) {
     await t.test(`with ${kind}`, async (t) => {
-      const dir = makeFolder("programs");
+      const dir = makeDirectory("programs");
       const access = await prepare(dir, released);
       const run = (name: string, programs: Programs, servers: string) =>
         runPrograms({ dir: join(dir, name), programs, servers, access, outbox, oldLog });
@@ -65,7 +65,7 @@ test(`programs for ${version} observe the same with this version`, {
       const causes = [...afterServers.surprises, ...afterAll.surprises];
       const report = [...lines, ...causes, `The servers' logs are in ${dir}`];
       assert.ok(lines.length === 0, report.join("\n"));
-      removeFolder(dir);
+      removeDirectory(dir);
     });
   }
 });

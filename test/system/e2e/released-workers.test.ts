@@ -13,7 +13,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { extractRevision } from "../released/extract.ts";
 import { withServer } from "../released/with-server.ts";
 
@@ -28,14 +28,14 @@ const CASES = [
 ];
 
 test("workers of 0.17.0 lose only the job that is canceled", { timeout: 120_000 }, async (t) => {
-  const folder = makeFolder("workers");
-  t.after(() => removeFolder(folder));
-  extractRevision(RELEASE, folder, ["package.json", "npm/gen"]);
+  const directory = makeDirectory("workers");
+  t.after(() => removeDirectory(directory));
+  extractRevision(RELEASE, directory, ["package.json", "npm/gen"]);
   const released: { connect: typeof connect } = await import(
-    pathToFileURL(join(folder, "npm/gen/sdk/node.js")).href
+    pathToFileURL(join(directory, "npm/gen/sdk/node.js")).href
   );
 
-  await withServer(join(folder, "data"), async ({ address }) => {
+  await withServer(join(directory, "data"), async ({ address }) => {
     const log = connect(`http://${address}`);
     const old = released.connect(`http://${address}`, { logger: { warn() {}, error() {} } });
     const check = async ({ maxAttempts, batchSize, ...expected }: (typeof CASES)[number]) => {

@@ -14,8 +14,8 @@ import { connect, jobIdentity } from "proglog";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
 } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -83,7 +83,7 @@ class Calls {
 
 test("one throttled tenant does not hold up the others, while servers and relays are killed and jobs are canceled", async (t) => {
   const postgres = await Postgres.start();
-  const cluster = await ClusterProcesses.start({ dir: makeFolder("tenants"), hasPings: false });
+  const cluster = await ClusterProcesses.start({ dir: makeDirectory("tenants"), hasPings: false });
   const servers = cluster.nodes.map(({ address }) => `http://${address}`);
   const serverFlags = ["--server", servers.join()];
   const log = connect(servers);
@@ -92,7 +92,7 @@ test("one throttled tenant does not hold up the others, while servers and relays
     relay?.kill("SIGKILL");
     await log.close();
     await Promise.all([postgres.close(), cluster.close()]);
-    removeFolder(cluster.dir);
+    removeDirectory(cluster.dir);
   });
   const run = async (line: string) => {
     const { code, stdout, stderr } = await runCommand([...line.split(" "), ...serverFlags]);

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { Bank } from "./transfers.ts";
@@ -22,9 +22,9 @@ const WAIT_MS_MAX = 120_000;
 
 let dir = "";
 before(() => {
-  dir = makeFolder("transfers");
+  dir = makeDirectory("transfers");
 });
-after(() => removeFolder(dir));
+after(() => removeDirectory(dir));
 
 test("two programs transfer money while leaders are killed, and the sum stays", async (context) => {
   const cluster = await ClusterProcesses.start({ dir: join(dir, "three") });

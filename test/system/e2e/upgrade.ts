@@ -4,7 +4,7 @@ import { type TestContext, test } from "node:test";
 import { FEATURE_LEVEL, LEVELS } from "../../../src/base/features.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
-import { EXECUTABLE, makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { EXECUTABLE, makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { Checker } from "./checker.ts";
 import { releasedExecutable } from "./released-executable.ts";
@@ -32,8 +32,8 @@ export function testUpgrade(release: Release): void {
 
 async function upgrade(t: TestContext, release: Release): Promise<void> {
   const released = releasedExecutable(release.revision);
-  const dir = makeFolder("upgrade");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("upgrade");
+  t.after(() => removeDirectory(dir));
   const cluster = await ClusterProcesses.start({
     dir: join(dir, "servers"),
     executable: released,

@@ -10,7 +10,7 @@ import { ProblemKind } from "../../../src/gen/proglog/v1/cluster_service_pb.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { eventually, succeeds } from "../../support/eventually.ts";
-import { makeFolder, removeFolder } from "../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 
 // Goal: a server that applies an entry wrongly is reported and repaired, and the majority's records stay. Method: one of
 // three real servers misses a conflict, in one topic as the leader and in another as a follower.
@@ -34,9 +34,9 @@ function writeFaultyExecutable(dir: string): string {
 }
 
 test("a server that misses a conflict is outvoted, as the leader and as a follower", async (t) => {
-  const dir = makeFolder();
+  const dir = makeDirectory();
   const cluster = await ClusterProcesses.start({ dir, hasPings: false });
-  t.after(() => cluster.close().finally(() => removeFolder(dir)));
+  t.after(() => cluster.close().finally(() => removeDirectory(dir)));
   const [sound, , faulty] = cluster.nodes;
   assert.ok(sound !== undefined && faulty !== undefined);
   await faulty.stop();

@@ -114,7 +114,7 @@ test("resources of the user replace the default ones, and are not merged with th
   assert.equal(resourcesOf(render("resources.requests.memory=4Gi")), "requests: memory: 4Gi");
 });
 
-/** The arguments of the container in a pod, which has its own address and folder. */
+/** The arguments of the container in a pod, which has its own address and directory. */
 function argumentsOf(dir: string, pod: number, rendered: string): string[] {
   const found = [...rendered.matchAll(/^ {12}- (serve|--.*)$/gm)];
   return found.map(([, argument = ""]) =>

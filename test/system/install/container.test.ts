@@ -13,7 +13,7 @@ import { IMAGE } from "./image.ts";
 import { checksums, RELEASE } from "./release-directory.ts";
 
 // Goal: the image works: its files are where its commands look for them, and its health check needs no
-// shell. Method: the instructions of the container file, carried out in a root folder that has nothing but
+// shell. Method: the instructions of the container file, carried out in a root directory that has nothing but
 // the C library, in namespaces of its own.
 
 /**

@@ -37,7 +37,7 @@ async function makePackage(dir: string): Promise<string> {
   return file;
 }
 
-/** Runs dpkg on a root folder, as on a machine that systemd has booted. */
+/** Runs dpkg on a root directory, as on a machine that systemd has booted. */
 function makeDpkg(t: TestContext): (...args: readonly string[]) => string {
   const dir = outside(t);
   for (const name of ["root/var/lib/dpkg/info", "root/var/lib/dpkg/updates", "bin"])

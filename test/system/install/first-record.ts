@@ -8,7 +8,7 @@ import type { TestContext } from "node:test";
 
 const READY_MS_MAX = 60_000;
 
-/** A folder outside the checkout, so that nothing of the checkout is found by chance. */
+/** A directory outside the checkout, so that nothing of the checkout is found by chance. */
 export function outside(t: TestContext): string {
   const dir = mkdtempSync(join(tmpdir(), "proglog-install-"));
   t.after(() => rmSync(dir, { recursive: true, force: true }));

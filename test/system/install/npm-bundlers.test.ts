@@ -13,7 +13,11 @@ import { after, before, type TestContext, test } from "node:test";
 import type { Page } from "playwright-core";
 import { connect } from "proglog";
 import { runUntilPrinted } from "../../sdk/examples.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../support/child-process/server.ts";
 import { lastingAddress } from "../../support/free-port.ts";
 import { withChromium } from "../clients/browser/chromium.ts";
 import { generateExampleClient } from "../clients/browser/example.ts";
@@ -27,7 +31,7 @@ const VITE = "node_modules/vite/bin/vite.js";
 const NEXT = "node_modules/next/dist/bin/next";
 
 const project = new ClientProject("bundlers");
-const dir = makeFolder("bundlers");
+const dir = makeDirectory("bundlers");
 let server: ServerProcess;
 let url: string;
 before(async () => {
@@ -37,7 +41,7 @@ before(async () => {
 });
 after(async () => {
   await server?.kill();
-  removeFolder(dir);
+  removeDirectory(dir);
 });
 
 /** Runs a web server of the project until the test ends. @returns the origin that it prints */
@@ -64,12 +68,12 @@ async function startWebServer(
 }
 
 test("the documented React page survives failures behind Vite's proxy, and hidden tabs leave their connections", async (t) => {
-  const data = makeFolder("react");
+  const data = makeDirectory("react");
   const flags = await lastingAddress();
   let running = await ServerProcess.start(data, { flags });
   t.after(async () => {
     await running.kill();
-    removeFolder(data);
+    removeDirectory(data);
   });
   for (const name of ["orders", "payments"])
     await running.clients().topics.createTopic({ topic: name });

@@ -10,8 +10,8 @@ import { before, test } from "node:test";
 import { fetchRuntime } from "../../../scripts/build/compile.ts";
 import { startGateway } from "../../sdk/gateway.ts";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -48,11 +48,11 @@ const project = new ClientProject("client-project");
 before(() => project.install({ withBundlers: false }));
 
 test("the client runs on Node.js 20, as installed and as bundled by Bun", async (t) => {
-  const dir = makeFolder("npm-client");
+  const dir = makeDirectory("npm-client");
   const server = await ServerProcess.start(dir);
   t.after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const url = `http://${server.address}`;
   const node = oldestNode();
@@ -71,7 +71,7 @@ test("the client runs on Node.js 20, as installed and as bundled by Bun", async 
 test("the client-only package on Node.js 20", async (t) => {
   const cwd = realpathSync(mkdtempSync(join(tmpdir(), "proglog-client-")));
   const server = await ServerProcess.start(join(cwd, "data"));
-  t.after(() => server.kill().then(() => removeFolder(cwd)));
+  t.after(() => server.kill().then(() => removeDirectory(cwd)));
   const name = [...checksums().keys()].find((file) => /^proglog-client-.*\.tgz$/.test(file)) ?? "";
   writeFileSync(join(cwd, "package.json"), '{ "type": "module" }');
   const node = oldestNode();

@@ -28,7 +28,7 @@ import { outside, tailFirstRecord } from "./first-record.ts";
 import { textsIn } from "./packed.ts";
 import { checksums, RELEASE } from "./release-directory.ts";
 
-/** Serves the release folder on loopback, as a host of downloads would. @returns its URL */
+/** Serves the release directory on loopback, as a host of downloads would. @returns its URL */
 async function serveRelease(t: TestContext, replaced: ReadonlyMap<string, string> = new Map()) {
   const server = createServer((request, response) => {
     const name = basename(request.url ?? "");
@@ -135,7 +135,7 @@ test("the Debian package installs and removes with dpkg", async (t) => {
   const programs = outside(t);
   writeFileSync(join(programs, "systemctl"), "#!/bin/sh\n", { mode: 0o755 });
   const env = { ...process.env, PATH: `${programs}:${process.env["PATH"]}` };
-  // The root folder has no other package, no user and no shell.
+  // The root directory has no other package, no user and no shell.
   const dpkg = (...args: readonly string[]) => {
     const forced = ["--force-depends", "--force-not-root", "--force-script-chrootless"];
     execFileSync("dpkg", [`--root=${root}`, ...forced, ...args], { stdio: "ignore", env });

@@ -12,8 +12,8 @@ import { encodeText } from "../../../src/base/bytes.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { Outcome } from "../../../src/gen/proglog/v1/group_service_pb.ts";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -70,7 +70,7 @@ async function run({ address }: ServerProcess, ...args: string[]): Promise<strin
 
 for (const continuePastAside of [true, false]) {
   test(`a group that ${continuePastAside ? "continues" : "blocks"} keeps ${COUNT} dead letters`, async (t) => {
-    const dir = makeFolder("dead-letters");
+    const dir = makeDirectory("dead-letters");
     const cap = MemoryCap.create(LIMIT_BYTES);
     if (process.env["TEST_TIER"] !== undefined) assert.ok(cap instanceof MemoryCap, `${cap}`);
     if (typeof cap === "string") t.diagnostic(`Without a cap: ${cap}`);
@@ -82,7 +82,7 @@ for (const continuePastAside of [true, false]) {
     t.after(async () => {
       await server.kill();
       if (cap instanceof MemoryCap) cap.remove();
-      removeFolder(dir);
+      removeDirectory(dir);
     });
     let startMs = performance.now();
     const report = (step: string) => {

@@ -8,7 +8,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
-import { makeFolder, removeFolder } from "../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { extractRevision } from "./extract.ts";
 import { RELEASES } from "./releases.ts";
 
@@ -32,8 +32,8 @@ async function exportsOf(root: string): Promise<Set<string>> {
 const { version, revision } = RELEASES.at(-1) ?? assert.fail();
 
 test(`the package exports all that ${version} did`, async (t) => {
-  const dir = makeFolder("exports");
-  t.after(() => removeFolder(dir));
+  const dir = makeDirectory("exports");
+  t.after(() => removeDirectory(dir));
   extractRevision(revision, dir, ["package.json", "npm/gen"]);
   const released = await exportsOf(dir);
   assert.ok(released.has(". node connect"));

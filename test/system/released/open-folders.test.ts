@@ -15,33 +15,33 @@ import type { ReleasedFolder } from "./released-folder.ts";
 import { FOLDERS } from "./releases.ts";
 import { withServer } from "./with-server.ts";
 
-// Goal: the data folders of every released version open whole. Method: `log verify` reads each of them. Today's server on
+// Goal: the data directories of every released version open whole. Method: `log verify` reads each of them. Today's server on
 // two of them reads all that was written down by hand, goes on writing, and reads again after a restart.
 // test/system/e2e/released-folders.test.ts does that with the executable on all of them.
 
-/** A server on Node.js opens folders as the executable does: what a killed server of the first version left, and the newest. */
+/** A server on Node.js opens directories as the executable does: what a killed server of the first version left, and the newest. */
 const OPENED = FOLDERS.filter(
   ({ name }, at) => name === "4b59b1a, killed" || at === FOLDERS.length - 1,
 );
 
-for (const folder of FOLDERS) {
-  test(`a folder of ${folder.name}: is sound`, async (t) => {
-    await isSound(await unpacked(t, folder));
+for (const directory of FOLDERS) {
+  test(`a folder of ${directory.name}: is sound`, async (t) => {
+    await isSound(await unpacked(t, directory));
   });
 }
 
-for (const folder of OPENED) {
-  test(`a folder of ${folder.name}: opens whole, and goes on`, async (t) => {
-    const data = await unpacked(t, folder);
+for (const directory of OPENED) {
+  test(`a folder of ${directory.name}: opens whole, and goes on`, async (t) => {
+    const data = await unpacked(t, directory);
     const featureLevel = await withServer(data, async ({ transport }) => {
-      await readBack(transport, folder);
-      return await goOn(transport, folder);
+      await readBack(transport, directory);
+      return await goOn(transport, directory);
     });
     assert.equal(featureLevel, FEATURE_LEVEL);
     await isSound(data);
-    await withServer(data, ({ transport }) => readOn(transport, folder, featureLevel));
-    if (folder.topics.every(({ compaction }) => compaction === undefined)) return;
-    await withServer(data, ({ transport }) => compactOn(transport, folder), "1s");
+    await withServer(data, ({ transport }) => readOn(transport, directory, featureLevel));
+    if (directory.topics.every(({ compaction }) => compaction === undefined)) return;
+    await withServer(data, ({ transport }) => compactOn(transport, directory), "1s");
   });
 }
 

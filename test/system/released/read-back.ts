@@ -65,19 +65,19 @@ export async function openTransport(address: string, dataDir: string): Promise<T
 
 type Clients = ReturnType<typeof clientsOf>;
 
-/** Reads everything of a folder that nobody has written to since, and compares it. */
-export async function readBack(transport: Transport, folder: ReleasedFolder): Promise<void> {
+/** Reads everything of a directory that nobody has written to since, and compares it. */
+export async function readBack(transport: Transport, directory: ReleasedFolder): Promise<void> {
   const clients = clientsOf(transport);
   const { featureLevel } = await clients.cluster.getStatus({});
-  assert.equal(featureLevel, folder.featureLevel);
+  assert.equal(featureLevel, directory.featureLevel);
   const found = await clients.topics.listTopics({ pageSize: 100 });
-  const { restoringTopics = [] } = folder;
-  const names = [...folder.topics.map(({ name }) => name), ...restoringTopics].sort();
+  const { restoringTopics = [] } = directory;
+  const names = [...directory.topics.map(({ name }) => name), ...restoringTopics].sort();
   assert.deepEqual(
     found.topics.map(({ name }) => name),
     names,
   );
-  for (const topic of folder.topics) {
+  for (const topic of directory.topics) {
     await compareTopic(clients, topic);
     assert.deepEqual(await readAll(clients, topic), wantedOf(topic), topic.name);
     await readByKey(clients, topic);
@@ -87,10 +87,10 @@ export async function readBack(transport: Transport, folder: ReleasedFolder): Pr
   for (const topic of restoringTopics) {
     await failsWith(clients.log.consume({ topic }), "TOPIC_RESTORING");
   }
-  for (const topic of folder.deletedTopics) {
+  for (const topic of directory.deletedTopics) {
     await failsWith(clients.topics.getTopic({ topic }), "TOPIC_NOT_FOUND");
   }
-  await compareAccess(clients, folder.access);
+  await compareAccess(clients, directory.access);
 }
 
 /** Newest first: key files may name a million older records that are gone. */
@@ -127,15 +127,15 @@ async function compareCompaction(
  * Finds out what else the server remembers, ends the upgrade, and appends to every topic.
  * @returns the feature level from then on
  */
-export async function goOn(transport: Transport, folder: ReleasedFolder): Promise<number> {
+export async function goOn(transport: Transport, directory: ReleasedFolder): Promise<number> {
   const clients = clientsOf(transport);
-  for (const attempt of folder.attempts) await make(clients, folder, attempt);
-  for (const call of folder.calls ?? []) await callAsMember(clients.groups, call);
-  if (folder.featureLevel < LEVELS.keys) await refuseConditions(clients, folder);
+  for (const attempt of directory.attempts) await make(clients, directory, attempt);
+  for (const call of directory.calls ?? []) await callAsMember(clients.groups, call);
+  if (directory.featureLevel < LEVELS.keys) await refuseConditions(clients, directory);
   const { featureLevel } = await clients.cluster.raiseFeatureLevel({});
   const { topic } = await clients.topics.createTopic({ topic: "new" });
-  assert.equal(topic?.id, folder.nextTopicId);
-  for (const { name, id, firstOffset = 0, windowStart = firstOffset } of folder.topics) {
+  assert.equal(topic?.id, directory.nextTopicId);
+  for (const { name, id, firstOffset = 0, windowStart = firstOffset } of directory.topics) {
     const addSince = (offset: number) =>
       clients.log.produce({
         ...{ topic: name, topicId: id, records: [{ value: UTF8.encode(ADDED) }] },
@@ -149,8 +149,11 @@ export async function goOn(transport: Transport, folder: ReleasedFolder): Promis
 }
 
 /** What older servers could not read is refused until the upgrade is finished. */
-async function refuseConditions({ log, topics }: Clients, folder: ReleasedFolder): Promise<void> {
-  const topic = folder.topics[0]?.name ?? "default";
+async function refuseConditions(
+  { log, topics }: Clients,
+  directory: ReleasedFolder,
+): Promise<void> {
+  const topic = directory.topics[0]?.name ?? "default";
   const topicId = (await topics.getTopic({ topic })).topic?.id ?? 0n;
   const batch = { topic, topicId, records: [{}] };
   const condition = { unchangedKeys: [UTF8.encode("a")], unchangedSince: 0n };
@@ -167,13 +170,13 @@ async function refuseConditions({ log, topics }: Clients, folder: ReleasedFolder
  */
 export async function readOn(
   transport: Transport,
-  folder: ReleasedFolder,
+  directory: ReleasedFolder,
   featureLevel: number,
 ): Promise<void> {
   const clients = clientsOf(transport);
   assert.equal((await clients.cluster.getStatus({})).featureLevel, featureLevel);
-  for (const topic of folder.topics) {
-    const accepted = folder.attempts
+  for (const topic of directory.topics) {
+    const accepted = directory.attempts
       .filter(({ topic: name }) => name === topic.name)
       .filter(({ outcome }) => typeof outcome === "object" && outcome.duplicateOf === undefined)
       .flatMap(({ values }) => values);
@@ -349,7 +352,7 @@ function fieldsOf(record: ReleasedRecord): Exclude<ReleasedRecord, string> {
   return typeof record === "string" ? { value: record } : record;
 }
 
-async function make({ log }: Clients, folder: ReleasedFolder, attempt: Attempt): Promise<void> {
+async function make({ log }: Clients, directory: ReleasedFolder, attempt: Attempt): Promise<void> {
   const { topic, values, producer, fencingToken, fencingScope = "", outcome } = attempt;
   const { expectedNextOffset, unchanged } = attempt;
   const [unchangedSince, ...keys] = unchanged ?? [];
@@ -361,7 +364,7 @@ async function make({ log }: Clients, folder: ReleasedFolder, attempt: Attempt):
     ...(fencingToken !== undefined && { fencingToken, fencingScope }),
     ...(expectedNextOffset !== undefined && { expectedNextOffset }),
     ...(unchangedSince !== undefined && {
-      topicId: folder.topics.find(({ name }) => name === topic)?.id ?? 0n,
+      topicId: directory.topics.find(({ name }) => name === topic)?.id ?? 0n,
       ...{ unchangedKeys: keys.map((key) => UTF8.encode(key)), unchangedSince },
     }),
   });

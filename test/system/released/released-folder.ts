@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import type { Reason } from "../../../src/base/reasons.ts";
 
-/** A data folder that a released version made, and all that must be read back from it. */
+/** A data directory that a released version made, and all that must be read back from it. */
 export interface ReleasedFolder {
   readonly name: string;
   /** Made by `tar -czf FILE data`. */

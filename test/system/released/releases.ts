@@ -7,7 +7,7 @@ import { FOLDERS as AT_CE4060F } from "./ce4060f/folders.ts";
 import { FOLDERS as AT_E487D249 } from "./e487d249/folders.ts";
 import type { ReleasedFolder } from "./released-folder.ts";
 
-/** The folders of every released version. */
+/** The directories of every released version. */
 export const FOLDERS: readonly ReleasedFolder[] = [
   ...AT_4B59B1A,
   ...AT_0486B7D,

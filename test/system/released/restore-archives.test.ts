@@ -20,7 +20,7 @@ import type { ReleasedTopic } from "./released-folder.ts";
 import { FOLDERS } from "./releases.ts";
 import { type Opened, withServer } from "./with-server.ts";
 
-// Goal: the archives of released versions are restored whole. Method: as for data folders, in open-folders.test.ts.
+// Goal: the archives of released versions are restored whole. Method: as for data directories, in open-folders.test.ts.
 
 const ARCHIVES = { ce4060f: ARCHIVED, b06a3a58: IN_PIECES, "2df47694": WITH_ID_BASES };
 
@@ -39,17 +39,17 @@ for (const [release, archived] of Object.entries(ARCHIVES)) {
   });
 }
 
-for (const folder of FOLDERS.filter(({ name }) => name.startsWith("4b59b1a"))) {
-  test(`the directory of ${folder.name} is backed up and restored into a new cluster`, async (t) => {
-    const dir = await unpack(t, folder.file);
+for (const directory of FOLDERS.filter(({ name }) => name.startsWith("4b59b1a"))) {
+  test(`the directory of ${directory.name} is backed up and restored into a new cluster`, async (t) => {
+    const dir = await unpack(t, directory.file);
     const saved = await runCli(["backup", join(dir, "archive"), "--from-dir", join(dir, "data")]);
     assert.equal(saved.code, 0, saved.stderr);
     const data = join(dir, "new");
     await withServer(data, async (server) => {
       await restore(dir, data, server);
       await readBack(server.transport, {
-        ...{ ...folder, featureLevel: FEATURE_LEVEL },
-        topics: await Promise.all(folder.topics.map((topic) => madeAnew(topic, server))),
+        ...{ ...directory, featureLevel: FEATURE_LEVEL },
+        topics: await Promise.all(directory.topics.map((topic) => madeAnew(topic, server))),
       });
     });
   });

@@ -12,7 +12,7 @@ export interface Opened {
 }
 
 /**
- * Runs today's server on a data folder.
+ * Runs today's server on a data directory.
  * @param retentionInterval after which records are removed and compacted; default: not while they are compared
  */
 export async function withServer<T>(

@@ -5,8 +5,8 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
@@ -14,8 +14,8 @@ import {
 const FLAGS = { N: "net", R: "read", W: "write", E: "env", S: "sys" };
 const README_LETTERS = /^deno run -(\w+) /m.exec(readFileSync("README.md", "utf8"))?.[1] ?? "";
 
-const dir = makeFolder("deno-permissions");
-after(() => removeFolder(dir));
+const dir = makeDirectory("deno-permissions");
+after(() => removeDirectory(dir));
 
 const denoRun = (letters: string) => [
   "run",

@@ -13,8 +13,8 @@ import { ARM64_ROOT } from "../../../scripts/test/programs.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
 } from "../../support/child-process/server.ts";
 import { writeMuslLibraries } from "./musl-libraries.ts";
@@ -51,8 +51,8 @@ const linesOf = (name: string) =>
 
 for (const { name, triple, launcher } of PLATFORMS) {
   test(name, { timeout: 1_200_000 }, async (t) => {
-    const dir = makeFolder("platform");
-    t.after(() => removeFolder(dir));
+    const dir = makeDirectory("platform");
+    t.after(() => removeDirectory(dir));
     const target = TARGETS.find((one) => one.triple === triple) ?? assert.fail(triple);
     const command = shellCommand([...launcher(dir), compileFor(target, dir)]);
     const executable = join(dir, "launch");

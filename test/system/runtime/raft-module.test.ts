@@ -16,7 +16,7 @@ const SECONDS_MAX = 60;
 describe("the Raft core's module is found", () => {
   const dir = mkdtempSync(join(tmpdir(), "proglog-module-"));
   after(() => rmSync(dir, { recursive: true, force: true }));
-  // From a folder where nothing lies that could be found by chance.
+  // From a directory where nothing lies that could be found by chance.
   const run = (command: string, args: readonly string[]): string =>
     execFileSync(command, args, { cwd: dir, encoding: "utf8", timeout: SECONDS_MAX * 1000 });
 

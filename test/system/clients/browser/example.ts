@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { removeFolder } from "../../../support/child-process/server.ts";
+import { removeDirectory } from "../../../support/child-process/server.ts";
 import { runBuildStep } from "../support/test-client.ts";
 
 /** Runs the script of examples/browser in a copy in `dir`, which finds its packages in the checkout. */
 export async function generateExampleClient(dir: string): Promise<void> {
-  removeFolder(dir);
+  removeDirectory(dir);
   for (const name of ["main.js", "tail.js"]) cpSync(`examples/browser/${name}`, join(dir, name));
   const { scripts, dependencies } = JSON.parse(
     readFileSync("examples/browser/package.json", "utf8"),

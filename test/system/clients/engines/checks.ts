@@ -14,7 +14,7 @@ import { WAYS } from "../browser/ways.ts";
 import { answerTo, startExample } from "../support/answers-example.ts";
 import { type Client, SharedServer } from "../support/shared-server.ts";
 import { button, field, type Session, withRole } from "./session.ts";
-import { bundle, folderOf, startSite, writeTlsFiles } from "./site.ts";
+import { bundle, directoryOf, startSite, writeTlsFiles } from "./site.ts";
 
 // Goal: what the manual shows for browsers also works in the engines other than Chromium's. Method: the pages, the programs
 // of the guides and the console run unchanged in a real browser, against the executable.
@@ -48,7 +48,7 @@ async function checkLargeRecords(t: TestContext, page: Session): Promise<void> {
 }
 
 async function checkGeneratedClients(t: TestContext, page: Session, isHttp2: boolean) {
-  const dir = folderOf(t);
+  const dir = directoryOf(t);
   const source = "test/system/clients/browser/page";
   await bundle(`${source}.ts`, join(dir, "page.js"));
   const pages = await servePages({ "/": `${source}.html`, "/page.js": join(dir, "page.js") });
@@ -92,7 +92,7 @@ async function checkGeneratedClients(t: TestContext, page: Session, isHttp2: boo
 }
 
 async function checkExamples(t: TestContext, page: Session): Promise<void> {
-  const example = join(folderOf(t), "example");
+  const example = join(directoryOf(t), "example");
   const files = () => ({
     "/fetch.html": "examples/browser/fetch.html",
     "/index.html": "examples/browser/index.html",

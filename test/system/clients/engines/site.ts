@@ -2,15 +2,19 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { makeCertificates } from "../../../support/certificates.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../../support/child-process/server.ts";
 import { lastingAddress } from "../../../support/free-port.ts";
 import { servePages } from "../browser/page-server.ts";
 import { runBuildStep } from "../support/test-client.ts";
 
-/** A folder that is removed after the test. */
-export function folderOf(t: TestContext): string {
-  const dir = makeFolder("engine");
-  t.after(() => removeFolder(dir));
+/** A directory that is removed after the test. */
+export function directoryOf(t: TestContext): string {
+  const dir = makeDirectory("engine");
+  t.after(() => removeDirectory(dir));
   return dir;
 }
 
@@ -37,7 +41,7 @@ export async function startSite(
   files: (dir: string) => Readonly<Record<string, string>> = () => ({}),
   moreFlags: (dir: string) => readonly string[] = () => [],
 ) {
-  const dir = makeFolder("engine");
+  const dir = makeDirectory("engine");
   const pages = await servePages({
     "/": "test/system/clients/browser/application.html",
     "/application.js": join(dir, "application.js"),
@@ -46,7 +50,7 @@ export async function startSite(
   let server: ServerProcess | undefined;
   t.after(async () => {
     await Promise.all([pages.close(), server?.kill()]);
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const origin = pages.loopback;
   const flags = ["--cors-origins", origin, ...moreFlags(dir), ...(await lastingAddress())];

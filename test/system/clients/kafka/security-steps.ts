@@ -5,8 +5,8 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { SignJWT } from "jose";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../../support/child-process/server.ts";
@@ -77,7 +77,7 @@ async function failWithWrongToken(session: Session, server: SecureServer): Promi
 export async function withSecureServer(
   use: (server: SecureServer) => Promise<void>,
 ): Promise<void> {
-  const dir = makeFolder("kafka-security");
+  const dir = makeDirectory("kafka-security");
   const file = (name: string): string => join(dir, name);
   const { publicKey, privateKey } = generateKeyPairSync("ed25519");
   writeFileSync(file("jwt.pem"), publicKey.export({ type: "spki", format: "pem" }));
@@ -121,7 +121,7 @@ export async function withSecureServer(
     });
   } finally {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   }
 }
 

@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join, resolve } from "node:path";
 import type { Certificate } from "../../../support/certificates.ts";
-import { makeFolder, removeFolder } from "../../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../../support/child-process/server.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { installPython } from "../support/python-packages.ts";
 
@@ -25,7 +25,7 @@ export interface Ends {
 }
 
 export interface Proxy {
-  /** @param dir a folder of its own. @returns the command */
+  /** @param dir a directory of its own. @returns the command */
   readonly prepare: (ends: Ends, dir: string) => Promise<readonly string[]>;
 }
 
@@ -86,7 +86,7 @@ export async function startProxy(
   { prepare }: Pick<Proxy, "prepare">,
   ends: Omit<Ends, "port">,
 ): Promise<RunningProxy> {
-  const dir = makeFolder("proxy");
+  const dir = makeDirectory("proxy");
   const port = await freePort();
   const [command = "", ...args] = await prepare({ ...ends, port }, dir);
   const child = spawn(command, args, { stdio: ["ignore", "ignore", "pipe"] });
@@ -100,7 +100,7 @@ export async function startProxy(
   const stop = async () => {
     child.kill("SIGKILL");
     await ended;
-    removeFolder(dir);
+    removeDirectory(dir);
   };
   const lastMs = performance.now() + READY_MS_MAX;
   while (!(await takesConnections(port))) {

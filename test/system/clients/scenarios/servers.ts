@@ -11,8 +11,8 @@ import { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
 import {
   EXECUTABLE,
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   ServerProcess,
 } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
@@ -51,7 +51,7 @@ export class Servers {
   }
 
   static async start(size: 1 | 3, executable = EXECUTABLE): Promise<Servers> {
-    const dir = makeFolder("scenarios");
+    const dir = makeDirectory("scenarios");
     const secret = join(dir, "cluster-secret");
     writeFileSync(secret, randomBytes(32).toString("hex"), { mode: 0o600 });
     // A killed process loses nothing without fsync, and a busy disk then delays no response.
@@ -218,7 +218,7 @@ export class Servers {
     );
     await Promise.all([this.#cluster.close(), ...killed]);
     if (this.hasFailures) console.log(`The logs of the servers are in ${this.#cluster.dir}/logs`);
-    else removeFolder(this.#cluster.dir);
+    else removeDirectory(this.#cluster.dir);
   }
 
   async #startTls(): Promise<ServerProcess> {

@@ -6,7 +6,11 @@ import { join, resolve } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
 import { ClusterProcesses } from "../../../support/child-process/cluster.ts";
-import { EXECUTABLE, makeFolder, removeFolder } from "../../../support/child-process/server.ts";
+import {
+  EXECUTABLE,
+  makeDirectory,
+  removeDirectory,
+} from "../../../support/child-process/server.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { GROUP } from "./chat-routes.ts";
 
@@ -16,7 +20,7 @@ export const answerTo = (question: string) => `You asked: ${question} I count to
 
 /** Runs examples/answers as its README says, on three servers, with the model of `held-model.ts`. */
 export async function startExample(t: TestContext) {
-  const dir = makeFolder("answers");
+  const dir = makeDirectory("answers");
   const port = await freePort();
   const origin = `http://localhost:${port}`;
   const { privateKey, publicKey } = generateKeyPairSync("ed25519");
@@ -30,7 +34,7 @@ export async function startExample(t: TestContext) {
   const cluster = await ClusterProcesses.start({ dir, flags, isClosed: true, hasPings: false });
   t.after(async () => {
     await cluster.close();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   const optionsOf = (servers: readonly { address: string }[], token: string) => {
     const PROGLOG_SERVERS = servers.map(({ address }) => `http://${address}`).join(",");

@@ -1,7 +1,11 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import { makeFolder, removeFolder, ServerProcess } from "../../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../../support/child-process/server.ts";
 import { lastingAddress } from "../../../support/free-port.ts";
 
 /** What every client program checks; test/system/clients/README.md says what each one means. */
@@ -39,9 +43,9 @@ export interface ClientProgramOptions {
 const OUTPUT_CHARACTERS_MAX = 20_000;
 
 /**
- * Starts the executable on a free port and an empty folder, and runs client programs against it, each with the address
+ * Starts the executable on a free port and an empty directory, and runs client programs against it, each with the address
  * `host:port` as its last argument. They come one after the other, until each has ended or printed `restart?`. Then the
- * server is killed (-9) and started again on the same port and folder, and those that wait read the line `restarted`.
+ * server is killed (-9) and started again on the same port and directory, and those that wait read the line `restarted`.
  *
  * @returns for each program the checks that it printed, in that order, and two of the runner's: `exit-code` (0 if and
  *   only if every check passed, and in time) and `server` (still there at the end, and it stops when told to).
@@ -50,7 +54,7 @@ export async function runClientPrograms(
   commands: readonly (readonly string[])[],
   options: ClientProgramOptions,
 ): Promise<CheckResult[][]> {
-  const dir = makeFolder("clients");
+  const dir = makeDirectory("clients");
   const flags = await lastingAddress();
   let server = await ServerProcess.start(dir, { flags });
   const restarted = Promise.withResolvers<void>();
@@ -79,7 +83,7 @@ export async function runClientPrograms(
     return results.map((checks) => [...checks, { name: "server", failure }]);
   } finally {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   }
 }
 

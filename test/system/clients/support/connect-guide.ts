@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { delimiter, join, resolve, sep } from "node:path";
-import { EXECUTABLE, removeFolder, runCommand } from "../../../support/child-process/server.ts";
+import { EXECUTABLE, removeDirectory, runCommand } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { codeBlocks } from "./go-module.ts";
@@ -57,7 +57,7 @@ export class GuideUser {
 
   async close(): Promise<void> {
     for (const running of this.#running) await running.stop();
-    removeFolder(this.#root);
+    removeDirectory(this.#root);
   }
 
   /** Returns the shell blocks of the section whose title begins with `title`. */

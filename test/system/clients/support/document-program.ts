@@ -1,7 +1,11 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { readFileSync } from "node:fs";
-import { makeFolder, removeFolder, ServerProcess } from "../../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../../support/child-process/server.ts";
 
 const ADDRESS_THERE = "127.0.0.1:8400";
 const WAIT_MS_MAX = 60_000;
@@ -29,13 +33,13 @@ export async function checkDocumentProgram(build: Build, env: Environment = {}):
 }
 
 async function withServer(check: (server: ServerProcess) => Promise<void>): Promise<void> {
-  const dir = makeFolder("document");
+  const dir = makeDirectory("document");
   const server = await ServerProcess.start(dir);
   try {
     await check(server);
   } finally {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   }
 }
 

@@ -2,7 +2,11 @@
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import type { TestContext } from "node:test";
-import { makeFolder, removeFolder, ServerProcess } from "../../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../../support/child-process/server.ts";
 import { runBuildStep } from "./test-client.ts";
 
 export const MODULE_DIR = resolve("clients/go");
@@ -22,11 +26,11 @@ export function installScript(...guides: string[]): string {
 
 /** Starts a server for the duration of the test, and returns its address. */
 export async function startServer(context: TestContext): Promise<string> {
-  const dir = makeFolder("go-module");
+  const dir = makeDirectory("go-module");
   const server = await ServerProcess.start(dir);
   context.after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   return server.address;
 }

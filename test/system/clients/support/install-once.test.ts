@@ -5,12 +5,12 @@ import { spawn } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { makeFolder, removeFolder } from "../../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { installOnce } from "./install-once.ts";
 
-const root = makeFolder("install-once");
-after(() => removeFolder(root));
+const root = makeDirectory("install-once");
+after(() => removeDirectory(root));
 
 test("concurrent callers share one installation, and a new stamp replaces it", async () => {
   const dir = join(root, "shared");

@@ -8,8 +8,8 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { VERSION } from "../../../../scripts/build/compile.ts";
 import {
-  makeFolder,
-  removeFolder,
+  makeDirectory,
+  removeDirectory,
   runCommand,
   ServerProcess,
 } from "../../../support/child-process/server.ts";
@@ -19,11 +19,11 @@ import { runBuildStep } from "./test-client.ts";
 export const GUIDE = readFileSync("docs/guides/python.md", "utf8");
 
 export async function startServer(t: TestContext): Promise<ServerProcess> {
-  const dir = makeFolder("python");
+  const dir = makeDirectory("python");
   const server = await ServerProcess.start(dir);
   t.after(async () => {
     await server.kill();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   return server;
 }

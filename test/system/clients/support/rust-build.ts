@@ -14,7 +14,7 @@ const PROTOS = ["log/v1/log", "proglog/v1/log_service", "proglog/v1/topic_servic
 /** The checksum of the protos from which the committed client was generated. */
 const SUM = join(SOURCE, "generated/protos.sha256");
 
-/** Cargo builds what has changed, into the folder that .cargo/config.toml names. */
+/** Cargo builds what has changed, into the directory that .cargo/config.toml names. */
 export async function buildRust(name: string, ...flags: string[]): Promise<void> {
   const args = ["build", "--locked", "--quiet", "--bin", name, ...flags];
   await promisify(execFile)("cargo", args, { cwd: SOURCE });

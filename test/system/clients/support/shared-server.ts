@@ -1,6 +1,10 @@
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
-import { makeFolder, removeFolder, ServerProcess } from "../../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../../support/child-process/server.ts";
 import { lastingAddress } from "../../../support/free-port.ts";
 
 /** A client library that is called in one way. */
@@ -15,7 +19,7 @@ export interface Client {
   run(check: string, restart: () => Promise<void>): Promise<void>;
 }
 
-/** The executable with an empty folder, for all clients of a test. */
+/** The executable with an empty directory, for all clients of a test. */
 export class SharedServer {
   readonly #dir: string;
   readonly #flags: readonly string[];
@@ -29,12 +33,12 @@ export class SharedServer {
 
   /** It ends with the test. */
   static async start(t: TestContext, more: readonly string[] = []): Promise<SharedServer> {
-    const dir = makeFolder("clients");
+    const dir = makeDirectory("clients");
     const flags = [...more, ...(await lastingAddress())];
     const shared = new SharedServer(dir, flags, await ServerProcess.start(dir, { flags }));
     t.after(async () => {
       await shared.#server.kill();
-      removeFolder(dir);
+      removeDirectory(dir);
     });
     return shared;
   }

@@ -1,7 +1,7 @@
 import { describe, vi } from "bun:test";
 import { runConformanceTests } from "@durable-streams/server-conformance-tests";
 
-// Runs in a folder that has the suite: see scripts/suites/streams.ts. Each request goes to the next server.
+// Runs in a directory that has the suite: see scripts/suites/streams.ts. Each request goes to the next server.
 
 // The suite is for vitest. Bun's runner takes its place, but for these two.
 describe.runIf = describe.if;

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { ClusterProcesses } from "../../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../../support/child-process/cluster-node.ts";
-import { makeFolder, removeFolder } from "../../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../../support/prng.ts";
 import { confluentPackages } from "../../clients/kafka/clients.ts";
@@ -73,7 +73,7 @@ test("a bank makes and books each transfer exactly once under kill -9 and networ
   };
   const [env, dir, random, links] = [
     await confluentPackages(),
-    makeFolder("bank"),
+    makeDirectory("bank"),
     makeRandom(SEED),
     new Links(),
   ];
@@ -116,5 +116,5 @@ test("a bank makes and books each transfer exactly once under kill -9 and networ
     await Promise.allSettled(parts.map((part) => part.close()));
     await cluster.close();
   }
-  removeFolder(dir);
+  removeDirectory(dir);
 });

@@ -11,9 +11,13 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { findLatestOfAll } from "../../../../src/archive/cuts/latest-cut.ts";
 import { archivedClusters } from "../../../../src/archive/format/archived-topics.ts";
-import { FolderStore } from "../../../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../../../src/archive/stores/directory-store.ts";
 import { ClusterProcesses } from "../../../support/child-process/cluster.ts";
-import { makeFolder, removeFolder, runCommand } from "../../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  runCommand,
+} from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../../support/prng.ts";
 import { isAtLeast } from "../../../support/tier.ts";
@@ -59,7 +63,7 @@ class Sampler {
     await this.#workload.whenProgressing(FIRST_COUNT);
     const bookedUs = Date.now() * 1_000;
     await this.#whenBackedUp();
-    const store = new FolderStore(this.#dirOf("archive"));
+    const store = new DirectoryStore(this.#dirOf("archive"));
     const hasCut = async () => {
       const [clusterId = ""] = await archivedClusters(store);
       return ((await findLatestOfAll(store, clusterId)).cut?.stored.timeUs ?? 0) > bookedUs;
@@ -151,7 +155,7 @@ class Sampler {
     // A system call that had begun before the freeze can still remove a temporary file.
     for (let left = 3; spawnSync("cp", ["-al", from, to]).status !== 0; left -= 1) {
       assert.ok(left > 0, `Cannot copy ${from}`);
-      removeFolder(to);
+      removeDirectory(to);
     }
     return to;
   }
@@ -197,7 +201,7 @@ async function runBank(dir: string, env: Readonly<Record<string, string>>) {
 }
 
 test("a bank that was saved under kill -9 books each transfer exactly once after a restore", async (context) => {
-  const [env, dir] = [await confluentPackages(), makeFolder("bank-restores")];
+  const [env, dir] = [await confluentPackages(), makeDirectory("bank-restores")];
   context.diagnostic(`A failed run keeps its logs and data in ${dir}`);
   const { samples, betweenBackups, requested } = await runBank(dir, env);
   writeFileSync(join(dir, "samples.json"), JSON.stringify({ samples, betweenBackups, requested }));
@@ -229,5 +233,5 @@ test("a bank that was saved under kill -9 books each transfer exactly once after
     );
     passedCount += 1;
   });
-  if (passedCount === restoreCount) removeFolder(dir);
+  if (passedCount === restoreCount) removeDirectory(dir);
 });

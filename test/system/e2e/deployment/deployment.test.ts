@@ -13,7 +13,11 @@ import { type TestContext, test } from "node:test";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { makeRandom } from "../../../../src/testing/random.ts";
-import { makeFolder, removeFolder, ServerProcess } from "../../../support/child-process/server.ts";
+import {
+  makeDirectory,
+  removeDirectory,
+  ServerProcess,
+} from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { buildWorkers, Fleet, LANGUAGES } from "./fleet.ts";
 
@@ -62,9 +66,9 @@ function checkRuns(jobs: readonly Job[], fleet: Fleet): void {
 }
 
 async function deploy(t: TestContext, env: NodeJS.ProcessEnv, partitions: number): Promise<void> {
-  const dir = makeFolder("deployment");
+  const dir = makeDirectory("deployment");
   const server = await ServerProcess.start(join(dir, "data"));
-  t.after(() => server.kill().then(() => removeFolder(dir)));
+  t.after(() => server.kill().then(() => removeDirectory(dir)));
   const url = `http://${server.address}`;
   const fleet = new Fleet(url, join(dir, "runs"), env);
   const log = connect(url, { timeoutMs: PATIENCE.deadlineMs });

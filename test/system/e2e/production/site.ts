@@ -4,7 +4,11 @@ import { cpSync, linkSync, realpathSync } from "node:fs";
 import { join } from "node:path";
 import { SmallDisk } from "../../../support/child-process/cluster-disk.ts";
 import { ClusterNetwork } from "../../../support/child-process/cluster-network.ts";
-import { EXECUTABLE, makeFolder, removeFolder } from "../../../support/child-process/server.ts";
+import {
+  EXECUTABLE,
+  makeDirectory,
+  removeDirectory,
+} from "../../../support/child-process/server.ts";
 import { Garage } from "../../../support/garage.ts";
 import { Machine } from "./machine.ts";
 
@@ -14,7 +18,7 @@ export const IS_ON_DENO = EXECUTABLE.endsWith("proglog-on-deno");
 
 /** What the production page expects its reader to have: three machines with data disks, a workstation and a bucket. */
 export class Site {
-  readonly #dir = makeFolder("production");
+  readonly #dir = makeDirectory("production");
   readonly #network = ClusterNetwork.make();
   readonly workstation = this.#machine("workstation");
   readonly servers = [this.#machine("db1"), this.#machine("db2"), this.#machine("db3")] as const;
@@ -61,7 +65,7 @@ export class Site {
     for (const disk of this.disks.values()) disk.close();
     await this.#garage?.stop();
     this.#network.close();
-    removeFolder(this.#dir);
+    removeDirectory(this.#dir);
   }
 
   #machine(name: string): Machine {

@@ -14,7 +14,7 @@ import type { Release } from "../../released/releases.ts";
 import { releasedExecutable } from "../released-executable.ts";
 
 /** Go finds the results of an earlier build only if the directory is the same. */
-const FOLDER = resolve("dist/released/programs");
+const DIRECTORY = resolve("dist/released/programs");
 const LIBRARIES = ["package.json", "npm/gen", "clients/go", "clients/python/src"];
 const DRIVERS = {
   typescript: "test/system/clients/scenarios/typescript-driver.ts",
@@ -23,7 +23,7 @@ const DRIVERS = {
 };
 
 /** Have what the drivers import beside the libraries. */
-const DRIVER_FOLDERS = [
+const DRIVER_DIRECTORIES = [
   "test/system/clients/scenarios",
   "test/support",
   "src",
@@ -37,14 +37,14 @@ export interface Programs {
 }
 
 export async function previousPrograms({ revision }: Release): Promise<Programs> {
-  const dir = emptyFolder("previous");
+  const dir = emptyDirectory("previous");
   extractRevision(revision, dir, LIBRARIES);
   const executable = releasedExecutable(revision);
   return { executable, drivers: await startDrivers(revision, dir) };
 }
 
 export async function currentPrograms({ revision }: Release): Promise<Programs> {
-  const dir = emptyFolder("current");
+  const dir = emptyDirectory("current");
   for (const path of LIBRARIES) cpSync(path, join(dir, path), { recursive: true });
   return { executable: EXECUTABLE, drivers: await startDrivers(revision, dir) };
 }
@@ -52,7 +52,7 @@ export async function currentPrograms({ revision }: Release): Promise<Programs> 
 /** @param dir has the libraries */
 async function startDrivers(revision: string, dir: string): Promise<Programs["drivers"]> {
   rmSync(join(dir, DRIVERS.go), { recursive: true });
-  extractRevision(revision, dir, [DRIVERS.go, ...DRIVER_FOLDERS]);
+  extractRevision(revision, dir, [DRIVERS.go, ...DRIVER_DIRECTORIES]);
   const [typescript, python] = [join(dir, DRIVERS.typescript), join(dir, DRIVERS.python)];
   // Users have the compiled library, not its source.
   for (const file of globSync(join(dirname(typescript), "typescript-*.ts"))) {
@@ -71,8 +71,8 @@ async function startDrivers(revision: string, dir: string): Promise<Programs["dr
   };
 }
 
-function emptyFolder(name: string): string {
-  const dir = join(FOLDER, name);
+function emptyDirectory(name: string): string {
+  const dir = join(DIRECTORY, name);
   rmSync(dir, { recursive: true, force: true });
   mkdirSync(dir, { recursive: true });
   return dir;

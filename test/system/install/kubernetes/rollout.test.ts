@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { makeFolder, removeFolder } from "../../../support/child-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { ControlPlane, run } from "./control-plane.ts";
 import { Kubelet, PODS } from "./kubelet.ts";
@@ -31,14 +31,14 @@ const WAIT_MS_MAX = 90_000;
 const HELD_MS = 6_000;
 
 test("the chart in Kubernetes", async (t) => {
-  const dir = makeFolder("kubernetes");
+  const dir = makeDirectory("kubernetes");
   const plane = new ControlPlane(dir);
   const programOf = (image: string) => (image.endsWith(":0.2.0") ? OLD_PROGRAM : PROGRAM);
   const kubelet = new Kubelet(plane, dir, programOf);
   t.after(async () => {
     await kubelet.stop();
     await plane.stop();
-    removeFolder(dir);
+    removeDirectory(dir);
   });
   await plane.start();
   await kubelet.start(ALL);

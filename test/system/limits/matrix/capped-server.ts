@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { KIB, MIB } from "../../../../src/base/units.ts";
 import { REQUEST_LIMITS } from "../../../../src/service/limits.ts";
-import { makeFolder, removeFolder } from "../../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../../support/in-process/server.ts";
 import { MemoryCap } from "./memory-cap.ts";
 import { withoutTestRunner } from "./probed-server.ts";
 import { prepareServer, type Scale, Scene } from "./scene.ts";
@@ -45,7 +45,7 @@ export class CappedServer {
   }
 
   static async start(): Promise<CappedServer> {
-    const dir = makeFolder();
+    const dir = makeDirectory();
     const { externalAddress, flags, issuer } = await prepareServer(dir, FULL);
     const cap = process.env["UNCAPPED"] ? "UNCAPPED is set" : MemoryCap.create(LIMIT_BYTES);
     const command = [
@@ -62,7 +62,7 @@ export class CappedServer {
       child.kill("SIGKILL");
       await closed;
       if (cap instanceof MemoryCap) cap.remove();
-      removeFolder(dir);
+      removeDirectory(dir);
     };
     try {
       const scene = new Scene(await addressOf(child, closed), externalAddress, dir, issuer, FULL);

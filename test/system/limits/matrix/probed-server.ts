@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { KIB, MIB } from "../../../../src/base/units.ts";
-import { makeFolder, removeFolder } from "../../../support/in-process/server.ts";
+import { makeDirectory, removeDirectory } from "../../../support/in-process/server.ts";
 import type { Omission } from "./omissions.ts";
 import type { Measurement, ProbeRequest } from "./probe.ts";
 import { prepareServer, type Scale, Scene } from "./scene.ts";
@@ -30,7 +30,7 @@ export class ProbedServer {
   }
 
   static async start(): Promise<ProbedServer> {
-    const dir = makeFolder();
+    const dir = makeDirectory();
     const { externalAddress, flags, issuer } = await prepareServer(dir, SMALL);
     const child = fork(new URL("probe.ts", import.meta.url), [JSON.stringify(flags)], {
       // Without background threads, a collection has freed all buffers when it returns.
@@ -51,7 +51,7 @@ export class ProbedServer {
     this.scene.close();
     this.#child.kill("SIGKILL");
     await this.#exited;
-    removeFolder(this.#dir);
+    removeDirectory(this.#dir);
   }
 
   measure(collect: "none" | "minor" | "major"): Promise<Measurement> {

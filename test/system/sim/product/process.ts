@@ -3,7 +3,7 @@
  * These functions replace them with simulated ones, so that commands run unchanged and a seed determines the run.
  */
 import type { Readable } from "node:stream";
-import { FolderStore } from "../../../../src/archive/stores/directory-store.ts";
+import { DirectoryStore } from "../../../../src/archive/stores/directory-store.ts";
 import type { ArchiveStore } from "../../../../src/archive/stores/store.ts";
 import type { Clock, Random } from "../../../../src/base/environment.ts";
 import { LEVELS } from "../../../../src/base/features.ts";
@@ -78,7 +78,7 @@ export function simulateProcess(clock: Clock, random: Random, archives: Archives
           : real;
       },
     }),
-    replace(FolderStore.prototype, {
+    replace(DirectoryStore.prototype, {
       ...Object.fromEntries(STORE_METHODS.map((method) => [method, forward(method)])),
       // A simulated archive has no empty directories.
       removeEmpty: undefined,

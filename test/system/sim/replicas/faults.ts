@@ -1,5 +1,5 @@
 import { KIB } from "../../../../src/base/units.ts";
-import { repairFolder } from "../../../../src/cli/commands/log-verify.ts";
+import { repairDirectory } from "../../../../src/cli/commands/log-verify.ts";
 import { scrubberOf } from "../../../../src/cluster/maintenance/scrubber.ts";
 import { CHECKPOINT_PENDING_NAME, SPILL_NAME, topicDir } from "../../../../src/storage/layout.ts";
 import { SimCrash } from "../../../../src/testing/sim-faults.ts";
@@ -370,7 +370,7 @@ export class Faults {
 
   /** Runs `log repair --quarantine`, as an operator may before a start. */
   async #repairOffline({ name, disk: fs }: Machine): Promise<void> {
-    for await (const { done } of repairFolder({ fs, name, kind: "data" }, true)) {
+    for await (const { done } of repairDirectory({ fs, name, kind: "data" }, true)) {
       this.#cluster.trace(() => `${name} is repaired offline: ${done}`);
       if (`${done}`.includes("quarantined")) this.#cluster.count("offline quarantine");
     }
