@@ -3,11 +3,11 @@
  * server, by both paths and on every runtime, and ends with "N passed, N failed".
  *
  *   npm run conformance
- *   npm run conformance -- --runtime bun --path direct
- *   npm run conformance -- --path direct --run 'Timeouts/**' --trace
+ *   npm run conformance -- --runtime bun --path fast
+ *   npm run conformance -- --path fast --run 'Timeouts/**' --trace
  *
  *   --runtime node|bun|deno  only this runtime; may be repeated
- *   --path library|direct  only this path; may be repeated
+ *   --path library|fast  only this path; may be repeated
  *   --run PATTERN        only these cases; may be repeated
  *   --trace              show the HTTP traffic of cases that fail
  *
@@ -44,13 +44,13 @@ const KNOWN_FLAKY = "Timeouts/*/Protocol:PROTOCOL_CONNECT/**/unary";
 
 const RUNTIMES = ["node", "bun", "deno"] as const;
 const DENO_RUN = ["run", "--no-prompt", "--no-lock", "-NRWES"];
-const PATHS = ["library", "direct"] as const;
+const PATHS = ["library", "fast"] as const;
 
 /** A whole run that has fewer cases did not run what it was to run. */
 const CASES_MIN = 5_000;
 
-/** Calls that the direct path has to take of a run, in short or not: those that are sent as they are. */
-const DIRECT_CALLS_MIN = 800;
+/** Calls that the fast path has to take of a run, in short or not: those that are sent as they are. */
+const FAST_CALLS_MIN = 800;
 
 /** CI leaves out these variations of cases that stay. TLS stays, with one encoding. */
 const CI_SKIPS = [
@@ -85,7 +85,7 @@ async function runSuite(runtime: string, path: string): Promise<Count> {
   for (const fault of faults) process.stdout.write(`${runtime} ${path}: ${fault}\n`);
   process.stdout.write(
     `${runtime} ${path}: ${count.passed} passed, ${count.failed} failed (${seconds} s; ` +
-      `${calls.direct} calls by the direct path, ${calls.library} by the library)\n`,
+      `${calls.fast} calls by the fast path, ${calls.library} by the library)\n`,
   );
   return { passed: count.passed, failed: count.failed + faults.length };
 }
@@ -149,11 +149,11 @@ function faultsOf(path: string, count: Count, calls: PathCounts): string[] {
   const cases = count.passed + count.failed;
   if (isWhole && cases < CASES_MIN)
     faults.push(`only ${cases} cases, at least ${CASES_MIN} wanted`);
-  if (calls.library + calls.direct === 0) faults.push("no call reached the service");
-  if (path === "library" && calls.direct > 0) faults.push("calls came by the direct path");
-  if (path === "direct" && options.run === undefined && calls.direct < DIRECT_CALLS_MIN) {
+  if (calls.library + calls.fast === 0) faults.push("no call reached the service");
+  if (path === "library" && calls.fast > 0) faults.push("calls came by the fast path");
+  if (path === "fast" && options.run === undefined && calls.fast < FAST_CALLS_MIN) {
     faults.push(
-      `only ${calls.direct} calls came by the direct path, at least ${DIRECT_CALLS_MIN} should`,
+      `only ${calls.fast} calls came by the fast path, at least ${FAST_CALLS_MIN} should`,
     );
   }
   return faults;
@@ -187,6 +187,6 @@ const ways = runtimes
   .flatMap((runtime) => paths.map((path) => [runtime, path] as const))
   .filter(
     ([runtime, path]) =>
-      isAtLeast("release") || runtime === "node" || (runtime === "bun" && path === "direct"),
+      isAtLeast("release") || runtime === "node" || (runtime === "bun" && path === "fast"),
   );
 await runAll(ways, ([runtime, path]) => runSuite(runtime, path));

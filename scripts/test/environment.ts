@@ -26,7 +26,7 @@ export const LATE_COMPILATION = {
 const OVERRIDES = [
   ...["ARCHIVE", "ONLY", "LANGUAGES", "SCENARIOS", "SEED", "SEEDS"],
   ...["FUZZ_RUNS", "KILLS", "MINUTES", "RECORDS", "ROUNDTRIP_BYTES", "TRANSFERS"],
-  ...["UNCAPPED", "UPDATE_GOLDEN", "PROGLOG_BIN", "PROGLOG_LEAN_PATH", "PROGLOG_TEST_LEAN"],
+  ...["UNCAPPED", "UPDATE_GOLDEN", "PROGLOG_BIN", "PROGLOG_LEAN_PATH", "PROGLOG_TEST_FAST_PATH"],
 ];
 
 /** Returns the names of the variables that are set, and that change what a passing step proves. */

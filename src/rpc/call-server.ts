@@ -6,7 +6,7 @@ import type { RequestContext } from "../service/context.ts";
 import type { ServingState } from "../service/serving-state.ts";
 import { CallStats } from "../service/stats.ts";
 import { Call, type CallContext } from "./calls/call.ts";
-import type { DirectCall } from "./calls/fast-call.ts";
+import type { FastCall } from "./calls/fast-call.ts";
 import { type Framing, framingOf, isJson, protocolOf } from "./calls/protocol.ts";
 import { ResponseCompression } from "./calls/response-compression.ts";
 import { SingleRequestCall } from "./calls/single-request-call.ts";
@@ -26,14 +26,14 @@ export interface CallServerOptions
   /** Called for every call before its body is read. What it throws refuses the call. */
   readonly hook?: ((context: RequestContext) => void) | undefined;
   /** Default true. False: the library serves all calls except those of other servers. */
-  readonly direct?: boolean | undefined;
+  readonly fast?: boolean | undefined;
 }
 
 /** Without these fields, nginx and proxies that compress hold back the messages of a stream. */
 const STREAM_FIELDS = { "cache-control": "no-transform", "x-accel-buffering": "no" } as const;
 
 /**
- * Passes calls of all protocols to the services, on one of two paths. The direct path ({@link DirectCall}) serves
+ * Passes calls of all protocols to the services, on one of two paths. The fast path ({@link FastCall}) serves
  * the uncompressed POST requests of the usual clients; Connect's library ({@link serveWithLibrary}) serves all
  * others. Both begin at {@link Admission}.
  */
@@ -43,11 +43,11 @@ export class CallServer {
   readonly admission: Admission;
   readonly #routes: ReadonlyMap<string, Route>;
   readonly #library: ConnectHandlers;
-  readonly #isDirect: boolean;
+  readonly #isFast: boolean;
 
   constructor(
     services: readonly ServedService[],
-    { direct = true, hook, state, stats = new CallStats(), ...shared }: CallServerOptions,
+    { fast = true, hook, state, stats = new CallStats(), ...shared }: CallServerOptions,
   ) {
     const {
       buffers = poisoningPool(),
@@ -81,7 +81,7 @@ export class CallServer {
     this.admission = new Admission(this.context, hook);
     this.#routes = routesOf(services, stats, limits);
     this.#library = new ConnectHandlers(errors);
-    this.#isDirect = direct;
+    this.#isFast = fast;
   }
 
   /**
@@ -93,10 +93,10 @@ export class CallServer {
     const route = this.#routes.get(path);
     if (route === undefined) return false;
     const fields = route.isStreaming && !route.isPeer ? { ...added, ...STREAM_FIELDS } : added;
-    // Calls of other servers are binary, and are served on the direct path only.
+    // Calls of other servers are binary, and are served on the fast path only.
     // Only the library's path checks a query.
-    const isDirect = route.isPeer ? !isJson(stream) : this.#isDirect && stream.target === path;
-    const framing = isDirect ? framingOf(stream, route.method.kind) : undefined;
+    const isFast = route.isPeer ? !isJson(stream) : this.#isFast && stream.target === path;
+    const framing = isFast ? framingOf(stream, route.method.kind) : undefined;
     if (framing === undefined) {
       const call = new Call(route, protocolOf(stream), stream, this.context, fields);
       call.isJson = isJson(stream);
@@ -104,7 +104,7 @@ export class CallServer {
       this.admission.enter(call);
       void serveWithLibrary(call, route, this.#library, this.admission.decompression);
     } else {
-      const call = this.#directCall(route, framing, stream, fields);
+      const call = this.#fastCall(route, framing, stream, fields);
       this.admission.enter(call);
       call.begin();
     }
@@ -116,12 +116,12 @@ export class CallServer {
     return pathAdvice(path, this.#routes.values());
   }
 
-  #directCall(
+  #fastCall(
     route: Route,
     framing: Framing,
     stream: HttpStream,
     added: Fields | undefined,
-  ): DirectCall {
+  ): FastCall {
     const { context } = this;
     switch (route.method.kind) {
       case "unary":

@@ -82,8 +82,8 @@ export interface ApiServerOptions {
   readonly allowedHosts?: AllowedHosts | undefined;
   /** Default true. */
   readonly reflection?: boolean;
-  /** Whether hot calls take the direct path. Default true. */
-  readonly direct?: boolean;
+  /** Whether hot calls take the fast path. Default true. */
+  readonly fast?: boolean;
   /** The service for other servers of the cluster; absent: it is not served. */
   readonly peers?: PeerServer;
   /** Checks callers and their grants; absent: every caller may do everything. */

@@ -233,7 +233,7 @@ export class Server {
       corsOrigins: settings["cors-origins"],
       allowedHosts: allowedHostsOf(settings),
       reflection: settings.reflection,
-      direct: settings["lean-path"],
+      fast: settings["lean-path"],
       onFatal: onFailure,
     });
   }

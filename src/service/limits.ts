@@ -104,7 +104,7 @@ export const MESSAGE_COST_BYTES = 128;
  * The memory of objects, as the limits matrix measures it on Node.js.
  */
 
-/** An open call on the direct path, and a subscription. */
+/** An open call on the fast path, and a subscription. */
 export const CALL_BYTES = 6 * KIB;
 
 /** A decoded field or list item that becomes an object: a message, a text, or a view of bytes. */

@@ -103,7 +103,7 @@ async function entrancesOf(t: TestContext): Promise<Entrances> {
   const framings = [
     { ...grpc, name: "gRPC", session: direct },
     {
-      // Says that it may compress, and does not: the direct path leaves that to the library.
+      // Says that it may compress, and does not: the fast path leaves that to the library.
       ...grpc,
       name: "gRPC by the library",
       session: await open(0),

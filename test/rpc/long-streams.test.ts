@@ -56,11 +56,11 @@ async function produceOne(session: ClientHttp2Session) {
   return { stream, batch, answers };
 }
 
-for (const direct of [true, false]) {
-  const path = direct ? "direct path" : "library";
+for (const fast of [true, false]) {
+  const path = fast ? "fast path" : "library";
 
   test(`a tail over HTTP/2 with nothing to say lives for hours, and gets heartbeats (${path})`, async (t) => {
-    const world = await startSteppedApi(t, { direct });
+    const world = await startSteppedApi(t, { fast });
     const session = await connect2(t, world.port);
     const tail = new Stream2(session, "ConsumeStream");
     tail.end(TAIL);
@@ -82,7 +82,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a tail over HTTP/1.1 with nothing to say lives for hours, and gets heartbeats (${path})`, async (t) => {
-    const world = await startSteppedApi(t, { direct });
+    const world = await startSteppedApi(t, { fast });
     const connection = await RawConnection.open(t, world.port);
     let bytes: Uint8Array = new Uint8Array(0);
     connection.socket.on("data", (chunk: Buffer) => {
@@ -109,7 +109,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a stream of batches that is silent for hours goes on where it was (${path})`, async (t) => {
-    const world = await startSteppedApi(t, { direct });
+    const world = await startSteppedApi(t, { fast });
     const session = await connect2(t, world.port);
     const { stream, batch, answers } = await produceOne(session);
     await pass(world, 2 * HOUR_MS, () => carry2(session));
@@ -120,7 +120,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a stream of batches that is silent inside of one is ended (${path})`, async (t) => {
-    const world = await startSteppedApi(t, { direct });
+    const world = await startSteppedApi(t, { fast });
     const session = await connect2(t, world.port);
     const { stream, batch, answers } = await produceOne(session);
     stream.write(batch.subarray(0, 3));
@@ -131,7 +131,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a client that is half gone is noticed, and its tail ends (${path})`, async (t) => {
-    const world = await startSteppedApi(t, { direct });
+    const world = await startSteppedApi(t, { fast });
     const mute = await RawConnection.open(t, world.port);
     mute.socket.write(
       concat([
@@ -153,7 +153,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a drain tells a tail and its connection to go (${path})`, async (t) => {
-    const world = await startSteppedApi(t, { direct });
+    const world = await startSteppedApi(t, { fast });
     const session = await connect2(t, world.port);
     const goaway = new Promise((resolve) => session.once("goaway", resolve));
     const closed = new Promise((resolve) => session.once("close", resolve));

@@ -17,7 +17,7 @@ import {
   clientsOf,
   collect,
   failsWith,
-  LEAN,
+  HAS_FAST_PATH,
   startApi,
   text,
   WAYS,
@@ -179,7 +179,9 @@ for (const way of WAYS) {
   }
 }
 
-test("batches that are sent whole are a stream over HTTP/1.1, too", { skip: !LEAN }, async (t) => {
+test("batches that are sent whole are a stream over HTTP/1.1, too", {
+  skip: !HAS_FAST_PATH,
+}, async (t) => {
   const { port } = await startApi(t);
   const body = [0n, 1n, 9n].map((expectedNextOffset) => {
     const batches = [{ topic: "default", records: [{}], expectedNextOffset }];

@@ -24,7 +24,14 @@ import type { Entrance } from "../../src/service/context.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { recordOfValue } from "../../src/topics/records/record.ts";
 import { eventually } from "../support/eventually.ts";
-import { clientsOf, collect, failsWith, LEAN, startApi, WAYS } from "../support/in-process/api.ts";
+import {
+  clientsOf,
+  collect,
+  failsWith,
+  HAS_FAST_PATH,
+  startApi,
+  WAYS,
+} from "../support/in-process/api.ts";
 import { connect2 } from "../support/in-process/ports.ts";
 import { envelope } from "../support/raw-calls.ts";
 import { ignoreStalls } from "../support/stalls.ts";
@@ -294,7 +301,7 @@ test("a client that was slow once may use all again after a while", async () => 
 // Goal: of small messages a client that does not read has 16 KiB and one more waiting, not as many
 // as come: the rest stays where all read it, and is there when they do read. Nobody must be ended.
 // Method: as many as would be far over the budget, and one client that reads all.
-test("small messages that nobody takes fill no memory", { skip: !LEAN }, async (t) => {
+test("small messages that nobody takes fill no memory", { skip: !HAS_FAST_PATH }, async (t) => {
   ignoreStalls(t);
   const limits = { answerBytesMax: 768 * KIB, stuckMs: 20 };
   const { port, topics } = await startApi(t, { limits });
@@ -487,7 +494,7 @@ for (const way of WAYS.filter(({ isBinary }) => isBinary)) {
     topic.append(recordOfValue(new Uint8Array(900 * KIB)));
     for (const messages of await Promise.all(tails))
       assert.equal(messages.flatMap(({ records }) => records).length, 1);
-    assert.equal(topic.readCount === 0, way.isHttp2 && LEAN);
+    assert.equal(topic.readCount === 0, way.isHttp2 && HAS_FAST_PATH);
   });
 }
 

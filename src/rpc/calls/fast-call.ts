@@ -38,11 +38,11 @@ const WEB_OK = envelopeOf(trailerFlag, encoder.encode("grpc-status: 0\r\n"));
 const CONNECT_OK = envelopeOf(endStreamFlag, encoder.encode("{}"));
 
 /**
- * A call on the direct path: from the connection to the method, without objects that the call does not need. It reads
+ * A call on the fast path: from the connection to the method, without objects that the call does not need. It reads
  * its request as it arrives, and writes the response: header, messages and end, each once. The subclasses differ in
  * how they read the request and call the method. docs/adr/0004-one-port.md has the reasons.
  */
-export abstract class DirectCall<M extends Route["method"] = Route["method"]> extends Call {
+export abstract class FastCall<M extends Route["method"] = Route["method"]> extends Call {
   declare readonly route: Route & { readonly method: M };
   readonly framing: Framing;
   /** Where a stream's messages go; undefined for unary calls. */
@@ -269,7 +269,7 @@ export abstract class DirectCall<M extends Route["method"] = Route["method"]> ex
  * send the same; everything else by its bytes.
  */
 export class StreamOutput implements DuplexOutput, DrainListener {
-  readonly #call: DirectCall;
+  readonly #call: FastCall;
   #messages: Encoded[] = [];
   #bytes = 0;
   #isScheduled = false;
@@ -277,7 +277,7 @@ export class StreamOutput implements DuplexOutput, DrainListener {
   #isFull = false;
   #wake: () => void = () => {};
 
-  constructor(call: DirectCall) {
+  constructor(call: FastCall) {
     this.#call = call;
     call.stream.whenDrained(this);
     call.whenOver(() => this.onClosed());

@@ -125,7 +125,7 @@ const FRAMINGS: ReadonlyMap<string | undefined, Framing> = new Map([
   ["application/connect+json", JSON_STREAM],
 ]);
 
-/** The framing of a request on the direct path; undefined: the library serves it. */
+/** The framing of a request on the fast path; undefined: the library serves it. */
 export function framingOf(
   { headers, isHttp2, method }: Pick<HttpStream, "headers" | "isHttp2" | "method">,
   kind: MethodKind,

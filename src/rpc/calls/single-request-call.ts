@@ -16,7 +16,7 @@ import {
   encodedOf,
   readLength,
 } from "./envelope.ts";
-import { DirectCall, StreamOutput, sendAll } from "./fast-call.ts";
+import { FastCall, StreamOutput, sendAll } from "./fast-call.ts";
 import { LargeMessage } from "./large-message.ts";
 
 /**
@@ -24,7 +24,7 @@ import { LargeMessage } from "./large-message.ts";
  * before the message is collected, so that no more is held than is allowed.
  */
 export class SingleRequestCall
-  extends DirectCall<ServedUnary | ServedServerStreaming>
+  extends FastCall<ServedUnary | ServedServerStreaming>
   implements BodyReader
 {
   #isReading = false;

@@ -5,7 +5,7 @@ import { silentError } from "../../service/request-errors.ts";
 import { unreadableError } from "../fields.ts";
 import type { DuplexMethod, DuplexReceiver, Messages, ServedBidiStreaming } from "../method.ts";
 import type { ClaimedMessage } from "./call.ts";
-import { DirectCall, StreamOutput, sendAll } from "./fast-call.ts";
+import { FastCall, StreamOutput, sendAll } from "./fast-call.ts";
 import { LargeMessage } from "./large-message.ts";
 import { isConnectGoOverHttp1 } from "./protocol.ts";
 
@@ -18,7 +18,7 @@ const WAITING_BYTES_MAX = 256 * 1024;
  * for ever, inside of one it may not.
  */
 export class BidiCall
-  extends DirectCall<ServedBidiStreaming>
+  extends FastCall<ServedBidiStreaming>
   implements BodyReader, AsyncIterableIterator<Messages>
 {
   readonly #reader = this.makeReader(this.route.size.binary);
@@ -222,7 +222,7 @@ function releaseAll(messages: LargeMessage[]): void {
 }
 
 /** A call on which both sides send: see {@link DuplexMethod}. */
-export class DuplexCall extends DirectCall<DuplexMethod> implements BodyReader {
+export class DuplexCall extends FastCall<DuplexMethod> implements BodyReader {
   readonly #reader = this.makeReader(withSlack(this.route.method.messageBytesMax));
   #receiver: DuplexReceiver | undefined;
   #isReading = false;

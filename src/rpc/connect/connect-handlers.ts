@@ -22,7 +22,7 @@ import type { MessageCheck } from "./message-check.ts";
 
 /**
  * Makes our methods handlers of Connect's library, which serves every legal form of a call.
- * Methods get the bytes of messages, as on the direct path.
+ * Methods get the bytes of messages, as on the fast path.
  */
 export class ConnectHandlers {
   readonly #errors: ErrorMap;

@@ -36,7 +36,7 @@ export function jsonCodecOf(route: Route): JsonCodec {
  *     request    JSON -> check -> protobuf-es -> toRequest -> binary
  *     response   binary -> toResponse -> protobuf-es -> JSON
  *
- * The direct path takes these steps with {@link decode} and {@link encode}. Connect's library calls protobuf-es itself.
+ * The fast path takes these steps with {@link decode} and {@link encode}. Connect's library calls protobuf-es itself.
  */
 export class JsonCodec {
   readonly options: Partial<JsonReadOptions & JsonWriteOptions>;

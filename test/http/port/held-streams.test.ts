@@ -188,9 +188,9 @@ for (const scheme of ["plaintext", "TLS"]) {
   });
 }
 
-for (const direct of [true, false]) {
-  test(`a long poll is answered beside a tail that is not read (direct path ${direct ? "on" : "off"})`, async (t) => {
-    const { port, topics } = await startApi(t, { direct });
+for (const fast of [true, false]) {
+  test(`a long poll is answered beside a tail that is not read (fast path ${fast ? "on" : "off"})`, async (t) => {
+    const { port, topics } = await startApi(t, { fast });
     const topic = topics.topic("default");
     for (let n = 0; n < 100; n += 1) topic.append(recordOfValue(new Uint8Array(100_000)));
     const client = await FrameClient.open(t, port);

@@ -62,8 +62,8 @@ const CALLS_OF_A_KNOCK = 13;
 const said = ({ answer }: Knock) => JSON.stringify(answer.fields) + answer.body;
 
 const WAYS = [
-  { name: "direct", direct: true },
-  { name: "library", direct: false },
+  { name: "fast", fast: true },
+  { name: "library", fast: false },
 ] as const;
 
 const refuse = () => {
@@ -75,8 +75,8 @@ const guardOf = (enter: Guard["enter"]): Guard => {
   return { enter, allow() {}, allowPart() {}, mayBeServer: () => true, refused() {}, turns };
 };
 
-for (const { name, direct } of WAYS) {
-  const serve = (t: TestContext, options: ServeOptions) => serveBothWays(t, { direct, ...options });
+for (const { name, fast } of WAYS) {
+  const serve = (t: TestContext, options: ServeOptions) => serveBothWays(t, { fast, ...options });
 
   test(`a guard that refuses refuses every call (${name})`, async (t) => {
     const guards: Record<string, Guard["enter"]> = {
@@ -91,7 +91,7 @@ for (const { name, direct } of WAYS) {
       const knocks = await knock(t, served);
       assert.equal(knocks.length, CALLS_OF_A_KNOCK);
       for (const one of knocks) assert.match(said(one), /Not you/, `${one.name}, ${when}`);
-      assert.deepEqual(served.counts, { direct: 0, library: 0 });
+      assert.deepEqual(served.counts, { fast: 0, library: 0 });
     }
   });
 
@@ -112,8 +112,8 @@ for (const { name, direct } of WAYS) {
       await eventually("the calls to end", () => ended.length, { is: CALLS_OF_A_KNOCK });
       assert.equal(begun.length, CALLS_OF_A_KNOCK);
       assert.deepEqual(served.counts, {
-        direct: direct ? CALLS_OF_A_KNOCK : 0,
-        library: direct ? 0 : CALLS_OF_A_KNOCK,
+        fast: fast ? CALLS_OF_A_KNOCK : 0,
+        library: fast ? 0 : CALLS_OF_A_KNOCK,
       });
       assert.ok(ended.every(({ outcome }) => outcome === undefined));
       assert.deepEqual(new Set(begun.map(({ method }) => `/${method}`)), new Set(PATHS));
@@ -132,14 +132,14 @@ for (const { name, direct } of WAYS) {
       headers,
     });
     assert.equal(fields["grpc-status"], "4");
-    assert.deepEqual(served.counts, { direct: 0, library: 0 });
+    assert.deepEqual(served.counts, { fast: 0, library: 0 });
   });
 
   test(`a drain refuses every call (${name})`, async (t) => {
     const served = await serve(t, {});
     served.state.drain();
     for (const one of await knock(t, served)) assert.match(said(one), /is stopping/, one.name);
-    assert.deepEqual(served.counts, { direct: 0, library: 0 });
+    assert.deepEqual(served.counts, { fast: 0, library: 0 });
   });
 
   test(`calls and streams are limited in number, and an ended one makes room (${name})`, async (t) => {
@@ -159,7 +159,7 @@ for (const { name, direct } of WAYS) {
     const deaf = { path: UNARY, type, pieces: [envelope(unaryRequest("deaf"))] };
     const headers = { "grpc-timeout": "200m" };
     const second = call2(session, { ...deaf, headers });
-    await eventually("the calls to arrive", () => served.counts.direct + served.counts.library, {
+    await eventually("the calls to arrive", () => served.counts.fast + served.counts.library, {
       is: 2,
     });
     const fine = { path: UNARY, type, pieces: [envelope(unaryRequest(""))] };
@@ -168,7 +168,7 @@ for (const { name, direct } of WAYS) {
       /limit of 2 open calls/,
     );
     first.destroy();
-    if (direct) await advanceThrough(clock, second);
+    if (fast) await advanceThrough(clock, second);
     await eventually("the close", () => first.closed);
     await new Promise((resolve) => setTimeout(resolve, 20));
     assert.equal((await call2(session, fine)).fields["grpc-status"], "0");
@@ -209,7 +209,7 @@ for (const { name, direct } of WAYS) {
     });
     assert.equal(body, "0803");
     assert.deepEqual(names, ["client", "client"]);
-    assert.deepEqual(served.counts, { direct: direct ? 2 : 0, library: direct ? 0 : 2 });
+    assert.deepEqual(served.counts, { fast: fast ? 2 : 0, library: fast ? 0 : 2 });
   });
 
   test(`closing the port waits for calls under way (${name})`, async (t) => {

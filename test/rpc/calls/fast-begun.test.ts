@@ -41,14 +41,14 @@ const FORM_OF_JSON: Form = {
   encodingHeader: "content-encoding",
 };
 
-for (const direct of [true, false]) {
-  const way = direct ? "direct" : "library";
+for (const fast of [true, false]) {
+  const way = fast ? "fast" : "library";
 
   // Goal: who holds what he may leaves room for others. Method: connections that begin
   // messages until they are refused, and then one that asks for little.
   test(`connections that hold unfinished messages stop nobody else (${way})`, async (t) => {
     const clock = new SimClock();
-    const served = await serveBothWays(t, { clock, limits: { bodyBytesMax: 300_000 }, direct });
+    const served = await serveBothWays(t, { clock, limits: { bodyBytesMax: 300_000 }, fast });
     const body = envelope(unaryRequest("", new Uint8Array(200_000)));
     const begin = (bytes: number): WireCall => {
       return {
@@ -82,7 +82,7 @@ for (const direct of [true, false]) {
 
   test(`a message of a stream that falls silent ends the call, a pause between two does not (${way})`, async (t) => {
     const clock = new SimClock();
-    const served = await serveBothWays(t, { clock, limits: { bodyTimeoutMs: 500 }, direct });
+    const served = await serveBothWays(t, { clock, limits: { bodyTimeoutMs: 500 }, fast });
     const session = await connect2(t, served.port);
     const whole = envelope(bidiRequest("", text("hello")));
     for (const begun of [1, 7]) {
@@ -115,7 +115,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a deadline is kept while the request is incomplete (${way})`, async (t) => {
-    const served = await serveBothWays(t, { direct });
+    const served = await serveBothWays(t, { fast });
     const gzip = { "grpc-encoding": "gzip" };
     const json = [FORM_OF_JSON, { ...FORM_OF_JSON, isHttp2: true }];
     const cases = [...FORMS, ...json].map((form) => [form, {}] as const);

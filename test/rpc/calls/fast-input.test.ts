@@ -47,7 +47,7 @@ for (const form of FORMS) {
     }
     const bytes = Array.from(body, (byte) => Uint8Array.of(byte));
     assert.deepEqual(await ask({ path: UNARY, type: form.unary, pieces: bytes }), expected);
-    assert.equal(served.counts.direct, body.length + 1);
+    assert.equal(served.counts.fast, body.length + 1);
   });
 
   test(`a message too large is refused by its length, before it comes (${form.name})`, async (t) => {
@@ -68,7 +68,7 @@ for (const form of FORMS) {
       const { fields, body } = await ask({ path, type, pieces, headers, isOpen: true });
       assert.match(JSON.stringify(fields) + body, /exceeds the limit of 1000 bytes/, path);
     }
-    assert.equal(served.counts.direct, form.isHttp2 ? 1 : 0, "only the stream had begun");
+    assert.equal(served.counts.fast, form.isHttp2 ? 1 : 0, "only the stream had begun");
   });
 
   test(`a message too large is refused when it comes in one piece (${form.name})`, async (t) => {
@@ -84,7 +84,7 @@ for (const form of FORMS) {
       const isRefused = /exceeds the limit of/.test(JSON.stringify(fields) + body);
       assert.equal(isRefused, size > bytesMax, `${size} bytes`);
     }
-    assert.equal(served.counts.direct, 1);
+    assert.equal(served.counts.fast, 1);
   });
 
   test(`a body that falls silent ends, one that goes on does not (${form.name})`, async (t) => {
@@ -98,7 +98,7 @@ for (const form of FORMS) {
       const { fields, body } = await ask(call);
       assert.match(JSON.stringify(fields) + body, /request body: no data arrived for 60 ms/);
     }
-    assert.equal(served.counts.direct, 0);
+    assert.equal(served.counts.fast, 0);
   });
 
   test(`a call that the client breaks off inside a message never began (${form.name})`, async (t) => {
@@ -128,7 +128,7 @@ for (const form of FORMS) {
       ends.map(({ outcome }) => outcome?.reason),
       ["CANCELED", "CANCELED", "CANCELED", "CANCELED"],
     );
-    assert.equal(served.counts.direct, 0);
+    assert.equal(served.counts.fast, 0);
   });
 }
 
@@ -169,12 +169,12 @@ test("calls that are compressed or have an unusual media type go to the library"
   const json = text('{"records":[{"value":"aGVsbG8="}]}');
   const binary = unaryRequest("", text("hello"));
   const take = async (type: string, body: Uint8Array, headers = {}) => {
-    const before = served.counts.direct;
+    const before = served.counts.fast;
     await call2(session, { path: UNARY, type, pieces: [body], headers });
-    return served.counts.direct > before ? "direct" : "library";
+    return served.counts.fast > before ? "fast" : "library";
   };
-  assert.equal(await take("application/json", json), "direct");
-  assert.equal(await take("application/json; charset=utf-8", json), "direct");
+  assert.equal(await take("application/json", json), "fast");
+  assert.equal(await take("application/json; charset=utf-8", json), "fast");
   assert.equal(await take("application/json;charset=UTF-8", json), "library");
   assert.equal(await take("application/grpc+json", envelope(json)), "library");
   assert.equal(await take("application/grpc;charset=utf-8", envelope(binary)), "library");
@@ -183,10 +183,10 @@ test("calls that are compressed or have an unusual media type go to the library"
   const gzip = { "grpc-encoding": "gzip" };
   assert.equal(await take("application/grpc", envelope(binary), gzip), "library");
   const identity = { "grpc-encoding": "identity", "grpc-accept-encoding": "gzip" };
-  assert.equal(await take("application/grpc", envelope(binary), identity), "direct");
+  assert.equal(await take("application/grpc", envelope(binary), identity), "fast");
   assert.equal(served.counts.library, 4);
   const stream = envelope(serverStreamRequest("", 1));
   const grpc1 = { path: SERVER_STREAM, type: "application/grpc", pieces: [stream] };
   assert.equal((await call1(served.port, grpc1)).status, 200);
-  assert.equal(served.counts.direct, 3);
+  assert.equal(served.counts.fast, 3);
 });

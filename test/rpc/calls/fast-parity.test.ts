@@ -116,24 +116,24 @@ async function compare(
   calls: readonly (readonly [string, WireCall])[],
 ): Promise<void> {
   const logger = new MemoryLogger();
-  const direct = await serveBothWays(t, { limits: LIMITS, logger });
-  const library = await serveBothWays(t, { limits: LIMITS, logger, direct: false });
+  const fast = await serveBothWays(t, { limits: LIMITS, logger });
+  const library = await serveBothWays(t, { limits: LIMITS, logger, fast: false });
   const sessions = form.isHttp2
-    ? [await connect2(t, direct.port), await connect2(t, library.port)]
+    ? [await connect2(t, fast.port), await connect2(t, library.port)]
     : [];
   const ask = (server: 0 | 1, call: WireCall) => {
     const session = sessions[server];
     if (session !== undefined) return call2(session, call);
-    return call1(server === 0 ? direct.port : library.port, call);
+    return call1(server === 0 ? fast.port : library.port, call);
   };
   for (const [name, call] of calls) {
     const [one, other] = await Promise.all([ask(0, call), ask(1, call)]);
     assert.deepEqual(withoutIds(one), withoutIds(other), `${call.path} with ${name}`);
     assert.ok(one.status > 0, name);
   }
-  assert.equal(direct.counts.library, 0);
-  assert.equal(library.counts.direct, 0);
-  assert.ok(direct.counts.direct > 0);
+  assert.equal(fast.counts.library, 0);
+  assert.equal(library.counts.fast, 0);
+  assert.ok(fast.counts.fast > 0);
   assert.ok(logger.lines.every(({ level, cause }) => level === "debug" || cause !== undefined));
 }
 

@@ -76,14 +76,14 @@ const heartbeats = (count: bigint) =>
 
 /** Requests that came by each way. */
 export interface Counts {
-  direct: number;
+  fast: number;
   library: number;
 }
 
 /** A service that does the same on both ways: the topic of a request says what. */
 function bothWays(counts: Counts): ServedService {
   const count = ({ isOfLibrary }: Call) => {
-    counts[isOfLibrary ? "library" : "direct"] += 1;
+    counts[isOfLibrary ? "library" : "fast"] += 1;
   };
   async function* beats(request: ConsumeStreamRequest, call: Call) {
     const { topic, topicId } = request;
@@ -146,7 +146,7 @@ export interface Served {
 export interface ServeOptions extends Partial<Omit<CallServerOptions, "limits">> {
   readonly limits?: Partial<RequestLimits>;
   /** Instead of {@link bothWays}. */
-  readonly direct?: boolean;
+  readonly fast?: boolean;
   readonly methods?: Record<string, ServedMethod>;
   readonly listen?: Partial<PortOptions>;
 }
@@ -154,7 +154,7 @@ export interface ServeOptions extends Partial<Omit<CallServerOptions, "limits">>
 /** Serves {@link bothWays}, or with `methods` others of the same names, on a port. */
 export async function serveBothWays(t: TestContext, options: ServeOptions = {}): Promise<Served> {
   const { listen = {}, methods, ...rest } = options;
-  const counts = { direct: 0, library: 0 };
+  const counts = { fast: 0, library: 0 };
   const logger = options.logger ?? SILENT_LOGGER;
   const state = options.state ?? new ServingState();
   const errors = new ErrorMap(logger, "test", (error) => {

@@ -3,7 +3,7 @@ import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } fro
 import type { TestContext } from "node:test";
 import { connect2 } from "../../support/in-process/ports.ts";
 
-/** One of the forms in which the direct path takes calls. */
+/** One of the forms in which the fast path takes calls. */
 export interface Form {
   readonly name: string;
   readonly unary: string;

@@ -12,7 +12,7 @@ import { envelope } from "../../support/raw-calls.ts";
 const CONNECT_GO = "connect-go/1.21.1 (go1.26.0)";
 
 test("a stream over HTTP/1.1 appends, unless connect-go would report it as unimplemented", async (t) => {
-  const { port } = await startApi(t, { direct: true });
+  const { port } = await startApi(t, { fast: true });
   const { log } = clientsOf(port);
   const batches = [{ topic: "default", records: [{}] }];
   const request = create(ProduceStreamRequestSchema, { batches });

@@ -23,11 +23,11 @@ function messageOf(body: string): string {
   return (JSON.parse(body) as { message: string }).message;
 }
 
-for (const direct of [true, false]) {
-  const way = direct ? "direct path" : "library";
+for (const fast of [true, false]) {
+  const way = fast ? "fast path" : "library";
 
   test(`gRPC by HTTP/1.1 is refused before anything is done (${way})`, async (t) => {
-    const { port, topics } = await startApi(t, { direct });
+    const { port, topics } = await startApi(t, { fast });
     const message = create(ProduceRequestSchema, { topic: "default", records: [{}] });
     const options = {
       method: "POST",
@@ -43,7 +43,7 @@ for (const direct of [true, false]) {
   });
 
   test(`an unknown compression is answered with those that there are (${way})`, async (t) => {
-    const { port } = await startApi(t, { direct });
+    const { port } = await startApi(t, { fast });
     const session = await connect2(t, port);
     const message = toBinary(
       ConsumeRequestSchema,
@@ -72,7 +72,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a request may name the whole address, as to a proxy (${way})`, async (t) => {
-    const { port } = await startApi(t, { direct });
+    const { port } = await startApi(t, { fast });
     const at = `http://log.example.com:80`;
     const call = { method: "POST", headers: JSON_TYPE, body: TOPIC };
     assert.equal((await request(port, `${at}${CONSUME}`, call)).status, 200);
@@ -89,7 +89,7 @@ for (const direct of [true, false]) {
   });
 
   test(`a proxy is told not to keep a stream's messages back (${way})`, async (t) => {
-    const { port } = await startApi(t, { direct });
+    const { port } = await startApi(t, { fast });
     const session = await connect2(t, port);
     const message = toBinary(ConsumeRequestSchema, create(ConsumeRequestSchema, { topic: "none" }));
     const headers = { "content-type": "application/connect+proto" };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { watchAllocations } from "../../../src/platform/allocations.ts";
-import { bodies, clientsOf, LEAN, startApi, WAYS } from "../../support/in-process/api.ts";
+import { bodies, clientsOf, HAS_FAST_PATH, startApi, WAYS } from "../../support/in-process/api.ts";
 
 const JSON_WAY =
   WAYS.find(({ name, isBinary }) => name.startsWith("Connect") && !isBinary) ?? assert.fail();
@@ -37,5 +37,5 @@ test("tails in JSON get their own records, and share the work for equal ones", a
     }
   }
   // Converting the message for each tail would report 15 MiB of garbage.
-  if (LEAN) assert.ok(mibCount <= 3, `${mibCount} MiB`);
+  if (HAS_FAST_PATH) assert.ok(mibCount <= 3, `${mibCount} MiB`);
 });

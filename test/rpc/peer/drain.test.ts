@@ -42,10 +42,10 @@ test("calls of clients do not keep servers from speaking: they count apart", asy
   await two.host.until(() => two.host.received.length === 1);
 });
 
-test("servers speak when the direct path is off for clients", async (t) => {
+test("servers speak when the fast path is off for clients", async (t) => {
   const world = new PeerWorld(t);
-  const one = await world.start("one", { direct: false });
-  const two = await world.start("two", { direct: false });
+  const one = await world.start("one", { fast: false });
+  const two = await world.start("two", { fast: false });
   one.network.send("two", append(1, Uint8Array.of(1)));
   await two.host.until(() => two.host.received.length === 1);
   await assert.rejects(one.network.peers.propose("two", Uint8Array.of(1)));

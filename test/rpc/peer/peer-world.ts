@@ -213,7 +213,7 @@ export interface NodeOptions {
   readonly network?: Partial<PeerNetworkOptions>;
   readonly listen?: Partial<PortOptions>;
   readonly callLimits?: Partial<typeof REQUEST_LIMITS>;
-  readonly direct?: boolean;
+  readonly fast?: boolean;
   /** Default: found among `places`. */
   readonly addressOf?: (nodeId: string) => string | undefined;
 }
@@ -259,7 +259,7 @@ export class PeerWorld {
       errors,
       state,
       limits,
-      direct: options.direct,
+      fast: options.fast,
     });
     const onStream = (stream: HttpStream) => void calls.handle(stream, stream.target);
     return openPort(this.#t, onStream, options.listen);

@@ -22,8 +22,8 @@ import { FakeCluster } from "../fake-cluster.ts";
 import { FakeTopics } from "../fake-topics.ts";
 import { openPort } from "./ports.ts";
 
-/** All tests are to pass both ways: `PROGLOG_TEST_LEAN=off` sends every call the library's. */
-export const LEAN = process.env["PROGLOG_TEST_LEAN"] !== "off";
+/** All tests are to pass both ways: `PROGLOG_TEST_FAST_PATH=off` sends every call the library's. */
+export const HAS_FAST_PATH = process.env["PROGLOG_TEST_FAST_PATH"] !== "off";
 
 /** The whole API on a port, over topics in memory. */
 export interface Api {
@@ -65,7 +65,7 @@ export async function startApi(
     onFatal: (error) => {
       throw error;
     },
-    direct: LEAN,
+    fast: HAS_FAST_PATH,
     ...options,
   });
   const listener = await openPort(t, handler.onStream, {

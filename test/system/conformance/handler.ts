@@ -10,8 +10,8 @@ import { ConformanceMethods, type PathCounts } from "./methods.ts";
 import { ConformanceHandlers } from "./service.ts";
 
 export interface HandlerSetup {
-  /** True to serve by the direct path what it can serve. */
-  readonly isDirect: boolean;
+  /** True to serve by the fast path what it can serve. */
+  readonly isFast: boolean;
   /** Most bytes of a message; 0: as the server has it. */
   readonly receiveBytesMax: number;
   readonly clock: Clock;
@@ -23,7 +23,7 @@ export interface HandlerSetup {
 /** Serves the suite's service as `server/api-server.ts` serves ours: the same call server, the same answers beside it. */
 export function makeHandler(
   protos: Protos,
-  { isDirect, receiveBytesMax, clock, logger, counts }: HandlerSetup,
+  { isFast, receiveBytesMax, clock, logger, counts }: HandlerSetup,
 ): StreamHandler {
   const onFatal = (error: unknown) => {
     throw error;
@@ -47,7 +47,7 @@ export function makeHandler(
         hasNoFieldLimits: true,
       },
     ],
-    { state: new ServingState(), clock: early(clock), logger, limits, errors, direct: isDirect },
+    { state: new ServingState(), clock: early(clock), logger, limits, errors, fast: isFast },
   );
   return (stream) => {
     const [path = "", query = ""] = stream.target.split("?");

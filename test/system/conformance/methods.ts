@@ -12,7 +12,7 @@ import type { ConformanceCall, ConformanceHandlers } from "./service.ts";
 /** Calls that reached a method, by the path they came. */
 export interface PathCounts {
   library: number;
-  direct: number;
+  fast: number;
 }
 
 /** The suite's service on bytes, as ours are. The method that must not be there is not. */
@@ -43,9 +43,9 @@ export class ConformanceMethods {
       unary: {
         kind: "unary",
         isWrite: true,
-        serve: async (body, direct) => {
+        serve: async (body, served) => {
           const request = decode(protos.unaryRequest, body);
-          const answer = await handlers.unary(request, this.#begin(direct));
+          const answer = await handlers.unary(request, this.#begin(served));
           const desc = response("UnaryResponse");
           return encodedOf(toBinary(desc, create(desc, answer)));
         },
@@ -53,9 +53,9 @@ export class ConformanceMethods {
       idempotentUnary: {
         kind: "unary",
         isWrite: false,
-        serve: async (body, direct) => {
+        serve: async (body, served) => {
           const request = decode(protos.idempotentUnaryRequest, body);
-          const answer = await handlers.idempotentUnary(request, this.#begin(direct));
+          const answer = await handlers.idempotentUnary(request, this.#begin(served));
           const desc = response("IdempotentUnaryResponse");
           return encodedOf(toBinary(desc, create(desc, answer)));
         },
@@ -63,18 +63,18 @@ export class ConformanceMethods {
       serverStream: {
         kind: "server_streaming",
         isWrite: true,
-        serve: async (body, direct) => {
+        serve: async (body, served) => {
           const request = decode(protos.serverStreamRequest, body);
-          const answers = handlers.serverStream(request, this.#begin(direct));
+          const answers = handlers.serverStream(request, this.#begin(served));
           return generated(response("ServerStreamResponse"), answers);
         },
       },
       clientStream: {
         kind: "bidi_streaming",
         isWrite: true,
-        serve: async (input, direct) => {
+        serve: async (input, served) => {
           const requests = decodeAll(protos.clientStreamRequest, input);
-          const call = this.#begin(direct);
+          const call = this.#begin(served);
           async function* answer() {
             yield await handlers.clientStream(requests, call);
           }
@@ -84,9 +84,9 @@ export class ConformanceMethods {
       bidiStream: {
         kind: "bidi_streaming",
         isWrite: true,
-        serve: async (input, direct) => {
+        serve: async (input, served) => {
           const requests = decodeAll(protos.bidiStreamRequest, input);
-          const answers = handlers.bidiStream(requests, this.#begin(direct));
+          const answers = handlers.bidiStream(requests, this.#begin(served));
           return generated(response("BidiStreamResponse"), answers);
         },
       },
@@ -94,23 +94,23 @@ export class ConformanceMethods {
   }
 
   /** Asks for nothing before a method does: what nobody asks for takes a shorter way out. */
-  #begin(direct: Call): ConformanceCall {
-    this.#counts[direct.isOfLibrary ? "library" : "direct"] += 1;
-    const { deadlineMs, headers } = direct;
+  #begin(served: Call): ConformanceCall {
+    this.#counts[served.isOfLibrary ? "library" : "fast"] += 1;
+    const { deadlineMs, headers } = served;
     return {
       get requestHeader() {
-        return direct.requestHeader;
+        return served.requestHeader;
       },
       get responseHeader() {
-        return direct.responseHeader;
+        return served.responseHeader;
       },
       get responseTrailer() {
-        return direct.responseTrailer;
+        return served.responseTrailer;
       },
       deadlineMs,
       query: this.#queryOf(headers),
       get signal() {
-        return direct.signal;
+        return served.signal;
       },
     };
   }

@@ -3,7 +3,7 @@
  * for each configuration; that program only connects to this one. Prints its port, and when standard input ends, which
  * paths the calls have taken.
  *
- *   server.ts library|direct
+ *   server.ts library|fast
  */
 import { once } from "node:events";
 import net from "node:net";
@@ -56,10 +56,10 @@ function tlsOf({ useTls, serverCreds, clientTlsCert }: ServerRequest): TlsMateri
   return { cert, key, clientCa: Buffer.from(clientTlsCert) };
 }
 
-const isDirect = process.argv[2] === "direct";
+const isFast = process.argv[2] === "fast";
 const protos = new Protos();
 const clock = new SystemClock();
-const counts: PathCounts = { library: 0, direct: 0 };
+const counts: PathCounts = { library: 0, fast: 0 };
 
 /** Serves one configuration until the runner has ended its program. */
 async function serve(socket: net.Socket): Promise<void> {
@@ -68,7 +68,7 @@ async function serve(socket: net.Socket): Promise<void> {
   const tls = tlsOf(request);
   const receiveBytesMax = request.messageReceiveLimit;
   const onStream = makeHandler(protos, {
-    isDirect,
+    isFast,
     receiveBytesMax,
     clock,
     logger: LOGGER,

@@ -34,9 +34,9 @@ const client = fc
 // Goal: no client can break the server for the others. Method: clients say what real ones
 // say, damaged, in odd packets, and leave in the middle; then nothing is left of them, and
 // a good client is served.
-for (const direct of [true, false]) {
-  test(`damaged conversations harm nobody (${direct ? "direct path" : "library"})`, async (t) => {
-    const target = await Target.start(t, { direct });
+for (const fast of [true, false]) {
+  test(`damaged conversations harm nobody (${fast ? "fast path" : "library"})`, async (t) => {
+    const target = await Target.start(t, { fast });
     await fc.assert(
       fc.asyncProperty(
         fc.array(client, { minLength: 1, maxLength: CLIENTS_MAX }),
