@@ -147,7 +147,8 @@ test("imports follow the layers in ARCHITECTURE.md", async () => {
   for (const [path, text] of await sources()) {
     const directory = path.includes("/") ? (path.split("/")[0] ?? "") : "";
     if (directory === "") continue;
-    if (MAY_IMPORT[directory] === undefined) faults.push(`${path}: unknown folder ${directory}/`);
+    if (MAY_IMPORT[directory] === undefined)
+      faults.push(`${path}: unknown directory ${directory}/`);
     for (const [, specifier = ""] of text.matchAll(/\b(?:from|import\() ?"([^"]+)"/g)) {
       const isOurs = specifier.startsWith(".");
       const file = isOurs ? posix.join(posix.dirname(path), specifier) : undefined;
@@ -257,16 +258,40 @@ for (const root of ["src", "bench", "scripts"]) {
   });
 }
 
+/** The subdirectories of these directories, from the lowest up. The files at the top are above them all. */
+const ORDER_WITHIN: Record<string, readonly string[]> = {
+  topics: [
+    ...["definitions", "records"],
+    ...["groups", "delays", "schedules", "transactions", "producers", "state"],
+    ...["reading", "keys", "cleanup", "erasure", "replica"],
+    ...["backup", "delivery", "jobs"],
+  ],
+  archive: ["stores", "format", "verifying", "writing", "restoring", "cuts"],
+};
+
+for (const [parent, order] of Object.entries(ORDER_WITHIN)) {
+  test(`imports within ${parent}/ follow the order in ARCHITECTURE.md`, async () => {
+    const root = `src/${parent}/`;
+    const rankOf = (path: string) => {
+      const [directory = "", ...rest] = path.slice(root.length).split("/");
+      if (rest.length === 0) return order.length;
+      assert.ok(order.includes(directory), `${root}${directory}/ has no place in the order`);
+      return order.indexOf(directory);
+    };
+    const faults: string[] = [];
+    for (const [path, imports] of await importGraph(root)) {
+      const rank = rankOf(path);
+      const above = imports.filter((target) => target.startsWith(root) && rankOf(target) > rank);
+      faults.push(...above.map((target) => `${path} must not import ${target}`));
+    }
+    assert.deepEqual(faults, []);
+  });
+}
+
 /** The sibling directories that import each other, and why. This list may only shrink. */
 const MUTUAL_IMPORTS = {
   "sdk/admin <-> sdk/jobs":
     "Jobs are controlled through administrative calls, and schedules report the IDs of their jobs.",
-  "topics/delays <-> topics/groups":
-    "Groups read the copies of due records, and a copy is erased only when the groups allow it.",
-  "topics/delays <-> topics/jobs":
-    "A job can be a delayed record, and one entry changes both its due time and its outcome.",
-  "topics/groups <-> topics/jobs":
-    "A job is a record of a consumer group, and the group's state contains the ledger of its jobs.",
 };
 
 test("only the listed sibling directories of src/ import each other", async () => {
