@@ -3,7 +3,7 @@
  * of its own, as users run them, and its time is that of the whole process. The server is the executable.
  * `--go` measures the Go library instead of the TypeScript client.
  *
- *   npm run build:exe && npm run build:npm && node bench/append-all.ts --rounds 5 --bytes 14 --records 4000000
+ *   npm run build && node scripts/build/npm-package.ts && node bench/append-all.ts --rounds 5 --bytes 14 --records 4000000
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { closeSync, openSync, writeFileSync, writeSync } from "node:fs";

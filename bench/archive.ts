@@ -1,12 +1,12 @@
 /**
  * Measures the time and the peak memory of an import, a backup, both kinds of verification, and a restore.
  *
- *   node bench/archive.ts [--bytes 10GiB] [--json] [--bucket] [--publish]     default 1 GiB in a directory
+ *   npm run bench -- archive [--bytes 10GiB] [--json] [--bucket] [--publish]     default 1 GiB in a directory
  *
  * The records are lines of 1 KiB in base64, or with `--json` objects of about 100 bytes. The servers run with
  * `--memory-limit 256MiB`. With `--bucket`, the archive is in Garage on this machine. Prints JSON lines, in which
  * `rateToImport` is the import's time divided by that of the step, and `cpuRateToImport` the same for the CPU time of the
- * command and the server. Needs `npm run build:exe`, Linux, and free disk space of about twice the size. `--publish` also
+ * command and the server. Needs `npm run build`, Linux, and free disk space of about twice the size. `--publish` also
  * replaces the published results.
  */
 import { spawn } from "node:child_process";

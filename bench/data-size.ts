@@ -4,7 +4,7 @@
  *
  *   node bench/data-size.ts [--bytes 10GiB]     default 2 GiB; records of 1 KiB
  *
- * Prints JSON lines. Needs `npm run build:exe`.
+ * Prints JSON lines. Needs `npm run build`.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";

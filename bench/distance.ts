@@ -1,7 +1,7 @@
 /**
  * How fast each library appends to one partition and reads it, through a proxy that delays the traffic.
  *
- *   npm run build:exe && node bench/distance.ts --round-trip-ms 60 --megabytes 200 | node bench/table.ts
+ *   npm run build && node bench/distance.ts --round-trip-ms 60 --megabytes 200 | node bench/table.ts
  */
 import assert from "node:assert/strict";
 import { parseArgs } from "node:util";

@@ -15,7 +15,7 @@ import { GENERATOR, OTHER_RUNTIMES, proglogForPages, REFERENCE } from "./systems
 import { measureCalls, PACED_TURN } from "./turns.ts";
 import { FIRST_CALL, ROWS, type Row } from "./workloads.ts";
 
-const USAGE = `Usage: npm run bench:calls -- [OPTIONS]
+const USAGE = `Usage: npm run bench -- calls [OPTIONS]
 
 Measures calls in JSON, gRPC-Web and gRPC, and 500 tails, in about seven minutes. It needs Linux and Go.
 

@@ -1,4 +1,4 @@
-/** The servers of `npm run bench:calls`. */
+/** The servers of `npm run bench -- calls`. */
 import { join, resolve } from "node:path";
 import { pathOf } from "../compare/generator.ts";
 import { describeProglog, runTool } from "../compare/install.ts";

@@ -1,4 +1,4 @@
-/** Warms up the servers of `npm run bench:calls`, and lets them take turns. */
+/** Warms up the servers of `npm run bench -- calls`, and lets them take turns. */
 import { join } from "node:path";
 import { Comparison, type Settings } from "../compare/comparison.ts";
 import type { Deployment } from "../compare/deployment.ts";

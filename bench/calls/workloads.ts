@@ -1,4 +1,4 @@
-/** The workloads of `npm run bench:calls`. Results and tables refer to them by `id`. */
+/** The workloads of `npm run bench -- calls`. Results and tables refer to them by `id`. */
 import type { Workload } from "../compare/workloads.ts";
 
 export const ORIGIN = "http://localhost:5173";

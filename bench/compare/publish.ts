@@ -1,4 +1,4 @@
-/** Saves the results from which `npm run bench:publish` generates the manual's figures. */
+/** Saves the results from which `npm run bench -- publish` generates the manual's figures. */
 import { writeFileSync } from "node:fs";
 import { encodeResults, type Results, withoutBaseline } from "./results.ts";
 
@@ -12,6 +12,6 @@ export function publishedFiles(results: Results): Map<string, string> {
 export function writeFiles(files: ReadonlyMap<string, string>): void {
   for (const [path, content] of files) {
     writeFileSync(path, content);
-    process.stderr.write(`Wrote ${path}. Run "npm run bench:publish" to update the manual.\n`);
+    process.stderr.write(`Wrote ${path}. Run "npm run bench -- publish" to update the manual.\n`);
   }
 }

@@ -36,7 +36,7 @@ const PARTS = new Map([
   ["syncs", countSyncs],
 ]);
 
-const USAGE = `Usage: npm run bench:compare -- [OPTIONS]
+const USAGE = `Usage: npm run bench -- compare [OPTIONS]
 
 Installs the other systems, builds proglog, measures all of them and prints the tables. A run
 without --parts and --quick also replaces ${RESULTS_PATH}.

@@ -12,7 +12,7 @@
  * - deliver: so many appends a second, of one record or of 100; the time from the start of an append until a member has
  *   each record.
  *
- * Needs `npm run build:exe` and Go, and installs the other systems like `npm run bench:compare`. Prints JSON lines, medians
+ * Needs `npm run build` and Go, and installs the other systems like `npm run bench -- compare`. Prints JSON lines, medians
  * of the rounds; ratios are those of records a second, or of the p99. It takes about 5 minutes.
  */
 import { resolve } from "node:path";

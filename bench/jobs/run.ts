@@ -16,7 +16,7 @@ import { loadBullMq, openProglog } from "./queues.ts";
 import { publishedFiles, sectionsOf } from "./report.ts";
 import { WORKLOADS, type Workload } from "./workloads.ts";
 
-const USAGE = `Usage: npm run bench:jobs -- [OPTIONS]
+const USAGE = `Usage: npm run bench -- jobs [OPTIONS]
 
 Measures job queues on proglog and on BullMQ with Redis, in about three minutes. It needs Linux.
 A run without the first five options also replaces bench/jobs/results.jsonl.

@@ -5,7 +5,7 @@ import { PARTITION_COUNTS, PRODUCER_COUNTS, type SteadyOptions, steadyLoads } fr
 import { PUBLISHED_CODECS } from "./tables.ts";
 import { TRANSACTION_CODECS } from "./transactions.ts";
 
-export const USAGE = `Usage: npm run bench:kafka -- [OPTIONS]
+export const USAGE = `Usage: npm run bench -- kafka [OPTIONS]
 
 Measures Kafka's clients against proglog and against Apache Kafka, and prints the tables. The systems
 take turns, and proglog always syncs before it responds. There are four parts:

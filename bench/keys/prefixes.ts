@@ -1,4 +1,4 @@
-/** The part of `npm run bench:keys` that measures prefixes, lists and erasure. `prefixes/main.go` describes the records. */
+/** The part of `npm run bench -- keys` that measures prefixes, lists and erasure. `prefixes/main.go` describes the records. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Deployment } from "../compare/deployment.ts";
 import { duration, type Flags } from "../compare/generator.ts";

@@ -21,7 +21,7 @@ import { CONFIGURATIONS, measurePrefixes, GENERATOR as PREFIX_GENERATOR } from "
 import { PREFIXES_PATH, prefixTablesOf, RESULTS_PATH, tablesOf } from "./report.ts";
 import { CONNECTIONS, GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
 
-const USAGE = `Usage: npm run bench:keys -- [OPTIONS]
+const USAGE = `Usage: npm run bench -- keys [OPTIONS]
 
 Measures look-ups by key and reads by prefix, in about 40 minutes. It needs Linux, Go, and 12 GB of memory.
 

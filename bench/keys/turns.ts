@@ -1,4 +1,4 @@
-/** What the parts of `npm run bench:keys` share: servers take turns, and are idle before each. */
+/** What the parts of `npm run bench -- keys` share: servers take turns, and are idle before each. */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Deployment } from "../compare/deployment.ts";

@@ -1,4 +1,4 @@
-/** The parts of `npm run bench:keys` that look up single keys. */
+/** The parts of `npm run bench -- keys` that look up single keys. */
 import { Deployment } from "../compare/deployment.ts";
 import { duration, type Flags, runGenerator } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";

@@ -28,7 +28,7 @@ import {
 import { jetStreamSubject, kafkaSubject, proglogSubject, type Subject } from "./subjects.ts";
 import { Testbed } from "./testbed.ts";
 
-const USAGE = `Usage: npm run bench:pauses -- [OPTIONS]
+const USAGE = `Usage: npm run bench -- pauses [OPTIONS]
 
 Starts three servers for each row, makes the leader faulty, and prints the longest pause of each
 client. It needs root on Linux, iproute2, Go, Maven, Java and Python.

@@ -2,7 +2,7 @@
  * Runs this version and the previous release in turns under the same load, and prints the medians. It needs root on Linux 5.19
  * or later, Go, and a clone with its history.
  *
- *   npm run build:exe && node bench/previous/run.ts | node bench/table.ts
+ *   npm run build && node bench/previous/run.ts | node bench/table.ts
  *
  *   CONDITION...     only these conditions of `conditions.ts`
  *   --rounds N       turns per version and condition; the default is 3

@@ -2,7 +2,7 @@
  * How fast the Python library appends records of 100 bytes, beside kafka-python on the same server. One thread appends
  * and then waits for all acknowledgements. The time excludes the start of the process.
  *
- *   npm run build:exe && node bench/python/run.ts --rounds 5 --records 500000
+ *   npm run build && node bench/python/run.ts --rounds 5 --records 500000
  */
 import { execFileSync } from "node:child_process";
 import { delimiter, join, resolve } from "node:path";

@@ -1,4 +1,4 @@
-/** `npm run bench:publish` rewrites the published figures, and fails unless all come from one version. */
+/** `npm run bench -- publish` rewrites the published figures, and fails unless all come from one version. */
 import { writeFileSync } from "node:fs";
 import { findInconsistentResults, generatedFiles } from "./pages.ts";
 

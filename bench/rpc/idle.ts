@@ -5,7 +5,7 @@
  *
  *   node bench/rpc/idle.ts [--rounds 7] [--runtimes bun,node]
  *
- * Prints JSON lines. Needs `npm run build:exe`. Takes about 2 minutes.
+ * Prints JSON lines. Needs `npm run build`. Takes about 2 minutes.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { printBanner } from "../support/banner.ts";

@@ -32,7 +32,7 @@ export function startProglog(
   return startServer([resolve(checkout, binOf(runtime)), main, ...serveArguments(dir), ...flags]);
 }
 
-/** The executable that `npm run build:exe` makes. */
+/** The executable that `npm run build` makes. */
 export function startExecutable(dir: string): Promise<Server> {
   return startServer([resolve("dist/proglog"), ...serveArguments(dir)]);
 }

@@ -3,8 +3,8 @@
  * `codec-sources.ts`. The result is committed, so only a change of those needs Zig, which is the compiler, and
  * Cargo, which downloads the libraries. The same inputs give the same bytes.
  *
- *   npm run build:codecs
- *   npm run build:codecs -- --check   fails if an input has changed since the last build, and needs neither tool
+ *   npm run generate -- codecs
+ *   npm run generate -- codecs --check   fails if an input has changed since the last build, and needs neither tool
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -106,7 +106,7 @@ function moduleText(base64: string): string {
 if (process.argv.includes("--check")) {
   const text = readFileSync(MODULE, "utf8");
   if (text !== moduleText(text.split('"')[1] ?? ""))
-    throw new Error(`${MODULE} does not match its inputs: run "npm run build:codecs"`);
+    throw new Error(`${MODULE} does not match its inputs: run "npm run generate -- codecs"`);
 } else {
   if (spawnSync("zig", ["version"], { encoding: "utf8" }).stdout?.trim() !== ZIG_VERSION)
     throw new Error(`Cannot build the codecs: install Zig ${ZIG_VERSION}`);

@@ -2,8 +2,8 @@
  * Builds `src/raft/wasm/raft.wasm` out of the Go sources beside it and writes `BUILD_INFO.txt`.
  * The result is in the repository: only who changes the sources or upgrades needs Go.
  *
- *   npm run build:raft
- *   npm run build:raft -- --check   builds elsewhere and compares bytes
+ *   npm run generate -- raft
+ *   npm run generate -- raft --check   builds elsewhere and compares bytes
  *
  * The bytes depend on the version of Go, so the check uses the one in `BUILD_INFO.txt`, which Go downloads if necessary.
  */
@@ -63,7 +63,7 @@ function check(version: string): void {
     const bytes = readFileSync(built);
     if (!bytes.equals(readFileSync(MODULE)) || buildInfo(version, bytes) !== RECORDED) {
       throw new Error(
-        `${MODULE} or ${BUILD_INFO} does not match the sources: run "npm run build:raft"`,
+        `${MODULE} or ${BUILD_INFO} does not match the sources: run "npm run generate -- raft"`,
       );
     }
   } finally {

@@ -1,5 +1,5 @@
 /**
- * Builds the Grafana dashboard, which `npm run docs` writes to deploy/grafana/proglog.json. The queries use the
+ * Builds the Grafana dashboard, which `npm run generate -- docs` writes to deploy/grafana/proglog.json. The queries use the
  * metrics listed in docs/reference/metrics.md.
  */
 

@@ -34,7 +34,7 @@ for (const [path, source] of Object.entries(FILES)) {
 }
 if (stale.length > 0) {
   process.stderr.write(
-    `Out of date: ${stale.join(", ")}. Run "npm run docs" and commit the result.\n`,
+    `Out of date: ${stale.join(", ")}. Run "npm run generate -- docs" and commit the result.\n`,
   );
   process.exitCode = 1;
 }

@@ -41,7 +41,7 @@ export function generateClient(out: string): void {
     rmSync(out, { recursive: true, force: true });
     for (const [file, text] of texts) {
       mkdirSync(dirname(join(out, file)), { recursive: true });
-      const notice = `// Generated from ${sourceOf(file)} by "npm run generate". Do not edit.\n`;
+      const notice = `// Generated from ${sourceOf(file)} by "npm run generate -- code". Do not edit.\n`;
       writeFileSync(join(out, file), notice + text);
     }
   } finally {

@@ -34,7 +34,7 @@ function bundle(entry: string, format: "esm" | "iife"): string {
 }
 
 function moduleOf(files: Readonly<Record<string, string>>): string {
-  return `// Made from ${SOURCE} by "npm run generate".
+  return `// Made from ${SOURCE} by "npm run generate -- code".
 export const FILES: Readonly<Record<string, string>> = ${JSON.stringify(files, undefined, 2)};
 `;
 }

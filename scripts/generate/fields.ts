@@ -32,7 +32,7 @@ const INPUTS = [
 /** A tag of this field number or a lower one is a varint of one byte. */
 const ONE_BYTE_NUMBER_MAX = 15;
 
-const HEAD = `// Generated from proto/ by "npm run generate". Do not edit.
+const HEAD = `// Generated from proto/ by "npm run generate -- code". Do not edit.
 //
 // MESSAGE_FIELD_NUMBER is the number of a field. MESSAGE_FIELD_TAG is its tag, which combines the
 // number with the wire type. A repeated numeric field has the tag of its packed encoding.

@@ -1,5 +1,5 @@
 /**
- * Generates the messages of the Go library with `buf generate`. It needs Go, so it is not part of scripts/generate/main.ts.
+ * Generates the messages of the Go library with `buf generate`. It needs Go, so it is not part of scripts/generate/code.ts.
  * `--check` fails when the committed files differ.
  *
  * A Go program panics if it links two copies of a proto file or message. The library's copy therefore gets a package and
@@ -77,7 +77,7 @@ try {
     );
     if (stale.length > 0) {
       process.stderr.write(`${TARGET} is outdated: ${stale.join(", ")}\n`);
-      process.stderr.write('Run "npm run generate:go" and commit the result.\n');
+      process.stderr.write('Run "npm run generate -- go" and commit the result.\n');
       process.exitCode = 1;
     }
   } else {

@@ -1,6 +1,6 @@
 /**
  * Generates the OpenAPI description of the unary methods with gRPC-Gateway's generator (ADR 104). It needs Go, so it is not
- * part of scripts/generate/main.ts. `--check` fails when the committed file differs.
+ * part of scripts/generate/code.ts. `--check` fails when the committed file differs.
  */
 import { execFileSync } from "node:child_process";
 import {
@@ -206,7 +206,7 @@ function merge(services: readonly Description[]): object {
 const { values } = parseArgs({ options: { check: { type: "boolean" } } });
 const scratch = mkdtempSync(join(tmpdir(), "proglog-openapi-"));
 try {
-  const text = `// Made from proto/ by "npm run generate:openapi".
+  const text = `// Made from proto/ by "npm run generate -- openapi".
 export const OPENAPI: string = ${JSON.stringify(`${JSON.stringify(merge(runGenerator(scratch)), undefined, 2)}\n`)};
 `;
   if (!values.check) {
@@ -214,7 +214,7 @@ export const OPENAPI: string = ${JSON.stringify(`${JSON.stringify(merge(runGener
     writeFileSync(TARGET, text);
   } else if (readFileSync(TARGET, "utf8") !== text) {
     process.stderr.write(`${TARGET} is outdated\n`);
-    process.stderr.write('Run "npm run generate:openapi" and commit the result.\n');
+    process.stderr.write('Run "npm run generate -- openapi" and commit the result.\n');
     process.exitCode = 1;
   }
 } finally {

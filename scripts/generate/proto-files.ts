@@ -22,7 +22,7 @@ export function protoFilesModule(): string {
       .sort(([one], [other]) => (one < other ? -1 : 1))
       .map(([path, source]) => [path, readFileSync(source, "utf8")]),
   );
-  return `// Made from proto and ${TEMPLATE_DIR} by "npm run generate".
+  return `// Made from proto and ${TEMPLATE_DIR} by "npm run generate -- code".
 export const FILES: Readonly<Record<string, string>> = ${JSON.stringify(files, undefined, 2)};
 `;
 }

@@ -45,7 +45,7 @@ for (const file of new Set([...wanted.keys(), ...globSync(join(TARGET, "*_pb2.*"
   const text = wanted.get(file);
   if (existsSync(file) && readFileSync(file, "utf8") === text) continue;
   if (values.check) {
-    process.stderr.write(`${file} is outdated. Run "npm run generate:python" and commit it.\n`);
+    process.stderr.write(`${file} is outdated. Run "npm run generate -- python" and commit it.\n`);
     process.exitCode = 1;
   } else if (text === undefined) rmSync(file);
   else writeFileSync(file, text);

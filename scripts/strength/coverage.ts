@@ -4,7 +4,7 @@ import { unexecutedSites } from "./reach.ts";
 import { describeSite } from "./sources.ts";
 import { overlaps } from "./targets.ts";
 
-const HELP = `Usage: npm run test:coverage -- [OPTION]... [PATH]...
+const HELP = `Usage: npm run suite -- coverage [OPTION]... [PATH]...
 
 Lists the statements and branches that no related test executes, and exits with 1 if there are any.
 

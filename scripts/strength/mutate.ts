@@ -11,7 +11,7 @@ import { drawSample, MutantRunner, mutantsOf } from "./mutants.ts";
 import { describeSite } from "./sources.ts";
 import { overlaps } from "./targets.ts";
 
-const HELP = `Usage: npm run test:mutate -- [OPTION]... [PATH]...
+const HELP = `Usage: npm run suite -- mutate [OPTION]... [PATH]...
 
 Makes the condition of one "if" after another false, in memory, and runs the related tests.
 Exits with 1 unless a test fails for each of them.

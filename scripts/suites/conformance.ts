@@ -2,9 +2,9 @@
  * Runs the official Connect conformance suite against this server's listener and call
  * server, by both paths and on every runtime, and ends with "N passed, N failed".
  *
- *   npm run conformance
- *   npm run conformance -- --runtime bun --path fast
- *   npm run conformance -- --path fast --run 'Timeouts/**' --trace
+ *   npm run suite -- conformance
+ *   npm run suite -- conformance --runtime bun --path fast
+ *   npm run suite -- conformance --path fast --run 'Timeouts/**' --trace
  *
  *   --runtime node|bun|deno  only this runtime; may be repeated
  *   --path library|fast  only this path; may be repeated

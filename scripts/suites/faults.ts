@@ -1,9 +1,9 @@
 /**
  * Three servers as processes, each in a network namespace, on a small disk and with a clock of its
  * own, under steady load, while one thing after the other goes wrong. As root on Linux; what is
- * not possible on this machine is named and left out. Needs `npm run build:exe`.
+ * not possible on this machine is named and left out. Needs `npm run build`.
  *
- *   npm run faults -- [--minutes 5] [--seed N] [--only WORD,WORD] [--without WORD,WORD]
+ *   npm run suite -- faults [--minutes 5] [--seed N] [--only WORD,WORD] [--without WORD,WORD]
  *       [--servers 3] [--pace 5] [--list] [--keep]
  *
  * Every fault comes once before any comes again. `--only "cut off,kill"` takes those whose names

@@ -2,8 +2,8 @@
  * Runs h2spec, which tries the rules of HTTP/2 and HPACK one by one, against the HTTP/2
  * engine: on both runtimes, in plaintext and over TLS. Ends with "N passed, N failed".
  *
- *   node scripts/suites/h2spec.ts
- *   node scripts/suites/h2spec.ts --runtime bun http2/6.5
+ *   npm run suite -- h2spec
+ *   npm run suite -- h2spec --runtime bun http2/6.5
  *
  *   --runtime node|bun  only this runtime; may be repeated
  *

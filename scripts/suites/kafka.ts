@@ -1,8 +1,8 @@
 /**
  * Runs Kafka's clients and tools against the executable, and ends with "N passed, N failed".
  *
- *   npm run test:kafka
- *   npm run test:kafka -- clients --servers 1 --run 'kcat: codec'
+ *   npm run suite -- kafka
+ *   npm run suite -- kafka clients --servers 1 --run 'kcat: codec'
  *
  *   SUITE...        only these suites
  *   --servers 1|3   only with this number of servers; may be repeated

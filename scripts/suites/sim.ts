@@ -3,12 +3,12 @@
  * they are told, and checks of all of it. A run is a function of its seed, the sources and the runtime: Node and Bun
  * give different ones.
  *
- *   npm run sim -- --seed 17
- *   npm run sim -- --seed 17 --trace /tmp/17.txt --log
- *   npm run sim -- --seeds 200
- *   npm run sim -- --minutes 30
- *   npm run sim -- --product --minutes 30
- *   npm run sim -- --replicas --minutes 30
+ *   npm run suite -- sim --seed 17
+ *   npm run suite -- sim --seed 17 --trace /tmp/17.txt --log
+ *   npm run suite -- sim --seeds 200
+ *   npm run suite -- sim --minutes 30
+ *   npm run suite -- sim --product --minutes 30
+ *   npm run suite -- sim --replicas --minutes 30
  *
  *   --replicas    runs the narrow simulation of one partition's replicas (test/system/sim/replicas/); it takes --seed,
  *                 --seeds, --minutes, --log and --mutant, with the mutants of that directory

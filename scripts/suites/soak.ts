@@ -1,8 +1,8 @@
 /**
  * Runs three servers under a light mixed load, and reports how their use of resources develops. Needs Linux and
- * `npm run build:exe`. See docs/internals/testing.md.
+ * `npm run build`. See docs/internals/testing.md.
  *
- *   npm run soak -- [--minutes 120] [--only WORKLOAD,WORKLOAD] [--speed 1]
+ *   npm run suite -- soak [--minutes 120] [--only WORKLOAD,WORKLOAD] [--speed 1]
  */
 import { randomUUID } from "node:crypto";
 import { appendFileSync, writeFileSync } from "node:fs";

@@ -2,8 +2,8 @@
  * Runs the official suite and the official client of the Durable Streams protocol against the executable, on one server
  * and on three, each request to the next one, and ends with "N passed, N failed".
  *
- *   node scripts/suites/streams.ts
- *   node scripts/suites/streams.ts --servers 1 --run 'Long-Poll'
+ *   npm run suite -- streams
+ *   npm run suite -- streams --servers 1 --run 'Long-Poll'
  *
  *   --servers 1|3   only with so many; may be repeated
  *   --run PATTERN   only tests whose whole name has this regular expression

@@ -2,8 +2,8 @@
  * Installs the missing programs that the tests need, and fails if a required one is still missing. Debian's packages are
  * installed on the machine, with sudo unless the user is root. All other programs go into dist/tools.
  *
- *   npm run test:setup               the programs of `npm run test:ci`
- *   npm run test:setup -- release    those of `npm run test:release`
+ *   npm run test:setup               the programs of `npm run suite -- ci`
+ *   npm run test:setup -- release    those of `npm run suite -- release`
  *   npm run test:setup -- garage go  only these programs
  */
 import { spawnSync } from "node:child_process";

@@ -1,4 +1,4 @@
-/** The command line of `npm test`, `npm run test:ci` and `npm run test:release`, which pass their tier as `--tier`. */
+/** The command line of `npm test`, `npm run suite -- ci` and `npm run suite -- release`, which pass their tier as `--tier`. */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { parseTier, TIERS } from "../../test/support/tier.ts";
@@ -10,7 +10,8 @@ import { parseShard, stepsOfShard } from "./schedule.ts";
 import type { Step } from "./step.ts";
 import { stepsOf } from "./steps.ts";
 
-const USAGE = `Usage: npm test | npm run test:ci | npm run test:release [-- OPTIONS WORD...]
+const USAGE = `Usage: npm test -- [OPTIONS WORD...]
+       npm run suite -- ci|release [OPTIONS WORD...]
 
   WORD...     Run only the steps that have one of these words in their name.
   --shard N/M Run only the Nth of M parts, which together have every step.
@@ -18,7 +19,11 @@ const USAGE = `Usage: npm test | npm run test:ci | npm run test:release [-- OPTI
   --resume    Leave out the steps that have passed at this revision.
   --no-build  Use the executable and the packages in dist/. The results are not recorded.`;
 
-const COMMANDS = { fast: "npm test", ci: "npm run test:ci", release: "npm run test:release" };
+const COMMANDS = {
+  fast: "npm test",
+  ci: "npm run suite -- ci",
+  release: "npm run suite -- release",
+};
 
 const LATER_TIERS = {
   fast: [`lint, types, browsers, other languages and the slower tests ("${COMMANDS.ci}")`],

@@ -82,7 +82,7 @@ const leftMs = () => TIME_MS - (performance.now() - begunMs);
 const commands = new Map<string, readonly string[]>([
   ["lint", ["biome", "check", "--error-on-warnings", "."]],
   ["types", ["tsc", "-p", "."]],
-  ["generated:code", ["node", "scripts/generate/main.ts", "--check"]],
+  ["generated:code", ["node", "scripts/generate/code.ts", "--check"]],
   ["generated:docs", ["node", "scripts/docs/main.ts", "--check"]],
   ["types:console", ["tsc", "-p", "src/console"]],
   ["test/architecture.test.ts", testCommand("bun", ["test/architecture.test.ts"])],

@@ -41,7 +41,7 @@ const CHECKS = [
   // With several threads, tsc does part of its work more than once.
   command("types", ["ci"], "tsc -p . --singleThreaded"),
   command("types:console", ["ci"], "tsc -p src/console"),
-  command("generated:code", ["ci"], "node scripts/generate/main.ts --check"),
+  command("generated:code", ["ci"], "node scripts/generate/code.ts --check"),
   command("generated:docs", ["ci"], "node scripts/docs/main.ts --check"),
   command("generated:codecs", ["ci"], "node scripts/build/codecs-wasm.ts --check"),
   command("generated:openapi", ["ci"], "node scripts/generate/openapi.ts --check", {

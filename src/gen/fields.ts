@@ -1,4 +1,4 @@
-// Generated from proto/ by "npm run generate". Do not edit.
+// Generated from proto/ by "npm run generate -- code". Do not edit.
 //
 // MESSAGE_FIELD_NUMBER is the number of a field. MESSAGE_FIELD_TAG is its tag, which combines the
 // number with the wire type. A repeated numeric field has the tag of its packed encoding.

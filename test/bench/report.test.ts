@@ -50,7 +50,7 @@ const INVENTED: Results = {
 
 test("the benchmarks page and the README match the recorded results", () => {
   for (const [path, content] of generatedFiles()) {
-    const hint = `${path} is stale: run npm run bench:publish`;
+    const hint = `${path} is stale: run npm run bench -- publish`;
     assert.equal(readFileSync(path, "utf8"), content, hint);
   }
 });

@@ -3,7 +3,7 @@
  * do more in the later ones. docs/internals/testing.md describes the tiers.
  */
 
-/** `npm test`, `npm run test:ci` and `npm run test:release`. */
+/** `npm test`, `npm run suite -- ci` and `npm run suite -- release`. */
 export const TIERS = ["fast", "ci", "release"] as const;
 
 export type Tier = (typeof TIERS)[number];

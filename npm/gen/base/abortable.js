@@ -1,4 +1,4 @@
-// Generated from src/base/abortable.ts by "npm run generate". Do not edit.
+// Generated from src/base/abortable.ts by "npm run generate -- code". Do not edit.
 /** Calls `listener` when `signal` is aborted, at once when it was. @returns a function that ends it */
 export function onAbort(signal, listener) {
     if (signal.aborted)

@@ -1,4 +1,4 @@
-// Generated from src/base/archive-status.ts by "npm run generate". Do not edit.
+// Generated from src/base/archive-status.ts by "npm run generate -- code". Do not edit.
 /* How the command line and the console describe the verification, the cuts and the retention of the continuous archive. */
 import { printFirst, printNames } from "./text.js";
 /** Values of the API's `CutState`. */

@@ -1,4 +1,4 @@
-// Generated from src/base/backoff.ts by "npm run generate". Do not edit.
+// Generated from src/base/backoff.ts by "npm run generate -- code". Do not edit.
 /** Makes every delay its nominal value, for retries that do not compete with those of other processes. */
 export const NO_JITTER = { safeInteger: () => 2 ** 52 };
 /** The shortest and the longest nominal delay of the clients. */

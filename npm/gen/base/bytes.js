@@ -1,4 +1,4 @@
-// Generated from src/base/bytes.ts by "npm run generate". Do not edit.
+// Generated from src/base/bytes.ts by "npm run generate -- code". Do not edit.
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /** Thrown by an encoder for a value that its field cannot hold. Nothing may be written or sent then. */
 export class UnfitValueError extends Error {

@@ -1,4 +1,4 @@
-// Generated from src/base/deferred.ts by "npm run generate". Do not edit.
+// Generated from src/base/deferred.ts by "npm run generate -- code". Do not edit.
 /** `Promise.withResolvers` for the client, which also runs on Node.js 20. */
 export function deferred() {
     let resolve;

@@ -1,4 +1,4 @@
-// Generated from src/base/job-identity.ts by "npm run generate". Do not edit.
+// Generated from src/base/job-identity.ts by "npm run generate -- code". Do not edit.
 /**
  * The tag of the append time that the copy of a delayed record gets from its original: field 8, a varint. The protos do not
  * declare it, because a stored record may have an unknown field of that number and another type, which decoders would then fail on.

@@ -1,4 +1,4 @@
-// Generated from src/base/member-names.ts by "npm run generate". Do not edit.
+// Generated from src/base/member-names.ts by "npm run generate -- code". Do not edit.
 /*
  * The client libraries and the CLI name the members of a consumer group `HOST.PID.RANDOM`, optionally followed by `-N`, so
  * that operators can tell which process holds or has failed a record. The server uses this only to count workers, to

@@ -1,4 +1,4 @@
-// Generated from src/base/option-names.ts by "npm run generate". Do not edit.
+// Generated from src/base/option-names.ts by "npm run generate -- code". Do not edit.
 /** Refuses the options that a JavaScript program passes to the package by a wrong name or with a value of the wrong kind. */
 import { didYouMean } from "./text.js";
 /** For each of our names, those of other libraries and of the API, in lower case and without separators. */

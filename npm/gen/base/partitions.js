@@ -1,4 +1,4 @@
-// Generated from src/base/partitions.ts by "npm run generate". Do not edit.
+// Generated from src/base/partitions.ts by "npm run generate -- code". Do not edit.
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /**
  * How a partitioned topic names its partitions and assigns records to them (ADR 57). Servers and clients share this

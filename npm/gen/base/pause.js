@@ -1,4 +1,4 @@
-// Generated from src/base/pause.ts by "npm run generate". Do not edit.
+// Generated from src/base/pause.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "./abortable.js";
 /**
  * Resolves after `delayMs`. Every other wait uses `wait.ts`, which the client's first bundle has no room for.

@@ -1,4 +1,4 @@
-// Generated from src/base/retries.ts by "npm run generate". Do not edit.
+// Generated from src/base/retries.ts by "npm run generate -- code". Do not edit.
 /* The back-off of a consumer group, for the server and for the clients that explain or choose its settings. */
 import { DAY_MS } from "./units.js";
 /** How long a new consumer group retries a record by default. */

@@ -1,4 +1,4 @@
-// Generated from src/base/routing-headers.ts by "npm run generate". Do not edit.
+// Generated from src/base/routing-headers.ts by "npm run generate -- code". Do not edit.
 /** The headers with which clients find a partition's leader. Servers write them, and `client-core/leaders.ts` reads them. */
 /** In the response to a forwarded call: the server that served it, as `ID@HOST:PORT`. */
 export const FORWARDED_TO_HEADER = "proglog-forwarded-to";

@@ -1,4 +1,4 @@
-// Generated from src/base/semaphore.ts by "npm run generate". Do not edit.
+// Generated from src/base/semaphore.ts by "npm run generate -- code". Do not edit.
 /** Lends shares of a capacity in the order of the requests. */
 export class Semaphore {
     #free;

@@ -1,4 +1,4 @@
-// Generated from src/base/serial.ts by "npm run generate". Do not edit.
+// Generated from src/base/serial.ts by "npm run generate -- code". Do not edit.
 /** Runs one thing after the other, in the order in which they were asked for. */
 export class Serial {
     #last = Promise.resolve();

@@ -1,4 +1,4 @@
-// Generated from src/base/text.ts by "npm run generate". Do not edit.
+// Generated from src/base/text.ts by "npm run generate -- code". Do not edit.
 const PORT_MAX = 65_535;
 /**
  * Reads `HOST:PORT`, an IPv6 address in brackets. The only reader of addresses.

@@ -1,4 +1,4 @@
-// Generated from src/base/units.ts by "npm run generate". Do not edit.
+// Generated from src/base/units.ts by "npm run generate -- code". Do not edit.
 /**
  * Checks that `value` can be an offset: a safe integer, 0 or more.
  *

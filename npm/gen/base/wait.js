@@ -1,4 +1,4 @@
-// Generated from src/base/wait.ts by "npm run generate". Do not edit.
+// Generated from src/base/wait.ts by "npm run generate -- code". Do not edit.
 /*
  * Waits with a deadline and cancellation. These functions own the timer and the listeners, and remove them afterwards.
  *

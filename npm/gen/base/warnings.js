@@ -1,4 +1,4 @@
-// Generated from src/base/warnings.ts by "npm run generate". Do not edit.
+// Generated from src/base/warnings.ts by "npm run generate -- code". Do not edit.
 /** A program that passes its data as options must not fill the memory or the console. */
 const SUBJECTS_MAX = 100;
 /**

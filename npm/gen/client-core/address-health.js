@@ -1,4 +1,4 @@
-// Generated from src/client-core/address-health.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/address-health.ts by "npm run generate -- code". Do not edit.
 /**
  * One health record for each address that a client calls (ADR 85). A frozen or cut-off server resets no connection, so
  * without it a call would wait for its whole timeout.

@@ -1,4 +1,4 @@
-// Generated from src/client-core/cluster-choice.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/cluster-choice.ts by "npm run generate -- code". Do not edit.
 /**
  * Keeps a client with several addresses in one cluster (ADR 85). A server that has lost its data may have created a second
  * cluster at its old address.

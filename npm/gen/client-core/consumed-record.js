@@ -1,4 +1,4 @@
-// Generated from src/client-core/consumed-record.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/consumed-record.ts by "npm run generate -- code". Do not edit.
 import { concat, EMPTY_BYTES } from "../base/bytes.js";
 import { FieldCursor, int64At } from "./wire.js";
 const MAIN_TAGS = [

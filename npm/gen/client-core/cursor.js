@@ -1,4 +1,4 @@
-// Generated from src/client-core/cursor.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/cursor.ts by "npm run generate -- code". Do not edit.
 /**
  * A cursor is a position in all partitions of a topic. Its text is safe in URLs, shells and file names:
  *

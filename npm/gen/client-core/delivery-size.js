@@ -1,4 +1,4 @@
-// Generated from src/client-core/delivery-size.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/delivery-size.ts by "npm run generate -- code". Do not edit.
 /** A worker asks for more records at once until they take about this time. */
 const TARGET_MS = 120;
 /** It releases the records that it has not begun after this time, so that they do not wait for a slow one. */

@@ -1,4 +1,4 @@
-// Generated from src/client-core/group-member.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/group-member.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../base/backoff.js";
 import { memberName } from "../base/member-names.js";
 import { pause } from "../base/pause.js";

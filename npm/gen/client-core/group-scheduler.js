@@ -1,4 +1,4 @@
-// Generated from src/client-core/group-scheduler.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/group-scheduler.ts by "npm run generate -- code". Do not edit.
 /*
  * The loop of a worker (ADR 27). It has `concurrency` slots and a queue of the partitions that may have records:
  *

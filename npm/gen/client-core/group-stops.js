@@ -1,4 +1,4 @@
-// Generated from src/client-core/group-stops.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/group-stops.ts by "npm run generate -- code". Do not edit.
 /** The partitions in which a worker's group has stopped at its limit of dead letters. All its members share it. */
 export class GroupStops {
     #stopped = new Set();

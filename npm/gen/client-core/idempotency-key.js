@@ -1,4 +1,4 @@
-// Generated from src/client-core/idempotency-key.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/idempotency-key.ts by "npm run generate -- code". Do not edit.
 /**
  * The text that identifies a delivered record. The libraries for Python and Go make the same one, and programs store it, so
  * it never changes.

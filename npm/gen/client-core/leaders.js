@@ -1,4 +1,4 @@
-// Generated from src/client-core/leaders.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/leaders.ts by "npm run generate -- code". Do not edit.
 /**
  * Sends calls straight to the leader of their partition, which saves the cluster the work of forwarding them. Both clients
  * use this rule, and docs/reference/client-protocol.md describes it for others (ADR 92).

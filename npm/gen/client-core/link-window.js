@@ -1,4 +1,4 @@
-// Generated from src/client-core/link-window.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/link-window.ts by "npm run generate -- code". Do not edit.
 /** The size of the pages and batches that a client transfers one after another (ADR 92). */
 /** Below this time, a larger window would only cost memory. */
 const NEAR_MS = 10;

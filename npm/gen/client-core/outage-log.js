@@ -1,4 +1,4 @@
-// Generated from src/client-core/outage-log.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/outage-log.ts by "npm run generate -- code". Do not edit.
 /** A call that fails for less than this, as during an election, is no outage. */
 export const LASTING_MS = 3_000;
 const REPEAT_MS = 60_000;

@@ -1,4 +1,4 @@
-// Generated from src/client-core/partition-feeds.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/partition-feeds.ts by "npm run generate -- code". Do not edit.
 /**
  * Fetches the records of many partitions for `partitioned-reader.ts`, within one budget of memory and connections.
  *

@@ -1,4 +1,4 @@
-// Generated from src/client-core/partition-layout.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/partition-layout.ts by "npm run generate -- code". Do not edit.
 /** @param metadata of the error PARTITION_REQUIRED */
 export function layoutOf(metadata) {
     return {

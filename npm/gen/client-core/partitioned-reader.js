@@ -1,4 +1,4 @@
-// Generated from src/client-core/partitioned-reader.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/partitioned-reader.ts by "npm run generate -- code". Do not edit.
 /**
  * Reads a partitioned topic as one: in order within each partition, and so within each key. Between partitions it goes by
  * append time. It waits for a page that is on its way, but not for a partition that has caught up, fails or is slow.

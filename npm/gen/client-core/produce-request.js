@@ -1,4 +1,4 @@
-// Generated from src/client-core/produce-request.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/produce-request.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, varintSize, writeVarint } from "../base/bytes.js";
 /** V8 keeps arrays of up to this size in its heap, where they are much cheaper to allocate. */
 const HEAP_ARRAY_BYTES = 64;

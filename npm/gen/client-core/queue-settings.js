@@ -1,4 +1,4 @@
-// Generated from src/client-core/queue-settings.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/queue-settings.ts by "npm run generate -- code". Do not edit.
 /** The settings of a job queue, for `createQueue` and `proglog queue create`. */
 import { retriesLastMs } from "../base/retries.js";
 import { printDuration } from "../base/units.js";

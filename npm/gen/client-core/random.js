@@ -1,4 +1,4 @@
-// Generated from src/client-core/random.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/random.ts by "npm run generate -- code". Do not edit.
 import { viewOf } from "../base/bytes.js";
 /** The randomness of the clients, from the Web Crypto API, which browsers have too. */
 export const WEB_RANDOM = {

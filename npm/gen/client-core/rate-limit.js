@@ -1,4 +1,4 @@
-// Generated from src/client-core/rate-limit.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/rate-limit.ts by "npm run generate -- code". Do not edit.
 /*
  * Limits how many records the members of one worker begin in any period. A member waits before it receives, so that it holds
  * no records meanwhile:

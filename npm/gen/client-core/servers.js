@@ -1,4 +1,4 @@
-// Generated from src/client-core/servers.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/servers.ts by "npm run generate -- code". Do not edit.
 /** Reasons for which a write may have been made when the error has no `outcome`. */
 export const OPEN_REASONS = ["INTERNAL", "CANCELED", "DEADLINE_EXCEEDED"];
 /** Whether a write that a server refused may have been made all the same. */

@@ -1,4 +1,4 @@
-// Generated from src/client-core/wire.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/wire.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, MalformedBytesError } from "../base/bytes.js";
 const WIRE_VARINT = 0;
 const WIRE_FIXED64 = 1;

@@ -1,4 +1,4 @@
-// Generated from src/http/limits.ts by "npm run generate". Do not edit.
+// Generated from src/http/limits.ts by "npm run generate -- code". Do not edit.
 import { KIB, MIB } from "../base/units.js";
 /** Limits for each peer and for the port. Each has a setting, or is fixed for a good reason. */
 export const HTTP_LIMITS = {

@@ -1,4 +1,4 @@
-// Generated from src/http/stream.ts by "npm run generate". Do not edit.
+// Generated from src/http/stream.ts by "npm run generate -- code". Do not edit.
 import { KIB } from "../base/units.js";
 /** The memory of a field beside its characters: two strings, and an entry in a dictionary. */
 export const FIELD_BYTES = 96;

@@ -1,4 +1,4 @@
-// Generated from src/platform/copy-bytes.ts by "npm run generate". Do not edit.
+// Generated from src/platform/copy-bytes.ts by "npm run generate -- code". Do not edit.
 const { copy } = Buffer.prototype;
 /**
  * Copies `source[start, end)` to `target` at `at`. The ranges must exist, and may overlap.

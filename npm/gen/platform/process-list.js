@@ -1,4 +1,4 @@
-// Generated from src/platform/process-list.ts by "npm run generate". Do not edit.
+// Generated from src/platform/process-list.ts by "npm run generate -- code". Do not edit.
 /** Lists the processes of a POSIX system. */
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";

@@ -1,4 +1,4 @@
-// Generated from src/platform/process-tree.ts by "npm run generate". Do not edit.
+// Generated from src/platform/process-tree.ts by "npm run generate -- code". Do not edit.
 /** Stops a child process together with the processes that it has started. */
 import { execFile, spawnSync } from "node:child_process";
 import { join } from "node:path";

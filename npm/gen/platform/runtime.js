@@ -1,4 +1,4 @@
-// Generated from src/platform/runtime.ts by "npm run generate". Do not edit.
+// Generated from src/platform/runtime.ts by "npm run generate -- code". Do not edit.
 import { randomBytes } from "node:crypto";
 import { readU64, viewOf } from "../base/bytes.js";
 /** For code that depends on differences between the runtimes. */

@@ -1,4 +1,4 @@
-// Generated from src/platform/start-program.ts by "npm run generate". Do not edit.
+// Generated from src/platform/start-program.ts by "npm run generate -- code". Do not edit.
 import { spawn } from "node:child_process";
 import { killTree } from "./process-tree.js";
 import { cmdCommand, findProgram, IS_SHELL_CMD } from "./windows-shell.js";

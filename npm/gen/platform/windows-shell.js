@@ -1,4 +1,4 @@
-// Generated from src/platform/windows-shell.ts by "npm run generate". Do not edit.
+// Generated from src/platform/windows-shell.ts by "npm run generate -- code". Do not edit.
 /** How cmd.exe, the shell of Windows, finds programs and reads command lines. */
 import { existsSync } from "node:fs";
 import { win32 } from "node:path";

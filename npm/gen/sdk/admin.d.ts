@@ -1,4 +1,4 @@
-// Generated from src/sdk/admin.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/admin.ts by "npm run generate -- code". Do not edit.
 import type { Admin } from "./admin/types.js";
 import type { Log } from "./types.js";
 export type * from "./admin/types.js";

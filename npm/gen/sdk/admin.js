@@ -1,4 +1,4 @@
-// Generated from src/sdk/admin.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/admin.ts by "npm run generate -- code". Do not edit.
 /**
  * Manages topics, consumer groups and access from a program. It is an entry of its own, so that pages that only append and
  * read do not load it. See docs/guides/typescript.md for examples.

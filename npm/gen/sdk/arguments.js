@@ -1,4 +1,4 @@
-// Generated from src/sdk/arguments.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/arguments.ts by "npm run generate -- code". Do not edit.
 /** Reads the arguments of the methods that every page loads. `input.ts` has the checks of the others. */
 import { BOOLEAN, checkKnown, checkNoOptions, FUNCTION, SIGNAL, wrongKind, } from "../base/option-names.js";
 import { EVERYTHING } from "../client-core/reader.js";

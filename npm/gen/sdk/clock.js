@@ -1,4 +1,4 @@
-// Generated from src/sdk/clock.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/clock.ts by "npm run generate -- code". Do not edit.
 /** Longest delay of a timer, 24 days; longer ones, also infinite ones, fire at once on every runtime. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
 /** The time of every runtime that has `fetch`. */

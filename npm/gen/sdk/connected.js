@@ -1,4 +1,4 @@
-// Generated from src/sdk/connected.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/connected.ts by "npm run generate -- code". Do not edit.
 import { checkNoOptions } from "../base/option-names.js";
 import { checkName } from "./arguments.js";
 import { LogError } from "./log-error.js";

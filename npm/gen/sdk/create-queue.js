@@ -1,4 +1,4 @@
-// Generated from src/sdk/create-queue.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/create-queue.ts by "npm run generate -- code". Do not edit.
 import { ATTEMPTS_MAX, attemptsFor, RETRY_FOR_MS, retriesLastMs } from "../base/retries.js";
 import { DAY_MS } from "../base/units.js";
 import { AFTER_DEAD_LETTER, groupWarning, mayLackSetting, QUEUE_RETRY_DELAY_MS, retentionWarning, } from "../client-core/queue-settings.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/create-topic.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/create-topic.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter } from "../base/bytes.js";
 import { AdminCalls } from "./admin/calls.js";
 import { TOPIC_FIELDS } from "./admin/json.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/cron.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/cron.ts by "npm run generate -- code". Do not edit.
 /** Recurring jobs. It needs the package `croner`. docs/reference/schedules.md has the rules, which all libraries share. */
 import type { Topic, TypedTopic, Value } from "./types.js";
 export interface ScheduleOptions<Input = Value> {

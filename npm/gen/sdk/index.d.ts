@@ -1,4 +1,4 @@
-// Generated from src/sdk/index.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/index.ts by "npm run generate -- code". Do not edit.
 /**
  * The proglog client for Node.js, Bun, Deno and browsers. See docs/guides/typescript.md for examples. Outside browsers, the
  * package loads `node.ts`, which has the same exports.

@@ -1,4 +1,4 @@
-// Generated from src/sdk/input.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/input.ts by "npm run generate -- code". Do not edit.
 /** Checks what a program passes to the client. Every function throws a `TypeError` that names the option. */
 import { checkKnown as checkOptions, SETTING_SYNONYMS } from "../base/option-names.js";
 import { parseDuration, parseSize } from "../base/units.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/log-error.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/log-error.ts by "npm run generate -- code". Do not edit.
 import type { KnownReason } from "./types.js";
 /** The error thrown when a request fails. Check `reason` or `code` rather than the message, which may change. */
 export declare class LogError extends Error {

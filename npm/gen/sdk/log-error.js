@@ -1,4 +1,4 @@
-// Generated from src/sdk/log-error.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/log-error.ts by "npm run generate -- code". Do not edit.
 import { isOutcomeOpen } from "../client-core/servers.js";
 import { FieldCursor } from "../client-core/wire.js";
 /** The error thrown when a request fails. Check `reason` or `code` rather than the message, which may change. */

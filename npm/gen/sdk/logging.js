@@ -1,4 +1,4 @@
-// Generated from src/sdk/logging.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/logging.ts by "npm run generate -- code". Do not edit.
 /** Writes to the client's logger. If there is none, or it fails, the message goes to the console. */
 export function report(log, level, text, details) {
     const { logger } = log.host;

@@ -1,4 +1,4 @@
-// Generated from src/sdk/middleware-types.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/middleware-types.ts by "npm run generate -- code". Do not edit.
 import type { Job, RecordOptions, Value } from "./types.js";
 /** A record on its way to a topic, before its value is encoded or validated. */
 export interface OutgoingRecord extends RecordOptions {

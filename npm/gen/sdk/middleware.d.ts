@@ -1,4 +1,4 @@
-// Generated from src/sdk/middleware.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/middleware.ts by "npm run generate -- code". Do not edit.
 import type { Middleware } from "./middleware-types.js";
 import type { Log } from "./types.js";
 /**

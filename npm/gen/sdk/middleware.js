@@ -1,4 +1,4 @@
-// Generated from src/sdk/middleware.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/middleware.ts by "npm run generate -- code". Do not edit.
 /** Installs middleware. It is a function instead of an option of `connect`, so that pages without middleware do not load it. */
 import { didYouMean } from "../base/text.js";
 import { invalid } from "./input.js";

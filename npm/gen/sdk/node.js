@@ -1,4 +1,4 @@
-// Generated from src/sdk/node.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/node.ts by "npm run generate -- code". Do not edit.
 /**
  * The client as Node.js, Bun and Deno load it. It adds what browsers cannot use, and so should not download: calls that go
  * straight to a leader, batches that grow with the link, HTTP/2, and large requests without copies.

@@ -1,4 +1,4 @@
-// Generated from src/sdk/open-topic.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/open-topic.ts by "npm run generate -- code". Do not edit.
 import { checkKnown } from "../base/option-names.js";
 import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";

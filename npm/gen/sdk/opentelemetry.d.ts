@@ -1,4 +1,4 @@
-// Generated from src/sdk/opentelemetry.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/opentelemetry.ts by "npm run generate -- code". Do not edit.
 /** Traces appends and handlers. It needs the package `@opentelemetry/api`. See docs/guides/jobs.md. */
 import { type TracerProvider } from "@opentelemetry/api";
 import type { Middleware } from "./middleware-types.js";

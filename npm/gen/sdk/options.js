@@ -1,4 +1,4 @@
-// Generated from src/sdk/options.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/options.ts by "npm run generate -- code". Do not edit.
 import { BOOLEAN, checkKnown, having, NUMBER } from "../base/option-names.js";
 const TIMEOUT_MS = 30_000;
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;

@@ -1,4 +1,4 @@
-// Generated from src/sdk/outbox.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/outbox.ts by "npm run generate -- code". Do not edit.
 /**
  * An outbox for pages that work offline. It stores records in the browser (IndexedDB) until the server has acknowledged
  * them, so they survive a reload. See docs/guides/browsers.md for examples.

@@ -1,4 +1,4 @@
-// Generated from src/sdk/partition-errors.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/partition-errors.ts by "npm run generate -- code". Do not edit.
 import { LogError } from "./log-error.js";
 const SHOWN_CHARACTERS_MAX = 100;
 /** Adds the partition to an error of a call for it. */

@@ -1,4 +1,4 @@
-// Generated from src/sdk/session.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/session.ts by "npm run generate -- code". Do not edit.
 import { NUMBER, SIGNAL } from "../base/option-names.js";
 /** Performs an append within the client's middleware. `work` gets no function if there is none. */
 export function inMiddleware({ log, sender }, work) {

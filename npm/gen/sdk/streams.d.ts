@@ -1,4 +1,4 @@
-// Generated from src/sdk/streams.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/streams.ts by "npm run generate -- code". Do not edit.
 /**
  * Resumable streams: writes a `ReadableStream` to a key, and serves it as a `Response` from any process, also while it is
  * still being written. See docs/guides/typescript.md for an example.

@@ -1,4 +1,4 @@
-// Generated from src/sdk/test-helpers.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/test-helpers.ts by "npm run generate -- code". Do not edit.
 /** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
 import type { AnyRecord, Job, LogRecord, TopicOptions, TypedNewRecord, TypedRecord, WithTransaction } from "./types.js";
 export interface TestServer {

@@ -1,4 +1,4 @@
-// Generated from src/sdk/test-helpers.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/test-helpers.ts by "npm run generate -- code". Do not edit.
 /** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/topic-calls.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/topic-calls.ts by "npm run generate -- code". Do not edit.
 /** Creates topics and changes their settings, for `Log.createTopic` and for `proglog/admin`. */
 import { warningOnce } from "../base/warnings.js";
 import { decodeFields, decodeTopic, encodeChanges, encodeFields, TOPIC_FIELDS, } from "./admin/json.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/types.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/types.ts by "npm run generate -- code". Do not edit.
 /** The public types of the client. Editors show these comments as the API documentation. */
 import type { JobHandle, JobRef } from "./jobs/types.js";
 /** A length of time: milliseconds, or a text in the units of the CLI, such as `"30s"`, `"10m"`, `"1h30m"` or `"7d"`. */

@@ -1,4 +1,4 @@
-// Generated from src/sdk/workerd.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/workerd.ts by "npm run generate -- code". Do not edit.
 /**
  * The client as Cloudflare's workerd loads it. One client at module scope serves many requests there, but a request cannot use
  * the connections and timers of another, and its unfinished work is dropped when it ends. So this client keeps only plain

@@ -1,4 +1,4 @@
-// Generated from src/server/start-server.ts by "npm run generate". Do not edit.
+// Generated from src/server/start-server.ts by "npm run generate -- code". Do not edit.
 /** Embeds a proglog server in a program, for tests and for applications that need only a single server. */
 export interface ServerOptions {
     /** The data directory, which is created if it does not exist. Only one server can use it at a time. */

@@ -1,4 +1,4 @@
-// Generated from src/testing/simulate.ts by "npm run generate". Do not edit.
+// Generated from src/testing/simulate.ts by "npm run generate -- code". Do not edit.
 /**
  * A simulated cluster for testing programs that use proglog. See docs/guides/testing.md for examples.
  *

@@ -1,4 +1,4 @@
-// Generated from src/testing/simulation.ts by "npm run generate". Do not edit.
+// Generated from src/testing/simulation.ts by "npm run generate -- code". Do not edit.
 import type { ConnectOptions, Log } from "../sdk/types.js";
 export interface SimulationOptions {
     /** The seed for all randomness in the simulation. The same seed produces the same run. Defaults to 1. */

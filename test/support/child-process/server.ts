@@ -9,7 +9,7 @@ import { TopicService } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
 
 /** The executable under test; set PROGLOG_BIN to test another one. */
 export const EXECUTABLE = resolve(process.env["PROGLOG_BIN"] ?? "dist/proglog");
-if (!existsSync(EXECUTABLE)) throw new Error(`No ${EXECUTABLE}: run "npm run build:exe" first`);
+if (!existsSync(EXECUTABLE)) throw new Error(`No ${EXECUTABLE}: run "npm run build" first`);
 
 const READY_MS_MAX = 120_000;
 

@@ -84,7 +84,7 @@ for (const release of RELEASES) {
     { name: "a backup of the data directory", file: "crash.tar.gz", checks: RESTORED_CHECKS },
   ]) {
     const isBackup = file === "crash.tar.gz" && checks === RESTORED_CHECKS;
-    // The other two cases cover both formats. `npm run test:release` also combines them for the older releases.
+    // The other two cases cover both formats. `npm run suite -- release` also combines them for the older releases.
     if (isBackup && version !== RELEASES.at(-1)?.version && !isAtLeast("release")) continue;
     test(`${name} of release ${version}`, async (t) => {
       const dir = makeDirectory("released");

@@ -24,7 +24,7 @@ const NEED_PEERS = ["cut-off-leader", "other-settings", "moved-archive"];
 async function run(seed: number, attacks: readonly string[]) {
   const result = await runProduct(seed, { attacks });
   const flags = attacks.map((name) => `--attack ${name}`).join(" ");
-  const replay = `Repeat it: npm run sim -- ${flags} --seed ${seed} --trace FILE`;
+  const replay = `Repeat it: npm run suite -- sim ${flags} --seed ${seed} --trace FILE`;
   assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
   return result;
 }

@@ -18,7 +18,7 @@ const RUNS = [20, 30, 40, 60, 60].map(
 function simulate(flags: string) {
   const command = ["scripts/suites/sim.ts", ...flags.split(" ")];
   const { status, stderr, stdout } = spawnSync(process.execPath, command, { encoding: "utf8" });
-  const report = `${stderr.slice(-2_000)}${stdout}Repeat it: npm run sim -- ${flags}`;
+  const report = `${stderr.slice(-2_000)}${stdout}Repeat it: npm run suite -- sim ${flags}`;
   assert.match(stdout, /^\d passed, \d failed$/m, report);
   return { hasPassed: status === 0, report, stdout };
 }

@@ -11,7 +11,7 @@ import { runSeed, type SeedResult } from "./sim.ts";
 
 /**
  * Some seconds on one core: short runs with few calls, in which each fault and each change comes at least four times.
- * CI runs five of them, and `npm run sim` runs as many others as one likes.
+ * CI runs five of them, and `npm run suite -- sim` runs as many others as one likes.
  */
 const SEEDS = [9, 12, 199, 1574, 2267, ...(isAtLeast("release") ? [11, 18, 24, 1142] : [])];
 
@@ -24,7 +24,7 @@ const runs = new Map<number, SeedResult>();
 // to machines, disks, links, clocks and the cluster's members, in any order; and when it ends, all works again.
 // Method: whole servers on simulated machines, on one thread; clients and operators at any of them; faults from a
 // seed; then checks of every replica, of what each Raft core was told, and of all answers (see ending.ts,
-// group-views.ts, porcupine/). Replay one: npm run sim -- --seed 17
+// group-views.ts, porcupine/). Replay one: npm run suite -- sim --seed 17
 for (const seed of seedsFromEnv(SEEDS)) {
   test(`what clients are told holds, and all is well in the end (seed ${seed}: ${describeScenario(scenarioOf(seed))})`, async () => {
     const run = await runSeed(seed);

@@ -10,7 +10,7 @@ import { runProduct } from "./product/run.ts";
 
 test("clients and the archive follow topics that grow under faults", async () => {
   const { violations, counts } = await runProduct(2, { isGrowthOnly: true });
-  assert.deepEqual(violations, [], "To repeat the run: npm run sim -- --growth --seed 2");
+  assert.deepEqual(violations, [], "To repeat the run: npm run suite -- sim --growth --seed 2");
   assert.ok(counts.has("topic grown") && counts.has("grown topic restored"));
 });
 

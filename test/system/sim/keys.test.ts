@@ -28,7 +28,7 @@ async function run(seed: number): Promise<void> {
     isKeysOnly: true,
     workMs: SECONDS * 1_000,
   });
-  const replay = `Repeat it: npm run sim -- --keys --seed ${seed} --seconds ${SECONDS} --trace FILE`;
+  const replay = `Repeat it: npm run suite -- sim --keys --seed ${seed} --seconds ${SECONDS} --trace FILE`;
   assert.equal(violations.length, 0, [...violations, replay].join("\n"));
   for (const name of counts.keys()) reached.add(name);
 }

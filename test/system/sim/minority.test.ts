@@ -34,7 +34,7 @@ async function run(seed: number, minority: MinorityOptions = {}) {
     ...(minority.faults ?? []).map((name) => ` --fault ${name}`),
     ...(minority.checks ?? []).map((name) => ` --check ${name}`),
   ];
-  const replay = `Repeat it: npm run sim -- --minority --seed ${seed}${flags.join("")} --trace FILE`;
+  const replay = `Repeat it: npm run suite -- sim --minority --seed ${seed}${flags.join("")} --trace FILE`;
   assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
   for (const name of result.counts.keys()) reached.add(name);
   return result;

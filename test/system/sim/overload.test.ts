@@ -55,7 +55,7 @@ test("an import over narrow links only slows the writer", async () => {
 });
 
 for (const seed of isAtLeast("release") ? seedsFromEnv(4) : []) {
-  test(`an import only slows the writer (npm run sim -- --overload --seed ${seed})`, async () => {
+  test(`an import only slows the writer (npm run suite -- sim --overload --seed ${seed})`, async () => {
     await run({}, seed);
   });
 }

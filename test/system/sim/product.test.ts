@@ -31,7 +31,7 @@ async function resultOf(seed: number, isKafkaOnly = false): Promise<ProductResul
   const flags = `${isKafkaOnly ? "--kafka" : "--product"} --seed ${seed}${seconds}`;
   const result = results.get(flags) ?? (await runProduct(seed, { ...OPTIONS, isKafkaOnly }));
   results.set(flags, result);
-  const replay = `Repeat it: npm run sim -- ${flags} --trace FILE`;
+  const replay = `Repeat it: npm run suite -- sim ${flags} --trace FILE`;
   assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
   return result;
 }

@@ -22,7 +22,7 @@ const results = new Map<number, ProductResult>();
 async function resultOf(seed: number): Promise<ProductResult> {
   const result = results.get(seed) ?? (await runProduct(seed, { isQueuesOnly: true }));
   results.set(seed, result);
-  const replay = `Repeat it: npm run sim -- --queues --seed ${seed} --trace FILE`;
+  const replay = `Repeat it: npm run suite -- sim --queues --seed ${seed} --trace FILE`;
   assert.equal(result.violations.length, 0, [...result.violations, replay].join("\n"));
   return result;
 }

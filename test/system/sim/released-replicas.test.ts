@@ -28,7 +28,7 @@ for (const { version } of RELEASES.slice(-2)) {
     while (seed < SEED_COUNT_MIN || (missing.length > 0 && seed < SEED_COUNT_MAX)) {
       seed += 1;
       const { violations, counts } = await runReplicas(seed, { release });
-      const replay = `Repeat it: npm run sim -- --replicas --release ${version} --seed ${seed} --log`;
+      const replay = `Repeat it: npm run suite -- sim --replicas --release ${version} --seed ${seed} --log`;
       assert.deepEqual(violations, [], `${violations.join("\n")}\n${replay}`);
       assert.ok(counts.has("entry compared with a release"), replay);
       missing = missing.filter((kind) => !counts.has(`command: ${kind}`));

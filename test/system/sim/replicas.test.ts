@@ -26,7 +26,7 @@ for (const seed of seedsFromEnv(SEED_COUNT)) {
   test(`replicas agree after every entry, and converge after faults (seed ${seed})`, async () => {
     const result = await runReplicas(seed);
     results.set(seed, result);
-    const replay = `Repeat it: npm run sim -- --replicas --seed ${seed} --log`;
+    const replay = `Repeat it: npm run suite -- sim --replicas --seed ${seed} --log`;
     assert.deepEqual(result.violations, [], `${result.violations.join("\n")}\n${replay}`);
     assert.ok(result.counts.has("command: append"), replay);
   });

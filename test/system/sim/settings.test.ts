@@ -20,7 +20,7 @@ const reached = new Set<string>();
 
 async function run(seed: number): Promise<void> {
   const { violations, counts } = await runProduct(seed, { isSettingsOnly: true });
-  const replay = `Repeat it: npm run sim -- --settings --seed ${seed} --trace FILE`;
+  const replay = `Repeat it: npm run suite -- sim --settings --seed ${seed} --trace FILE`;
   assert.equal(violations.length, 0, [...violations, replay].join("\n"));
   for (const name of counts.keys()) reached.add(name);
 }

@@ -1,4 +1,4 @@
-// Generated from src/client-core/append/batch-queue.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/append/batch-queue.ts by "npm run generate -- code". Do not edit.
 /**
  * The unacknowledged batches of one partition, without I/O. Every writer drives this machine with its own transport:
  *

@@ -1,4 +1,4 @@
-// Generated from src/client-core/append/partition-chooser.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/append/partition-chooser.ts by "npm run generate -- code". Do not edit.
 import { BATCH_BYTES_MAX, BATCH_RECORDS_MAX, } from "./record-router.js";
 /** A turn takes this part of the recent records, which count half after each half-life. */
 const TURN_PART = 1 / 64;

@@ -1,4 +1,4 @@
-// Generated from src/client-core/append/producer-state.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/append/producer-state.ts by "npm run generate -- code". Do not edit.
 /** Reasons for which a condition does not hold. */
 export const FAILED_CONDITIONS = [
     "OFFSET_MISMATCH",

@@ -1,4 +1,4 @@
-// Generated from src/client-core/append/record-router.ts by "npm run generate". Do not edit.
+// Generated from src/client-core/append/record-router.ts by "npm run generate -- code". Do not edit.
 import { TOO_MUCH } from "./batch-queue.js";
 export const BATCH_RECORDS_MAX = 10_000;
 export const BATCH_BYTES_MAX = 2 ** 20;

@@ -1,4 +1,4 @@
-// Generated from src/http/http2/client-connection.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/client-connection.ts by "npm run generate -- code". Do not edit.
 import { domainToASCII } from "node:url";
 import { KIB, MIB } from "../../base/units.js";
 import { HTTP2_LIMITS } from "../limits.js";

@@ -1,4 +1,4 @@
-// Generated from src/http/http2/endpoint.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/endpoint.ts by "npm run generate -- code". Do not edit.
 import { FrameReader, HeaderFrames } from "./frame-reader.js";
 import { FrameWriter, PING_BYTES } from "./frame-writer.js";
 import * as h2 from "./frames.js";

@@ -1,4 +1,4 @@
-// Generated from src/http/http2/frame-reader.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/frame-reader.ts by "npm run generate -- code". Do not edit.
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { partOf } from "../../platform/copy-bytes.js";
 import * as h2 from "./frames.js";

@@ -1,4 +1,4 @@
-// Generated from src/http/http2/frame-writer.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/frame-writer.ts by "npm run generate -- code". Do not edit.
 import { TLSSocket } from "node:tls";
 import { KIB, MIB } from "../../base/units.js";
 import { copyBytes } from "../../platform/copy-bytes.js";

@@ -1,4 +1,4 @@
-// Generated from src/http/http2/frames.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/frames.ts by "npm run generate -- code". Do not edit.
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 /** Frames, settings and error codes of HTTP/2 (RFC 9113). */
 export const PREFACE = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "latin1");

@@ -1,4 +1,4 @@
-// Generated from src/http/http2/header-reader.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/header-reader.ts by "npm run generate -- code". Do not edit.
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte or record, within known bounds
 import { copyBytes } from "../../platform/copy-bytes.js";
 import { FIELD_BYTES } from "../stream.js";

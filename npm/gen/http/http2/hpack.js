@@ -1,4 +1,4 @@
-// Generated from src/http/http2/hpack.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/hpack.ts by "npm run generate -- code". Do not edit.
 import { COMPRESSION_ERROR, ConnectionError } from "./frames.js";
 /** The static table of HPACK (RFC 7541, appendix A). Its first entry has index 1. */
 const STATIC_TABLE = [

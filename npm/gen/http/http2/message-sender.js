@@ -1,4 +1,4 @@
-// Generated from src/http/http2/message-sender.ts by "npm run generate". Do not edit.
+// Generated from src/http/http2/message-sender.ts by "npm run generate -- code". Do not edit.
 import { KIB, MIB } from "../../base/units.js";
 import { FieldSection, WAITING_BYTES_MAX } from "../stream.js";
 import { ConnectionError, FLAG_END_STREAM, FRAME_BYTES_MAX, INITIAL_WINDOW_BYTES, PROTOCOL_ERROR, } from "./frames.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/admin/calls.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/admin/calls.ts by "npm run generate -- code". Do not edit.
 import { encodeText } from "../../base/bytes.js";
 import { toChoice } from "../input.js";
 import { withRetries } from "../transport/retry.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/admin/job-lists.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/admin/job-lists.ts by "npm run generate -- code". Do not edit.
 /** Lists dead letters and waiting jobs. These calls use the binary encoding, so that their records are decoded like all others. */
 import { ByteWriter, EMPTY_BYTES } from "../../base/bytes.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";

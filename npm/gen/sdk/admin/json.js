@@ -1,4 +1,4 @@
-// Generated from src/sdk/admin/json.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/admin/json.ts by "npm run generate -- code". Do not edit.
 /**
  * Translates between the options and results of `proglog/admin` and the JSON encoding of the API's messages. That encoding
  * has 64-bit integers and durations as strings, and may omit fields that have their default value.

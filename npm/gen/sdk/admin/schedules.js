@@ -1,4 +1,4 @@
-// Generated from src/sdk/admin/schedules.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/admin/schedules.ts by "npm run generate -- code". Do not edit.
 /** Lists and deletes the stored schedules of a topic. */
 import { toName } from "../input.js";
 import { jobId } from "../jobs/job-id.js";

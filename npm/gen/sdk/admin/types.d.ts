@@ -1,4 +1,4 @@
-// Generated from src/sdk/admin/types.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/admin/types.ts by "npm run generate -- code". Do not edit.
 /** The public types of `proglog/admin`. Editors show these comments as the API documentation. */
 import type { Duration, LogRecord, Size, TopicSettings } from "../types.js";
 export type { Size, TopicSettings };

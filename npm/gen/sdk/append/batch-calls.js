@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/batch-calls.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/batch-calls.ts by "npm run generate -- code". Do not edit.
 import { concat, varintSize, viewOf, writeVarint } from "../../base/bytes.js";
 import { FieldCursor } from "../../client-core/wire.js";
 import { ENVELOPE_HEAD_BYTES, messagesIn } from "../transport/envelopes.js";

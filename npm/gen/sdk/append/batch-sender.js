@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/batch-sender.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/batch-sender.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, concat } from "../../base/bytes.js";
 import { pause } from "../../base/pause.js";
 import { BatchQueue } from "../../client-core/append/batch-queue.js";

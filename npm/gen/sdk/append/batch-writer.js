@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/batch-writer.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/batch-writer.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, concat, varintSize, writeVarint } from "../../base/bytes.js";
 import { BATCH_BYTES_MAX, BATCH_RECORDS_MAX } from "../../client-core/append/record-router.js";
 import { NULL_VALUE, partsOf, toContent } from "../values/values.js";

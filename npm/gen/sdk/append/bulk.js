@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/bulk.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/bulk.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";
 import { checkKnown, wrongKind } from "../../base/option-names.js";

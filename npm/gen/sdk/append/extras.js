@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/extras.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/extras.ts by "npm run generate -- code". Do not edit.
 /** What `append` needs only for records with an ID, a due time or a schema. It is loaded on first use. */
 import { checkParts } from "../values/schema.js";
 import { encodeOptions } from "./record-options.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/growing-batches.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/growing-batches.ts by "npm run generate -- code". Do not edit.
 /**
  * Lets the batches of single appends grow with the link (ADR 92).
  *

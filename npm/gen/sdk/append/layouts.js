@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/layouts.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/layouts.ts by "npm run generate -- code". Do not edit.
 import { partitionName } from "../../base/partitions.js";
 import { pause } from "../../base/pause.js";
 import { PartitionChooser } from "../../client-core/append/partition-chooser.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/placement.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/placement.ts by "npm run generate -- code". Do not edit.
 /** Finds the partition of a record in its encoding. */
 import { partitionOfId, partitionOfKey } from "../../base/partitions.js";
 import { FieldCursor } from "../../client-core/wire.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/append/record-options.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/append/record-options.ts by "npm run generate -- code". Do not edit.
 /** The IDs and due times of records in a request, and the duplicates in its response. */
 import { ByteWriter } from "../../base/bytes.js";
 import { encodeDuration, FieldCursor, numberIn } from "../../client-core/wire.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/attempts.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/attempts.ts by "npm run generate -- code". Do not edit.
 /** Calls the handler of a worker: it validates the records, applies middleware and time limits, and commits. */
 import { onAbort } from "../../base/abortable.js";
 import { deferred } from "../../base/deferred.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/delivery-work.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/delivery-work.ts by "npm run generate -- code". Do not edit.
 /*
  * Passes the records of one delivery to the handler, singly or as a batch, and settles them.
  *

@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/failure-reason.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/failure-reason.ts by "npm run generate -- code". Do not edit.
 /** The server stores this many bytes of a reason, and one before 0.10.0 fewer. */
 const BYTES_MAX = 1_000;
 const OLD_BYTES_MAX = 200;

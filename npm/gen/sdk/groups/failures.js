@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/failures.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/failures.ts by "npm run generate -- code". Do not edit.
 /** Turns the failures of a worker into settlements and log entries. */
 import { OUTCOME } from "../../client-core/group-member.js";
 import { jobIdentity } from "../jobs/job-id.js";

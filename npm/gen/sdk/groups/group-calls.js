@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/group-calls.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/group-calls.ts by "npm run generate -- code". Do not edit.
 import { ByteReader, ByteWriter, EMPTY_BYTES } from "../../base/bytes.js";
 import { parsePartitionName } from "../../base/partitions.js";
 import { Semaphore } from "../../base/semaphore.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/group.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/group.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { parsePartitionName } from "../../base/partitions.js";
 import { DeliverySize } from "../../client-core/delivery-size.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/handler-errors.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/handler-errors.ts by "npm run generate -- code". Do not edit.
 /** Throw it from a handler if another attempt cannot succeed. The record then becomes a dead letter at once. */
 export declare class PermanentError extends Error {
     readonly name: string;

@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/handler-errors.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/handler-errors.ts by "npm run generate -- code". Do not edit.
 /** A bundler may include this module twice, so `instanceof` would not recognize the errors. @internal */
 export const PERMANENT = Symbol.for("proglog.permanent");
 /** @internal */

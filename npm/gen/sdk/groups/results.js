@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/results.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/results.ts by "npm run generate -- code". Do not edit.
 /** The result of an attempt for one record. */
 import { OUTCOME } from "../../client-core/group-member.js";
 import { hasMark, PERMANENT, UNKNOWN_JOB } from "./handler-errors.js";

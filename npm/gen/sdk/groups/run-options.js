@@ -1,4 +1,4 @@
-// Generated from src/sdk/groups/run-options.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/groups/run-options.ts by "npm run generate -- code". Do not edit.
 import { FUNCTION } from "../../base/option-names.js";
 import { RateLimit } from "../../client-core/rate-limit.js";
 import { GROUP_SETTINGS_ADVICE } from "../arguments.js";

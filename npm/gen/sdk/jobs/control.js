@@ -1,4 +1,4 @@
-// Generated from src/sdk/jobs/control.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/jobs/control.ts by "npm run generate -- code". Do not edit.
 /** The methods of a job's handle, and those that pause and resume its queue. They are loaded on first use. */
 import { checkNoOptions } from "../../base/option-names.js";
 import { partitionName } from "../../base/partitions.js";

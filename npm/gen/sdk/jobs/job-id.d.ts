@@ -1,4 +1,4 @@
-// Generated from src/sdk/jobs/job-id.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/jobs/job-id.ts by "npm run generate -- code". Do not edit.
 import type { JobRef } from "./types.js";
 interface JobPlace {
     readonly partition: number | undefined;

@@ -1,4 +1,4 @@
-// Generated from src/sdk/jobs/job-id.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/jobs/job-id.ts by "npm run generate -- code". Do not edit.
 import { ORIGINAL_TIME_TAG, printJobId } from "../../base/job-identity.js";
 import { numberIn } from "../../client-core/wire.js";
 import { invalid, toCount } from "../input.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/jobs/types.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/jobs/types.ts by "npm run generate -- code". Do not edit.
 /** The types of `Group.job`. */
 /**
  * Identifies a job within its topic: the result of `append`, a record, an item of a listing, or the text that

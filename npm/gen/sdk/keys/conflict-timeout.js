@@ -1,4 +1,4 @@
-// Generated from src/sdk/keys/conflict-timeout.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/keys/conflict-timeout.ts by "npm run generate -- code". Do not edit.
 import { LogError } from "../log-error.js";
 /**
  * Ends the retries of one `transact` or `transaction` that an open transaction blocks. Under ordinary contention, each run

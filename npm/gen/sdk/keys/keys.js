@@ -1,4 +1,4 @@
-// Generated from src/sdk/keys/keys.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/keys/keys.ts by "npm run generate -- code". Do not edit.
 import { concat } from "../../base/bytes.js";
 import { checkKnown, wrongKind } from "../../base/option-names.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/keys/partitioned-keys.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/keys/partitioned-keys.ts by "npm run generate -- code". Do not edit.
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
 import { partitionIdOf, partitionName } from "../../base/partitions.js";
 import { layoutOf } from "../../client-core/partition-layout.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/outbox/indexed-db.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/outbox/indexed-db.ts by "npm run generate -- code". Do not edit.
 /*
  * What is used of IndexedDB. The types of browsers are not part of the program's, which runs on servers too.
  */

@@ -1,4 +1,4 @@
-// Generated from src/sdk/outbox/partitions.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/outbox/partitions.ts by "npm run generate -- code". Do not edit.
 /** What the outbox needs for partitioned topics. */
 import { partitionName, partitionOfKey } from "../../base/partitions.js";
 import { formatCursor, parseCursor } from "../../client-core/cursor.js";

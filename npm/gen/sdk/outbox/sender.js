@@ -1,4 +1,4 @@
-// Generated from src/sdk/outbox/sender.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/outbox/sender.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../../base/backoff.js";
 import { concat } from "../../base/bytes.js";
 import { formatCursor } from "../../client-core/cursor.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/outbox/store.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/outbox/store.ts by "npm run generate -- code". Do not edit.
 import { randomId } from "../../client-core/random.js";
 import { openDatabase, resultOf } from "./indexed-db.js";
 /** Opens what all pages with the same outbox share, in the browser's database. @throws Error */

@@ -1,4 +1,4 @@
-// Generated from src/sdk/outbox/types.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/outbox/types.ts by "npm run generate -- code". Do not edit.
 import type { LogError } from "../log-error.js";
 import type { DeletionMark, LogRecord, NewRecord, ReadOptions, RecordHeaders, RecordOptions, Value } from "../types.js";
 /**

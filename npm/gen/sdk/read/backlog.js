@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/backlog.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/backlog.ts by "npm run generate -- code". Do not edit.
 /**
  * Reads what a following reader has to catch up with, in windows that grow with the link and the reader's pace (ADR 92).
  * A window is received in full whatever the reader does, so a slow reader holds no connection and no memory of a server.

@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/cursors.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/cursors.ts by "npm run generate -- code". Do not edit.
 /** Checks the cursors that programs pass to reads. */
 import { partitionWithId } from "../../base/partitions.js";
 import { parseCursor } from "../../client-core/cursor.js";

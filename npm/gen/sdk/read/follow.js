@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/follow.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/follow.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { isStale } from "../../client-core/servers.js";
 import { splitFields } from "../../client-core/wire.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/lists-and-pages.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/lists-and-pages.ts by "npm run generate -- code". Do not edit.
 import type { KeyList, ListKeysOptions, Page, PageOptions, Topic } from "../types.js";
 /**
  * Lists the keys of a topic, or those with a prefix, except for deleted ones. Each partition is listed as of one offset.

@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/lists-and-pages.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/lists-and-pages.ts by "npm run generate -- code". Do not edit.
 /**
  * The entries of `listKeys` and `readPage`, whose code is loaded on first use. They are functions and not methods, because
  * programs implement `Topic`.

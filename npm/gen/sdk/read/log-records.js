@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/log-records.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/log-records.ts by "npm run generate -- code". Do not edit.
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { read } from "../../client-core/reader.js";
 import { Received } from "../values/values.js";

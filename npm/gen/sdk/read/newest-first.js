@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/newest-first.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/newest-first.ts by "npm run generate -- code". Do not edit.
 /** Merges the pages of several partitions by append time, newest first. Lists of keys and `readPage` use it. */
 import { parsePartitionName, partitionName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";

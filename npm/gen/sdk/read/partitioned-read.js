@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/partitioned-read.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/partitioned-read.ts by "npm run generate -- code". Do not edit.
 /** The reads that concern partitions or start at a cursor. This code is loaded on first use. */
 import { partitionName } from "../../base/partitions.js";
 import { afterGrowth, formatCursor, parseCursor } from "../../client-core/cursor.js";

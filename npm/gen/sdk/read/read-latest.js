@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/read-latest.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/read-latest.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter } from "../../base/bytes.js";
 import { partitionName, topicOfName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/read-page.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/read-page.ts by "npm run generate -- code". Do not edit.
 /** The code of `readPage`, which is loaded on first use. */
 import { ByteWriter } from "../../base/bytes.js";
 import { FUNCTION } from "../../base/option-names.js";

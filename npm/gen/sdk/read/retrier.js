@@ -1,4 +1,4 @@
-// Generated from src/sdk/read/retrier.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/read/retrier.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../../base/backoff.js";
 import { pause } from "../../base/pause.js";
 /** The delays between attempts stay short, so that the last attempt is made shortly before the timeout. */

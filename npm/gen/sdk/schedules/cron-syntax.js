@@ -1,4 +1,4 @@
-// Generated from src/sdk/schedules/cron-syntax.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/schedules/cron-syntax.ts by "npm run generate -- code". Do not edit.
 /** Rewrites the parts of the shared grammar (docs/reference/schedules.md) that croner refuses. */
 const NICKNAMES = new Map([
     ["@yearly", "0 0 1 1 *"],

@@ -1,4 +1,4 @@
-// Generated from src/sdk/schedules/cron-times.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/schedules/cron-times.ts by "npm run generate -- code". Do not edit.
 /** The times of a cron expression in a time zone, by the rules of Debian's cron. */
 import { Cron, CronPattern } from "croner";
 import { invalid, toName } from "../input.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/schedules/scheduler.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/schedules/scheduler.ts by "npm run generate -- code". Do not edit.
 /** Appends the occurrences of one schedule, and keeps its definition stored. ADR 70 explains the rules. */
 import { pause } from "../../base/pause.js";
 import { AdminCalls } from "../admin/calls.js";

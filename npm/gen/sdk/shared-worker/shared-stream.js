@@ -1,4 +1,4 @@
-// Generated from src/sdk/shared-worker/shared-stream.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/shared-worker/shared-stream.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, readVarint } from "../../base/bytes.js";
 import { HEARTBEAT_MS } from "../../client-core/address-health.js";
 import { encodeDuration, encodePacked, FieldCursor } from "../../client-core/wire.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/shared-worker/worker-link.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/shared-worker/worker-link.ts by "npm run generate -- code". Do not edit.
 import { LogError } from "../log-error.js";
 /** No subscription has this id. The worker sends it in response to each subscription, to show that it runs. */
 export const ACKNOWLEDGEMENT = 0;

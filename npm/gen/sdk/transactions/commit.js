@@ -1,4 +1,4 @@
-// Generated from src/sdk/transactions/commit.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transactions/commit.ts by "npm run generate -- code". Do not edit.
 /** Calls TransactionService.Commit until its outcome is known. docs/internals/append-rules.md has the rules. */
 import { onAbort } from "../../base/abortable.js";
 import { Backoff } from "../../base/backoff.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transactions/request.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transactions/request.ts by "npm run generate -- code". Do not edit.
 /** Encodes the request of TransactionService.Commit. */
 import { ByteWriter } from "../../base/bytes.js";
 import { randomId } from "../../client-core/random.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transactions/run.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transactions/run.ts by "npm run generate -- code". Do not edit.
 import { SIGNAL } from "../../base/option-names.js";
 import { waitFor } from "../../base/wait.js";
 import { checkKnown, invalid } from "../input.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transactions/staging.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transactions/staging.ts by "npm run generate -- code". Do not edit.
 import { concat, EMPTY_BYTES } from "../../base/bytes.js";
 import { partitionName, partitionOfKey, topicOfName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";

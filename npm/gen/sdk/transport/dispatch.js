@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/dispatch.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/dispatch.ts by "npm run generate -- code". Do not edit.
 import { concat } from "../../base/bytes.js";
 import { deferred } from "../../base/deferred.js";
 import { globalFetch } from "./fetch-calls.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/envelopes.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/envelopes.ts by "npm run generate -- code". Do not edit.
 import { EMPTY_BYTES, viewOf } from "../../base/bytes.js";
 import { decodeError, LogError } from "../log-error.js";
 /** Connect's envelope: flags, the length of the message, and the message. */

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/fetch-calls.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/fetch-calls.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { WEB_RANDOM } from "../../client-core/random.js";
 import { Servers } from "../../client-core/servers.js";

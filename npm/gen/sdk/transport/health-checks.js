@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/health-checks.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/health-checks.ts by "npm run generate -- code". Do not edit.
 /**
  * Applies `client-core/address-health.ts` and `client-core/cluster-choice.ts` to every request of a client. A page loads this
  * only if it has several URLs.

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/http2-routes.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/http2-routes.ts by "npm run generate -- code". Do not edit.
 /**
  * Moves the small, frequent calls of a busy client from `fetch` to HTTP/2, which needs much less CPU time (ADR 32).
  *

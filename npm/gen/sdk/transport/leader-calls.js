@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/leader-calls.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/leader-calls.ts by "npm run generate -- code". Do not edit.
 import { FORWARDED_TO_HEADER, SERVER_ID_HEADER } from "../../base/routing-headers.js";
 import { Leaders, needsLeader } from "../../client-core/leaders.js";
 import { isUnavailable, Servers } from "../../client-core/servers.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/node-fetch.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/node-fetch.ts by "npm run generate -- code". Do not edit.
 /**
  * Detects whether the program has customized `fetch`. Such a program expects all requests to pass through it. The runtimes
  * have no API for this, so anything that is not recognized counts as customized.

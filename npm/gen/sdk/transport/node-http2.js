@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/node-http2.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/node-http2.ts by "npm run generate -- code". Do not edit.
 /** Unary calls on the HTTP/2 client that servers use for each other. `http2-routes.ts` decides which calls come here. */
 import { connect, isIP } from "node:net";
 import { checkServerIdentity, connect as connectTls } from "node:tls";

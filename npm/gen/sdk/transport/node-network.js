@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/node-network.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/node-network.ts by "npm run generate -- code". Do not edit.
 /** The client's use of the network outside browsers. */
 import { connect } from "node:net";
 import { dispatch } from "./dispatch.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/node-process.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/node-process.ts by "npm run generate -- code". Do not edit.
 import { hostname } from "node:os";
 import process from "node:process";
 /** The host and the ID of this process. Deno would ask its user for the host's name, unless that is permitted already. */

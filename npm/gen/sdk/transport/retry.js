@@ -1,4 +1,4 @@
-// Generated from src/sdk/transport/retry.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/transport/retry.ts by "npm run generate -- code". Do not edit.
 import { Backoff } from "../../base/backoff.js";
 import { pause } from "../../base/pause.js";
 import { warningOnce } from "../../base/warnings.js";

@@ -1,4 +1,4 @@
-// Generated from src/sdk/values/json.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/values/json.ts by "npm run generate -- code". Do not edit.
 /**
  * `value` as JSON. Where `JSON.stringify` would store less than it was given, this throws. The exception is a property
  * that is undefined: it is left out, and so reads as undefined again.

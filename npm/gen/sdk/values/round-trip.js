@@ -1,4 +1,4 @@
-// Generated from src/sdk/values/round-trip.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/values/round-trip.ts by "npm run generate -- code". Do not edit.
 /** Finds what JSON changes although a schema accepts it, such as a Date in a union with a string. */
 /** The places of the objects that `toJSON` replaces. `json.ts` refuses all other values that JSON would change. */
 export function* convertedPaths(value, path = []) {

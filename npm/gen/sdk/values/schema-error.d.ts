@@ -1,4 +1,4 @@
-// Generated from src/sdk/values/schema-error.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/values/schema-error.ts by "npm run generate -- code". Do not edit.
 import type { LogRecord, SchemaIssue } from "../types.js";
 /** The error thrown when a value does not match the schema of its topic. */
 export declare class SchemaError extends Error {

@@ -1,4 +1,4 @@
-// Generated from src/sdk/values/schema.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/values/schema.ts by "npm run generate -- code". Do not edit.
 /** Validates values against a Standard Schema. Both directions validate the stored JSON, so what is appended can be read. */
 import { convertedPaths, differsAt, valueAt, withValueAt } from "./round-trip.js";
 import { SchemaError } from "./schema-error.js";

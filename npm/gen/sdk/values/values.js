@@ -1,4 +1,4 @@
-// Generated from src/sdk/values/values.ts by "npm run generate". Do not edit.
+// Generated from src/sdk/values/values.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.js";
 import { suggestion } from "../../base/option-names.js";
 import { lossOf, toJson } from "./json.js";

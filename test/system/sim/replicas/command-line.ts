@@ -1,4 +1,4 @@
-/* `npm run sim -- --replicas`. It loads none of the other simulations, and the product only after a mutant has edited it. */
+/* `npm run suite -- sim --replicas`. It loads none of the other simulations, and the product only after a mutant has edited it. */
 import { editSources } from "../../../support/edited-sources.ts";
 import { RELEASE_MUTANTS, REPLICA_MUTANTS } from "./mutants.ts";
 

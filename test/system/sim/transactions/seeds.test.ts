@@ -17,7 +17,7 @@ test("transactions are atomic and pipelines exactly-once for every reader, under
   const missing = new Set(declared.filter((name) => name.startsWith("transactions:")));
   const run = async (seed: number) => {
     const { counts, violations } = await runProduct(seed, { isTransactionsOnly: true });
-    const replay = `Repeat it: npm run sim -- --transactions --seed ${seed} --trace FILE`;
+    const replay = `Repeat it: npm run suite -- sim --transactions --seed ${seed} --trace FILE`;
     assert.equal(violations.length, 0, [...violations, replay].join("\n"));
     for (const name of counts.keys()) missing.delete(name);
   };

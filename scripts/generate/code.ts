@@ -2,8 +2,8 @@
  * Generates src/gen from the protos and src/console, npm/gen from the sources of the client, and the retry tables of the
  * Python and Go libraries. `--check` fails when the committed files differ, so that nobody ships an outdated contract or client.
  *
- *   node scripts/generate/main.ts            everything
- *   node scripts/generate/main.ts npm/gen    only that one; the retry tables are `reasons`
+ *   node scripts/generate/code.ts            everything
+ *   node scripts/generate/code.ts npm/gen    only that one; the retry tables are `reasons`
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -66,7 +66,7 @@ async function generateReasons(isCheck: boolean): Promise<void> {
 }
 
 function reportOutdated(message: string): void {
-  process.stderr.write(`${message}\nRun "npm run generate" and commit the result.\n`);
+  process.stderr.write(`${message}\nRun "npm run generate -- code" and commit the result.\n`);
   process.exitCode = 1;
 }
 
