@@ -68,7 +68,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
   },
   "It only cleans up, or looks for the cause of an error that is reported": {
     "src/archive/stores/directory-store.ts": 1,
-    "src/archive/stores/s3-credential-sources.ts": 2,
+    "src/archive/stores/s3-credentials.ts": 1,
     "src/archive/stores/s3-store.ts": 2,
     "src/archive/stores/store.ts": 1,
     "src/cluster/startup/data-directory.ts": 1,

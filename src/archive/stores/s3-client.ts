@@ -226,7 +226,7 @@ interface Place {
   readonly region: string;
   /** Texts that are never shown, also when the service repeats them. */
   readonly credentials: readonly string[];
-  /** Sentences about their source, for an error that refuses them. */
+  /** Why they could not be replaced, for an error that refuses them. */
   readonly origin?: string | undefined;
 }
 
@@ -285,7 +285,7 @@ const SAME_AS: Readonly<Record<string, string>> = {
 };
 
 /** Codes of connections that may be there again later. */
-export const CONNECTIONS: Readonly<Record<string, string>> = {
+const CONNECTIONS: Readonly<Record<string, string>> = {
   ECONNREFUSED: "connection refused",
   ENOTFOUND: "the host name was not found",
   EAI_AGAIN: "the DNS lookup failed",
@@ -296,7 +296,7 @@ export const CONNECTIONS: Readonly<Record<string, string>> = {
   ETIMEDOUT: "the connection timed out",
 };
 
-export const CERTIFICATE =
+const CERTIFICATE =
   /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|UNABLE_TO_GET_ISSUER|ERR_TLS_CERT_ALTNAME_INVALID/;
 const NO_TLS = /^(?:EPROTO|ERR_SSL_.*)$/;
 

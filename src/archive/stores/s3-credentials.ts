@@ -1,14 +1,14 @@
+import { homedir } from "node:os";
+import type { S3Client } from "@aws-sdk/client-s3";
+import { defaultProvider } from "@aws-sdk/credential-provider-node";
 import type { Clock } from "../../base/environment.ts";
+import { platformCode } from "../../base/errors.ts";
 import { waitFor } from "../../base/wait.ts";
-import { variable } from "./s3-client.ts";
-import {
-  type ClientConfig,
-  type Credentials,
-  ENVIRONMENT,
-  type Found,
-  SourceFailure,
-  searchCredentials,
-} from "./s3-credential-sources.ts";
+import { statSettingsFile } from "../../platform/settings-files.ts";
+import { shown, variable } from "./s3-client.ts";
+
+type ClientConfig = S3Client["config"];
+export type Credentials = Awaited<ReturnType<ClientConfig["credentials"]>>;
 
 /** Credentials are replaced in the last quarter of their lifetime, but no earlier than this before its end. */
 const EARLY_MS_MAX = 15 * 60_000;
@@ -25,8 +25,9 @@ export const SOURCE_MS_MAX = 5 * 60_000;
  */
 export class BucketCredentials {
   readonly #clock: Clock;
-  #found: Found | undefined;
-  #failures: readonly string[] = [];
+  #current: Credentials | undefined;
+  /** Why the last search has failed, if it has. */
+  #failure: string | undefined;
   #searching: Promise<void> | undefined;
   /** By the wall clock. */
   #dueMs = Number.POSITIVE_INFINITY;
@@ -39,15 +40,15 @@ export class BucketCredentials {
 
   /** What the last {@link get} has returned, or a replacement. */
   get current(): Credentials | undefined {
-    return this.#found?.credentials;
+    return this.#current;
   }
 
   /** @returns undefined if there are none: {@link describe} says why */
   async get(config: ClientConfig): Promise<Credentials | undefined> {
     const nowMs = this.#clock.wallUs() / 1_000;
-    const expiresMs = this.current?.expiration?.getTime() ?? Number.POSITIVE_INFINITY;
-    if (this.#found === undefined || nowMs >= expiresMs) await this.#search(config);
-    else if (nowMs >= this.#dueMs) void this.#search(config);
+    const current = this.#current;
+    if (current === undefined || nowMs >= expiryOf(current)) await this.#search(config);
+    else if (nowMs >= this.#dueMs) void this.#search(config, sourceOf(current));
     return this.current;
   }
 
@@ -58,53 +59,81 @@ export class BucketCredentials {
     return isReplaced();
   }
 
-  /** Says where the credentials come from, or that there are none, and which sources have failed. */
+  /** Says why the last search has failed. Empty if it has not. */
   describe(): string {
-    // The advice for each refusal already names these variables.
-    if (this.#found?.source === ENVIRONMENT) return "";
+    if (this.#failure === undefined) return "";
     const profile = variable("AWS_PROFILE");
     const where = profile === undefined ? "" : ` in the profile ${JSON.stringify(profile)}`;
     const state =
-      this.#found === undefined
-        ? `no valid credentials were found${where}`
-        : `The credentials come from ${this.#found.source}`;
-    return [state, ...this.#failures].join(". ");
+      this.#current === undefined
+        ? "no valid credentials were found"
+        : "No new credentials were found";
+    return (
+      `${state}${where} (${this.#failure}). Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set AWS_PROFILE to a profile ` +
+      "in ~/.aws/credentials. To see why a source fails, run aws configure list with the same user and variables"
+    );
   }
 
-  /** Concurrent callers share one search. It never fails. */
-  async #search(config: ClientConfig): Promise<void> {
+  /**
+   * Concurrent callers share one search. It never fails.
+   * @param source the only one to accept. When a source fails, the SDK goes on to the next, which is another identity.
+   */
+  async #search(config: ClientConfig, source?: string): Promise<void> {
     if (this.#clock.monotonicMs() < this.#pausedUntilMs) return;
-    this.#searching ??= this.#searchNow(config).finally(() => {
+    this.#searching ??= this.#searchNow(config, source).finally(() => {
       this.#searching = undefined;
     });
     await this.#searching;
   }
 
-  async #searchNow(config: ClientConfig): Promise<void> {
-    const isRenewal = this.#found !== undefined;
+  async #searchNow(config: ClientConfig, source: string | undefined): Promise<void> {
+    const isRenewal = this.#current !== undefined;
     try {
-      const { found, failures } = await searchCredentials(config, (step) => this.#bounded(step));
-      this.#failures = failures;
-      if (found !== undefined) this.#keep(found);
+      const found = await waitFor(this.#clock, SOURCE_MS_MAX, findCredentials(config));
+      if (found === undefined) this.#failure = `no result after ${SOURCE_MS_MAX / 60_000} minutes`;
+      else if (source === undefined || source === sourceOf(found)) this.#keep(found);
+      else this.#failure = "their source has failed or changed";
     } catch (error) {
-      const cause = error instanceof SourceFailure ? error.message : (error as Error).name;
-      this.#failures = [`Cannot read the credentials file and the config file: ${cause}`];
+      // The message may contain a profile's command, its output, or a part of a response.
+      this.#failure = shown(platformCode(error) ?? String((error as Error).name));
     }
     if (isRenewal) this.#pausedUntilMs = this.#clock.monotonicMs() + RENEWAL_PAUSE_MS;
   }
 
-  #keep(found: Found): void {
-    this.#found = found;
-    const expiresMs = found.credentials.expiration?.getTime() ?? Number.POSITIVE_INFINITY;
-    const leftMs = expiresMs - this.#clock.wallUs() / 1_000;
-    this.#dueMs = expiresMs - Math.min(leftMs / 4, EARLY_MS_MAX);
+  #keep(found: Credentials): void {
+    this.#current = found;
+    this.#failure = undefined;
+    const leftMs = expiryOf(found) - this.#clock.wallUs() / 1_000;
+    this.#dueMs = expiryOf(found) - Math.min(leftMs / 4, EARLY_MS_MAX);
   }
+}
 
-  async #bounded<T>(step: Promise<T>): Promise<T> {
-    const result = await waitFor(this.#clock, SOURCE_MS_MAX, step);
-    if (result !== undefined) return result;
-    throw new SourceFailure(`there was no result after ${SOURCE_MS_MAX / 60_000} minutes`, false);
+/** Uses a new provider each time, because a provider keeps refused keys. @param config gives requests to STS their region and CAs */
+async function findCredentials(config: ClientConfig): Promise<Credentials> {
+  const ignoreCache = !(await readsPipe());
+  const options = { ignoreCache, logger: config.logger, parentClientConfig: { ...config } };
+  return await defaultProvider(options)({ callerClientConfig: config });
+}
+
+/** A pipe keeps secrets off the disk, but can be read only once. */
+async function readsPipe(): Promise<boolean> {
+  for (const path of [
+    variable("AWS_SHARED_CREDENTIALS_FILE") ?? "~/.aws/credentials",
+    variable("AWS_CONFIG_FILE") ?? "~/.aws/config",
+  ]) {
+    const stats = await statSettingsFile(path.replace(/^~(?=\/)/, homedir)).catch(() => undefined);
+    if (stats?.isFIFO() || stats?.isSocket()) return true;
   }
+  return false;
+}
+
+function expiryOf({ expiration }: Credentials): number {
+  return expiration?.getTime() ?? Number.POSITIVE_INFINITY;
+}
+
+/** The SDK marks credentials with the kinds of providers that they have passed through. */
+function sourceOf(credentials: Credentials): string {
+  return Object.keys((credentials as { readonly $source?: object }).$source ?? {}).join();
 }
 
 /** The texts that no message may contain. */

@@ -33,8 +33,7 @@ import {
   STRANGE,
   TOO_LARGE,
 } from "./s3-client.ts";
-import type { Credentials } from "./s3-credential-sources.ts";
-import { BucketCredentials, secretsOf } from "./s3-credentials.ts";
+import { BucketCredentials, type Credentials, secretsOf } from "./s3-credentials.ts";
 import { addGoogleCondition, isFromGoogle } from "./s3-google.ts";
 import { ListingCheck, markerOf, type Page } from "./s3-listing.ts";
 import {

@@ -10,7 +10,12 @@ import { join } from "node:path";
 import { text as readText } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { inspect } from "node:util";
-import { RENEWAL_PAUSE_MS, SOURCE_MS_MAX } from "../../../src/archive/stores/s3-credentials.ts";
+import { makeClient } from "../../../src/archive/stores/s3-client.ts";
+import {
+  BucketCredentials,
+  RENEWAL_PAUSE_MS,
+  SOURCE_MS_MAX,
+} from "../../../src/archive/stores/s3-credentials.ts";
 import { S3Store } from "../../../src/archive/stores/s3-store.ts";
 import { hasReason } from "../../../src/base/errors.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
@@ -47,16 +52,17 @@ async function start(t: TestContext) {
     expiration: LATER,
     path: (name: string) => join(dir, name),
     write: (name: string, content: string) => writeFileSync(join(dir, name), content),
+    variables: (variables: Variables): Variables => ({
+      AWS_ENDPOINT_URL_S3: bucket.address,
+      AWS_ENDPOINT_URL_STS: issuer.address,
+      AWS_EC2_METADATA_SERVICE_ENDPOINT: issuer.address,
+      AWS_SHARED_CREDENTIALS_FILE: world.path("credentials"),
+      AWS_CONFIG_FILE: world.path("config"),
+      AWS_MAX_ATTEMPTS: "2",
+      ...variables,
+    }),
     async open(variables: Variables = {}) {
-      setAwsVariables({
-        AWS_ENDPOINT_URL_S3: bucket.address,
-        AWS_ENDPOINT_URL_STS: issuer.address,
-        AWS_EC2_METADATA_SERVICE_ENDPOINT: issuer.address,
-        AWS_SHARED_CREDENTIALS_FILE: world.path("credentials"),
-        AWS_CONFIG_FILE: world.path("config"),
-        AWS_MAX_ATTEMPTS: "2",
-        ...variables,
-      });
+      setAwsVariables(world.variables(variables));
       const store = await S3Store.open("backups", "", undefined, world.clock);
       t.after(() => store.close());
       return store;
@@ -124,7 +130,6 @@ interface Source {
   /** Makes the source yield this key. */
   provide(world: World, id: string): void;
   fail(world: World): void;
-  readonly cause: RegExp;
 }
 
 const SOURCES: Readonly<Record<string, Source>> = {
@@ -137,24 +142,20 @@ const SOURCES: Readonly<Record<string, Source>> = {
       rmSync(world.path("credentials"));
       mkdirSync(world.path("credentials"));
     },
-    cause: /Cannot read .*credentials: it is a directory/,
   },
   "a named profile": {
     variables: () => ({ AWS_PROFILE: "other" }),
     provide: (world, id) => world.write("config", `[profile other]\n${keys(id)}`),
     fail: (world) => world.write("config", ""),
-    cause: /"other" is in neither the credentials file nor the config file/,
   },
   "a credential_process": {
     provide: writeProgram,
     fail: (world) => world.write("printed", "hidden"),
-    cause: /profile "default" failed: its credential_process did not print valid JSON/,
   },
   "a web identity": {
     variables: webIdentity,
     provide: writeToken,
     fail: (world) => world.issuer.faults.push(stsRefusal("InvalidIdentityToken", "No hidden-KEY2")),
-    cause: /web identity .* failed: STS returned HTTP 403 InvalidIdentityToken\w* \(No \*\*\*\)/,
   },
   "a profile's web identity": {
     provide(world, id) {
@@ -162,7 +163,6 @@ const SOURCES: Readonly<Record<string, Source>> = {
       writeProfile(world, `role_arn = ${ROLE}\nweb_identity_token_file = ${world.path("token")}`);
     },
     fail: removeToken,
-    cause: /cannot read .*token: no such file/,
   },
   "a container's endpoint": {
     variables: container,
@@ -170,7 +170,6 @@ const SOURCES: Readonly<Record<string, Source>> = {
     fail(world) {
       world.issuer.faults.push(...Array(4).fill(refusal(401, "hidden")), refusal(500, "Other"));
     },
-    cause: /container's endpoint failed: the service returned HTTP 401/,
   },
   "a role with a source profile": {
     provide(world, id) {
@@ -178,7 +177,6 @@ const SOURCES: Readonly<Record<string, Source>> = {
       world.write("credentials", `[base]\n${keys(id)}`);
     },
     fail: (world) => world.issuer.faults.push(stsRefusal("SignatureDoesNotMatch", "hidden")),
-    cause: /\(through "base"\) failed: STS returned HTTP 403 SignatureDoesNotMatch$/,
   },
   "a role with a credential_process": {
     provide(world, id) {
@@ -186,7 +184,6 @@ const SOURCES: Readonly<Record<string, Source>> = {
       writeProgram(world, id, "base");
     },
     fail: (world) => world.write("credentials", "[base]\ncredential_process = echo hidden; exit 3"),
-    cause: /\(through "base"\) failed: its credential_process exited with an error/,
   },
   "instance metadata": {
     variables: () => INSTANCE,
@@ -194,7 +191,6 @@ const SOURCES: Readonly<Record<string, Source>> = {
       world.issued = id;
     },
     fail: (world) => world.issuer.faults.push(undefined, refusal(404, "hidden")),
-    cause: /instance metadata service failed: the service returned HTTP 404/,
   },
 };
 
@@ -207,7 +203,7 @@ async function assertRefused(request: Promise<unknown>, message: RegExp): Promis
   });
 }
 
-for (const [name, { variables, provide, fail, cause }] of Object.entries(SOURCES)) {
+for (const [name, { variables, provide, fail }] of Object.entries(SOURCES)) {
   test(`${name} can be replaced, reports its failure, and recovers`, async (t) => {
     const world = await start(t);
     provide(world, "KEY1");
@@ -221,7 +217,7 @@ for (const [name, { variables, provide, fail, cause }] of Object.entries(SOURCES
     world.accepted = "KEY3";
     fail(world);
     await world.clock.advance(RENEWAL_PAUSE_MS);
-    await assertRefused(store.get("a"), cause);
+    await assertRefused(store.get("a"), /No new credentials were found.* \(\w+\)/);
 
     provide(world, "KEY3");
     await world.clock.advance(RENEWAL_PAUSE_MS);
@@ -229,25 +225,25 @@ for (const [name, { variables, provide, fail, cause }] of Object.entries(SOURCES
   });
 }
 
-const FAILURES: readonly (readonly [RegExp, string, ((world: World) => Variables)?])[] = [
-  [/credential_process was not found/, "credential_process = /nowhere/hidden"],
-  [/did not print both keys/, `credential_process = echo '{"Version":1}'`],
-  [/neither both keys nor/, "aws_access_key_id = hidden"],
-  [/form a cycle/, `role_arn = ${ROLE}\nsource_profile = default`],
-  [/"base" is in neither/, `role_arn = ${ROLE}\nsource_profile = base`],
-  [/credential_source is not/, `role_arn = ${ROLE}\ncredential_source = hidden`],
+const FAILURES: readonly (readonly [string, string, ((world: World) => Variables)?])[] = [
+  ["a missing program", "credential_process = /nowhere/hidden"],
+  ["a program without keys", `credential_process = echo '{"Version":1}'`],
+  ["an incomplete profile", "aws_access_key_id = hidden"],
+  ["a cycle of profiles", `role_arn = ${ROLE}\nsource_profile = default`],
+  ["a missing profile", `role_arn = ${ROLE}\nsource_profile = base`],
+  ["an unknown source", `role_arn = ${ROLE}\ncredential_source = hidden`],
   [
-    /cannot read .*token: no such file/,
+    "a missing token",
     `role_arn = ${ROLE}\ncredential_source = EcsContainer`,
     (world) => ({ ...container(world), AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://127.0.0.1:1" }),
   ],
   [
-    /Run aws sso login/,
+    "a missing SSO session",
     "sso_start_url = http://127.0.0.1:1\nsso_region = a\nsso_account_id = 1\nsso_role_name = a",
   ],
-  [/AWS_ACCESS_KEY_ID is set, but AWS_SECRET/, "", () => ({ AWS_ACCESS_KEY_ID: "hidden" })],
+  ["an incomplete pair of variables", "", () => ({ AWS_ACCESS_KEY_ID: "hidden" })],
   [
-    /web identity .* cannot be reached: connection refused/,
+    "an unreachable STS",
     "",
     (world) => {
       writeToken(world, "KEY1");
@@ -255,12 +251,12 @@ const FAILURES: readonly (readonly [RegExp, string, ((world: World) => Variables
     },
   ],
   [
-    /exited with an error.*metadata service failed: .* connection refused/,
+    "a failed program and unreachable metadata",
     "credential_process = echo hidden >&2; exit 1",
     () => ({ ...INSTANCE, AWS_EC2_METADATA_SERVICE_ENDPOINT: "http://127.0.0.1:1" }),
   ],
   [
-    /metadata service failed: the response is not valid JSON/,
+    "metadata that is not JSON",
     "",
     (world) => {
       world.issuer.always = (_, response) => void response.end("hidden");
@@ -269,11 +265,14 @@ const FAILURES: readonly (readonly [RegExp, string, ((world: World) => Variables
   ],
 ];
 
-for (const [cause, profile, variables] of FAILURES) {
-  test(`a first search reports: ${cause.source}`, async (t) => {
+for (const [name, profile, variables] of FAILURES) {
+  test(`a first search fails without secrets: ${name}`, async (t) => {
     const world = await start(t);
     writeProfile(world, profile);
-    await assertRefused((await world.open(variables?.(world))).get("a"), cause);
+    await assertRefused(
+      (await world.open(variables?.(world))).get("a"),
+      /no valid credentials were found \(\w+\)/,
+    );
     assert.deepEqual(world.bucket.requests, []);
   });
 }
@@ -305,30 +304,65 @@ test("credentials from a pipe are read once, and kept for later searches", async
   await Promise.all([store.get("a"), written]);
   world.accepted = "KEY2";
   await world.clock.advance(RENEWAL_PAUSE_MS);
-  await assertRefused(store.get("a"), /the profile "default"/);
+  await assertRefused(store.get("a"), /has expired/);
   world.accepted = "KEY1";
   await store.get("a");
 });
 
-test("a removed file keeps its contents, while the other can still be replaced", async (t) => {
+test("the keys of a removed file stay in use", async (t) => {
   const world = await start(t);
-  writeProfile(world, `role_arn = ${ROLE}\nsource_profile = base`);
-  world.write("credentials", `[base]\n${keys("KEY1")}`);
+  world.write("credentials", `[default]\n${keys("KEY1")}`);
   const store = await world.open();
   await store.get("a");
-  rmSync(world.path("config"));
-  world.write("credentials", `[base]\n${keys("KEY2")}`);
+  rmSync(world.path("credentials"));
   world.accepted = "KEY2";
+  await assertRefused(store.get("a"), /No new credentials were found/);
+  world.accepted = "KEY1";
   await store.get("a");
 });
 
-test("a failed source is followed by the next one, and named when that is refused", async (t) => {
+for (const [name, profile] of [
+  ["a role", `role_arn = ${ROLE}\nsource_profile = base`],
+  ["a credential_process", undefined],
+] as const) {
+  test(`a failed renewal of ${name} does not switch to another identity`, async (t) => {
+    const world = await start(t);
+    const Expiration = new Date(Date.now() + 3_600_000).toISOString();
+    const print = (AccessKeyId: string) =>
+      world.write(
+        "printed",
+        JSON.stringify({ Version: 1, AccessKeyId, SecretAccessKey: SECRET, Expiration }),
+      );
+    writeProgram(world, "KEY1", profile === undefined ? "default" : "base");
+    writeProfile(world, profile ?? "");
+    print("KEY1");
+    world.expiration = Expiration;
+    writeToken(world, "KEY9");
+    setAwsVariables(world.variables(container(world)));
+    const { config } = await makeClient();
+    const credentials = new BucketCredentials(world.clock);
+    const key = async () => (await credentials.get(config))?.accessKeyId;
+    assert.equal(await key(), "KEY1");
+
+    rmSync(world.path("printed"));
+    await world.clock.advance(Date.parse(Expiration) - world.clock.wallUs() / 1_000 - 60_000);
+    await eventually(
+      "the renewal",
+      async () => (await key()) !== "KEY1" || credentials.describe() !== "",
+    );
+    assert.equal(await key(), "KEY1");
+    assert.ok(world.issuer.requests.some((request) => request.includes("/role")));
+
+    print("KEY2");
+    await world.clock.advance(RENEWAL_PAUSE_MS);
+    await eventually("the next renewal", async () => (await key()) === "KEY2");
+  });
+}
+
+test("without credentials, a failed source is followed by the next one", async (t) => {
   const world = await start(t);
   writeProfile(world, "credential_process = exit 1");
-  const store = await world.open(INSTANCE);
-  await store.get("a");
-  world.accepted = "KEY2";
-  await assertRefused(store.get("a"), /come from the EC2 .*credential_process exited/);
+  assert.ok(await (await world.open(INSTANCE)).putIfAbsent("a", text("x")));
 });
 
 test("refusals share one search in each pause, and a denied deletion causes none", async (t) => {
@@ -364,7 +398,7 @@ test("a source that hangs is given up", async (t) => {
   writeToken(world, "KEY1");
   world.issuer.faults.push(() => {});
   const store = await world.open(webIdentity(world));
-  const refused = assertRefused(store.get("a"), /web identity .* no result after 5 minutes/);
+  const refused = assertRefused(store.get("a"), /no result after 5 minutes/);
   await eventually("the request to STS", () => world.issuer.requests.length === 1);
   await world.clock.advance(SOURCE_MS_MAX);
   await refused;

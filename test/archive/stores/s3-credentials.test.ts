@@ -128,7 +128,7 @@ describe("credentials for buckets", () => {
     };
     await refusal(
       {},
-      /no valid credentials were found\. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY/,
+      /no valid credentials were found \(\w+\)\. Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY/,
     );
     await refusal(
       { AWS_PROFILE: "nobody" },
