@@ -1,13 +1,16 @@
 /* The only reader of the times that people enter, in the CLI and in the console. */
+import { fromString } from "temporal-polyfill/fns/Instant";
 import { DAY_MS, parseDuration } from "./units.ts";
 
 const US_PER_MS = 1_000;
 const US_PER_SECOND = 1_000_000;
-const MS_PER_MINUTE = 60_000;
+const US_PER_MINUTE = 60_000_000;
 
-/** RFC 3339, or ISO 8601 without separators. The seconds, the zone and the time of day may be absent. */
-const CALENDAR_TIME =
-  /^(?<year>\d{4})(-?)(?<month>\d\d)\2(?<day>\d\d)(?:(?:T|\s+)(?<hour>\d\d|\d(?=:)):?(?<minute>\d\d)(?::?(?<second>\d\d)(?:\.(?<fraction>\d{1,9}))?)?)?\s*(?<zone>Z|UTC|[+-]\d\d(?::?\d\d)?)?$/i;
+/**
+ * Separates the date, the time of day and the zone, of which the last two may be absent. Temporal reads them. It would also
+ * accept an hour alone, and ignore a zone in brackets.
+ */
+const CALENDAR_TIME = /^(\d{4}(-?)\d\d\2\d\d)(?:(?:T|\s+)([\d:.]{4,}))?\s*(Z|UTC|[+-][\d:]+)?$/i;
 
 const EXAMPLES = "expected a value such as 2026-11-25, 2026-11-25T12:00:00Z, 1764072000 or -1h";
 
@@ -43,45 +46,57 @@ export function parseTime(text: string, nowMs: number, zone: DefaultZone = "utc"
  * @throws {RangeError} if there is no such time, or it could mean two
  */
 export function parseCalendarTime(text: string, defaultZone: DefaultZone): number | undefined {
-  const parts = CALENDAR_TIME.exec(text.trim())?.groups;
-  if (parts === undefined) return undefined;
-  const { year, month, day, hour, minute = "00", second = "00", fraction = "0", zone } = parts;
-  const refusal = (why: string) => new RangeError(`"${text}" is not a time: ${why}`);
-  const date = `${year}-${month}-${day}`;
-  if (!isDate(date)) throw refusal(`the calendar has no day ${date}`);
-  const clock = `${(hour ?? "0").padStart(2, "0")}:${minute}:${second}`;
-  const wallMs = Date.parse(`${date}T${clock}Z`);
-  if (Number.isNaN(wallMs) || second === "60" || (hour === "24" && Number(fraction) > 0))
-    throw refusal(`a day has no time ${clock}`);
-  let ms = wallMs;
+  const [, date, , clock, zone] = CALENDAR_TIME.exec(text.trim()) ?? [];
+  if (date === undefined) return undefined;
+  const refuse = (why: string): never => {
+    throw new RangeError(`"${text}" is not a time: ${why}`);
+  };
+  if (!isDate(date)) refuse(`the calendar has no day ${date}`);
+  const wall = `${date}T${clock?.replace(/^\d:/, "0$&") ?? "00:00"}`;
+  // Temporal would take a leap second for the second before it.
+  const isLeap = /^\d+:?\d\d:?60/.test(clock ?? "");
+  const wallUs =
+    (isLeap ? undefined : instantOf(`${wall}Z`)) ?? refuse(`a day has no time ${clock}`);
+  let us = wallUs;
   if (zone !== undefined) {
-    const [, hours = "+00", minutes = "00"] = /^([+-]\d\d):?(\d\d)?$/.exec(zone) ?? [];
-    ms = Date.parse(`${date}T${clock}${hours}:${minutes}`);
-    if (Number.isNaN(ms)) throw refusal("the time zone offset is out of range");
-  } else if (defaultZone === "local" || hour !== undefined) {
-    const local = localReadings(wallMs);
+    us = instantOf(wall + zone.replace(/UTC/i, "Z")) ?? refuse("the time zone offset is not valid");
+  } else if (defaultZone === "local" || clock !== undefined) {
+    const local = localReadings(wallUs);
     // A user whose own clock is not in UTC may mean either.
-    const [only, ...others] = new Set(defaultZone === "utc" ? [wallMs, ...local] : local);
-    if (only === undefined) throw refusal("the clocks of your time zone skip it");
+    const [only, ...others] = new Set(defaultZone === "utc" ? [wallUs, ...local] : local);
+    us = only ?? refuse("the clocks of your time zone skip it");
     if (others.length > 0) {
-      const choices = [only, ...others].map((one) => `${date}T${clock}${printZone(wallMs - one)}`);
+      const choices = [us, ...others].map(
+        (one) => wall + printZone(Math.round((wallUs - one) / US_PER_MS)),
+      );
       throw new RangeError(`"${text}" needs a time zone. Write ${choices.join(" or ")}`);
     }
-    ms = only;
   }
-  if (ms < 0) throw new RangeError(`"${text}" is before 1970`);
-  return ms * US_PER_MS + microseconds(fraction);
+  if (us < 0) throw new RangeError(`"${text}" is before 1970`);
+  return us;
 }
 
-/** `Date` alone would take 31 November for 1 December. */
+/** Microseconds since 1970 of a time in ISO 8601 with a zone, or undefined if there is no such time. */
+function instantOf(text: string): number | undefined {
+  try {
+    return Number(fromString(text).epochNanoseconds / 1_000n);
+  } catch (error) {
+    if (error instanceof RangeError) return undefined;
+    throw error;
+  }
+}
+
 function isDate(date: string): boolean {
-  return new Date(`${date}T00:00Z`).toJSON()?.startsWith(date) === true;
+  return instantOf(`${date}T00:00Z`) !== undefined;
 }
 
 /** The moments at which the local clock shows this time. Where daylight saving time changes, there are none or two. */
-function localReadings(wallMs: number): number[] {
-  const readingNear = (ms: number) => wallMs + new Date(ms).getTimezoneOffset() * MS_PER_MINUTE;
-  return [wallMs - DAY_MS, wallMs + DAY_MS].map(readingNear).filter((ms) => readingNear(ms) === ms);
+function localReadings(wallUs: number): number[] {
+  const readingNear = (us: number) =>
+    wallUs + new Date(us / US_PER_MS).getTimezoneOffset() * US_PER_MINUTE;
+  return [-DAY_MS, DAY_MS]
+    .map((ms) => readingNear(wallUs + ms * US_PER_MS))
+    .filter((us) => readingNear(us) === us);
 }
 
 function printZone(aheadMs: number): string {

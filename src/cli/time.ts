@@ -1,13 +1,6 @@
-import type { SettingType } from "../base/setting-types.ts";
-import { parseTime } from "../base/times.ts";
 import { printTime } from "../base/units.ts";
 
 export { printTime };
-
-/** The value of a flag, as {@link parseTime} reads it. */
-export function time(nowMs = Date.now()): SettingType<number> {
-  return { parse: (text) => parseTime(text, nowMs), print: printTime };
-}
 
 /** A duration for a column or a glance: `95s`, `14m`, `30h`, `12d`. */
 export function printRoughly(ms: number): string {

@@ -28,7 +28,6 @@ test("a time is read in every form that can mean only one", () => {
     ["20251125T120000Z", NOON_US],
     ["2025-11-25", NOON_US - 12 * 3_600_000_000],
     ["20251125", NOON_US - 12 * 3_600_000_000],
-    ["2025-11-24T24:00:00Z", NOON_US - 12 * 3_600_000_000],
     ["2024-02-29", 1_709_164_800_000_000],
     ["1764072000", NOON_US],
     ["1764072000.000001", NOON_US + 1],
@@ -48,7 +47,7 @@ test("a time is read in every form that can mean only one", () => {
 test("a time that there is not is refused with the cause", () => {
   for (const [text, message] of [
     ["2026-11-31", '"2026-11-31" is not a time: the calendar has no day 2026-11-31'],
-    ["20261131", '"20261131" is not a time: the calendar has no day 2026-11-31'],
+    ["20261131", '"20261131" is not a time: the calendar has no day 20261131'],
     [
       "2026-02-30T00:00:00Z",
       '"2026-02-30T00:00:00Z" is not a time: the calendar has no day 2026-02-30',
@@ -57,11 +56,13 @@ test("a time that there is not is refused with the cause", () => {
     ["2025-13-01", '"2025-13-01" is not a time: the calendar has no day 2025-13-01'],
     ["2025-11-00", '"2025-11-00" is not a time: the calendar has no day 2025-11-00'],
     ["2025-11-25T24:00:01Z", '"2025-11-25T24:00:01Z" is not a time: a day has no time 24:00:01'],
-    ["2025-11-25T12:60Z", '"2025-11-25T12:60Z" is not a time: a day has no time 12:60:00'],
+    ["2025-11-25T24:00Z", '"2025-11-25T24:00Z" is not a time: a day has no time 24:00'],
+    ["20251125T120060Z", '"20251125T120060Z" is not a time: a day has no time 120060'],
+    ["2025-11-25T12:60Z", '"2025-11-25T12:60Z" is not a time: a day has no time 12:60'],
     ["2025-11-25T12:00:60Z", '"2025-11-25T12:00:60Z" is not a time: a day has no time 12:00:60'],
     [
       "2025-11-25T12:00+25",
-      '"2025-11-25T12:00+25" is not a time: the time zone offset is out of range',
+      '"2025-11-25T12:00+25" is not a time: the time zone offset is not valid',
     ],
     ["1969-12-31", '"1969-12-31" is before 1970'],
     ["1970-01-01T00:00:00+01:00", '"1970-01-01T00:00:00+01:00" is before 1970'],
@@ -76,6 +77,8 @@ test("a time that there is not is refused with the cause", () => {
     "1h",
     "25.11.2025",
     "2025-1125",
+    "2025-11-25T12Z",
+    "2025-11-25T12:00[Europe/Berlin]",
     "176407200000",
   ]) {
     assert.throws(
@@ -119,7 +122,7 @@ test("a time of day without a zone is refused if it could mean two moments, or n
   useZone(t, "Europe/Berlin");
   assert.throws(
     () => parseTime("2025-11-25 12:00", 0),
-    /needs a time zone\. Write 2025-11-25T12:00:00Z or 2025-11-25T12:00:00\+01:00$/,
+    /needs a time zone\. Write 2025-11-25T12:00Z or 2025-11-25T12:00\+01:00$/,
   );
   assert.equal(parseTime("2025-11-25", 0), NOON_US - 12 * 3_600_000_000);
   assert.equal(parseTime("2025-11-25 13:00", 0, "local"), NOON_US);
@@ -127,6 +130,6 @@ test("a time of day without a zone is refused if it could mean two moments, or n
   assert.throws(() => parseTime("2026-03-29 02:30", 0, "local"), /your time zone skip it/);
   assert.throws(
     () => parseTime("2026-10-25 02:30", 0, "local"),
-    /Write 2026-10-25T02:30:00\+02:00 or 2026-10-25T02:30:00\+01:00$/,
+    /Write 2026-10-25T02:30\+02:00 or 2026-10-25T02:30\+01:00$/,
   );
 });

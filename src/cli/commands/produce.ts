@@ -27,7 +27,7 @@ import { type InputRecord, PartitionsError, WrongPartitionError } from "../produ
 import { progressOf } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { warnIfHistoryStays } from "../status/setting-risks.ts";
-import { time } from "../time.ts";
+import { time } from "../time-flag.ts";
 
 const BATCH_RECORDS = integer({ min: 1, max: 1_000_000 });
 const BATCH_RECORDS_MAX = 10_000;

@@ -59,7 +59,8 @@ import { COUNT, type Command, flag, OUTPUT_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { endingOf } from "../errors.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
-import { printTime, time } from "../time.ts";
+import { printTime } from "../time.ts";
+import { time } from "../time-flag.ts";
 
 export const restoreCommand: Command = {
   words: ["restore"],

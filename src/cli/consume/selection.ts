@@ -7,7 +7,7 @@ import { ReadConsistency, ReadDirection } from "../../gen/proglog/v1/record_pb.t
 import { failureOf } from "../client/failure.ts";
 import { type CommandInput, type FlagSpec, flag, readValue } from "../command.ts";
 import type { ServerConnection } from "../server-connection.ts";
-import { time } from "../time.ts";
+import { time } from "../time-flag.ts";
 
 /** For calls other than the reader's. */
 export function ignoredSelection(message = SELECTION_IGNORED): ConnectError {
