@@ -10,7 +10,6 @@ const UNCHECKED = /^src\/(cli|client-core|console|gen|platform|relay|sdk|testing
 /** The files that may discard errors, by reason, with the number of places in each. */
 const ALLOWED: Record<string, Record<string, number>> = {
   "The error means that the input is invalid, and a parser may throw any type for that": {
-    "src/base/text.ts": 1,
     "src/frontend/http-origin.ts": 1,
     "src/kafka/wire/decode.ts": 1,
     "src/observability/logger.ts": 1,

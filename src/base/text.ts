@@ -92,48 +92,27 @@ function isUnwrappedBase64(text: string): boolean {
   return (rest === 2 ? "AQgw" : "AEIMQUYcgkosw048").includes(digits.charAt(digits.length - 1));
 }
 
-const LINE_FEED = 10;
-
 /**
  * The text of a file as editors save it: UTF-8 with or without a byte-order mark, UTF-16 with one.
- * The only reader of text files.
  *
  * @throws {RangeError} when it is something else; the message continues `Cannot read FILE: `
  */
 export function decodeTextFile(bytes: Uint8Array): string {
-  const text = new TextDecoder(encodingOf(bytes), { fatal: true });
-  let decoded: string;
+  const advice = "it is neither UTF-8 nor UTF-16 with a byte-order mark; save it as UTF-8";
+  let text: string;
   try {
-    decoded = text.decode(bytes);
+    text = new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes);
   } catch (cause) {
-    throw new RangeError(describeBroken(bytes), { cause });
+    throw new RangeError(advice, { cause });
   }
-  if (!decoded.includes("\0")) return decoded;
-  throw new RangeError("it is binary data, or UTF-16 without a byte-order mark; save it as UTF-8");
+  if (text.includes("\0")) throw new RangeError(advice);
+  return text;
 }
 
 /** The encoding that the byte-order mark names; UTF-8 without one. */
 export function encodingOf(bytes: Uint8Array): "utf-8" | "utf-16le" | "utf-16be" {
   if (bytes[0] === 0xff && bytes[1] === 0xfe) return "utf-16le";
   return bytes[0] === 0xfe && bytes[1] === 0xff ? "utf-16be" : "utf-8";
-}
-
-/** Lines are told apart before they are decoded: a line feed is never part of another character. */
-function describeBroken(bytes: Uint8Array): string {
-  if (encodingOf(bytes) !== "utf-8") return "it is not valid UTF-16; save it as UTF-8";
-  const decoder = new TextDecoder("utf-8", { fatal: true });
-  let line = 1;
-  for (let start = 0; start < bytes.length; line += 1) {
-    const end = bytes.indexOf(LINE_FEED, start);
-    const next = end < 0 ? bytes.length : end + 1;
-    try {
-      decoder.decode(bytes.subarray(start, next));
-    } catch {
-      break;
-    }
-    start = next;
-  }
-  return `line ${line} is not valid UTF-8; save the file as UTF-8`;
 }
 
 /** Edits up to which a word counts as a slip of another. */

@@ -1,4 +1,3 @@
-import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { parse as parseToml, TomlError } from "smol-toml";
 import { platformCode } from "../base/errors.ts";
@@ -44,7 +43,6 @@ interface SettingSources {
 interface SettingsFile {
   readonly path: string;
   readonly values: Readonly<Record<string, string>>;
-  readonly warning?: string;
 }
 
 export interface LoadedSettings {
@@ -85,7 +83,6 @@ export function resolveSettings(sources: SettingSources): LoadedSettings {
   const warnings = warningsAbout(sources.env);
   const { file } = sources;
   if (file !== undefined) checkFileKeys(file);
-  if (file?.warning !== undefined) warnings.push(file.warning);
   // As a disk that was full leaves it: the server would begin an empty log elsewhere.
   if (file !== undefined && Object.keys(file.values).length === 0) {
     warnings.push(`${file.path} contains no settings`);
@@ -303,26 +300,9 @@ async function readConfigFile(named: string | undefined): Promise<SettingsFile |
     content = decodeTextFile(bytes);
   } catch (cause) {
     if (!(cause instanceof RangeError)) throw cause;
-    return { path, values: parseBroken(path, bytes, cause), warning: `${path}: ${cause.message}` };
+    throw new SettingError(`Cannot read ${path}: ${cause.message}`, { cause });
   }
   return { path, values: parseConfig(path, content) };
-}
-
-/**
- * Settings of a file in an unknown encoding, when only comments suffer from it. U+FFFD in a path
- * is taken when the path exists: version 0.1 has begun a log there.
- *
- * @throws {SettingError} saying `fault`, when another value suffers
- */
-function parseBroken(path: string, bytes: Uint8Array, fault: RangeError): Record<string, string> {
-  try {
-    const values = parseConfig(path, new TextDecoder().decode(bytes));
-    const broken = Object.values(values).filter((value) => value.includes("\uFFFD"));
-    if (broken.every((value) => existsSync(value))) return values;
-  } catch (cause) {
-    if (!(cause instanceof SettingError)) throw cause;
-  }
-  throw new SettingError(`Cannot read ${path}: ${fault.message}`, { cause: fault });
 }
 
 /** Keys and values of a settings file, the values as text. */

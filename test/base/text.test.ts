@@ -66,18 +66,13 @@ test("a text file is read with and without a byte-order mark, in UTF-8 and UTF-1
   }
 });
 
-test("what is no text is refused, with the line", () => {
-  for (const [bytes, message] of [
-    [
-      Buffer.from("a = 1\nb = 'Donn\u00e9es'\n", "latin1"),
-      "line 2 is not valid UTF-8; save the file as UTF-8",
-    ],
-    [Buffer.from([0xff, 0xfe, 0x61]), "it is not valid UTF-16; save it as UTF-8"],
-    [
-      Buffer.from("a = 1", "utf16le"),
-      "it is binary data, or UTF-16 without a byte-order mark; save it as UTF-8",
-    ],
-  ] as const) {
-    assert.throws(() => decodeTextFile(bytes), new RangeError(message));
+test("a file in another encoding is refused", () => {
+  for (const bytes of [
+    Buffer.from("a = 1\nb = 'Donn\u00e9es'\n", "latin1"),
+    Buffer.from([0xff, 0xfe, 0x61]),
+    Buffer.from("a = 1", "utf16le"),
+    Buffer.from("fffe000061000000", "hex"),
+  ]) {
+    assert.throws(() => decodeTextFile(bytes), /^RangeError: it is neither UTF-8 nor UTF-16 with/);
   }
 });

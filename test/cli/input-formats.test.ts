@@ -158,7 +158,9 @@ test("an error in CSV names its line, and follows all earlier rows", async () =>
 test("input that could be misread is refused with its cause", async () => {
   const byId = { "key-field": "id" };
   for (const [content, flags, why] of [
-    [latin1("a,b\n1,M\xfcller\n"), CSV, /line 2 .*"Müller", add --encoding windows-1252/],
+    [latin1("a,b\n1,M\xfcller\n"), CSV, /line 2 .*not UTF-8.*--encoding windows-1252/],
+    [Buffer.from("a,b\n1,2\n", "utf16le"), CSV, /line 1 .*zero byte.*--encoding utf-16le/],
+    [Buffer.from("1,2\n", "utf16le"), { ...CSV, columns: "a,b" }, /line 1 .*zero byte/],
     ["a,b\n1,2,3\n", CSV, /line 2 .*3 cells, but the table has 2 columns/],
     ["a,b\n1\n", CSV, /line 2 .*1 cell, but/],
     ['a,b\n1,"x\n2,"y"\n', CSV, /line 2 .*continues after its closing quote/],

@@ -112,8 +112,8 @@ test("bytes that are no text, or begin like a mark, stay as they are", async () 
     [0x61, 0x00, 0x62, 0x00],
     [0x00, 0x0a, 0x00, 0x00],
     [0x01, 0x00, 0x0a, 0x01],
-    [0xff, 0xfe, 0x07, 0x00, 0x0a, 0x00],
-    [0xfe, 0xff, 0xd8, 0x00, 0xd8, 0x00, 0x0a],
+    [0x61, 0x00, 0x0a, 0x00],
+    [0x00, 0x00, 0xfe],
   ]) {
     assert.deepEqual([...(await through(Buffer.from(bytes), 1))], bytes);
     assert.deepEqual([...(await through(Buffer.from(bytes), 9))], bytes);
@@ -146,28 +146,12 @@ function utf32(text: string): Buffer {
   return Buffer.from(Uint32Array.from(units).buffer);
 }
 
-const LINES = [
-  "one\ntwo\n",
-  "price 5 \u20AC\nnext\n",
-  "\u043F\u0435\u0440\u0432\u0430\u044F\n\u0432\u0442\u043E\u0440\u0430\u044F\n",
-  "\u7B2C\u4E00\u884C\r\n\u7B2C\u4E8C\u884C\r\n",
-  "a\u001Fb\nc\u001Fd\n",
-  `${"long ".repeat(1_000)}\n\u{1F600}\n`,
-];
-
-test("UTF-16 and UTF-32 without a mark are refused, since their lines would be torn", async () => {
-  for (const text of LINES) {
-    const little = Buffer.from(text, "utf16le");
-    const wide = utf32(text);
-    for (const [bytes, name] of [
-      [little, "UTF-16LE"],
-      [Buffer.from(little).swap16(), "UTF-16BE"],
-      [wide, "UTF-32LE"],
-      [Buffer.from(wide).swap32(), "UTF-32BE"],
-      [utf32(`\uFEFF${text}`), "UTF-32LE"],
-    ] as const) {
-      assert.match(await refusal(bytes), new RegExp(`Convert it: iconv -f ${name} -t UTF-8 `));
-      assert.match(await refusal(bytes, 66), new RegExp(`iconv -f ${name} `));
+test("UTF-32 with a mark is refused by its name, in whatever pieces", async () => {
+  const little = utf32("\uFEFFa,b\n1,2\n");
+  for (const bytes of [little, Buffer.from(little).swap32()]) {
+    for (const chunkBytes of [1, 2, 3, 100]) {
+      const message = "it is UTF-32. Convert it: iconv -f UTF-32 -t UTF-8";
+      assert.equal(await refusal(bytes, chunkBytes), message);
     }
   }
 });

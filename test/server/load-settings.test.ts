@@ -576,24 +576,15 @@ test("a file is read in the encoding that it names, and refused in another", asy
   try {
     await writeFile(path, Buffer.from('\uFEFFzone = "a"\r\n', "utf16le"));
     assert.equal((await loadSettings({ config: path }, {})).settings.zone, "a");
-    await writeFile(path, Buffer.from('\ndata-dir = "Donn\u00e9es"\n', "latin1"));
-    await assert.rejects(
-      loadSettings({}, { PROGLOG_CONFIG: path }),
-      new SettingError(`Cannot read ${path}: line 2 is not valid UTF-8; save the file as UTF-8`),
-    );
-    await writeFile(path, Buffer.from("# f\u00fcr uns\nzone = 'b'\n", "latin1"));
-    const commented = await loadSettings({ config: path }, {});
-    assert.equal(commented.settings.zone, "b");
-    assert.deepEqual(commented.warnings, [
-      `${path}: line 1 is not valid UTF-8; save the file as UTF-8`,
-    ]);
-    // What the first release made of a name in Latin-1 is where its log is.
-    const made = join(dir, "Donn\uFFFDes");
-    await writeFile(made, "");
-    await writeFile(path, Buffer.from(`data-dir = "${dir}/Donn\u00e9es"\n`, "latin1"));
-    const old = await loadSettings({ config: path }, {});
-    assert.equal(old.settings["data-dir"], made);
-    assert.equal(old.warnings.length, 2);
+    for (const text of ['data-dir = "Donn\u00e9es"\n', "# f\u00fcr uns\nzone = 'b'\n"]) {
+      await writeFile(path, Buffer.from(text, "latin1"));
+      await assert.rejects(
+        loadSettings({}, { PROGLOG_CONFIG: path }),
+        new SettingError(
+          `Cannot read ${path}: it is neither UTF-8 nor UTF-16 with a byte-order mark; save it as UTF-8`,
+        ),
+      );
+    }
   } finally {
     await rm(dir, { recursive: true });
   }

@@ -88,6 +88,7 @@ export class CsvParser implements InputParser {
       .slice(0, SAMPLE_BYTES_MAX)
       .split(/(?<=\n|\r(?!\n))/, this.#sampleLines);
     const texts = lines.map((line) => Buffer.from(line, "latin1").toString());
+    atLine(1, output, () => refuseBinary(texts[0] ?? ""));
     const { separator, line, isPadded } = atLine(1, output, () => findLayout(texts, this.#options));
     const { columns } = this.#options;
     if (columns !== undefined) atLine(line, output, () => this.#setColumns(columns));
@@ -243,6 +244,13 @@ export class CsvParser implements InputParser {
 }
 
 function refuseOtherFormat({ raw }: RawRow): void {
-  if (raw.includes("\0")) throw new LineError("it is binary data. Save the file as CSV in UTF-8");
+  refuseBinary(raw);
   if (/^[\s[]*\{\s*"/.test(raw)) throw new LineError("it is JSON. Use --input ndjson");
+}
+
+function refuseBinary(line: string): void {
+  if (!line.includes("\0")) return;
+  throw new LineError(
+    "it has a zero byte. Save the file as CSV in UTF-8, or specify its encoding, such as --encoding utf-16le",
+  );
 }

@@ -35,12 +35,10 @@ export function atLine<T>(line: number, { source }: ParserOutput, read: () => T)
   }
 }
 
-/** Legacy encodings cannot be told apart, so the error shows a sample for the user to judge. @throws {LineError} */
+/** @throws {LineError} */
 export function decodeUtf8(bytes: Buffer): string {
   if (isUtf8(bytes)) return bytes.toString();
-  const text = new TextDecoder("windows-1252").decode(bytes, { stream: true });
-  const sample = /\w{0,20}\P{ASCII}[\p{L} ]{0,20}/u.exec(text)?.[0];
   throw new LineError(
-    `it is not UTF-8. If it contains "${sample}", add --encoding windows-1252. Otherwise, specify its encoding with --encoding`,
+    "it is not UTF-8. Specify its encoding, such as --encoding windows-1252 for a Western European file from Windows",
   );
 }
