@@ -118,30 +118,30 @@ export function encodingOf(bytes: Uint8Array): "utf-8" | "utf-16le" | "utf-16be"
 /** Edits up to which a word counts as a slip of another. */
 const DISTANCE_MAX = 3;
 
-/** `. Did you mean "topic"?`, or nothing when no candidate is near. A word that begins a candidate counts as near too. */
-export function didYouMean(word: string, candidates: readonly string[]): string {
-  let best = closestOf(word, candidates);
-  if (word.length > 1) best ??= candidates.find((candidate) => candidate.startsWith(word));
-  return best === undefined ? "" : `. Did you mean "${best}"?`;
+/** `. Did you mean "topic"?`, or nothing when no name is {@link similarName similar}. */
+export function didYouMean(word: string, names: readonly string[]): string {
+  const name = similarName(word, names);
+  return name === undefined ? "" : `. Did you mean "${name}"?`;
 }
 
-/** The nearest candidate, if at most a third of the letters is wrong, and never more than {@link DISTANCE_MAX}. */
-export function closestOf(word: string, candidates: readonly string[]): string | undefined {
-  const limit = Math.min(DISTANCE_MAX, Math.ceil(word.length / 3));
-  let best: string | undefined;
-  let bestDistance = limit + 1;
-  for (const candidate of candidates) {
-    const distance = editDistance(word, candidate);
-    if (distance < bestDistance) {
-      best = candidate;
-      bestDistance = distance;
-    }
+/**
+ * The name of which `word` is a misspelling or the beginning. Case and separators do not count, and about a quarter of the
+ * letters may be wrong. With more, unrelated words match, such as `last` and `post`.
+ */
+export function similarName(word: string, names: readonly string[]): string | undefined {
+  const plain = (name: string) => name.toLowerCase().replace(/[-_.]/g, "");
+  const given = plain(word);
+  let best = names.find((name) => given.length > 1 && plain(name).startsWith(given));
+  let bestDistance = Math.min(DISTANCE_MAX, Math.floor((given.length + 1) / 4)) + 1;
+  for (const name of names) {
+    const distance = editDistance(given, plain(name));
+    if (distance < bestDistance) [best, bestDistance] = [name, distance];
   }
   return best;
 }
 
 /** Insertions, deletions, substitutions and swaps of neighbours that make `left` of `right`. */
-export function editDistance(left: string, right: string): number {
+function editDistance(left: string, right: string): number {
   let beforeLast: number[] = [];
   let last = Array.from({ length: right.length + 1 }, (_, column) => column);
   for (let row = 1; row <= left.length; row += 1) {

@@ -1,6 +1,7 @@
 import { parseArgs } from "node:util";
 import { UsageError } from "../base/command-errors.ts";
 import { choice, duration, integer, type SettingType } from "../base/setting-types.ts";
+import { didYouMean } from "../base/text.ts";
 import { DAY_MS } from "../base/units.ts";
 import type { CommandContext } from "./context.ts";
 import { commandHint, flagHint } from "./related-commands.ts";
@@ -11,7 +12,6 @@ import {
   foreignNounHint,
   foreignSubcommandHint,
   type Syntax,
-  spellingHint,
 } from "./suggestions.ts";
 
 export interface FlagSpec {
@@ -397,8 +397,8 @@ function wrongFlags(
     const hint =
       foreignFlagHint(rawName, syntax) ??
       (command && flagHint(command, name, commands.filter(isCurrent))) ??
-      spellingHint(rawName, syntax.flags);
-    return `${problem} ${rawName}${hint ?? ""}`;
+      didYouMean(rawName, syntax.flags);
+    return `${problem} ${rawName}${hint}`;
   };
   // In `-o -5`, the second word is the value of the first.
   const wrong = options.filter((option) => !hasFlag(own, option) && !/^-\d/.test(option.rawName));
@@ -454,15 +454,15 @@ function unknownCommand(words: readonly string[], commands: readonly Command[]):
       foreignSubcommandHint(words, namesOf(commands)) ??
       foreignCommandHint(noun) ??
       foreignNounHint(noun) ??
-      spellingHint(noun, [...firsts, "help"]);
-    return `Unknown command "${noun}"${hint ?? `: ${firsts.join(", ")}`}`;
+      didYouMean(noun, [...firsts, "help"]);
+    return `Unknown command "${noun}"${hint || `: ${firsts.join(", ")}`}`;
   }
   if (verb === undefined) return `"proglog ${noun}" needs a subcommand: ${verbs.join(", ")}`;
   const hint =
     commandHint(words, commands.filter(isCurrent)) ??
     foreignSubcommandHint(words, namesOf(commands)) ??
-    spellingHint(verb, verbs);
-  return `Unknown command "${noun} ${verb}"${hint ?? `: ${verbs.join(", ")}`}`;
+    didYouMean(verb, verbs);
+  return `Unknown command "${noun} ${verb}"${hint || `: ${verbs.join(", ")}`}`;
 }
 
 function readArguments(command: Command, words: readonly string[]): Map<string, string[]> {

@@ -1,10 +1,10 @@
 /* Suggests an existing topic or consumer group for a name that the server does not know. */
 import { type Client, ConnectError } from "@connectrpc/connect";
 import { topicOfName } from "../base/partitions.ts";
+import { similarName } from "../base/text.ts";
 import type { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import type { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { failureOf } from "./client/failure.ts";
-import { similarName } from "./suggestions.ts";
 
 /** A suggestion must not delay the error for long, so it gets one page and a short timeout. */
 const PAGE = { pageSize: 1_000 };

@@ -1,5 +1,5 @@
 /* Finds what a user meant by a wrong command, flag or argument. Each hint is the end of an error message. */
-import { editDistance } from "../base/text.ts";
+import { didYouMean } from "../base/text.ts";
 import {
   FOREIGN_COMMANDS,
   FOREIGN_FLAGS,
@@ -15,26 +15,6 @@ export interface Syntax {
   readonly arguments: readonly string[];
   /** With their dashes. */
   readonly flags: readonly string[];
-}
-
-/**
- * The name of which `word` is a misspelling or the beginning. Case and separators do not count, and about a quarter of the
- * letters may be wrong. With more, unrelated words match, such as `last` and `post`.
- */
-export function similarName(word: string, names: readonly string[]): string | undefined {
-  const plain = (name: string) => name.toLowerCase().replace(/[-_.]/g, "");
-  const given = plain(word);
-  const limit = Math.min(3, Math.floor((given.length + 1) / 4));
-  const [nearest] = names
-    .map((name) => ({ name, distance: editDistance(given, plain(name)) }))
-    .filter(({ distance }) => distance <= limit)
-    .sort((left, right) => left.distance - right.distance);
-  return nearest?.name ?? names.find((name) => given.length > 1 && plain(name).startsWith(given));
-}
-
-export function spellingHint(word: string, names: readonly string[]): string | undefined {
-  const name = similarName(word, names);
-  return name && `. Did you mean "${name}"?`;
 }
 
 /** @param flag as it was written, such as `-b` or `--last` */
@@ -89,7 +69,7 @@ export function argumentHint(argument: string, syntax: Syntax): string | undefin
   if (setting !== undefined) {
     const flag = `--${setting}`;
     const hint = use(flag, "VALUE") ?? foreignFlagHint(flag, syntax);
-    return hint ?? use("--message", "TEXT") ?? spellingHint(flag, syntax.flags);
+    return hint ?? use("--message", "TEXT") ?? didYouMean(flag, syntax.flags);
   }
   if (port !== undefined && syntax.flags.includes("--listen"))
     return use("--listen", `127.0.0.1:${port}`);

@@ -1,7 +1,7 @@
 import type { DescMethod } from "@bufbuild/protobuf";
 import { MethodOptions_IdempotencyLevel } from "@bufbuild/protobuf/wkt";
 import { ProglogError } from "../../base/errors.ts";
-import { closestOf, isBase64 } from "../../base/text.ts";
+import { isBase64, similarName } from "../../base/text.ts";
 import type { HttpStream } from "../../http/stream.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { protocolOf, queryOf } from "../calls/protocol.ts";
@@ -100,7 +100,7 @@ export function pathAdvice(path: string, routes: Iterable<Route>): string {
   const [word = "", service] = path.toLowerCase().split(/[/.]+/).filter(Boolean).reverse();
   const known = [...routes].filter(({ isPeer }) => !isPeer);
   const nameOf = ({ desc }: Route) => desc.name.toLowerCase();
-  const meant = closestOf(word.slice(0, NAME_CHARACTERS_MAX), known.map(nameOf));
+  const meant = similarName(word.slice(0, NAME_CHARACTERS_MAX), known.map(nameOf));
   const namesakes = known.filter((route) => nameOf(route) === meant);
   const route =
     namesakes.find(({ desc }) => desc.parent.name.toLowerCase() === service) ?? namesakes[0];
