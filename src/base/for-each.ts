@@ -1,17 +1,29 @@
-/** Does `work` on all `items`, at most `sideBySideMax` at a time; rejects with the first error when all have ended. */
-export async function forEachOf<T>(
-  items: readonly T[],
+/**
+ * Does `work` on all `items`, at most `sideBySideMax` at a time. After a failure it starts no more, and rejects with the first
+ * error when the others have ended.
+ *
+ * @returns the results in the order of the items
+ */
+export async function forEachOf<Item, Result>(
+  items: readonly Item[],
   sideBySideMax: number,
-  work: (item: T) => Promise<unknown>,
-): Promise<void> {
+  work: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const results: Result[] = [];
   const errors: unknown[] = [];
-  let next = 0;
+  const left = items.entries();
   const worker = async () => {
-    for (let item = items[next]; item !== undefined && errors.length === 0; item = items[next]) {
-      next += 1;
-      await work(item).catch((error: unknown) => errors.push(error));
+    for (const [at, item] of left) {
+      if (errors.length > 0) return;
+      await work(item).then(
+        (result) => {
+          results[at] = result;
+        },
+        (error: unknown) => errors.push(error),
+      );
     }
   };
   await Promise.all(Array.from({ length: Math.min(sideBySideMax, items.length) }, worker));
   if (errors.length > 0) throw errors[0];
+  return results;
 }

@@ -1,3 +1,5 @@
+import { forEachOf } from "../base/for-each.ts";
+
 /** Calls of one task at one time. A browser has six connections to a server without TLS, which the whole page shares. */
 export const AT_ONCE = 3;
 
@@ -6,11 +8,5 @@ export async function askEach<Item, Result>(
   items: readonly Item[],
   ask: (item: Item) => Promise<Result>,
 ): Promise<Result[]> {
-  const results: Result[] = [];
-  const next = items.entries();
-  const work = async () => {
-    for (const [at, item] of next) results[at] = await ask(item);
-  };
-  await Promise.all(Array.from({ length: AT_ONCE }, work));
-  return results;
+  return await forEachOf(items, AT_ONCE, ask);
 }

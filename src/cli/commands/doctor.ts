@@ -7,6 +7,7 @@ import { TLSSocket } from "node:tls";
 import { describeAllVerified, MISSING_RETENTION } from "../../base/archive-status.ts";
 import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { messageOf } from "../../base/errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { parseHostPort, printFirst, splitList } from "../../base/text.ts";
 import { GIB, MIB } from "../../base/units.ts";
 import { withoutSecrets } from "../../base/url-secrets.ts";
@@ -415,22 +416,18 @@ async function* examineServers(
   const signs = new Map<string, Sign>();
   // A server without an external address has been reported as a problem.
   const addresses = servers.map(({ address }) => address).filter((address) => address !== "");
-  const waiting = addresses.values();
   const lost: Diagnosis[] = [];
-  const ask = async () => {
-    for (const address of waiting) {
-      try {
-        signs.set(address, await askSign(address, tls, callOptions.signal));
-      } catch (error) {
-        const fix =
-          "If clients connect to this address, check that the server is running, and check its --advertise or --external-advertise setting and the firewall.";
-        lost.push(
-          warning("address", `${address} cannot be reached from here: ${messageOf(error)}`, fix),
-        );
-      }
+  await forEachOf(addresses, ASKED_AT_ONCE, async (address) => {
+    try {
+      signs.set(address, await askSign(address, tls, callOptions.signal));
+    } catch (error) {
+      const fix =
+        "If clients connect to this address, check that the server is running, and check its --advertise or --external-advertise setting and the firewall.";
+      lost.push(
+        warning("address", `${address} cannot be reached from here: ${messageOf(error)}`, fix),
+      );
     }
-  };
-  await Promise.all(Array.from({ length: ASKED_AT_ONCE }, ask));
+  });
   yield* lost;
   yield* examineClocks(signs);
   yield* examineCertificates(signs, status, servers);

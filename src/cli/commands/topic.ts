@@ -7,6 +7,7 @@ import {
 } from "../../base/archive-status.ts";
 import { CommandError, UsageError } from "../../base/command-errors.ts";
 import { describeErasure } from "../../base/erasure-status.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { printSize } from "../../base/units.ts";
 import type { Failure } from "../../client-core/failure.ts";
@@ -329,22 +330,18 @@ async function sizedTable(
   const statuses = new Map<string, readonly TopicStatus[]>();
   // One deadline for all, so that topics without an answer do not add up.
   const endMs = Date.now() + Math.min(callOptions.timeoutMs, LEADER_MS);
-  const waiting = topics.values();
-  const ask = async () => {
-    for (const one of waiting) {
-      const topic = one.name;
-      const timeoutMs = endMs - Date.now();
-      if (timeoutMs <= 0) return;
-      const includePartitions = partitionCountOf(one) > 1;
-      const request = { topic, includePartitions, consistency: ReadConsistency.COMMITTED };
-      const answer = service.getTopic(request, { ...callOptions, timeoutMs });
-      const found = await answer.catch(() => undefined);
-      const status = found && statusesOf(found);
-      if (status !== undefined) statuses.set(topic, status);
-      else for (const notice of found ? noticesOf(found) : []) context.say(notice);
-    }
-  };
-  await Promise.all(Array.from({ length: CALLS_AT_ONCE }, ask));
+  await forEachOf(topics, CALLS_AT_ONCE, async (one) => {
+    const topic = one.name;
+    const timeoutMs = endMs - Date.now();
+    if (timeoutMs <= 0) return;
+    const includePartitions = partitionCountOf(one) > 1;
+    const request = { topic, includePartitions, consistency: ReadConsistency.COMMITTED };
+    const answer = service.getTopic(request, { ...callOptions, timeoutMs });
+    const found = await answer.catch(() => undefined);
+    const status = found && statusesOf(found);
+    if (status !== undefined) statuses.set(topic, status);
+    else for (const notice of found ? noticesOf(found) : []) context.say(notice);
+  });
   const last = partitionColumn(topics);
   const rows = topics.map((topic) => {
     const { name, createTime } = topic;

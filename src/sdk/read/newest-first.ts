@@ -1,4 +1,5 @@
 /** Merges the pages of several partitions by append time, newest first. Lists of keys and `readPage` use it. */
+import { forEachOf } from "../../base/for-each.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import type { ReadMessage } from "../../client-core/reader.ts";
@@ -129,18 +130,14 @@ export async function forEachPartition<T extends { readonly target: Target }>(
 ): Promise<void> {
   const failed = new AbortController();
   const signal = AbortSignal.any([call.signal, failed.signal]);
-  const left = all.values();
-  const run = async () => {
-    for (const one of left) {
-      if (signal.aborted) return;
-      await work(one, signal).catch((thrown) => {
-        const { partition } = one.target;
-        const isNamed = thrown instanceof LogError && partition !== undefined;
-        failed.abort(isNamed ? inPartition(thrown, call.sender.topic.name, partition) : thrown);
-      });
-    }
-  };
-  await Promise.all(Array.from({ length: Math.min(CALLS_MAX, all.length) }, run));
+  await forEachOf(all, CALLS_MAX, async (one) => {
+    if (signal.aborted) return;
+    await work(one, signal).catch((thrown) => {
+      const { partition } = one.target;
+      const isNamed = thrown instanceof LogError && partition !== undefined;
+      failed.abort(isNamed ? inPartition(thrown, call.sender.topic.name, partition) : thrown);
+    });
+  });
   signal.throwIfAborted();
 }
 
