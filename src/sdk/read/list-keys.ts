@@ -22,14 +22,7 @@ import { checkKnown, toFlag } from "../input.ts";
 import { LogError } from "../log-error.ts";
 import { CALL_OPTIONS, type TopicCall } from "../session.ts";
 import type { KeyList, ListKeysOptions } from "../types.ts";
-import {
-  forEachPartition,
-  isValid,
-  NewestFirst,
-  openNamed,
-  Pages,
-  type Target,
-} from "./newest-first.ts";
+import { forEachPartition, isValid, merge, openNamed, Pages, type Target } from "./newest-first.ts";
 
 /** The first pages of all partitions together have about this many keys. */
 const FIRST_KEYS = 100;
@@ -49,11 +42,14 @@ export async function listKeys(call: ListCall): Promise<KeyList> {
     return openAll(call, head, layoutOf(error.metadata));
   });
   const positions = all.map(({ readOffset }) => ({ offset: readOffset, cleanOffset: 0 }));
-  const merged = new NewestFirst(call, all);
+  const merged = merge(call, all);
   return {
     cursor: formatCursor({ topicId, positions, timeUs: 0 }),
     async *[Symbol.asyncIterator]() {
-      for (let record = await merged.take(); record; record = await merged.take()) {
+      for (;;) {
+        call.signal.throwIfAborted();
+        const [record] = (await merged.take()) ?? [];
+        if (record === undefined) return;
         if (omitsValues || (await isValid(call, record))) yield record;
       }
     },

@@ -1,5 +1,7 @@
-/** Merges the pages of several partitions by append time, newest first. Lists of keys and `readPage` use it. */
+/** Loads the pages of partitions, newest first. Lists of keys and `readPage` use it. */
+
 import { forEachOf } from "../../base/for-each.ts";
+import { NewestFirst, type PagedList } from "../../base/newest-first.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import type { ReadMessage } from "../../client-core/reader.ts";
@@ -29,10 +31,8 @@ export interface Target {
 }
 
 /** The records of one partition, newest first. */
-export abstract class Pages {
-  /** The records that have not been taken. The next one is last. */
+export abstract class Pages implements PagedList<LogRecord> {
   readonly waiting: { readonly record: LogRecord; readonly timeUs: number }[] = [];
-  /** False once the last page has arrived. */
   hasMore = true;
   target: Target;
   readonly #call: TopicCall;
@@ -43,6 +43,10 @@ export abstract class Pages {
     this.#call = call;
     this.target = target;
     this.#recordsMax = Math.max(PAGE_RECORDS_MIN, Math.ceil(recordCount));
+  }
+
+  get partition(): number {
+    return this.target.partition ?? 0;
   }
 
   /** Makes one call, and moves past its response. @returns its records */
@@ -73,53 +77,10 @@ export abstract class Pages {
   }
 }
 
-export class NewestFirst {
-  readonly #call: TopicCall;
-  /** Those with a waiting record. The one with the newest is last. */
-  readonly #ready: Pages[] = [];
-  /** Those whose next record must be known before any can be taken. */
-  readonly #unknown: Set<Pages>;
-  #loading: Promise<void> | undefined;
-
-  constructor(call: TopicCall, all: readonly Pages[]) {
-    this.#call = call;
-    this.#unknown = new Set(all);
-  }
-
-  /** Returns undefined at the end. After a failure, the next call continues at the same record. @throws {LogError} */
-  async take(): Promise<LogRecord | undefined> {
-    this.#call.signal.throwIfAborted();
-    while (this.#unknown.size > 0) await this.load();
-    const pages = this.#ready.pop();
-    const next = pages?.waiting.pop();
-    if (pages !== undefined) this.#place(pages);
-    return next?.record;
-  }
-
-  /** Loads pages until each partition has a waiting record or has ended. @throws {LogError} */
-  load(): Promise<void> {
-    this.#loading ??= forEachPartition(this.#call, [...this.#unknown], async (pages, signal) => {
-      while (pages.hasMore && pages.waiting.length === 0) await pages.load(signal);
-      this.#unknown.delete(pages);
-      this.#place(pages);
-    }).finally(() => {
-      this.#loading = undefined;
-    });
-    return this.#loading;
-  }
-
-  #place(pages: Pages): void {
-    if (pages.waiting.length > 0) {
-      const at = this.#ready.findLastIndex((other) => isNewer(pages, other));
-      this.#ready.splice(at + 1, 0, pages);
-    } else if (pages.hasMore) this.#unknown.add(pages);
-  }
-}
-
-/** Of equal times, the highest partition comes first. That is the reverse of the order of `read`. */
-function isNewer(one: Pages, other: Pages): boolean {
-  const lead = (one.waiting.at(-1)?.timeUs ?? 0) - (other.waiting.at(-1)?.timeUs ?? 0);
-  return (lead || (one.target.partition ?? 0) - (other.target.partition ?? 0)) > 0;
+export function merge(call: TopicCall, all: readonly Pages[]): NewestFirst<LogRecord, Pages> {
+  return new NewestFirst(all, (some) =>
+    forEachPartition(call, some, (pages, signal) => pages.load(signal)),
+  );
 }
 
 /** Works on a few partitions at a time, and ends after all work has. @throws the first error, which names its partition */

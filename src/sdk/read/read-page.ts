@@ -33,14 +33,7 @@ import { noSuchPartition, partitionRequired } from "../partition-errors.ts";
 import { CALL_OPTIONS, type TopicCall } from "../session.ts";
 import type { LogRecord, Page, PageOptions } from "../types.ts";
 import { checkCursor, hasLayout, notCovered, toCursor } from "./cursors.ts";
-import {
-  forEachPartition,
-  isValid,
-  NewestFirst,
-  openNamed,
-  Pages,
-  type Target,
-} from "./newest-first.ts";
+import { forEachPartition, isValid, merge, openNamed, Pages, type Target } from "./newest-first.ts";
 import { retrier } from "./retrier.ts";
 
 const LIMIT_DEFAULT = 100;
@@ -185,14 +178,16 @@ async function inSeveral(
 
 /** Takes the records of the page. Afterwards, each partition with an older record has one waiting. */
 async function collect(call: PageCall, all: readonly OlderPages[]): Promise<LogRecord[]> {
-  const merged = new NewestFirst(call, all);
+  const merged = merge(call, all);
   const records: LogRecord[] = [];
   while (records.length < call.limit) {
-    const record = await merged.take();
+    call.signal.throwIfAborted();
+    const [record] = (await merged.take()) ?? [];
     if (record === undefined) break;
     if (await isValid(call, record)) records.push(record);
   }
   await merged.load();
+  call.signal.throwIfAborted();
   return records;
 }
 
