@@ -8,13 +8,15 @@ import {
   isCurrent,
   shownName,
 } from "../../src/cli/command.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { SETTING_FLAGS } from "../../src/cli/commands/serve.ts";
 import { EXIT_MEANINGS } from "../../src/cli/errors.ts";
 import { flagHelp, flagTitle, successorsOf, usageOf } from "../../src/cli/help.ts";
-import { COMMANDS } from "../../src/cli/main.ts";
 import { SERVER_FLAGS } from "../../src/cli/server-connection.ts";
 import { anchorOf, code, lines, page, table, targetOf } from "./markdown.ts";
 import { mostFrequent } from "./repetitions.ts";
+
+const COMMANDS = await allCommands();
 
 const INDEX_PAGE = "docs/reference/cli.md";
 

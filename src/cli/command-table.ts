@@ -3,7 +3,7 @@ import { COMPLETE_WORD, type Command, HELP_ALL, parseCommandLine } from "./comma
 
 type Entry = readonly [firstWords: readonly string[], load: () => Promise<readonly Command[]>];
 
-/** In the order of the help, as in `main.ts`. */
+/** In the order of the help. */
 const TABLE: readonly Entry[] = [
   [["serve"], () => import("./commands/serve.ts").then((m) => [m.serveCommand])],
   [["produce"], () => import("./commands/produce.ts").then((m) => [m.produceCommand])],
@@ -46,7 +46,7 @@ const TABLE: readonly Entry[] = [
   [["completion"], () => import("./commands/completion.ts").then((m) => [m.completionCommand])],
 ];
 
-function allCommands(): Promise<readonly Command[]> {
+export function allCommands(): Promise<readonly Command[]> {
   return load(TABLE);
 }
 

@@ -10,9 +10,11 @@ import { SliceMeter } from "../../src/archive/restoring/progress.ts";
 import { BACKUP_STEPS, RESTORE_STEPS, TopicProgress } from "../../src/cli/backup/topic-progress.ts";
 import { connect } from "../../src/cli/client/transport.ts";
 import { parseCommandLine } from "../../src/cli/command.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { CommandContext } from "../../src/cli/context.ts";
-import { COMMANDS } from "../../src/cli/main.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
+
+const COMMANDS = await allCommands();
 
 // Goal: backups, restores and verifications show how far they are, and show no figure that they do not know.
 

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { COMPLETE_WORD, type Command, parseCommandLine } from "../../src/cli/command.ts";
-import { commandsFor } from "../../src/cli/command-table.ts";
+import { allCommands, commandsFor } from "../../src/cli/command-table.ts";
 import { helpText } from "../../src/cli/help.ts";
-import { COMMANDS } from "../../src/cli/main.ts";
+
+const COMMANDS = await allCommands();
 
 // Goal: loading only some commands changes no answer. Method: parse lines with those commands and with all, and compare.
 
@@ -23,7 +24,7 @@ async function compare(...args: string[]): Promise<void> {
   assert.deepEqual(answer(args, await commandsFor(args)), answer(args, COMMANDS), args.join(" "));
 }
 
-test("the table has the same commands as the reference, in the same order", async () => {
+test("completion loads all commands", async () => {
   assert.deepEqual(await commandsFor([COMPLETE_WORD, "topic"]), COMMANDS);
 });
 

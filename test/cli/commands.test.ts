@@ -9,10 +9,12 @@ import {
   parseCommandLine,
   type Request,
 } from "../../src/cli/command.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { helpText } from "../../src/cli/help.ts";
-import { COMMANDS } from "../../src/cli/main.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { fromTier } from "../support/tier.ts";
+
+const COMMANDS = await allCommands();
 
 function refusal(line: string): string {
   try {

@@ -4,10 +4,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GLOBAL_FLAGS, shownName } from "../../src/cli/command.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { FOREIGN_COMMANDS, FOREIGN_FLAGS } from "../../src/cli/foreign-words.ts";
-import { COMMANDS } from "../../src/cli/main.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { sharedServer } from "./support/shared-server.ts";
+
+const COMMANDS = await allCommands();
 
 // Goal: a line that was written for another tool, or has a misspelling, stays an error and leads to the right line.
 

@@ -5,8 +5,10 @@ import assert from "node:assert/strict";
 import { globSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { type Command, parseCommandLine } from "../../src/cli/command.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { helpText } from "../../src/cli/help.ts";
-import { COMMANDS } from "../../src/cli/main.ts";
+
+const COMMANDS = await allCommands();
 
 // Goal: the command-line reference and the program agree on the flags of every command. Method: the flags are read from
 // the text of the page and of `--help`, as a user sees them, and are passed to the real parser.

@@ -4,10 +4,12 @@ import assert from "node:assert/strict";
 import { globSync, readFileSync } from "node:fs";
 import { test } from "node:test";
 import { deprecatedFlags, isCurrent, spellingsOf } from "../../src/cli/command.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { complete } from "../../src/cli/commands/completion.ts";
 import type { CommandContext } from "../../src/cli/context.ts";
 import { helpText } from "../../src/cli/help.ts";
-import { COMMANDS } from "../../src/cli/main.ts";
+
+const COMMANDS = await allCommands();
 
 // Goal: a newcomer meets no deprecated name, and a user of one learns its successor. Method: the names come from the marks
 // in the CLI's table, the packed declarations, and the sources of the Python and Go libraries.

@@ -7,9 +7,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { COMMANDS } from "../../src/cli/main.ts";
+import { allCommands } from "../../src/cli/command-table.ts";
 import { RELAY_METRICS } from "../../src/relay/metrics.ts";
 import { METRIC_TABLES } from "../../src/server/server.ts";
+
+const COMMANDS = await allCommands();
 
 const ALERTS = readFileSync("deploy/prometheus/alerts.yml", "utf8");
 const DASHBOARD = readFileSync("deploy/grafana/proglog.json", "utf8");

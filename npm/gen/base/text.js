@@ -79,25 +79,23 @@ function isUnwrappedBase64(text) {
     // These are the digits whose four or two unused bits are 0.
     return (rest === 2 ? "AQgw" : "AEIMQUYcgkosw048").includes(digits.charAt(digits.length - 1));
 }
-const LINE_FEED = 10;
 /**
  * The text of a file as editors save it: UTF-8 with or without a byte-order mark, UTF-16 with one.
- * The only reader of text files.
  *
  * @throws {RangeError} when it is something else; the message continues `Cannot read FILE: `
  */
 export function decodeTextFile(bytes) {
-    const text = new TextDecoder(encodingOf(bytes), { fatal: true });
-    let decoded;
+    const advice = "it is neither UTF-8 nor UTF-16 with a byte-order mark; save it as UTF-8";
+    let text;
     try {
-        decoded = text.decode(bytes);
+        text = new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes);
     }
     catch (cause) {
-        throw new RangeError(describeBroken(bytes), { cause });
+        throw new RangeError(advice, { cause });
     }
-    if (!decoded.includes("\0"))
-        return decoded;
-    throw new RangeError("it is binary data, or UTF-16 without a byte-order mark; save it as UTF-8");
+    if (text.includes("\0"))
+        throw new RangeError(advice);
+    return text;
 }
 /** The encoding that the byte-order mark names; UTF-8 without one. */
 export function encodingOf(bytes) {
@@ -105,50 +103,31 @@ export function encodingOf(bytes) {
         return "utf-16le";
     return bytes[0] === 0xfe && bytes[1] === 0xff ? "utf-16be" : "utf-8";
 }
-/** Lines are told apart before they are decoded: a line feed is never part of another character. */
-function describeBroken(bytes) {
-    if (encodingOf(bytes) !== "utf-8")
-        return "it is not valid UTF-16; save it as UTF-8";
-    const decoder = new TextDecoder("utf-8", { fatal: true });
-    let line = 1;
-    for (let start = 0; start < bytes.length; line += 1) {
-        const end = bytes.indexOf(LINE_FEED, start);
-        const next = end < 0 ? bytes.length : end + 1;
-        try {
-            decoder.decode(bytes.subarray(start, next));
-        }
-        catch {
-            break;
-        }
-        start = next;
-    }
-    return `line ${line} is not valid UTF-8; save the file as UTF-8`;
-}
 /** Edits up to which a word counts as a slip of another. */
 const DISTANCE_MAX = 3;
-/** `. Did you mean "topic"?`, or nothing when no candidate is near. A word that begins a candidate counts as near too. */
-export function didYouMean(word, candidates) {
-    let best = closestOf(word, candidates);
-    if (word.length > 1)
-        best ??= candidates.find((candidate) => candidate.startsWith(word));
-    return best === undefined ? "" : `. Did you mean "${best}"?`;
+/** `. Did you mean "topic"?`, or nothing when no name is {@link similarName similar}. */
+export function didYouMean(word, names) {
+    const name = similarName(word, names);
+    return name === undefined ? "" : `. Did you mean "${name}"?`;
 }
-/** The nearest candidate, if at most a third of the letters is wrong, and never more than {@link DISTANCE_MAX}. */
-export function closestOf(word, candidates) {
-    const limit = Math.min(DISTANCE_MAX, Math.ceil(word.length / 3));
-    let best;
-    let bestDistance = limit + 1;
-    for (const candidate of candidates) {
-        const distance = editDistance(word, candidate);
-        if (distance < bestDistance) {
-            best = candidate;
-            bestDistance = distance;
-        }
+/**
+ * The name of which `word` is a misspelling or the beginning. Case and separators do not count, and about a quarter of the
+ * letters may be wrong. With more, unrelated words match, such as `last` and `post`.
+ */
+export function similarName(word, names) {
+    const plain = (name) => name.toLowerCase().replace(/[-_.]/g, "");
+    const given = plain(word);
+    let best = names.find((name) => given.length > 1 && plain(name).startsWith(given));
+    let bestDistance = Math.min(DISTANCE_MAX, Math.floor((given.length + 1) / 4)) + 1;
+    for (const name of names) {
+        const distance = editDistance(given, plain(name));
+        if (distance < bestDistance)
+            [best, bestDistance] = [name, distance];
     }
     return best;
 }
 /** Insertions, deletions, substitutions and swaps of neighbours that make `left` of `right`. */
-export function editDistance(left, right) {
+function editDistance(left, right) {
     let beforeLast = [];
     let last = Array.from({ length: right.length + 1 }, (_, column) => column);
     for (let row = 1; row <= left.length; row += 1) {

@@ -2,9 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../src/cli/client/transport.ts";
 import { parseCommandLine } from "../../../src/cli/command.ts";
+import { allCommands } from "../../../src/cli/command-table.ts";
 import { CommandContext } from "../../../src/cli/context.ts";
-import { COMMANDS } from "../../../src/cli/main.ts";
 import { startServer } from "../../support/in-process/start-server.ts";
+
+const COMMANDS = await allCommands();
 
 /** Connects to a local port, whatever host a command names. */
 class RedirectedContext extends CommandContext {

@@ -8,13 +8,15 @@ import { DirectoryStore } from "../../../src/archive/stores/directory-store.ts";
 import { REMEDIES, type Remedy } from "../../../src/cli/backup/remedies.ts";
 import { connect } from "../../../src/cli/client/transport.ts";
 import { parseCommandLine } from "../../../src/cli/command.ts";
+import { allCommands } from "../../../src/cli/command-table.ts";
 import { CommandContext } from "../../../src/cli/context.ts";
 import { InterruptedError } from "../../../src/cli/errors.ts";
-import { COMMANDS } from "../../../src/cli/main.ts";
 import { eventually } from "../../support/eventually.ts";
 import { runCli } from "../../support/in-process/cli.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../../support/in-process/server.ts";
 import { pasted } from "./shell.ts";
+
+const COMMANDS = await allCommands();
 
 /** A server with a continuous archive, whose path needs quotes. In a command line, `@` stands for that path. */
 export class ArchivedServer {

@@ -1,7 +1,7 @@
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { main } from "../../../src/cli/main.ts";
+import { main } from "../../../src/cli/run.ts";
 import type { CliResult, RunOptions } from "../child-process/cli.ts";
 
 /**

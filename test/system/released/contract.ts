@@ -2,10 +2,12 @@ import { EXIT } from "../../../src/base/command-errors.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { REASONS, type Reason, type ReasonInfo } from "../../../src/base/reasons.ts";
 import { type Command, type FlagSpec, GLOBAL_FLAGS } from "../../../src/cli/command.ts";
+import { allCommands } from "../../../src/cli/command-table.ts";
 import { endingOf } from "../../../src/cli/errors.ts";
-import { COMMANDS } from "../../../src/cli/main.ts";
 import { METRIC_TABLES } from "../../../src/server/server.ts";
 import { envNameOf, SETTING_NAMES, settingOf } from "../../../src/server/settings.ts";
+
+const COMMANDS = await allCommands();
 
 /**
  * The names on which scripts, configurations and dashboards rely beside the API, one on each line. A later version may

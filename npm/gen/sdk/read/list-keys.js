@@ -11,7 +11,7 @@ import { selectionOf } from "../arguments.js";
 import { checkKnown, toFlag } from "../input.js";
 import { LogError } from "../log-error.js";
 import { CALL_OPTIONS } from "../session.js";
-import { forEachPartition, isValid, NewestFirst, openNamed, Pages, } from "./newest-first.js";
+import { forEachPartition, isValid, merge, openNamed, Pages } from "./newest-first.js";
 /** The first pages of all partitions together have about this many keys. */
 const FIRST_KEYS = 100;
 /** @throws {LogError} @throws {TypeError} */
@@ -28,11 +28,15 @@ export async function listKeys(call) {
         return openAll(call, head, layoutOf(error.metadata));
     });
     const positions = all.map(({ readOffset }) => ({ offset: readOffset, cleanOffset: 0 }));
-    const merged = new NewestFirst(call, all);
+    const merged = merge(call, all);
     return {
         cursor: formatCursor({ topicId, positions, timeUs: 0 }),
         async *[Symbol.asyncIterator]() {
-            for (let record = await merged.take(); record; record = await merged.take()) {
+            for (;;) {
+                call.signal.throwIfAborted();
+                const [record] = (await merged.take()) ?? [];
+                if (record === undefined)
+                    return;
                 if (omitsValues || (await isValid(call, record)))
                     yield record;
             }

@@ -16,7 +16,7 @@ import { LogError } from "../log-error.js";
 import { noSuchPartition, partitionRequired } from "../partition-errors.js";
 import { CALL_OPTIONS } from "../session.js";
 import { checkCursor, hasLayout, notCovered, toCursor } from "./cursors.js";
-import { forEachPartition, isValid, NewestFirst, openNamed, Pages, } from "./newest-first.js";
+import { forEachPartition, isValid, merge, openNamed, Pages } from "./newest-first.js";
 import { retrier } from "./retrier.js";
 const LIMIT_DEFAULT = 100;
 const LIMIT_MAX = 1_000;
@@ -145,16 +145,18 @@ async function inSeveral(call, cursor, partitions, unread) {
 }
 /** Takes the records of the page. Afterwards, each partition with an older record has one waiting. */
 async function collect(call, all) {
-    const merged = new NewestFirst(call, all);
+    const merged = merge(call, all);
     const records = [];
     while (records.length < call.limit) {
-        const record = await merged.take();
+        call.signal.throwIfAborted();
+        const [record] = (await merged.take()) ?? [];
         if (record === undefined)
             break;
         if (await isValid(call, record))
             records.push(record);
     }
     await merged.load();
+    call.signal.throwIfAborted();
     return records;
 }
 class OlderPages extends Pages {

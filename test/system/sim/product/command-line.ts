@@ -1,10 +1,12 @@
 import { EXIT } from "../../../../src/base/command-errors.ts";
 import { parseCommandLine } from "../../../../src/cli/command.ts";
+import { allCommands } from "../../../../src/cli/command-table.ts";
 import { CommandContext } from "../../../../src/cli/context.ts";
 import { endingOf } from "../../../../src/cli/errors.ts";
-import { COMMANDS } from "../../../../src/cli/main.ts";
 import type { ActorContext } from "./actor-context.ts";
 import { type Host, TIMEOUT_MS } from "./cluster.ts";
+
+const COMMANDS = await allCommands();
 
 export interface CommandResult {
   readonly exitCode: number;
