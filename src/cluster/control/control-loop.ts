@@ -372,7 +372,11 @@ export class ControlLoop {
     // {@link checkLeaders} logs that it is alone.
     const context = { clock, peers, logger: SILENT_LOGGER };
     try {
-      await joinCluster(context, server.joinRequest(), addresses, signal);
+      const { members } = await joinCluster(context, server.joinRequest(), addresses, signal);
+      // If the leader has moved while this server was down, its entries could not be acknowledged.
+      for (const { nodeId, address } of members)
+        if (address !== this.#node.catalogue.state.member(nodeId)?.address)
+          directory.moved(nodeId, address);
     } catch (error) {
       if (!hasReason(error, "SERVER_REMOVED")) throw error;
       listener.failed(server.removedError(error));
