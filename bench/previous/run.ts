@@ -13,7 +13,7 @@ import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { EXECUTABLE } from "../../test/support/child-process/server.ts";
 import { releasedExecutable } from "../../test/system/e2e/released-executable.ts";
-import { RELEASES } from "../../test/system/released/releases.ts";
+import { PREVIOUS_RELEASE } from "../../test/system/released/releases.ts";
 import { buildGenerator } from "../compare/generator.ts";
 import { select } from "../compare/setup.ts";
 import { DISK_PROGRAM } from "../pauses/disk.ts";
@@ -34,7 +34,7 @@ const { values, positionals } = parseArgs({
 const byName = new Map(CONDITIONS.map((condition) => [condition.name, condition]));
 const conditions =
   positionals.length === 0 ? CONDITIONS : select("condition", positionals.join(), byName);
-const { revision } = RELEASES.at(-1) ?? RELEASES[0];
+const { revision } = PREVIOUS_RELEASE;
 const previous = resolve(values.baseline ?? releasedExecutable(revision));
 buildGenerator(DISK_PROGRAM);
 

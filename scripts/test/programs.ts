@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { basename, delimiter, join, resolve } from "node:path";
 import { FakeClock } from "../../test/support/child-process/cluster-clock.ts";
-import { RELEASES } from "../../test/system/released/releases.ts";
+import { PREVIOUS_RELEASE } from "../../test/system/released/releases.ts";
 
 /** `npm run test:setup` installs everything here, except for Debian's packages. */
 export const TOOLS_DIR = resolve("dist/tools");
@@ -73,7 +73,7 @@ const TABLE = {
   garage: { source: { condaForge: "garage=2.2" } },
   geckodriver: { source: { condaForge: "geckodriver" } },
   git: {
-    isUsable: () => RELEASES.every(({ revision }) => succeeds("git", "cat-file", "-e", revision)),
+    isUsable: () => succeeds("git", "cat-file", "-e", PREVIOUS_RELEASE.revision),
     source: { instruction: 'Use a clone with the whole history ("git fetch --unshallow").' },
   },
   go: { commands: ["go", "gofmt"], source: { condaForge: "go-nocgo" } },

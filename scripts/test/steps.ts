@@ -1,7 +1,7 @@
 /** The steps of each tier. Test files and Kafka's suites declare their own tiers, and all other commands do so here. */
 import type { Tier } from "../../test/support/tier.ts";
 import { KAFKA_SUITES } from "../../test/system/clients/kafka/suites.ts";
-import { OLDEST_AND_NEWEST } from "../../test/system/released/releases.ts";
+import { PREVIOUS_RELEASE } from "../../test/system/released/releases.ts";
 import { countSuite } from "./counts.ts";
 import { findTestFiles } from "./files.ts";
 import type { Step } from "./step.ts";
@@ -34,10 +34,11 @@ const CHECKS = [
   command("workflow", ["ci"], "actionlint .github/workflows/ci.yml", { needs: ["actionlint"] }),
   command("proto:lint", ["ci"], "buf lint"),
   command("proto:format", ["ci"], "buf format -d --exit-code"),
-  ...OLDEST_AND_NEWEST.map(({ version, revision }) => {
-    const against = `test/system/released/${revision}/api.binpb`;
-    return command(`proto:breaking:${version}`, ["ci"], `buf breaking --against ${against}`);
-  }),
+  command(
+    "proto:breaking",
+    ["ci"],
+    `buf breaking --against test/system/released/${PREVIOUS_RELEASE.revision}/api.binpb`,
+  ),
   // With several threads, tsc does part of its work more than once.
   command("types", ["ci"], "tsc -p . --singleThreaded"),
   command("types:console", ["ci"], "tsc -p src/console"),

@@ -8,7 +8,6 @@ import { restoreTopic } from "../../src/archive/restore.ts";
 import { beginRenewal, Upload } from "../../src/archive/upload.ts";
 import { concat } from "../../src/base/bytes.ts";
 import { DAY_MS } from "../../src/base/units.ts";
-import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { compressZstd } from "../../src/platform/codecs/zstd.ts";
 import { Replica } from "../../src/raft/replica.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
@@ -168,7 +167,7 @@ test("a block that an earlier release has ended with an empty frame is verified 
   );
 });
 
-test("a leader refuses compressed data that is not standard, or that the cluster cannot store", async (t) => {
+test("a leader refuses compressed data that is not standard", async (t) => {
   const { node, source, append } = await start(t, ON);
   await append(2, TEXT);
   const { backups } = node.topics;
@@ -178,10 +177,4 @@ test("a leader refuses compressed data that is not standard, or that the cluster
     concat([compressZstd(content.subarray(0, 9)), compressZstd(content.subarray(9))]),
   );
   await assert.rejects(restore(twoFrames), { reason: "FIELD_INVALID", message: /standard/ });
-
-  const { state, topicsMade } = await source.capture();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 12);
-  await assert.rejects(restore(block), { reason: "FEATURE_LEVEL_LOW" });
-  await assert.rejects(backups.begin("copy", state, 9, {}), /setting compression.*level 13/);
-  assert.equal((await source.capture()).topicsMade, topicsMade);
 });

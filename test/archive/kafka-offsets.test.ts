@@ -13,7 +13,6 @@ import type { ByteWriter } from "../../src/base/bytes.ts";
 import { DAY_MS, MIB } from "../../src/base/units.ts";
 import { Node } from "../../src/cluster/node.ts";
 import type { NodeOptions } from "../../src/cluster/node-options.ts";
-import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { SimClock } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { KafkaOffsetTable } from "../../src/topics/groups/kafka-offsets.ts";
@@ -92,7 +91,7 @@ test("each partition gets its own offsets, of the latest backup or of an earlier
   assert.deepEqual(await committed(other, "g", "earlier"), [1, 2, undefined]);
 });
 
-test("offsets are not restored beyond their limits, or below feature level 10", async (t) => {
+test("offsets are not restored beyond their limits", async (t) => {
   const [store, { node }] = [new MemoryStore(), await start(t, 1)];
   await commit(node, "g", "default", [0]);
   await backUpTopic(store, sourceOf(node, "default"), DAY_MS);
@@ -113,7 +112,4 @@ test("offsets are not restored beyond their limits, or below feature level 10", 
     other.topics.backups.begin("large", state, 0, {}),
     /size of Kafka's offsets/,
   );
-
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 9);
-  await assert.rejects(restoreAll(store, other), { reason: "FEATURE_LEVEL_LOW" });
 });

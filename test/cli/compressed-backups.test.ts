@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
-import { extract } from "tar";
 import { remoteTarget } from "../../src/cli/backup/backup-client.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
@@ -21,11 +20,9 @@ async function run(server: LocalServer, line: string, input = ""): Promise<strin
 
 test("backups of a compressed topic", async (t) => {
   const dir = makeDirectory();
-  await extract({ cwd: dir, file: "test/system/released/579f2a18/crash.tar.gz" });
-  const older = await LocalServer.start(join(dir, "data"));
   const server = await LocalServer.start(join(dir, "new"));
   t.after(async () => {
-    await Promise.all([server.stop(), older.stop()]);
+    await server.stop();
     removeDirectory(dir);
   });
   const archive = join(dir, "backup");
@@ -56,16 +53,6 @@ test("backups of a compressed topic", async (t) => {
     };
     assert.deepEqual(PartitionState.decode(await ask("CaptureTopic", "state")).settings, {});
     assert.equal(isCompressedBlock(await ask("ReadBlock", "block")), false);
-  });
-
-  await t.test("are restored at feature level 12 once the setting is reset", async () => {
-    const refused = await older.run(["restore", archive, "packed"]);
-    assert.match(refused.stderr, /setting compression: this requires feature level 13/);
-    assert.equal((await older.topicIds()).has("packed"), false);
-    await run(server, "topic update packed --reset compression");
-    await run(server, `backup ${archive} packed`);
-    await run(older, `restore ${archive} packed`);
-    assert.equal(await run(older, "consume packed"), LINES);
   });
 });
 

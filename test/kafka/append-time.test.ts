@@ -4,7 +4,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { API_VERSIONS, LIST_OFFSETS, SHARE_FETCH } from "../../src/kafka/gen/messages.ts";
 import { eventually } from "../support/eventually.ts";
@@ -112,21 +111,13 @@ test("LogAppendTime", async (t) => {
     );
   });
 
-  await t.test("it needs feature level 14, and a restore keeps the times", async (t) => {
+  await t.test("a restore keeps the times", async (t) => {
     const archive = makeDirectory();
     t.after(() => removeDirectory(archive));
     assert.equal((await server.run(["backup", archive, TOPIC])).code, 0);
-    const old = await startKafka(t, async (cwd) => {
-      await extract({ cwd, file: "test/system/released/4b74c3e2/crash.tar.gz" });
-      return {};
-    });
-    const other = await old.connect();
-    assert.equal((await createTopic(other, TOPIC, CONFIGS)).errorCode, CODES.INVALID_CONFIG);
-    const restore = () => old.server.run(["restore", archive, TOPIC]);
-    assert.match((await restore()).stderr, /LogAppendTime.*feature level 14/);
-    assert.equal((await old.server.run(["cluster", "upgrade", "--yes"])).code, 0);
-    assert.equal((await restore()).code, 0);
-    assert.deepEqual(await timesAt(other), times);
+    const target = await startKafka(t);
+    assert.equal((await target.server.run(["restore", archive, TOPIC])).code, 0);
+    assert.deepEqual(await timesAt(await target.connect()), times);
   });
 
   await t.test("without it, the producers' timestamps count again", async () => {

@@ -4,27 +4,13 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { extract } from "tar";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
-import { API_VERSIONS, METADATA } from "../../src/kafka/gen/messages.ts";
+import { METADATA } from "../../src/kafka/gen/messages.ts";
 import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import { alter, describe } from "./support/admin.ts";
 import { batchOf, fetchFrom, produce } from "./support/batches.ts";
-import { startKafka } from "./support/server.ts";
-import { ConnectionClosed, WireClient } from "./support/wire-client.ts";
-
-test("an upgraded server refuses Kafka's protocol until the feature level is raised", async (t) => {
-  const { connect, lines, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/system/released/e9e6049c/crash.tar.gz" });
-    return {};
-  });
-  await assert.rejects((await connect()).call(API_VERSIONS, {}, 0), ConnectionClosed);
-  const logged = lines.find(({ message }) => message === "Closed a Kafka connection");
-  assert.match(`${logged?.["why"]}`, /feature level 10.*proglog cluster upgrade/);
-  assert.equal((await server.run(["cluster", "upgrade", "--yes"])).code, 0);
-  assert.equal((await (await connect()).call(API_VERSIONS, {}, 0)).errorCode, 0);
-});
+import { WireClient } from "./support/wire-client.ts";
 
 test("only the leader serves a partition, and its successor recognizes a retry", async (t) => {
   const dir = makeDirectory();

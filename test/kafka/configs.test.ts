@@ -4,12 +4,9 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { extract } from "tar";
-import { LEVELS } from "../../src/base/features.ts";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
 import { DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/gen/messages.ts";
 import { KAFKA_CONFIG_NAMES } from "../../src/topics/definitions/kafka-configs.ts";
-import { levelOfSetting } from "../../src/topics/definitions/settings.ts";
 import { makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 import {
   alter,
@@ -335,59 +332,6 @@ test("Kafka's topic settings", async (t) => {
     const changed = await alter(client, id, expected, { resourceType: BROKER_RESOURCE });
     assert.equal(changed.errorCode, CODES.INVALID_REQUEST);
   });
-});
-
-test("at feature level 10, settings are translated but not stored", async (t) => {
-  const { call, connect, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/system/released/f699abc4/crash.tar.gz" });
-    return {};
-  });
-  const client = await connect();
-  const given = { "cleanup.policy": "compact", "max.compaction.lag.ms": "2000", "segment.ms": "9" };
-  assert.equal((await createTopic(client, "old", { configs: entriesOf(given) })).errorCode, 0);
-  assert.equal((await alter(client, "old", { "flush.ms": "1", preallocate: null })).errorCode, 0);
-  const { topic } = (await call("TopicService/GetTopic", { topic: "old" })).body;
-  const { settings, kafkaConfigs } = topic as {
-    settings: Record<string, unknown>;
-    kafkaConfigs?: unknown;
-  };
-  assert.deepEqual([settings["conflictWindowRecords"], kafkaConfigs], [1, []]);
-  const limit = { "retention.ms": "5000" };
-  assert.match(`${(await alter(client, "old", limit)).errorMessage}`, /proglog cluster upgrade/);
-
-  assert.equal((await server.run(["cluster", "upgrade", "--yes"])).code, 0);
-  assert.equal((await alter(client, "old", limit)).errorCode, 0);
-  const { own } = await describe(client, "old");
-  assert.deepEqual([own["cleanup.policy"], own["retention.ms"]], ["compact", "5000"]);
-  for (const name of KAFKA_CONFIG_NAMES) assert.equal(levelOfSetting(name), LEVELS.kafkaSettings);
-});
-
-test("topics from feature level 12 stay uncompressed until compression.type is set again", async (t) => {
-  const { call, connect, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/system/released/579f2a18/crash.tar.gz" });
-    return { "kafka-auto-create-partitions": "1" };
-  });
-  const client = await connect();
-  const stateOf = async (topic: string) => {
-    const { body } = await call("TopicService/GetTopic", { topic });
-    const { settings } = body["topic"] as { settings?: { compression?: boolean } };
-    return [settings?.compression, (await describe(client, topic)).all[TYPE]];
-  };
-  const use = (name: string) =>
-    client.call(METADATA, { topics: [{ name }], allowAutoTopicCreation: true });
-  await use("before");
-  await createTopic(client, "given", { configs: entriesOf({ [TYPE]: "lz4" }) });
-  const refused = await server.run(["topic", "update", "given", "--compression=on"]);
-  assert.match(refused.stderr, /requires feature level 13/);
-
-  assert.equal((await server.run(["cluster", "upgrade", "--yes"])).code, 0);
-  await use("after");
-  await alter(client, "given", { "segment.ms": "9" });
-  assert.deepEqual(await stateOf("before"), [undefined, "uncompressed"]);
-  assert.deepEqual(await stateOf("given"), [undefined, "lz4"]);
-  assert.deepEqual(await stateOf("after"), [true, "producer"]);
-  await alter(client, "given", { [TYPE]: "lz4" });
-  assert.deepEqual(await stateOf("given"), [true, "lz4"]);
 });
 
 test("the manual lists every topic setting", async () => {

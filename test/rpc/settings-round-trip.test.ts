@@ -8,7 +8,7 @@ import { type TestContext, test } from "node:test";
 import { create, type DescMessage, fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
-import { FEATURE_LEVEL, LEVELS } from "../../src/base/features.ts";
+import { FEATURE_LEVEL, LEVEL_FLOOR } from "../../src/base/features.ts";
 import {
   GROUP_SETTINGS,
   type SettingDefinition,
@@ -29,7 +29,6 @@ const ALWAYS_REPORTED_LEVEL = 23;
 
 interface Subject {
   readonly noun: "Topic" | "Group";
-  readonly firstLevel: number;
   readonly definitions: SettingDefinitions;
   readonly schema: DescMessage;
   readonly toMessage: (values: Record<string, number>) => Record<string, unknown>;
@@ -39,7 +38,6 @@ interface Subject {
 
 const TOPICS: Subject = {
   noun: "Topic",
-  firstLevel: LEVELS.initial,
   definitions: TOPIC_SETTINGS,
   schema: TopicSettingsSchema,
   toMessage: (values) => TOPIC_FIELDS.toMessage(values),
@@ -48,7 +46,6 @@ const TOPICS: Subject = {
 
 const GROUPS: Subject = {
   noun: "Group",
-  firstLevel: LEVELS.keys,
   definitions: GROUP_SETTINGS,
   schema: GroupSettingsSchema,
   toMessage: (values) => GROUP_FIELDS.toMessage(values),
@@ -74,8 +71,8 @@ async function start(t: TestContext) {
       return (body[noun.toLowerCase()] as { effectiveSettings: JsonObject }).effectiveSettings;
     },
     /** Raises the level step by step. Each one has the topic `queue-LEVEL`. */
-    async *levelsFrom(first: number) {
-      for (level = first; level <= FEATURE_LEVEL; level += 1) {
+    async *levels() {
+      for (level = LEVEL_FLOOR; level <= FEATURE_LEVEL; level += 1) {
         await succeed("TopicService/CreateTopic", { topic: `queue-${level}` });
         yield level;
       }
@@ -89,11 +86,11 @@ function jsonNameOf({ schema }: Subject, { field }: SettingDefinition): string {
 }
 
 for (const subject of [TOPICS, GROUPS]) {
-  const { noun, firstLevel, definitions, schema, named } = subject;
+  const { noun, definitions, schema, named } = subject;
 
   test(`${noun}: the API and the console take back the effective settings`, async (t) => {
-    const { levelsFrom, settingsBy } = await start(t);
-    for await (const level of levelsFrom(firstLevel)) {
+    const { levels, settingsBy } = await start(t);
+    for await (const level of levels()) {
       const name = `n${level}`;
       const settings = await settingsBy("Create", subject, name);
       const reported = Object.values(definitions)
@@ -117,8 +114,8 @@ for (const subject of [TOPICS, GROUPS]) {
   });
 
   test(`${noun}: below its level, a setting refuses any other value than its default`, async (t) => {
-    const { call, levelsFrom, settingsBy } = await start(t);
-    for await (const level of levelsFrom(firstLevel)) {
+    const { call, levels, settingsBy } = await start(t);
+    for await (const level of levels()) {
       await settingsBy("Create", subject, `n${level}`);
       for (const [name, definition] of Object.entries(definitions)) {
         const { fallback, min, max, isFixed } = definition;
@@ -142,7 +139,7 @@ for (const subject of [TOPICS, GROUPS]) {
     await succeed("TopicService/CreateTopic", { topic: "queue-1" });
     for (const [name, definition] of Object.entries(definitions)) {
       const { fallback, min, max, isFixed, level = 0, tag } = definition;
-      if (level <= firstLevel || isFixed) continue;
+      if (level <= LEVEL_FLOOR || isFixed) continue;
       const [settings, usual] = [fallback === min ? max : min, fallback].map((value) =>
         toJson(schema, create(schema, subject.toMessage({ [name]: value }))),
       );
@@ -172,11 +169,11 @@ test("a setting of a later level than that of 0.20.0 is not reported before its 
 });
 
 test("the library takes back the settings that it and the CLI report", async (t) => {
-  const { admin: header, levelsFrom, server, succeed, url } = await start(t);
+  const { admin: header, levels, server, succeed, url } = await start(t);
   const log = connect(url, { token: secretOf(header) });
   t.after(() => log.close());
   const admin = createAdmin(log);
-  for await (const level of levelsFrom(LEVELS.initial)) {
+  for await (const level of levels()) {
     const topic = `queue-${level}`;
     const { settings } = await admin.getTopic(topic);
     assert.deepEqual((await admin.createTopic(`${topic}-copy`, settings)).settings, settings);
@@ -184,7 +181,6 @@ test("the library takes back the settings that it and the CLI report", async (t)
     const { stdout } = await server.run(["topic", "describe", topic, "-o", "json"]);
     const { effectiveSettings } = JSON.parse(stdout.toString()).topic;
     await succeed("TopicService/UpdateTopic", { topic, settings: effectiveSettings });
-    if (level < LEVELS.keys) continue;
     const { settings: own } = await admin.createGroup(topic, "g");
     assert.deepEqual((await admin.createGroup(topic, "copy", own)).settings, own);
     assert.deepEqual((await admin.updateGroup(topic, "g", own)).settings, own);
@@ -192,14 +188,13 @@ test("the library takes back the settings that it and the CLI report", async (t)
 });
 
 test("Kafka's clients can write back the configs that they have read", async (t) => {
-  const { admin, connect, levelsFrom } = await start(t);
+  const { admin, connect, levels } = await start(t);
   const client = await connect(admin);
-  for await (const level of levelsFrom(LEVELS.kafka)) {
+  for await (const level of levels()) {
     const name = `queue-${level}`;
     const configs = entriesOf((await describe(client, name)).all);
     assert.equal((await createTopic(client, `${name}-copy`, { configs })).errorMessage, null);
     for (const resourceType of [TOPIC_RESOURCE, GROUP_RESOURCE]) {
-      if (resourceType === GROUP_RESOURCE && level < LEVELS.shareGroups) continue;
       const { all } = await describe(client, name, resourceType);
       assert.notDeepEqual(all, {});
       for (const isComplete of [false, true]) {

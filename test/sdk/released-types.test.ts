@@ -11,7 +11,7 @@ import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync }
 import { dirname, join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { extractRevision } from "../system/released/extract.ts";
-import { RELEASES } from "../system/released/releases.ts";
+import { PREVIOUS_RELEASE } from "../system/released/releases.ts";
 
 const PROGRAM = `
 import { addMiddleware, connect, type Log, type Schema, type Topic, type TypedTopic } from "proglog";
@@ -59,7 +59,7 @@ for await (const { data } of await listKeys(typed, { omitValues: true }));
 await listKeys(log.topic("a"));
 `;
 
-const { version, revision } = RELEASES.at(-1) ?? assert.fail();
+const { version, revision } = PREVIOUS_RELEASE;
 mkdirSync("dist", { recursive: true });
 // Within the checkout, "proglog" is this package, except in the directory that has the release's package.json.
 const dir = mkdtempSync(resolve("dist/released-types-"));

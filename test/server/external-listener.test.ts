@@ -143,7 +143,7 @@ test("the status reports servers that advertise the same external address", asyn
   );
 });
 
-test("servers learn each other's external addresses when the feature level is raised", async (t) => {
+test("servers learn each other's external addresses, also with data from an older release", async (t) => {
   const start = serversOf(t);
   const dir = makeDirectory();
   t.after(() => removeDirectory(dir));
@@ -156,17 +156,6 @@ test("servers learn each other's external addresses when the feature level is ra
   const headers = { authorization: `Bearer ${token}` };
   const listed = async () =>
     (await addressesIn(first.externalAddress, "ClusterService/ListServers", {}, headers)).join();
-  await eventually("the advice to upgrade", async () =>
-    /no address for [^"]*cluster upgrade/.test(
-      (await post(first.address, "ClusterService/GetStatus", {}, headers)).body,
-    ),
-  );
-  assert.equal(await listed(), first.externalAddress);
-  await eventually(
-    "the upgrade",
-    async () => (await first.run(["cluster", "upgrade", "--yes"])).code,
-    { is: 0 },
-  );
   await eventually("both addresses", listed, {
     is: [first.externalAddress, second.externalAddress].sort().join(),
   });

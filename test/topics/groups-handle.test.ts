@@ -6,8 +6,6 @@ import { getEventListeners } from "node:events";
 import { test } from "node:test";
 import { AbortSource } from "../../src/base/abortable.ts";
 import { ProglogError } from "../../src/base/errors.ts";
-import { LEVELS } from "../../src/base/features.ts";
-import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
 import type { ReceiveCall, ReceiveResult } from "../../src/topics/delivery/calls.ts";
 import {
@@ -522,40 +520,6 @@ test("members that wait cost nothing while a key is closed by a record that is s
   await clock.advance(11_000);
   assert.deepEqual(offsetsOf(await waiting), []);
   assert.ok(timers < 500, `${timers} timers in 11 seconds`);
-  await stop(life);
-});
-
-test("below feature level 18, overdue records get their last attempt one after the other", async (t) => {
-  const life = await startNode();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
-  await life.node.topics.create("t", {});
-  const topic = life.node.topics.topic("t");
-  await topic.groups.create("g", 0, { leaseMs: 1_000, attemptsMax: 2, retryDelayMs: 0 });
-  await topic.produce({ records: ["a", "b", "c", "d"].map((key) => keyed(key, "")) });
-  // The process of these members ends.
-  assert.equal(offsetsOf(await receive(life, "g", "gone")).length, 4);
-  await life.clock.advance(2_000);
-  const members = ["m1", "m2", "m3", "m4"];
-  const waiting = members.map((member) => receive(life, "g", member, { waitMs: 600 }));
-  await life.clock.advance(1_000);
-  const first = await Promise.all(waiting);
-  assert.deepEqual(first.flatMap(offsetsOf), [0]);
-  // That one ends its process again, and nobody else's record with it.
-  await life.clock.advance(1_000);
-  for (const offset of [1, 2, 3]) {
-    const next = await receive(life, "g", "m5");
-    assert.deepEqual(offsetsOf(next), [offset]);
-    await topic.groups.settle({
-      group: "g",
-      member: "m5",
-      sequence: 0,
-      settlements: allDone(next),
-    });
-  }
-  assert.deepEqual(
-    topic.groups.listDeadLetters("g", 0, 10).map(({ offset }) => offset),
-    [0],
-  );
   await stop(life);
 });
 

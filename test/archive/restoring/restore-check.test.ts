@@ -13,7 +13,6 @@ import {
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { EMPTY_BYTES } from "../../../src/base/bytes.ts";
 import { DAY_MS, HOUR_MS, MIB, printTime } from "../../../src/base/units.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { decodeBlock, encodeBlock, type RecordBlock } from "../../../src/storage/record-block.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
@@ -195,41 +194,36 @@ test("a restore that is resumed after the original was trimmed and compacted equ
   await assertEqual("copy");
 });
 
-for (const level of [11, 12]) {
-  for (const changes of [
-    { compaction: 0 },
-    { compactionMinLagMs: DAY_MS, compactionMaxLagMs: 2 * DAY_MS },
-  ]) {
-    test(`with ${JSON.stringify(changes)}, a restore at level ${level} keeps what the original keeps`, async (t) => {
-      t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
-      const { node, append, backUp, restore, compact, assertEqual } = await start(t, COMPACTED);
-      await append("aaabbbbb");
-      await compact();
-      await node.topics.update("t", changes, []);
-      await backUp();
-      const { name, check, notes } = await restore();
-      assert.deepEqual([check?.count, notes], [6, []]);
-      await compact();
-      await assertEqual(name);
-    });
-  }
-
-  test(`a lost part does not make a topic compact its young records unnoticed at level ${level}`, async (t) => {
-    t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
-    const world = await start(t, { compaction: 1, compactionMinLagMs: HOUR_MS });
-    const { node, append, backUp, restore, compact, offsetsOf, damage, keysOf } = world;
-    for (const keys of ["aa", "bb", "c"]) {
-      await append(keys);
-      await backUp();
-    }
-    damage(keysOf("parts")[1]);
-    const { name, notes } = await restore({ mayBeInexact: true });
+for (const changes of [
+  { compaction: 0 },
+  { compactionMinLagMs: DAY_MS, compactionMaxLagMs: 2 * DAY_MS },
+]) {
+  test(`with ${JSON.stringify(changes)}, a restore keeps what the original keeps`, async (t) => {
+    const { node, append, backUp, restore, compact, assertEqual } = await start(t, COMPACTED);
+    await append("aaabbbbb");
     await compact();
-    if (level === 11) return assert.match(notes.join(), /will be compacted up to offset 4/);
-    assert.deepEqual(await offsetsOf(name), [0, 1, 4]);
-    assert.equal(await node.topics.topic(name).resolve({ at: "last", count: 2 }), 1);
+    await node.topics.update("t", changes, []);
+    await backUp();
+    const { name, check, notes } = await restore();
+    assert.deepEqual([check?.count, notes], [6, []]);
+    await compact();
+    await assertEqual(name);
   });
 }
+
+test("a lost part does not make a topic compact its young records", async (t) => {
+  const world = await start(t, { compaction: 1, compactionMinLagMs: HOUR_MS });
+  const { node, append, backUp, restore, compact, offsetsOf, damage, keysOf } = world;
+  for (const keys of ["aa", "bb", "c"]) {
+    await append(keys);
+    await backUp();
+  }
+  damage(keysOf("parts")[1]);
+  const { name } = await restore({ mayBeInexact: true });
+  await compact();
+  assert.deepEqual(await offsetsOf(name), [0, 1, 4]);
+  assert.equal(await node.topics.topic(name).resolve({ at: "last", count: 2 }), 1);
+});
 
 for (const seed of seedsFromEnv(2)) {
   test(`--until at the time of each record ends after it, whatever the times of heads (seed ${seed})`, async (t) => {

@@ -9,7 +9,6 @@ import { restoreTopic } from "../../../src/archive/restore.ts";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { EMPTY_BLOCK_OFFSETS_MAX } from "../../../src/storage/record-block.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
 import { PartitionState } from "../../../src/topics/state/partition-state.ts";
@@ -131,19 +130,4 @@ test("a restore refuses wider blocks than the cluster can store, and malformed s
     reason: "FIELD_INVALID",
     metadata: { field: "sizes" },
   });
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 15);
-  await assert.rejects(restore(8_193), /number of offsets.*8192/);
-});
-
-test("a restore sends no sizes below feature level 16, because an older server refuses the field", async (t) => {
-  const { node } = await start(t);
-  await node.topics.create("t", COMPRESSED);
-  await appendSimilar(node, "t", 1);
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 15);
-  const { mock } = t.mock.method(node.topics.backups, "end");
-  await copy(node);
-  assert.deepEqual(
-    mock.calls.map((call) => call.arguments[3].sizes?.length ?? 0),
-    [0],
-  );
 });

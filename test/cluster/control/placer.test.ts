@@ -182,7 +182,7 @@ test("an operator's move into one zone outlasts the catalogue's leader, until a 
   assert.equal(cluster.node("c").work.catalogue.state.get("orders")?.isPinned, undefined);
 });
 
-test("a repair waits for disk space on its target, and for the feature level", async (t) => {
+test("a repair waits for disk space on its target", async (t) => {
   const { cluster, voters } = await begin(t, ["east", "east", "west"]);
   await cluster.until(() => voters("default") === "abc");
   await cluster.start("d", { zone: "north" });
@@ -192,10 +192,6 @@ test("a repair waits for disk space on its target, and for the feature level", a
   }));
   await cluster.clock.advance(20_000);
   assert.equal(voters("default"), "abc");
-  const level = t.mock.getter(cluster.node("a").work.catalogue.state, "featureLevel", () => 16);
   space.mock.restore();
-  await cluster.clock.advance(10_000);
-  assert.equal(voters("default"), "abc");
-  level.mock.restore();
   await cluster.until(() => /^[ab]cd$/.test(voters("default")));
 });

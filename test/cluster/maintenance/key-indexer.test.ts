@@ -1,8 +1,6 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
-import { LEVELS } from "../../../src/base/features.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import {
   KEY_INDEX_OFF,
   KEY_INDEX_ON,
@@ -146,17 +144,6 @@ test("a restored topic builds the index without a read", async (t) => {
   assert.equal([...fs.sizes().keys()].filter((path) => path.endsWith(".keys")).length, 10);
 });
 
-test("below its feature level, only the replica that was read keeps the index", async (t) => {
-  const cluster = await start(t);
-  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.keyIndex - 1);
-  await lookUp(cluster, "b", 104);
-  await cluster.clock.advance(3_000);
-  const counts = NAMES.map((name) => keyFilesOn(cluster, name).length);
-  assert.deepEqual([counts, machineOn(cluster, "b").state.isReadByKey], [[0, 10, 0], false]);
-  level.mock.restore();
-  await cluster.until(() => NAMES.every((name) => isIndexed(cluster, name)));
-});
-
 async function update(cluster: Several, settings: TopicSettings): Promise<void> {
   const { node } = await cluster.leads("t");
   await cluster.run(node.topics.update("t", settings, []));
@@ -252,12 +239,4 @@ test("a replica that has missed off and auto frees its index when it gets a snap
   await cluster.start("c", OPTIONS);
   await cluster.clock.advance(5_000);
   assert.deepEqual([mock.callCount(), fileCounts(cluster)], [1, [0, 0, 0]]);
-});
-
-test("key-index needs its feature level", async (t) => {
-  const cluster = await start(t);
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.keyIndexSetting - 1);
-  await assert.rejects(update(cluster, { keyIndex: KEY_INDEX_ON }), {
-    reason: "FEATURE_LEVEL_LOW",
-  });
 });

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { KIB, MIB } from "../../../src/base/units.ts";
 import { Checkpointer } from "../../../src/cluster/replicas/checkpointer.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { Reconfiguration } from "../../../src/raft/reconfiguration.ts";
 import { Compactor } from "../../../src/topics/cleanup/compactor.ts";
 import { Compressor } from "../../../src/topics/cleanup/compression.ts";
@@ -81,22 +80,6 @@ test("a copy of a compacted topic is as small as the original, and its leader ke
   assert.equal(world.replicaOn("b").status.diskBytes, world.replicaOn("a").status.diskBytes);
 });
 
-for (const isDue of [true, false]) {
-  test(`frames that an older version has copied for removed records do not count ${isDue ? "before" : "after"} a compaction that leaves them`, async (t) => {
-    const world = await start(t, COMPACTED);
-    await fillCompacted(world);
-    t.mock.getter(CatalogueState.prototype, "featureLevel", () => 15);
-    t.mock.method(Compactor.prototype, "run", async () => {});
-    t.mock.getter(Compactor.prototype, "isDue", () => isDue);
-    await world.grow();
-    await world.update({ retentionBytes: 16 * KIB });
-    await world.rounds(3);
-    assert.ok(world.replicaOn("b").status.diskBytes > 100 * KIB);
-    assert.equal(world.startOffset(), 0);
-    assert.deepEqual(world.replicaOn("b").state.sizes, []);
-  });
-}
-
 test("a leader that has not compressed its files keeps what the previous leader would keep", async (t) => {
   const world = await start(t, { compression: 1 });
   await world.grow();
@@ -142,32 +125,24 @@ test("a topic that is compacted in every round stays within its limit", async (t
   assert.ok(diskBytes >= 16 * KIB && diskBytes < 32 * KIB, `${diskBytes}`);
 });
 
-test("retention by size removes the same records before and after the feature level is raised", async (t) => {
-  const startOffsetsAt = async (level: number) => {
-    const world = await start(t, { retentionBytes: 20 * KIB });
-    const mock = t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
-    const offsets: number[] = [];
-    for (let round = 1; round < 20; round += 1) {
-      await world.append(7 * round, String, "v".repeat(round));
-      // Earlier versions kept the newest segments that together reach the limit.
-      let keptBytes = 0;
-      const oldest = world
-        .replicaOn("a")
-        .segments()
-        .findLast(({ diskBytes }) => {
-          keptBytes += diskBytes;
-          return keptBytes >= 20 * KIB;
-        });
-      await world.rounds(2);
-      assert.equal(world.startOffset(), oldest?.base ?? 0);
-      offsets.push(world.startOffset());
-    }
-    mock.mock.restore();
-    return offsets;
-  };
-  const before = await startOffsetsAt(15);
-  assert.ok(new Set(before).size > 5);
-  assert.deepEqual(await startOffsetsAt(16), before);
+test("retention by size keeps the newest segments that together reach the limit", async (t) => {
+  const world = await start(t, { retentionBytes: 20 * KIB });
+  const offsets: number[] = [];
+  for (let round = 1; round < 20; round += 1) {
+    await world.append(7 * round, String, "v".repeat(round));
+    let keptBytes = 0;
+    const oldest = world
+      .replicaOn("a")
+      .segments()
+      .findLast(({ diskBytes }) => {
+        keptBytes += diskBytes;
+        return keptBytes >= 20 * KIB;
+      });
+    await world.rounds(2);
+    assert.equal(world.startOffset(), oldest?.base ?? 0);
+    offsets.push(world.startOffset());
+  }
+  assert.ok(new Set(offsets).size > 5);
 });
 
 test("an idle topic with a size limit gets no further entries", async (t) => {

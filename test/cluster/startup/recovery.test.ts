@@ -1,11 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../../src/base/errors.ts";
-import { MIB } from "../../../src/base/units.ts";
 import { settle } from "../../../src/testing/sim-clock.ts";
 import { SimCrash, SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import { DEFAULT_TOPIC_SETTINGS } from "../../../src/topics/definitions/settings.ts";
-import { readPackedDirectory } from "../../support/packed-directory.ts";
 import { makeRandom } from "../../support/prng.ts";
 import { readAll, startNode, texts } from "../../support/simulated/node.ts";
 import { expectedTexts, flip, startOn, stoppedNode } from "../../support/simulated/stopped-node.ts";
@@ -102,31 +100,19 @@ for (const [what, harm] of [
 }
 
 // Goal: a new topic needs no syncs of its own. Method: the power goes before its first checkpoint, and takes all that was
-// not synced, also the topic's directory. Version 0.1.0 takes such a topic for a damaged one: for it the directory is synced.
+// not synced, also the topic's directory.
 test("a power cut that takes a new topic's directory takes none of its records", async () => {
-  const released = new URL("../../system/released/4b59b1a/clean.tar.gz", import.meta.url);
-  const packed = [...(await readPackedDirectory(released))].map(
-    ([path, bytes]) => [path.replace(/^data\//, ""), bytes] as const,
-  );
-  // Whose journal is longer than those of other tests may be.
-  const settings = { journalBytesMax: 64 * MIB };
-  const ofRelease = SimFileSystem.fromDump(makeRandom(2), new Map(packed));
-  for (const [fs, isDirectorySynced] of [
-    [new SimFileSystem(makeRandom(1)), false],
-    [ofRelease, true],
-  ] as const) {
-    const first = await startNode({ fs, settings });
-    const { id } = await first.node.topics.create("new", {});
-    await first.node.topics.topic("new").produce({ records: texts("one", "two") });
-    fs.crash(0);
-    const disk = fs.reopen();
-    assert.equal(await disk.exists(`topics/${id}/checkpoint`), isDirectorySynced);
-    assert.equal(await disk.exists(`topics/${id}`), isDirectorySynced);
-    const second = await startNode({ fs: disk, seed: 2, settings });
-    assert.deepEqual(await readAll(second.node, "new"), ["one", "two"]);
-    await second.node.close();
-    assert.ok(await disk.exists(`topics/${id}/checkpoint`));
-  }
+  const fs = new SimFileSystem(makeRandom(1));
+  const first = await startNode({ fs });
+  const { id } = await first.node.topics.create("new", {});
+  await first.node.topics.topic("new").produce({ records: texts("one", "two") });
+  fs.crash(0);
+  const disk = fs.reopen();
+  assert.equal(await disk.exists(`topics/${id}`), false);
+  const second = await startNode({ fs: disk, seed: 2 });
+  assert.deepEqual(await readAll(second.node, "new"), ["one", "two"]);
+  await second.node.close();
+  assert.ok(await disk.exists(`topics/${id}/checkpoint`));
 });
 
 test("a damaged topic can be deleted, and its name used again", async () => {

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import type { CallKind } from "../../../src/cluster/transactions/messages.ts";
 import { PartitionCalls } from "../../../src/cluster/transactions/partition-calls.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
@@ -133,17 +132,6 @@ for (const [moment, state, outputs] of [
     assert.deepEqual(await cluster.run(readAll(other.node, "orders")), outputs);
   });
 }
-
-test("the input decides, and records have no options, while an older server may be a member", async (t) => {
-  const { cluster, home, step } = await begin(t);
-  const { catalogue, replicas } = home.node.work;
-  t.mock.getter(catalogue.state, "featureLevel", () => LEVELS.stagedEffects - 1);
-  await cluster.run(step("a"));
-  assert.notEqual(replicas.find("jobs").machine.state.decisions.numberOf("a"), undefined);
-  assert.throws(() => home.node.cluster.transactions.needRecordOptions(), {
-    reason: "FEATURE_LEVEL_LOW",
-  });
-});
 
 test("a lost participant does not hold up the others, and retries append nothing to them", async (t) => {
   const { cluster, killAfter, other, readAfterLoss } = await begin(t);

@@ -2,13 +2,11 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import { Administration } from "../../../src/cluster/transactions/administration.ts";
 import { reportOldTransactions } from "../../../src/cluster/transactions/descriptions.ts";
 import { PartitionCalls } from "../../../src/cluster/transactions/partition-calls.ts";
 import { propose } from "../../../src/cluster/transactions/propose.ts";
 import { TRANSACTIONS_TOPIC_NAME } from "../../../src/topics/definitions/names.ts";
-import { COMMIT_ID_BYTES } from "../../../src/topics/transactions/decisions.ts";
 import { textOf } from "../../../src/topics/transactions/table.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendOpen } from "../../support/simulated/held-transactions.ts";
@@ -48,8 +46,6 @@ async function begin(t: TestContext) {
       const decided = { term: topic.raft.term, partitionIds: [cluster.topicId("other")] };
       await cluster.run(propose(topic, { ...commitOf("id"), ...decided }, "done"));
     },
-    lowerLevel: (level: number) =>
-      t.mock.getter(node.work.catalogue.state, "featureLevel", () => level),
   };
 }
 
@@ -227,19 +223,6 @@ test("a condition has expired if the records since then are too large or damaged
     Promise.reject(new ProglogError("STORE_CORRUPT", "It is damaged")),
   );
   await assert.rejects(validate(), { reason: "CONDITION_EXPIRED" });
-});
-
-test("a cluster with older servers uses no command or call that they lack", async (t) => {
-  const { cluster, lowerLevel, node, state, transactions } = await begin(t);
-  lowerLevel(LEVELS.keptCommitIds - 1);
-  await commit(cluster, "a", { firstAttemptMs: node.work.clock.monotonicMs() });
-  await cluster.until(() => state.decisions.pending.size === 0);
-  assert.equal(state.decisions.memoryBytes, COMMIT_ID_BYTES);
-  lowerLevel(LEVELS.transactions - 1);
-  const { mock } = t.mock.method(PartitionCalls.prototype, "call");
-  await cluster.run(transactions.administration.list("t", 9, caller));
-  await cluster.run(node.topics.delete("t"));
-  assert.equal(mock.callCount(), 0);
 });
 
 test("the IDs of commits do not expire because the wall clock has jumped", async (t) => {

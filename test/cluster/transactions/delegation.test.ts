@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import { DecisionTable, delegationIdOf } from "../../../src/topics/transactions/decisions.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { readAll, texts } from "../../support/simulated/node.ts";
@@ -124,14 +123,6 @@ test("the outcome of a retry is unknown while its delegate is unavailable", asyn
   await assert.rejects(commit(cluster, "a", { topics }), {
     metadata: { topic: "orders", outcome: "unknown" },
   });
-});
-
-test("nothing is delegated while an older server may be a member", async (t) => {
-  const { cluster, home } = await begin(t);
-  const { catalogue, replicas } = home.node.work;
-  t.mock.getter(catalogue.state, "featureLevel", () => LEVELS.delegation - 1);
-  await commit(cluster, "a", { topics });
-  assert.notEqual(replicas.find("debug").machine.state.decisions.numberOf("a"), undefined);
 });
 
 test("a commit, a delegation and another delegation of one transaction exclude each other", () => {

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
-import { extract } from "tar";
 import { ProglogError } from "../../../src/base/errors.ts";
 import { REASONS, type Reason } from "../../../src/base/reasons.ts";
 import { errorFields, TRANSACTION_CODES } from "../../../src/kafka/errors.ts";
@@ -179,22 +178,9 @@ test("the coordinator reports every unknown outcome with a code after which all 
   }
 });
 
-test("an upgraded server announces and serves transactions only when its feature level is raised", async (t) => {
-  const { connect, server } = await startKafka(t, async (cwd) => {
-    await extract({ cwd, file: "test/system/released/926748b2/crash.tar.gz" });
-    return {};
-  });
-  const client = await connect();
-  const features = async () => (await client.call(APIS.API_VERSIONS, {}, 3)).finalizedFeatures;
-  const producer = new WireProducer(client, "early");
-  assert.deepEqual(await features(), []);
-  const { errorCode, errorMessage } = await producer.findCoordinator();
-  assert.equal(nameOfCode(errorCode), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED");
-  assert.match(`${errorMessage}`, /feature level 15.*proglog cluster upgrade/);
-  await gets(producer.init(), "TRANSACTIONAL_ID_AUTHORIZATION_FAILED");
-  assert.equal((await server.run(["cluster", "upgrade", "--yes"])).code, 0);
-  assert.deepEqual(await features(), [
+test("a server announces version 2 of the transaction protocol", async (t) => {
+  const client = await (await startKafka(t)).connect();
+  assert.deepEqual((await client.call(APIS.API_VERSIONS, {}, 3)).finalizedFeatures, [
     { name: "transaction.version", maxVersionLevel: 2, minVersionLevel: 2 },
   ]);
-  await startProducer(client, "late");
 });

@@ -24,7 +24,7 @@ import { SERVICES } from "../../support/all-services.ts";
 import { runCommand } from "../../support/child-process/server.ts";
 import { startServer } from "../../support/in-process/start-server.ts";
 import { examplesIn, type JsonCall } from "../../support/openapi.ts";
-import { RELEASES } from "../released/releases.ts";
+import { PREVIOUS_RELEASE } from "../released/releases.ts";
 import { sampleOf, type Variant } from "./openapi/samples.ts";
 import { installOnce, MAVEN_LOCK, withLock } from "./support/install-once.ts";
 import { QUICK } from "./support/java-client.ts";
@@ -191,7 +191,7 @@ for (const [language, prepare] of Object.entries(CLIENTS)) {
 }
 
 test("the classes that were generated for the last release keep their names", async () => {
-  const file = `${RELEASES.at(-1)?.revision}:src/rpc/gen/openapi.ts`;
+  const file = `${PREVIOUS_RELEASE.revision}:src/rpc/gen/openapi.ts`;
   const source = execFileSync("git", ["show", file], { encoding: "utf8" });
   const released: string = JSON.parse(/ = (".*");$/m.exec(source)?.[1] ?? "");
   /** The models, and the parameter of each method with its model. */

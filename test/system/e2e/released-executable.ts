@@ -5,7 +5,6 @@ import { extractRevision } from "../released/extract.ts";
 
 const DIRECTORY = resolve("dist/released");
 const BUILD_SCRIPT = "scripts/build/executable.ts";
-const BUILD_SCRIPT_UNTIL_0_12 = "scripts/build.ts";
 
 /**
  * The executable of a released revision, built from the history with the packages of this checkout, once.
@@ -19,8 +18,7 @@ export function releasedExecutable(revision: string): string {
   try {
     extractRevision(revision, source);
     symlinkSync(resolve("node_modules"), join(source, "node_modules"));
-    const script = existsSync(join(source, BUILD_SCRIPT)) ? BUILD_SCRIPT : BUILD_SCRIPT_UNTIL_0_12;
-    execFileSync("node", [script], {
+    execFileSync("node", [BUILD_SCRIPT], {
       cwd: source,
       stdio: ["ignore", "ignore", "inherit"],
       // It would take the revision of this checkout for its own.

@@ -15,12 +15,12 @@ import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { EXECUTABLE, makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { Postgres } from "../../support/postgres.ts";
-import { RELEASES } from "../released/releases.ts";
+import { PREVIOUS_RELEASE } from "../released/releases.ts";
 import { ACCESS_KINDS } from "./released-programs/access.ts";
 import { currentPrograms, type Programs, previousPrograms } from "./released-programs/programs.ts";
 import { commandOf, runPrograms } from "./released-programs/run.ts";
 
-const RELEASE = RELEASES.at(-1) ?? RELEASES[0];
+const RELEASE = PREVIOUS_RELEASE;
 const { version } = RELEASE;
 const ONLY = new RegExp(process.env["ONLY"] ?? "");
 const KINDS = Object.entries(ACCESS_KINDS).filter(([kind]) => ONLY.test(kind));

@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { EXCEPTIONS } from "../e2e/released-tests/exceptions.ts";
 import { contractLines } from "./contract.ts";
-import { RELEASES } from "./releases.ts";
+import { PREVIOUS_RELEASE } from "./releases.ts";
 import { REMOVALS } from "./removals.ts";
 
 // Goal: a script, configuration or dashboard that was written for the latest release keeps working, unless the changelog has
 // its upgrade step. Method: the names of that release are stored as lines of text, and compared with the current ones.
 
-const { version, revision } = RELEASES.at(-1) ?? assert.fail("no release");
+const { version, revision } = PREVIOUS_RELEASE;
 
 test(`every name of ${version} beside its API works, or is a declared removal`, () => {
   const stored = readFileSync(join(import.meta.dirname, revision, "contract.txt"), "utf8");

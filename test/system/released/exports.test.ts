@@ -10,7 +10,7 @@ import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { extractRevision } from "./extract.ts";
-import { RELEASES } from "./releases.ts";
+import { PREVIOUS_RELEASE } from "./releases.ts";
 
 /** Returns `ENTRY CONDITION` for each file of the package's exports, and `ENTRY CONDITION NAME` for what the client exports. */
 async function exportsOf(root: string): Promise<Set<string>> {
@@ -29,7 +29,7 @@ async function exportsOf(root: string): Promise<Set<string>> {
   return found;
 }
 
-const { version, revision } = RELEASES.at(-1) ?? assert.fail();
+const { version, revision } = PREVIOUS_RELEASE;
 
 test(`the package exports all that ${version} did`, async (t) => {
   const dir = makeDirectory("exports");

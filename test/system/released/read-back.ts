@@ -5,7 +5,7 @@ import { setTimeout } from "node:timers/promises";
 import { toJson } from "@bufbuild/protobuf";
 import { createClient, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
-import { LEVELS } from "../../../src/base/features.ts";
+import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import {
   AccessService,
   type Action,
@@ -69,7 +69,7 @@ type Clients = ReturnType<typeof clientsOf>;
 export async function readBack(transport: Transport, directory: ReleasedFolder): Promise<void> {
   const clients = clientsOf(transport);
   const { featureLevel } = await clients.cluster.getStatus({});
-  assert.equal(featureLevel, directory.featureLevel);
+  assert.equal(featureLevel, Math.max(directory.featureLevel, LEVEL_FLOOR));
   const found = await clients.topics.listTopics({ pageSize: 100 });
   const { restoringTopics = [] } = directory;
   const names = [...directory.topics.map(({ name }) => name), ...restoringTopics].sort();
@@ -131,7 +131,6 @@ export async function goOn(transport: Transport, directory: ReleasedFolder): Pro
   const clients = clientsOf(transport);
   for (const attempt of directory.attempts) await make(clients, directory, attempt);
   for (const call of directory.calls ?? []) await callAsMember(clients.groups, call);
-  if (directory.featureLevel < LEVELS.keys) await refuseConditions(clients, directory);
   const { featureLevel } = await clients.cluster.raiseFeatureLevel({});
   const { topic } = await clients.topics.createTopic({ topic: "new" });
   assert.equal(topic?.id, directory.nextTopicId);
@@ -146,22 +145,6 @@ export async function goOn(transport: Transport, directory: ReleasedFolder): Pro
     await addSince(windowStart);
   }
   return featureLevel;
-}
-
-/** What older servers could not read is refused until the upgrade is finished. */
-async function refuseConditions(
-  { log, topics }: Clients,
-  directory: ReleasedFolder,
-): Promise<void> {
-  const topic = directory.topics[0]?.name ?? "default";
-  const topicId = (await topics.getTopic({ topic })).topic?.id ?? 0n;
-  const batch = { topic, topicId, records: [{}] };
-  const condition = { unchangedKeys: [UTF8.encode("a")], unchangedSince: 0n };
-  await failsWith(log.produce({ ...batch, ...condition }), "FEATURE_LEVEL_LOW");
-  const token = { fencingToken: 2n ** 50n, fencingScope: "a" };
-  await failsWith(log.produce({ ...batch, ...token }), "FEATURE_LEVEL_LOW");
-  const settings = { conflictWindowRecords: 5 };
-  await failsWith(topics.updateTopic({ topic, settings }), "FEATURE_LEVEL_LOW");
 }
 
 /**

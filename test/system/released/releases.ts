@@ -51,8 +51,5 @@ export const RELEASES = [
 
 export type Release = (typeof RELEASES)[number];
 
-/**
- * The oldest and the newest release. Each release passed the compatibility checks against its predecessors, so a check
- * against the newest one also covers the revisions between these two.
- */
-export const OLDEST_AND_NEWEST = RELEASES.filter((_, at) => at === 0 || at === RELEASES.length - 1);
+/** The only release that this version runs beside. Of the others, only the data is tested. */
+export const PREVIOUS_RELEASE: Release = RELEASES.at(-1) ?? RELEASES[0];

@@ -1,19 +1,19 @@
 // @tiers fast
 
 import assert from "node:assert/strict";
-import { existsSync, readFileSync } from "node:fs";
+import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { FEATURE_LEVEL } from "../../../src/base/features.ts";
+import { FEATURE_LEVEL, LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { versionInfo } from "../../../src/server/version.ts";
-import { RELEASES } from "./releases.ts";
+import { PREVIOUS_RELEASE } from "./releases.ts";
 
 // Goal: the version identifies the feature level, so operators can tell from it which servers can read their data.
 
 const { version } = versionInfo();
 
 test("a new feature level has a new version", () => {
-  const last = RELEASES.at(-1) ?? assert.fail("no release");
+  const last = PREVIOUS_RELEASE;
   const order = version.localeCompare(last.version, "en", { numeric: true });
   assert.ok(order >= 0, `Version ${version} is older than release ${last.version}`);
   const allowed: number[] = [last.featureLevel, ...(order > 0 ? [last.featureLevel + 1] : [])];
@@ -24,27 +24,22 @@ test("a new feature level has a new version", () => {
   );
 });
 
-test("the API and the contract of every release are stored", () => {
-  const files = RELEASES.flatMap(({ revision }) => [
-    `${revision}/api.binpb`,
-    `${revision}/contract.txt`,
-  ]);
-  assert.deepEqual(
-    files.filter((file) => !existsSync(join(import.meta.dirname, file))),
-    [],
-  );
+test("the floor is the level of the previous release", () => {
+  assert.equal(LEVEL_FLOOR, PREVIOUS_RELEASE.featureLevel);
 });
 
-test("every release has its date in the changelog, and is named as the start of a tested upgrade", () => {
-  const changelog = ["CHANGELOG.md", "docs/CHANGELOG-early.md"].map((path) =>
-    readFileSync(path, "utf8"),
-  );
-  const dated = changelog.join("").match(/(?<=^## )\S+(?=\n\nReleased on \d{4}-\d\d-\d\d\.$)/gm);
-  const released = RELEASES.map((release) => release.version);
-  assert.deepEqual(dated?.slice(-released.length).toReversed(), released);
-  const page = readFileSync("docs/reference/compatibility.md", "utf8");
-  const section = /^## Tested upgrades$(.*?)^## /ms.exec(page)?.[1];
-  assert.deepEqual(section?.match(/\d+\.\d+\.\d+/g), released);
+test("the API and the contract are stored for the previous release only", () => {
+  const { revision } = PREVIOUS_RELEASE;
+  assert.deepEqual(globSync("*/{api.binpb,contract.txt}", { cwd: import.meta.dirname }).sort(), [
+    join(revision, "api.binpb"),
+    join(revision, "contract.txt"),
+  ]);
+});
+
+test("the previous release has its date in the changelog", () => {
+  const changelog = readFileSync("CHANGELOG.md", "utf8");
+  const dated = changelog.match(/(?<=^## )\S+(?=\n\nReleased on \d{4}-\d\d-\d\d\.$)/gm);
+  assert.ok(dated?.includes(PREVIOUS_RELEASE.version), `${dated}`);
 });
 
 test("the lock file, the Helm chart and the installation guide have the version of package.json", () => {

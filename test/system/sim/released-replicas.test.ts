@@ -3,13 +3,13 @@
 // @needs git
 // @schedule own-process
 
-// Goal: no entry is applied differently than in a release that can be in the same cluster. Method: the simulation of
+// Goal: no entry is applied differently than in the previous release. Method: the simulation of
 // replicas runs at that release's feature level, and the release's own state machine applies each entry too.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { test } from "node:test";
 import { isAtLeast } from "../../support/tier.ts";
-import { RELEASES } from "../released/releases.ts";
+import { PREVIOUS_RELEASE } from "../released/releases.ts";
 import { loadRelease } from "./replicas/released-replica.ts";
 import { runReplicas } from "./replicas/run.ts";
 
@@ -18,31 +18,29 @@ const SEED_COUNT_MIN = isAtLeast("release") ? 50 : 5;
 /** Every change of the product changes all runs, so a search has many more seeds than it usually needs. */
 const SEED_COUNT_MAX = 100;
 
-// An upgrade may skip a release, and so cross a rule that has changed in that one.
-for (const { version } of RELEASES.slice(-2)) {
-  test(`release ${version} applies entries as the current version does`, async (t) => {
-    const release = await loadRelease(version);
-    const needsAllKinds = version === RELEASES.at(-1)?.version || isAtLeast("release");
-    let missing = needsAllKinds ? release.kinds : [];
-    let seed = 0;
-    while (seed < SEED_COUNT_MIN || (missing.length > 0 && seed < SEED_COUNT_MAX)) {
-      seed += 1;
-      const { violations, counts } = await runReplicas(seed, { release });
-      const replay = `Repeat it: npm run suite -- sim --replicas --release ${version} --seed ${seed} --log`;
-      assert.deepEqual(violations, [], `${violations.join("\n")}\n${replay}`);
-      assert.ok(counts.has("entry compared with a release"), replay);
-      missing = missing.filter((kind) => !counts.has(`command: ${kind}`));
-    }
-    assert.deepEqual(missing, [], "These kinds of commands were not compared");
-    t.diagnostic(`${seed} seeds`);
-  });
-}
+const { version } = PREVIOUS_RELEASE;
 
-test("the comparison finds a rule that has lost its feature level", () => {
+test(`release ${version} applies entries as the current version does`, async (t) => {
+  const release = await loadRelease(version);
+  let missing = release.kinds;
+  let seed = 0;
+  while (seed < SEED_COUNT_MIN || (missing.length > 0 && seed < SEED_COUNT_MAX)) {
+    seed += 1;
+    const { violations, counts } = await runReplicas(seed, { release });
+    const replay = `Repeat it: npm run suite -- sim --replicas --release ${version} --seed ${seed} --log`;
+    assert.deepEqual(violations, [], `${violations.join("\n")}\n${replay}`);
+    assert.ok(counts.has("entry compared with a release"), replay);
+    missing = missing.filter((kind) => !counts.has(`command: ${kind}`));
+  }
+  assert.deepEqual(missing, [], "These kinds of commands were not compared");
+  t.diagnostic(`${seed} seeds`);
+});
+
+test("the comparison finds a rule that has changed", () => {
   // A mutant edits modules as they are loaded, so it needs a new process.
-  const mutant = ["--mutant", "shortens a lease", "--release", "0.19.0"];
+  const mutant = ["--mutant", "counts append times", "--release", version];
   const seeds = ["--seed", "1", "--seeds", `${SEED_COUNT_MAX}`];
   const command = ["scripts/suites/sim.ts", "--replicas", ...mutant, ...seeds];
   const { stdout, stderr } = spawnSync(process.execPath, command, { encoding: "utf8" });
-  assert.match(stdout, /Release 0\.19\.0 differs at index \d+ \(.*group /, `${stderr}${stdout}`);
+  assert.match(stdout, /Release \S+ differs at index \d+ /, `${stderr}${stdout}`);
 });

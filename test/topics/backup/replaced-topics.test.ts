@@ -7,9 +7,7 @@ import { type TestContext, test } from "node:test";
 import { restoreTopic } from "../../../src/archive/restore.ts";
 import { backUpTopic } from "../../../src/archive/upload.ts";
 import { AbortSource } from "../../../src/base/abortable.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import type { Node } from "../../../src/cluster/node.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { DeletionWatch } from "../../../src/service/log/deletion-watch.ts";
 import { idBaseAfter } from "../../../src/topics/definitions/id-base.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
@@ -26,10 +24,6 @@ async function start(t: TestContext, seed = 1) {
   const life = await startNode({ seed, settings: { retentionIntervalMs: 1_000 } });
   t.after(() => life.node.close());
   return life;
-}
-
-function setLevel(t: TestContext, level: () => number): void {
-  t.mock.getter(CatalogueState.prototype, "featureLevel", level);
 }
 
 async function remove({ topics }: Node): Promise<void> {
@@ -73,40 +67,35 @@ async function receive({ groups }: Partition, member: string): Promise<number> {
 
 const UNKNOWN = { reason: "PRODUCER_UNKNOWN" };
 
-for (const level of [LEVELS.idBase - 1, LEVELS.idBase]) {
-  for (const count of [3, IN_FLIGHT_MAX + 3]) {
-    test(`at level ${level} a batch for another topic is none of ${count} restored ones`, async (t) => {
-      setLevel(t, () => level);
-      const { node } = await start(t);
-      const first = await create(node);
-      const old = await open(first);
-      for (let at = 0; at < count; at += 1) await old(first, at, `old ${at}`);
-      const store = await backUp(node);
-      const between = await open(await create(node));
-
-      const restored = await restore(node, store);
-      await assert.rejects(between(restored, 1, "new"), UNKNOWN);
-      await assert.rejects(between(restored, 1, "old 1", "new"), UNKNOWN);
-      const retried = await old(restored, count - 1, `old ${count - 1}`);
-      assert.deepEqual([retried.duplicate, retried.firstOffset], [true, count - 1]);
-      await (await open(restored))(restored, 0, "new");
-      assert.deepEqual((await readAll(node, "t")).slice(count), ["new"]);
-    });
-  }
-
-  test(`at level ${level} a restored batch whose records are gone is ${level < LEVELS.idBase ? "unknown" : "a duplicate"}`, async (t) => {
-    setLevel(t, () => level);
+for (const count of [3, IN_FLIGHT_MAX + 3]) {
+  test(`a batch for another topic is none of ${count} restored ones`, async (t) => {
     const { node } = await start(t);
     const first = await create(node);
     const old = await open(first);
-    await old(first, 0, "a");
-    await old(first, 1, "b");
-    const restored = await restore(node, await backUp(node));
-    await restored.trim(1);
-    if (level < LEVELS.idBase) await assert.rejects(old(restored, 0, "a"), UNKNOWN);
-    else assert.equal((await old(restored, 0, "a")).duplicate, true);
+    for (let at = 0; at < count; at += 1) await old(first, at, `old ${at}`);
+    const store = await backUp(node);
+    const between = await open(await create(node));
+
+    const restored = await restore(node, store);
+    await assert.rejects(between(restored, 1, "new"), UNKNOWN);
+    await assert.rejects(between(restored, 1, "old 1", "new"), UNKNOWN);
+    const retried = await old(restored, count - 1, `old ${count - 1}`);
+    assert.deepEqual([retried.duplicate, retried.firstOffset], [true, count - 1]);
+    await (await open(restored))(restored, 0, "new");
+    assert.deepEqual((await readAll(node, "t")).slice(count), ["new"]);
   });
 }
+
+test("a restored batch whose records are gone is a duplicate", async (t) => {
+  const { node } = await start(t);
+  const first = await create(node);
+  const old = await open(first);
+  await old(first, 0, "a");
+  await old(first, 1, "b");
+  const restored = await restore(node, await backUp(node));
+  await restored.trim(1);
+  assert.equal((await old(restored, 0, "a")).duplicate, true);
+});
 
 test("epochs and delivery ids rise through all topics of a name, also in other clusters", async (t) => {
   const { node } = await start(t);
@@ -161,15 +150,6 @@ test("a member of a deleted topic settles nothing in the next one", async (t) =>
   assert.equal((await groups.get("g")).status.inFlightRecords, 1);
 });
 
-test("a leader that does not know the feature level yet issues no lower epoch", async (t) => {
-  let level = LEVELS.idBase;
-  setLevel(t, () => level);
-  const topic = await create((await start(t)).node);
-  const { epoch } = await topic.openProducer("p");
-  level -= 1;
-  assert.equal((await topic.openProducer("p")).epoch, epoch + 1);
-});
-
 test("a restored topic saves the counters of groups that were deleted", async (t) => {
   const { node } = await start(t);
   const first = await create(node);
@@ -198,32 +178,29 @@ function resume(topic: Partition): void {
   new DeletionWatch(topic, { start: { at: "offset", offset: 1 }, cleanOffset: 0 }, 1).check(1);
 }
 
-for (const level of [LEVELS.idBase - 1, LEVELS.idBase]) {
-  test(`at level ${level} a restored topic knows which tombstones it lacks`, async (t) => {
-    setLevel(t, () => level);
-    const { node, clock } = await start(t);
-    const first = await create(node, COMPACTED);
-    await first.produce({ records: WITH_TOMBSTONE });
-    await clock.advance(20_000);
-    const missed = { reason: "DELETIONS_MISSED" };
-    assert.throws(() => resume(first), missed);
-    const store = await backUp(node);
-    const untilUs = clock.wallUs();
-    await clock.advance(1_000);
-    await first.produce({ records: [toBody({ key: "d", value: "4" })] });
-    await backUp(node, store);
+test("a restored topic knows which tombstones it lacks", async (t) => {
+  const { node, clock } = await start(t);
+  const first = await create(node, COMPACTED);
+  await first.produce({ records: WITH_TOMBSTONE });
+  await clock.advance(20_000);
+  const missed = { reason: "DELETIONS_MISSED" };
+  assert.throws(() => resume(first), missed);
+  const { marksBefore } = first.marks;
+  const store = await backUp(node);
+  const untilUs = clock.wallUs();
+  await clock.advance(1_000);
+  await first.produce({ records: [toBody({ key: "d", value: "4" })] });
+  await backUp(node, store);
 
-    const earlier = await restore(node, store, untilUs);
-    assert.equal(earlier.status().nextOffset, 4);
-    assert.throws(() => resume(earlier), missed);
-    const whole = await restore(node, store);
-    assert.throws(() => resume(whole), missed);
-    const again = await restore(node, await backUp(node));
-    assert.throws(() => resume(again), missed);
-    // The offset after the removed tombstone.
-    assert.equal(again.marks.marksBefore, 2);
-  });
-}
+  const earlier = await restore(node, store, untilUs);
+  assert.equal(earlier.status().nextOffset, 4);
+  assert.throws(() => resume(earlier), missed);
+  const whole = await restore(node, store);
+  assert.throws(() => resume(whole), missed);
+  const again = await restore(node, await backUp(node));
+  assert.throws(() => resume(again), missed);
+  assert.equal(again.marks.marksBefore, marksBefore);
+});
 
 test("a reader gets the tombstones that an archive has kept longer than its topic", async (t) => {
   const { node, clock } = await start(t);

@@ -2,16 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS, toPosition } from "../../../src/base/units.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
-import {
-  OUTCOME_DEAD_LETTER,
-  OUTCOME_FAILED,
-  OUTCOME_RELEASED,
-} from "../../../src/topics/groups/commands.ts";
+import { OUTCOME_DEAD_LETTER, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
 import { refused, stop } from "../../cluster/refusals.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { makeRandom } from "../../support/prng.ts";
@@ -332,56 +326,6 @@ test("a restored topic releases its records although the caller of the restore h
   await refused(backups.end("copy", 0, "source", end, { caller }), "CANCELED");
   await clock.advance(2_000);
   assert.deepEqual(await drain(node.topics.topic("copy"), "g"), ["job"]);
-  await stop(life);
-});
-
-test("below feature level 9, the state of a topic that once had delays is not restored", async (t) => {
-  const life = await start();
-  const { topic, clock, node } = life;
-  const { backups } = node.topics;
-  await append(topic, "k", "job", 1_000);
-  await clock.advance(2_000);
-  await append(topic, "k", "plain");
-  await topic.trim(2);
-  const { state } = await backups.capture("t", 0, {});
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.recordOptions - 1);
-  await refused(backups.begin("copy", state, 0, {}), "FEATURE_LEVEL_LOW");
-  await node.topics.create("copy", {});
-  await backups.restore("copy", 0, "source", (await backups.read(topic, 2, 3)).block, {});
-  // Every replica decodes the state, and an older server would stop at its unknown section.
-  const end = { endOffset: 3, keepsRecords: false, state };
-  await refused(backups.end("copy", 0, "source", end, {}), "FEATURE_LEVEL_LOW");
-  await stop(life);
-});
-
-test("below feature level 14, nothing is stored that version 0.9.0 would misread or could not restore", async (t) => {
-  const life = await start();
-  const { topic, node } = life;
-  const { backups } = node.topics;
-  const capture = async () => (await backups.capture("t", 0, {})).state;
-  await append(topic, "k", "failed");
-  await settle(topic, "g", await receive(topic, "g"), { outcome: OUTCOME_FAILED });
-  const plain = await capture();
-  const withReason = node.work.replicas.find("t").machine.state.encode();
-  await topic.groups.update("g", { attemptsMax: 101 }, []);
-  const withAttempts = await capture();
-  await append(topic, "k", "canceled", 1_000);
-  await topic.delays.cancel([1]);
-
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.jobs - 1);
-  await topic.groups.update("g", { attemptsMax: 100 }, []);
-  await refused(topic.groups.update("g", { attemptsMax: 101 }, []), "FEATURE_LEVEL_LOW");
-  await refused(topic.groups.create("new", 0, { attemptsMax: 101 }), "FEATURE_LEVEL_LOW");
-
-  const restore = async (from: number, end: number) =>
-    backups.restore("copy", 0, "source", (await backups.read(topic, from, end)).block, {});
-  const end = (state: Uint8Array) =>
-    backups.end("copy", 0, "source", { endOffset: 2, keepsRecords: false, state }, {});
-  await backups.begin("copy", plain, 0, {});
-  await restore(0, 2);
-  await refused(restore(2, 3), "FEATURE_LEVEL_LOW");
-  for (const state of [withReason, withAttempts]) await refused(end(state), "FEATURE_LEVEL_LOW");
-  await end(plain);
   await stop(life);
 });
 

@@ -2,11 +2,9 @@
 
 // Keys whose first record is set aside while a run of them is with a member.
 import assert from "node:assert/strict";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { hasReason, ProglogError } from "../../../src/base/errors.ts";
-import { FEATURE_LEVEL, LEVELS } from "../../../src/base/features.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import {
   OUTCOME_DEAD_LETTER,
   OUTCOME_DONE,
@@ -45,9 +43,8 @@ function range(from: number, length: number): readonly number[] {
 }
 
 /** So many keys with a run each, of which the first record is set aside; then a run of records with keys of their own. */
-async function startWithDeadLetters(t: TestContext, keys: number, level = FEATURE_LEVEL) {
+async function startWithDeadLetters(keys: number) {
   const life = await startNode();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
   await life.node.topics.create("t", {});
   const topic = life.node.topics.topic("t");
   await topic.groups.create("g", 0, {});
@@ -59,8 +56,8 @@ async function startWithDeadLetters(t: TestContext, keys: number, level = FEATUR
   return { life, topic };
 }
 
-test("other keys go on beside any number of runs whose first record is set aside", async (t) => {
-  const { life: first, topic: before } = await startWithDeadLetters(t, 20);
+test("other keys go on beside any number of runs whose first record is set aside", async () => {
+  const { life: first, topic: before } = await startWithDeadLetters(20);
   assert.deepEqual(await work(first, OUTCOME_DONE), range(20 * RUN, RUN));
   const { waitingRecords, keysBehind, deadLetters } = (await before.groups.get("g")).status;
   assert.deepEqual([waitingRecords, keysBehind, deadLetters], [2 * (RUN - 1), 18, 20]);
@@ -79,35 +76,24 @@ test("other keys go on beside any number of runs whose first record is set aside
   await stop(life);
 });
 
-test("below its feature level a group is held up by such runs, and names the record to skip", async (t) => {
-  const { life, topic } = await startWithDeadLetters(t, 10, LEVELS.leaveBehind - 1);
-  await topic.groups.update("g", { openMax: 10 * (RUN - 1) }, []);
-  assert.deepEqual(await work(life, OUTCOME_DONE), []);
-  const { halt, blockingOffset, keysBehind } = (await topic.groups.get("g")).status;
-  assert.deepEqual([halt, blockingOffset, keysBehind], ["open", 0, 0]);
-  await stop(life);
-});
-
 /** Whether a call that does not wait is told that all is settled. */
 async function isAllSettled(life: Life): Promise<boolean> {
   return (await receive(life)).allSettled;
 }
 
-for (const level of [LEVELS.leaveBehind - 1, FEATURE_LEVEL]) {
-  test(`at level ${level} all is settled when only records wait whose key is closed`, async (t) => {
-    const { life, topic } = await startWithDeadLetters(t, 1, level);
-    await work(life, OUTCOME_DONE);
-    assert.equal((await topic.groups.get("g")).status.waitingRecords, RUN - 1);
-    assert.equal(await isAllSettled(life), true);
-    await topic.produce({ records: [keyed("good-0", "x")] });
-    await work(life, OUTCOME_FAILED);
-    assert.equal(await isAllSettled(life), false, "a record waits for its next attempt");
-    await stop(life);
-  });
-}
+test("all is settled when only records wait whose key is closed", async () => {
+  const { life, topic } = await startWithDeadLetters(1);
+  await work(life, OUTCOME_DONE);
+  assert.equal((await topic.groups.get("g")).status.waitingRecords, RUN - 1);
+  assert.equal(await isAllSettled(life), true);
+  await topic.produce({ records: [keyed("good-0", "x")] });
+  await work(life, OUTCOME_FAILED);
+  assert.equal(await isAllSettled(life), false, "a record waits for its next attempt");
+  await stop(life);
+});
 
-test("new records of a closed key count in the lag as blocked, and come in order after a retry", async (t) => {
-  const { life, topic } = await startWithDeadLetters(t, 1);
+test("new records of a closed key count in the lag as blocked, and come in order after a retry", async () => {
+  const { life, topic } = await startWithDeadLetters(1);
   await work(life, OUTCOME_DONE);
   for (const added of range(1, 2)) {
     await topic.produce({ records: [keyed("bad-0", "x")] });
@@ -122,8 +108,8 @@ test("new records of a closed key count in the lag as blocked, and come in order
   await stop(life);
 });
 
-test("on a full disk calls are answered when only records of a closed key are new", async (t) => {
-  const { life, topic } = await startWithDeadLetters(t, 1);
+test("on a full disk calls are answered when only records of a closed key are new", async () => {
+  const { life, topic } = await startWithDeadLetters(1);
   await work(life, OUTCOME_DONE);
   life.fs.setCapacity(life.fs.usedBytes);
   let refusal: unknown;
@@ -143,8 +129,8 @@ test("on a full disk calls are answered when only records of a closed key are ne
 });
 
 for (const isAborted of [false, true]) {
-  test(`a trim${isAborted ? " whose caller has left" : ""} that removes a dead letter gives a waiting member the key's next record`, async (t) => {
-    const { life, topic } = await startWithDeadLetters(t, 1);
+  test(`a trim${isAborted ? " whose caller has left" : ""} that removes a dead letter gives a waiting member the key's next record`, async () => {
+    const { life, topic } = await startWithDeadLetters(1);
     await work(life, OUTCOME_DONE);
     const call = { ...CALL, settlements: [], recordsMax: 1, bytesMax: 1_000, waitMs: 20_000 };
     let offsets: readonly number[] | undefined;

@@ -3,8 +3,6 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
-import { LEVELS } from "../../../src/base/features.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import type { GroupSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
 import { stop } from "../../cluster/refusals.ts";
@@ -115,20 +113,6 @@ test("healthy keys continue beside more blocked keys than any limit, and a retry
   assert.deepEqual(sorted(done), range(300, 1_900));
   for (const offset of range(300, 800))
     assert.ok(done.indexOf(offset) < done.indexOf(offset + 1_100));
-});
-
-test("a group that has stopped at the old default resumes after the upgrade", async (t) => {
-  let level = LEVELS.queues - 1;
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
-  const queue = await start(t, {});
-  await assert.rejects(queue.fail(1_010), FULL);
-  await assert.rejects(queue.groups().update("g", { deadLettersMax: 10_001 }, []), {
-    reason: "FEATURE_LEVEL_LOW",
-  });
-  level = LEVELS.queues;
-  assert.deepEqual(await queue.work(OUTCOME_DONE), range(1_000, 10));
-  await queue.groups().update("g", { deadLettersMax: 1_000 }, []);
-  await assert.rejects(queue.work(OUTCOME_DONE), FULL);
 });
 
 for (const count of [3, 200]) {

@@ -5,8 +5,6 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
-import { LEVELS } from "../../../src/base/features.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import type { GroupSettings } from "../../../src/topics/definitions/settings.ts";
 import { GroupReader } from "../../../src/topics/delays/views.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_DONE } from "../../../src/topics/groups/commands.ts";
@@ -102,7 +100,7 @@ test("retention spares a group that begins to hold it during the count", async (
   assert.deepEqual([settings.holdsRetention, status.overtakenRecords], [1, 0]);
 });
 
-test("all replicas have the same count, below its feature level and after a failover", async (t) => {
+test("all replicas have the same count, also after a failover", async (t) => {
   const cluster = new Several();
   t.after(() => cluster.closeAll());
   for (const name of "abc") await cluster.start(name);
@@ -127,18 +125,10 @@ test("all replicas have the same count, below its feature level and after a fail
     return states.map(({ groups }) => groups.get("g")?.state.overtaken);
   };
 
-  const level = t.mock.getter(
-    CatalogueState.prototype,
-    "featureLevel",
-    () => LEVELS.lossCounts - 1,
-  );
-  assert.deepEqual(await countsAfter(10), [1, 1, 1]);
-  assert.ok(first.lines.some((line) => line.includes("g: 9")));
-  level.mock.restore();
-  assert.deepEqual(await countsAfter(30), [21, 21, 21]);
+  assert.deepEqual(await countsAfter(30), [29, 29, 29]);
   cluster.kill(first.name);
-  assert.deepEqual(await countsAfter(60), [51, 51]);
+  assert.deepEqual(await countsAfter(60), [59, 59]);
   await cluster.start(first.name);
   await cluster.until(() => cluster.serves(first.name, "t"));
-  assert.deepEqual(await countsAfter(101), [91, 91, 91]);
+  assert.deepEqual(await countsAfter(101), [99, 99, 99]);
 });

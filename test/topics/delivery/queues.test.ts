@@ -4,9 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import { TopicMetrics } from "../../../src/cluster/status/metrics.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
@@ -36,27 +34,6 @@ test("a paused group delivers nothing, accepts settlements, and wakes its member
   await groups.update("g", {}, ["paused"]);
   await clock.advance(20);
   assert.deepEqual([(await waiting).delivered?.offsets.length, woken.mock.callCount()], [10, 1]);
-});
-
-test("below feature level 18, the new settings can only have their defaults", async (t) => {
-  const { groups } = await startQueue(t);
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
-  for (const settings of [{ paused: 1 }, { expiriesMax: 1 }, { decodeGraceMs: 1 }]) {
-    await assert.rejects(groups.update("g", settings, []), { reason: "FEATURE_LEVEL_LOW" });
-    await assert.rejects(groups.create("h", 0, settings), { reason: "FEATURE_LEVEL_LOW" });
-  }
-  assert.deepEqual((await groups.update("g", { paused: 0 }, ["expiriesMax"])).settings, {});
-});
-
-test("below feature level 20, a group has no concurrency and no rate", async (t) => {
-  const { groups } = await startQueue(t);
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.groupQuotas - 1);
-  for (const settings of [{ concurrencyMax: 1 }, { rateMax: 1 }, { ratePeriodMs: 2_000 }]) {
-    await assert.rejects(groups.update("g", settings, []), { reason: "FEATURE_LEVEL_LOW" });
-    await assert.rejects(groups.create("h", 0, settings), { reason: "FEATURE_LEVEL_LOW" });
-  }
-  const { settings } = await groups.update("g", { paused: 1, rateMax: 0 }, ["concurrencyMax"]);
-  assert.deepEqual(settings, { paused: 1 });
 });
 
 test("the concurrency bounds early deliveries, and a retry or an expiry frees its slot", async (t) => {

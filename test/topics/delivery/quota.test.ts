@@ -6,7 +6,6 @@ import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
 import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { checkDivisible } from "../../../src/topics/delivery/quota.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
 import { levelOfGroups } from "../../../src/topics/groups/levels.ts";
@@ -103,15 +102,6 @@ test("a restored group counts its period from the restore, and needs feature lev
   const changes = { ratePeriodMs: HOUR_MS };
   copy.apply({ kind: "update-group", group: "g", changes, cleared: [] }, NO_CLOCK, 10);
   assert.equal(levelOfGroups(copy), LEVELS.groupQuotas);
-});
-
-test("below feature level 21, the period is at most an hour", async (t) => {
-  const { groups } = await startQueue(t);
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.longRatePeriod - 1);
-  const refusal = { reason: "FEATURE_LEVEL_LOW", message: /rate_period above one hour/ };
-  await assert.rejects(groups.update("g", { ratePeriodMs: HOUR_MS + 1 }, []), refusal);
-  await assert.rejects(groups.create("h", 0, DAILY), refusal);
-  await groups.update("g", { ratePeriodMs: HOUR_MS }, []);
 });
 
 test("a longer period is suggested only if there is one", () => {

@@ -6,8 +6,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
-import { LEVELS } from "../../../src/base/features.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { ORDER_NONE } from "../../../src/topics/definitions/settings.ts";
 import { Dispatcher } from "../../../src/topics/delivery/dispatcher.ts";
 import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
@@ -58,15 +56,6 @@ test("a topic takes 1,000 consumer groups with default settings, and an append s
   await topic.produce({ records: recordsOf(1) });
   assert.deepEqual((await waiting).received.delivered?.offsets, [0]);
   assert.equal(appending.mock.callCount(), 1);
-  await stop(life);
-});
-
-test("below feature level 9 the limits of released versions apply", async (t) => {
-  const { life, topic } = await startTopic();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.manyGroups - 1);
-  for (const name of namesOf(10)) await topic.groups.create(name, 0, LARGE);
-  const refusal = { reason: "GROUP_LIMIT", message: /max_aside_records .* must not exceed 100000/ };
-  await assert.rejects(topic.groups.create("more", 0, {}), refusal);
   await stop(life);
 });
 

@@ -1,8 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { Several } from "../../support/simulated/cluster.ts";
@@ -77,13 +75,11 @@ for (const [blocker, failure] of Object.entries({ "dead-letter": DEAD, retrying:
   }
 }
 
-test("from feature level 20, a permanent failure counts as one attempt", async (t) => {
-  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => 19);
+test("a permanent failure counts as one attempt", async () => {
   const queue = await Queue.start({ leaseMs: 10_000 });
   const { topic } = queue;
   for (const key of "abcd") await queue.append(key);
   await settle(topic, "g", await queue.receive(1), DEAD);
-  level.mock.restore();
   const repeated = await queue.receive(1);
   await settle(topic, "g", repeated, DEAD);
   await settle(topic, "g", repeated, DEAD);
@@ -93,7 +89,7 @@ test("from feature level 20, a permanent failure counts as one attempt", async (
   await queue.clock.advance(11_000);
   await settle(topic, "g", expired, DEAD);
   await queue.restart(true);
-  for (const [offset, expected] of [0, 1, 2, 1].entries()) {
+  for (const [offset, expected] of [1, 1, 2, 1].entries()) {
     const { state, attempts } = await withTime(queue.clock, queue.get(offset));
     assert.deepEqual([state, attempts], ["dead-letter", expected], `offset ${offset}`);
   }
@@ -337,36 +333,6 @@ test("after a restore to an earlier offset, the earlier jobs keep their states",
     assert.deepEqual(await queue.drain(), ["new", "new"]);
     await queue.stop();
   }
-});
-
-test("a backup with a new time needs feature level 18, also without consumer groups", async (t) => {
-  const queue = await Queue.start();
-  await queue.reschedule(await queue.append("k", "", { delayMs: 1_000 }), { delayMs: 9_000 });
-  await queue.topic.groups.delete("g");
-  const state = await queue.capture();
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
-  await assert.rejects(queue.restore(state, 0), { reason: "FEATURE_LEVEL_LOW" });
-  await queue.stop();
-});
-
-test("after an upgrade, only the jobs that had finished are not recorded", async (t) => {
-  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVELS.queues - 1);
-  const queue = await Queue.start();
-  for (const key of "abbc") await queue.append(key);
-  await settle(queue.topic, "g", await queue.receive(1));
-  const running = await queue.receive(1);
-  await queue.drain();
-  await assert.rejects(queue.cancel(2), { reason: "FEATURE_LEVEL_LOW" });
-  level.mock.restore();
-  await settle(queue.topic, "g", running);
-  await queue.drain();
-  assert.deepEqual(await queue.states(0, 1, 2, 3), [
-    "not-recorded",
-    "done",
-    "done",
-    "not-recorded",
-  ]);
-  await queue.stop();
 });
 
 test("a new leader keeps the changes of jobs, and recognizes a retried request", async () => {

@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RELAY_PRODUCER_PREFIX } from "../../../src/base/job-identity.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { ORDER_NONE } from "../../../src/topics/definitions/settings.ts";
 import type { ReceiveResult } from "../../../src/topics/delivery/calls.ts";
 import {
@@ -114,62 +113,8 @@ test("if a member dies, the other jobs of its delivery return as they would with
   }
 });
 
-test("at feature level 21, a request ends the lease of the whole delivery, at no attempt of the others", async (t) => {
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 21);
-  const queue = await Queue.start({ leaseMs: LEASE_MS });
-  for (const key of "aabac") await queue.append(key);
-  const running = await queue.receive(4);
-  const untouched = await queue.receive(1);
-  await queue.cancelRunning(1);
-  for (let leftMs = LEASE_MS - 2_000; leftMs > 0; leftMs -= 2_000) {
-    await queue.clock.advance(2_000);
-    const {
-      lost,
-      canceled,
-      leaseEndsAfterMs = 0,
-    } = await report(queue, running, OUTCOME_RENEWED, 1, 3);
-    assert.deepEqual([lost, canceled], [[1], [1]]);
-    assert.ok(leaseEndsAfterMs <= leftMs);
-    assert.equal((await report(queue, untouched, OUTCOME_RENEWED, 4)).canceled, undefined);
-  }
-  await queue.clock.advance(3_000);
-  assert.deepEqual(await queue.states(0, 1, 2, 3, 4), [
-    "queued",
-    "canceled",
-    "queued",
-    "queued",
-    "running",
-  ]);
-  assert.deepEqual(await next(queue), ["0 #1", "2 #1"]);
-  assert.equal((await queue.topic.groups.activity("g")).outcomes.expired, 0);
-  await queue.stop();
-});
-
-test("at feature level 21, cancellations do not hide a job that crashes its worker", async (t) => {
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 21);
-  const queue = await Queue.start({ leaseMs: LEASE_MS });
-  await queue.append("crashing");
-  for (const key of "ab") {
-    const other = await queue.append(key);
-    assert.deepEqual(await next(queue), ["0 #1", `${other} #1`]);
-    await queue.cancelRunning(other);
-    await queue.clock.advance(2 * LEASE_MS);
-  }
-  for (const attempt of [1, 2, 3]) {
-    assert.deepEqual(await next(queue), [`0 #${attempt}`]);
-    await queue.clock.advance(2 * LEASE_MS);
-  }
-  assert.deepEqual(await queue.states(0, 1, 2), ["dead-letter", "canceled", "canceled"]);
-  await queue.stop();
-});
-
-for (const [level, attemptsMax] of [
-  [22, 5],
-  [22, 1],
-  [21, 1],
-] as const) {
-  test(`the lease is renewed until the other jobs are settled (level ${level}, ${attemptsMax} attempts)`, async (t) => {
-    t.mock.getter(CatalogueState.prototype, "featureLevel", () => level);
+for (const attemptsMax of [5, 1]) {
+  test(`the lease is renewed until the other jobs are settled (${attemptsMax} attempts)`, async () => {
     const queue = await Queue.start({ leaseMs: LEASE_MS, attemptsMax });
     for (const key of "ab") await queue.append(key);
     const running = await queue.receive();
@@ -295,22 +240,5 @@ test("retention may remove a job while it is being canceled", async () => {
   await queue.topic.trim(2);
   await report(queue, running, OUTCOME_RELEASED, 0, 1, 2);
   assert.deepEqual(await next(queue), ["2 #1"]);
-  await queue.stop();
-});
-
-test("below feature level 21, the option and a backup with a request are refused", async (t) => {
-  const queue = await Queue.start();
-  await queue.append("a");
-  const running = await queue.receive();
-  await queue.cancelRunning(0);
-  const pending = await queue.capture();
-  await report(queue, running, OUTCOME_RELEASED, 0);
-  await queue.append("b");
-  t.mock.getter(CatalogueState.prototype, "featureLevel", () => 20);
-  await assert.rejects(queue.cancelRunning(1), { reason: "FEATURE_LEVEL_LOW" });
-  assert.deepEqual(await queue.states(1), ["queued"]);
-  await assert.rejects(queue.restore(pending), { reason: "FEATURE_LEVEL_LOW" });
-  await queue.restore(await queue.capture());
-  assert.deepEqual(await queue.states(0), ["canceled"]);
   await queue.stop();
 });

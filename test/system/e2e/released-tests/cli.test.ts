@@ -9,10 +9,10 @@ import assert from "node:assert/strict";
 import { globSync } from "node:fs";
 import { test } from "node:test";
 import { EXECUTABLE } from "../../../support/child-process/server.ts";
-import { RELEASES } from "../../released/releases.ts";
+import { PREVIOUS_RELEASE } from "../../released/releases.ts";
 import { ReleasedCheckout } from "./checkout.ts";
 
-const release = RELEASES.at(-1) ?? RELEASES[0];
+const release = PREVIOUS_RELEASE;
 /** These implement internal interfaces of the source, which are not promised. */
 const FAKES = ["test/support/fake-cluster.ts", "test/support/fake-topic.ts"];
 

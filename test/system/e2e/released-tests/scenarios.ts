@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { LANGUAGES, type Language } from "../../clients/scenarios/scenario.ts";
 import { extractRevision } from "../../released/extract.ts";
-import { RELEASES, type Release } from "../../released/releases.ts";
+import { PREVIOUS_RELEASE, type Release } from "../../released/releases.ts";
 import { ReleasedCheckout } from "./checkout.ts";
 import { SCENARIOS_FILE } from "./exceptions.ts";
 
@@ -15,18 +15,17 @@ const CURRENT = ["src/sdk", "clients/python/src", "test/system/clients/scenarios
 
 /** Runs the scenarios and drivers of the previous release, unchanged, with the current server and libraries. */
 export function testReleasedScenarios(languages: readonly Language[] = LANGUAGES): void {
-  for (const release of RELEASES.slice(-1)) {
-    test(`the scenarios of ${release.version} pass`, async (t) => {
-      const outcomes = await checkoutOf(release).check(SCENARIOS_FILE, {
-        LANGUAGES: languages.join(),
-      });
-      for (const language of languages) {
-        const count = outcomes.filter(({ name }) => name.startsWith(`${language}: `)).length;
-        assert.notEqual(count, 0, `No scenario ran in ${language}`);
-        t.diagnostic(`${count} scenarios in ${language}`);
-      }
+  const release = PREVIOUS_RELEASE;
+  test(`the scenarios of ${release.version} pass`, async (t) => {
+    const outcomes = await checkoutOf(release).check(SCENARIOS_FILE, {
+      LANGUAGES: languages.join(),
     });
-  }
+    for (const language of languages) {
+      const count = outcomes.filter(({ name }) => name.startsWith(`${language}: `)).length;
+      assert.notEqual(count, 0, `No scenario ran in ${language}`);
+      t.diagnostic(`${count} scenarios in ${language}`);
+    }
+  });
 }
 
 function checkoutOf(release: Release): ReleasedCheckout {

@@ -15,7 +15,6 @@ interface Probe {
 
 interface Container {
   readonly name: string;
-  readonly image: string;
   readonly args: readonly string[];
   readonly env?: readonly { readonly name: string; readonly value?: string }[];
   readonly startupProbe?: Probe;
@@ -62,7 +61,7 @@ export class Kubelet {
   hookErrors = "";
   readonly #plane: ControlPlane;
   readonly #dir: string;
-  readonly #programOf: (image: string) => string;
+  readonly #program: string;
   /** By the pod's uid. */
   readonly #servers = new Map<string, Server>();
   /** By `POD:PORT`. */
@@ -70,10 +69,10 @@ export class Kubelet {
   #isStopped = false;
   #loop: Promise<void> | undefined;
 
-  constructor(plane: ControlPlane, dir: string, programOf: (image: string) => string) {
+  constructor(plane: ControlPlane, dir: string, program: string) {
     this.#plane = plane;
     this.#dir = dir;
-    this.#programOf = programOf;
+    this.#program = program;
   }
 
   async start(podNames: readonly string[]): Promise<void> {
@@ -131,9 +130,9 @@ export class Kubelet {
   async #runHook({ metadata: { name }, spec, status }: Pod): Promise<void> {
     if (status.phase !== "Pending") return;
     const outcomes = await Promise.all(
-      spec.containers.map(({ image, args }) =>
+      spec.containers.map(({ args }) =>
         run(
-          this.#programOf(image),
+          this.#program,
           args.map((argument) => this.#localize(argument, name)),
         ),
       ),
@@ -188,12 +187,12 @@ export class Kubelet {
     else this.ready.delete(name);
   }
 
-  #startContainer(name: string, { image, args, env = [] }: Container): ChildProcess {
+  #startContainer(name: string, { args, env = [] }: Container): ChildProcess {
     const volume = join(this.#dir, name);
     if (this.losingVolume.delete(name)) rmSync(volume, { recursive: true, force: true });
     const variables = env.map((one) => [one.name, this.#localize(one.value ?? "", name)]);
     return startLogged(
-      this.#programOf(image),
+      this.#program,
       args.map((argument) => this.#localize(argument, name)),
       `${volume}.log`,
       Object.fromEntries(variables),

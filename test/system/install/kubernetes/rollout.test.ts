@@ -19,8 +19,6 @@ const CHART = "deploy/helm/proglog";
 const OPEN = "--set=allowInsecurePublic=true";
 const OLD_CHART = "test/system/install/kubernetes/chart-0.2.0";
 const PROGRAM = resolve("dist/proglog");
-/** Set it to the executable of 0.2.0 to upgrade the servers together with the chart. */
-const OLD_PROGRAM = process.env["PROGLOG_OLD_BIN"] ?? PROGRAM;
 
 const SET = "/apis/apps/v1/namespaces/default/statefulsets/proglog";
 const ALL = ["proglog-0", "proglog-1", "proglog-2"] as const;
@@ -33,8 +31,7 @@ const HELD_MS = 6_000;
 test("the chart in Kubernetes", async (t) => {
   const dir = makeDirectory("kubernetes");
   const plane = new ControlPlane(dir);
-  const programOf = (image: string) => (image.endsWith(":0.2.0") ? OLD_PROGRAM : PROGRAM);
-  const kubelet = new Kubelet(plane, dir, programOf);
+  const kubelet = new Kubelet(plane, dir, PROGRAM);
   t.after(async () => {
     await kubelet.stop();
     await plane.stop();

@@ -72,8 +72,6 @@ export class Cluster {
   readonly #allHosts: Host[] = [];
   /** The names of the machines that start {@link OUTDATED_VERSION}. */
   readonly outdated: Set<string>;
-  /** False if the run begins with outdated servers, because it then stays below that feature level. */
-  readonly hasCompression: boolean;
   readonly hasZones: boolean;
   /** The `--archive` of the machines that start with another one than {@link ARCHIVE_DIR}; undefined: without the flag. */
   readonly otherArchives = new Map<string, string | undefined>();
@@ -128,7 +126,6 @@ export class Cluster {
     this.#administrator = newSecret(new SeededRandom(seed()));
     const names = Array.from({ length: serverCount }, (_, at) => `server-${at + 1}`);
     this.outdated = new Set(isOutdated ? names : []);
-    this.hasCompression = !isOutdated;
     this.hasZones = hasZones;
     if (isForBulk) for (const name of names) this.otherArchives.set(name, undefined);
     const { journalFileBytes, checkpointBytes, journalBytesMax } = DEFAULT_NODE_SETTINGS;

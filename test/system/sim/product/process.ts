@@ -6,7 +6,7 @@ import type { Readable } from "node:stream";
 import { DirectoryStore } from "../../../../src/archive/stores/directory-store.ts";
 import type { ArchiveStore } from "../../../../src/archive/stores/store.ts";
 import type { Clock, Random } from "../../../../src/base/environment.ts";
-import { LEVELS } from "../../../../src/base/features.ts";
+import { LEVEL_FLOOR } from "../../../../src/base/features.ts";
 import { LocalServer } from "../../../../src/cluster/local-server.ts";
 import type { FileSystem } from "../../../../src/platform/file-system.ts";
 import { NodeFileSystem } from "../../../../src/platform/node-file-system.ts";
@@ -73,9 +73,7 @@ export function simulateProcess(clock: Clock, random: Random, archives: Archives
     replace(LocalServer.prototype, {
       info(this: LocalServer) {
         const real = info.call(this);
-        return real.version === OUTDATED_VERSION
-          ? { ...real, featureLevel: LEVELS.kafka - 1 }
-          : real;
+        return real.version === OUTDATED_VERSION ? { ...real, featureLevel: LEVEL_FLOOR } : real;
       },
     }),
     replace(DirectoryStore.prototype, {

@@ -80,12 +80,12 @@ export async function createTopic(
   const partitions = world.pick(PARTITION_COUNTS);
   const isByClient = topic === BY_CLIENT_TOPIC && partitions > 1 && world.chance(0.6);
   // Only a cluster that began at the current feature level has compression.
-  const showsAppendTime = world.cluster.hasCompression && like === "accounts";
+  const showsAppendTime = like === "accounts";
   const kafkaConfigs = showsAppendTime ? ["message.timestamp.type=LogAppendTime"] : [];
   const settings = {
     ...STANDING[like as keyof typeof STANDING],
     ...(world.drawKeySettings && { ...world.drawKeySettings(), compactionMaxLag: seconds(2) }),
-    ...(world.cluster.hasCompression && world.chance(0.5) && { compression: true }),
+    ...(world.chance(0.5) && { compression: true }),
     ...(partitions > 1 && { partitions }),
     ...(isByClient && { partitioning: Partitioning.CLIENT }),
   };

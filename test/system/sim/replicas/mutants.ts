@@ -58,10 +58,15 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violat
   },
 };
 
-/** Faults that only a replica of an earlier release reveals. */
+/** Faults that only a replica of the previous release reveals. */
 export const RELEASE_MUTANTS: Readonly<Record<string, Mutant>> = {
-  // Version 0.20.0 did this.
-  "shortens a lease at every feature level": {
-    edits: [["src/topics/delivery/renewals.ts", "groups.hasLevel(LEVELS.shortenedLeases)", "true"]],
+  "counts append times differently": {
+    edits: [
+      [
+        "src/topics/state/partition-state.ts",
+        "Math.max(command.clockUs, data.lastAppendTimeUs ?? 0)",
+        "$& + 1",
+      ],
+    ],
   },
 };

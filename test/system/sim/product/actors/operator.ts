@@ -39,7 +39,7 @@ export const OPERATOR: Feature = {
       if (topic === undefined) return;
       maxRecordBytes += 1;
       const { name } = topic.whole;
-      const compression = world.cluster.hasCompression && { compression: world.chance(0.5) };
+      const compression = { compression: world.chance(0.5) };
       const request = { topic: name, settings: { maxRecordBytes, ...compression } };
       const { failure } = await world.attempt(() => admin.topics.updateTopic(request));
       if (compression && failure === undefined) world.count("compression changed");
