@@ -12,7 +12,10 @@ import { ProglogError } from "./errors.ts";
 /** The highest level that this version supports. A released level never gets another feature. */
 export const FEATURE_LEVEL = 25;
 
-/** The level of each feature, and its description in `docs/reference/earlier-releases.md`. */
+/** The level of the previous release. Older data is raised to it before any partition runs: see `cluster/startup/level-floor.ts`. */
+export const LEVEL_FLOOR = 24;
+
+/** The level of each feature, and its description. `docs/operations/upgrades.md` lists those from the floor on. */
 export const FEATURES = {
   initial: [
     1,

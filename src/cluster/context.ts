@@ -66,6 +66,8 @@ export interface NodeContext {
   readonly usage: PartitionUsage;
   /** What may be proposed and written: see `base/features.ts`. */
   readonly hasLevel: HasLevel;
+  /** The level at which the files of the topics were written. While they are recovered, it can be below the floor. */
+  readonly storedLevel: () => number;
   /** Notified when a leader, a replica here or the catalogue has changed. */
   readonly changes: ChangeNotifier;
   /** Whether the node keeps running after a failed assertion about one topic: see `NodeOptions.onBrokenInvariant`. */

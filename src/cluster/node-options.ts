@@ -8,6 +8,8 @@ import type { ProcessIdentity } from "../platform/process.ts";
 import type { RaftCore } from "../raft/core.ts";
 import { DEFAULT_RAFT_LIMITS, type RaftLimits } from "../raft/raft-node.ts";
 import { DEFAULT_TOPIC_SETTINGS, type EffectiveSettings } from "../topics/definitions/settings.ts";
+import type { Topics } from "../topics/topics.ts";
+import type { ClusterView } from "./cluster-view.ts";
 import type { NodeNetwork } from "./peers/peers.ts";
 
 export interface NodeOptions {
@@ -45,6 +47,11 @@ export interface NodeOptions {
   readonly onWaiting?: (what: string | undefined) => void;
   /** Called once if the node has created a second cluster. All requests of clients must then be refused with this error. */
   readonly onRefusal?: (error: ProglogError) => void;
+  /** Called before data from an older release waits for the other servers. Only the members of the cluster can be used yet. */
+  readonly onBelowFloor?: (node: {
+    readonly topics: Topics;
+    readonly cluster: ClusterView;
+  }) => Promise<void>;
   /**
    * Called once when the node cannot go on: the disk failed, or an entry is not understood.
    * The process must end; nothing is acknowledged any more.

@@ -1,5 +1,5 @@
 /*
- * A start with an existing data directory. `Node.open` runs steps 2 to 7.
+ * A start with an existing data directory. `Node.open` runs steps 2 to 8.
  *
  * | step | file | what happens |
  * | --- | --- | --- |
@@ -7,11 +7,12 @@
  * | 2 | `startup/data-directory.ts` | The node locks the directory, reads `node.json` and opens the journal. |
  * | 3 | `journal/recovery.ts` | The journal reads its files, and truncates a write that a crash interrupted. |
  * | 4 | `startup/bootstrap.ts` | `openCatalogue` opens the catalogue, which lists the replicas of this node. |
- * | 5 | `replicas/reconciler.ts` | `recover` opens each topic at its checkpoint, and applies the later entries of all topics in one pass over the journal. |
- * | 6 | `raft/replica.ts` | `recover` opens each Raft core. A partition's only voter leads at once; other partitions elect a leader. |
- * | 7 | `tasks.ts` | The remaining periodic tasks start, and the node is ready. A new cluster first gets its voters (`startup/first-voters.ts`). |
+ * | 5 | `startup/level-floor.ts` | Data from before the previous release waits until all servers run this version. |
+ * | 6 | `replicas/reconciler.ts` | `recover` opens each topic at its checkpoint, and applies the later entries of all topics in one pass over the journal. |
+ * | 7 | `raft/replica.ts` | `recover` opens each Raft core. A partition's only voter leads at once; other partitions elect a leader. |
+ * | 8 | `tasks.ts` | The remaining periodic tasks start, and the node is ready. A new cluster first gets its voters (`startup/first-voters.ts`). |
  *
- * Opening a topic truncates the records that are newer than its checkpoint (`storage/recovery.ts`), and step 5 writes them
+ * Opening a topic truncates the records that are newer than its checkpoint (`storage/recovery.ts`), and step 6 writes them
  * again from the journal. A topic that is corrupt, or in which an assertion fails, is set aside while the others are served.
  */
 
@@ -19,7 +20,7 @@ import { type BudgetUse, usesOf } from "../base/budget-table.ts";
 import { poisoningPool } from "../base/buffer-pool.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
-import { LEVELS } from "../base/features.ts";
+import { LEVEL_FLOOR, LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { waitFor } from "../base/wait.ts";
@@ -71,6 +72,7 @@ import { AddressClaim } from "./startup/address-claim.ts";
 import { Bootstrap, confirmMembership } from "./startup/bootstrap.ts";
 import { type DataDirectory, openDataDirectory } from "./startup/data-directory.ts";
 import { awaitFirstVoters } from "./startup/first-voters.ts";
+import { isBelowFloor, raiseToFloor } from "./startup/level-floor.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { Survey } from "./status/survey.ts";
 import { TaskRunner } from "./task-runner.ts";
@@ -110,6 +112,8 @@ export class Node implements NodeListener {
   readonly #freshness: NodeView["freshness"];
   readonly #loop: ControlLoop;
   readonly #health: ReplicaHealth;
+  /** Set from the wait for the floor until the topics are recovered. */
+  #levelBeforeRaise: number | undefined;
   #closing: Promise<void> | undefined;
 
   /**
@@ -121,7 +125,7 @@ export class Node implements NodeListener {
    * wait until it has the voters that they expect.
    *
    * @throws DATA_DIR_LOCKED, DATA_DIR_INVALID, JOURNAL_CORRUPT, STORE_CORRUPT, DISK_FULL, DISK_FAILED,
-   *   SERVER_ID_TAKEN, SERVER_REMOVED; what `signal` was aborted with
+   *   SERVER_ID_TAKEN, SERVER_REMOVED, FEATURE_LEVEL_LOW; what `signal` was aborted with
    */
   static async open(options: NodeOptions): Promise<Node> {
     const settings = { ...DEFAULT_NODE_SETTINGS, ...options.settings };
@@ -186,7 +190,7 @@ export class Node implements NodeListener {
     const logger = namingLogger(options.logger, state, directory);
     const containsBugs = options.onBrokenInvariant === "quarantine";
     const errors = new ErrorPolicy({ clock, logger, containsBugs, listener: this });
-    const hasLevel = (level: number) => state.featureLevel >= level;
+    const hasLevel = (level: number) => level <= LEVEL_FLOOR || state.featureLevel >= level;
     const topicOf = (partitionId: number) => {
       const name = state.byId(partitionId)?.name ?? "";
       return parsePartitionName(name)?.topic ?? name;
@@ -274,6 +278,7 @@ export class Node implements NodeListener {
       raft,
       buffers,
       hasLevel,
+      storedLevel: () => this.#levelBeforeRaise ?? state.featureLevel,
       clockWatch,
       random: options.random,
       openSegments: new OpenSegments(settings.openSegmentsMax),
@@ -387,13 +392,15 @@ export class Node implements NodeListener {
     await this.#bootstrap.openCatalogue(firstTopicId, signal);
     await catalogue.replica.raft.recover();
     if (catalogue.state.isRemoved(server.nodeId)) throw server.removedError();
+    await this.#catalogueArrived(signal);
+    if (isBelowFloor(catalogue.state)) await this.#raiseToFloor(signal);
     checkpoints.start();
     archiver.start();
     this.#runner.start(this.#tasks.fromRecovery);
     // At the same time, since the answer may take a while. Both end before the directory is released.
     const steps = [() => replicas.recover(), () => confirmMembership(this.work, catalogue, signal)];
     await forEachOf(steps, steps.length, (step) => step());
-    await this.#catalogueArrived(signal);
+    this.#levelBeforeRaise = undefined;
     await this.#loop.start();
     this.#runner.start(this.#tasks.afterRecovery);
     this.#freshness.start();
@@ -417,6 +424,21 @@ export class Node implements NodeListener {
     this.#options.onWaiting?.("the cluster leader to send the list of topics");
     while (state.clusterId === "") await this.work.changes.changed(callerOf(signal));
     this.#options.onWaiting?.(undefined);
+  }
+
+  async #raiseToFloor(signal: AbortSignal): Promise<void> {
+    this.#levelBeforeRaise = this.work.catalogue.state.featureLevel;
+    await this.#loop.createCluster();
+    // It renews the lease on the tokens, with which an operator removes a lost server.
+    this.#freshness.start();
+    await this.#options.onBelowFloor?.(this);
+    await raiseToFloor(this.work, {
+      signal,
+      isOver: () => this.#failure.reason !== undefined,
+      announce: () => this.#loop.announce(this.#runner.signal),
+      onWaiting: this.#options.onWaiting,
+    });
+    if (this.#failure.reason !== undefined) throw this.#failure.error;
   }
 
   /** Resolves when a new cluster has its voters, or this node has failed. */

@@ -32,6 +32,7 @@ import type {
 } from "./peers/peers.ts";
 import { type AcceptedOutcome, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import { type Bootstrap, isRefusedInvitation } from "./startup/bootstrap.ts";
+import { refuseWhileWaiting } from "./startup/level-floor.ts";
 import type { Survey } from "./status/survey.ts";
 import type { Transactions } from "./transactions/transactions.ts";
 
@@ -120,6 +121,7 @@ export class PeerRequestHandler implements PeerHost {
       changes.notify();
     }
     this.#refuseTaken(nodeId, address);
+    if (known === undefined) refuseWhileWaiting(state, "add the server");
     if (known === undefined) refuseTooMany(state);
     const isNew = known === undefined && request.clusterId === "";
     if (isNew && this.#node.catalogue.replica.raft.role === "leader") await this.#callBack(request);
@@ -130,6 +132,7 @@ export class PeerRequestHandler implements PeerHost {
   }
 
   async propose(fromNode: string, bytes: Uint8Array, caller: Abortable): Promise<Uint8Array> {
+    refuseWhileWaiting(this.#node.catalogue.state, "change the cluster");
     const command = commandOf(bytes);
     // All else about access is changed by callers, who are asked whether they may.
     const isForeign =

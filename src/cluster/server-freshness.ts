@@ -23,7 +23,7 @@ export class ServerFreshness extends FreshnessState {
   readonly #access: KnownAccess;
   /** The members that were down at the previous check. */
   #down: readonly string[] = [];
-  #cancelCheck = () => {};
+  #cancelCheck: (() => void) | undefined;
 
   constructor(node: LocalNode, access: KnownAccess) {
     super();
@@ -31,14 +31,15 @@ export class ServerFreshness extends FreshnessState {
     this.#access = access;
   }
 
-  /** Call it when the catalogue is open. */
+  /** Call it when the catalogue is open. Further calls do nothing. */
   start(): void {
+    if (this.#cancelCheck !== undefined) return;
     this.#node.catalogue.replica.raft.freshness.subscribe(() => this.#update());
     this.#check();
   }
 
   async close(): Promise<void> {
-    this.#cancelCheck();
+    this.#cancelCheck?.();
   }
 
   #check(): void {

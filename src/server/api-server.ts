@@ -35,7 +35,7 @@ import type { PeerServer } from "../rpc/peer/server.ts";
 import type { PeerIntroduction } from "../rpc/peer/trust.ts";
 import { accessService } from "../rpc/services/access-service.ts";
 import { backupService } from "../rpc/services/backup-service.ts";
-import { clusterService } from "../rpc/services/cluster-service.ts";
+import { clusterService, removalMethods } from "../rpc/services/cluster-service.ts";
 import { followService } from "../rpc/services/follow-service.ts";
 import { groupService } from "../rpc/services/group-service.ts";
 import { getSchemaMethod } from "../rpc/services/schemas.ts";
@@ -62,6 +62,8 @@ const INTERNAL_PATH = "/proglog.internal.";
 export interface ApiServerOptions {
   /** While it opens, calls wait for `limits.startWaitMs` at most. */
   readonly node: ServedNode | Promise<ServedNode>;
+  /** Resolves if the node waits for its level to be raised. From then on, it serves the calls of `cluster remove`. */
+  readonly belowFloor?: Promise<ServedNode>;
   /** Returns the current files. Absent, or returns undefined: other servers are called in plaintext. */
   readonly clientTls?: () => ClientTls | undefined;
   readonly isRenewalPending?: ClientHooks["isRenewalPending"];
@@ -150,12 +152,15 @@ export class ApiServer {
     );
     const node = new NodeSource(options.node, clock, limits.startWaitMs);
     node.whenOpen(({ freshness }) => options.state.follow(freshness));
-    const { allowedHosts } = options;
+    const { allowedHosts, belowFloor } = options;
+    const early = belowFloor
+      ? new NodeSource(Promise.race([options.node, belowFloor]), clock, limits.startWaitMs)
+      : node;
     const browsers: BrowserRules = {
       hosts: allowedHosts && new BrowserHosts(allowedHosts, (origin) => this.#cors.allows(origin)),
       allowsCredentials: (origin) => this.#cors.allowsCredentials(origin),
     };
-    const guard = access && new AccessGuard({ ...access, clock, logger, node });
+    const guard = access && new AccessGuard({ ...access, clock, logger, node: early });
     this.#guard = guard;
     const hold: HoldPage = (stream, bytes) => this.#calls.admission.enterOther(stream, bytes);
     const metrics = options.metrics && sharedPage(options.metrics, clock);
@@ -178,9 +183,15 @@ export class ApiServer {
     };
     const service = new Service(node);
     const stats = options.stats ?? new CallStats();
-    const forwarding = new ForwardingClient(options.forwarding ?? this.#client, service, stats);
+    const earlyService = new Service(early);
+    const forwarding = new ForwardingClient(
+      options.forwarding ?? this.#client,
+      earlyService,
+      stats,
+    );
     const methods = new MethodServer(service, forwarding);
-    const services = servicesOf(methods, limits, stats, options);
+    const earlyMethods = new MethodServer(earlyService, forwarding);
+    const services = servicesOf(methods, earlyMethods, limits, stats, options);
     this.#calls = new CallServer(services, {
       ...options,
       guard,
@@ -188,7 +199,7 @@ export class ApiServer {
       limits,
       stats,
       errors: this.#errors,
-      serverId: () => service.nodeId,
+      serverId: () => earlyService.nodeId,
       clusterId: () => service.clusterId,
       externalAddresses: (nodeId) => node.cluster?.externalAddressOf(nodeId) ?? "",
     });
@@ -265,8 +276,10 @@ export class ApiServer {
   }
 }
 
+/** @param early also serves a node that waits for its level to be raised */
 function servicesOf(
   server: MethodServer,
+  early: MethodServer,
   limits: RequestLimits,
   stats: CallStats,
   { access, clock, peers, reflection = true, schemas, self, state }: ApiServerOptions,
@@ -289,7 +302,11 @@ function servicesOf(
     }),
     serve(GroupService, groupService(server.forwarding, server.service.hasLevel)),
     serve(TransactionService, transactionService(limits)),
-    serve(ClusterService, clusterService()),
+    {
+      desc: ClusterService,
+      methods: { ...server.all(clusterService()), ...early.all(removalMethods()) },
+      endsWithDrain: true,
+    },
     serve(AccessService, ofAccess),
     serve(BackupService, backupService()),
     serve(Log, proglogRsService()),

@@ -6,6 +6,7 @@ import type { Clock, Logger, Random } from "../base/environment.ts";
 import { LEVELS } from "../base/features.ts";
 import { Serial } from "../base/serial.ts";
 import { DAY_MS } from "../base/units.ts";
+import type { ClusterView } from "../cluster/cluster-view.ts";
 import type { Node } from "../cluster/node.ts";
 import type { ClientTls } from "../http/client.ts";
 import { ServerTrust } from "../rpc/peer/trust.ts";
@@ -45,6 +46,8 @@ export class ServerAccess {
   readonly #files = new LastUsable();
   /** A read that began earlier must not finish later, and bring back what the files no longer say. */
   readonly #reads = new Serial();
+  /** Set while the node waits for its level to be raised, and is not open yet. */
+  #waitingCluster: ClusterView | undefined;
   /** Certificate, key and client CA of the port; undefined: it speaks plaintext. */
   tls: TlsFiles | undefined;
   #proofs: ClusterProofs = NO_PROOFS;
@@ -73,9 +76,10 @@ export class ServerAccess {
     this.#logger = logger;
     this.#node = node;
     const isClosed = guardOf(settings) !== undefined;
+    const cluster = () => node()?.cluster ?? this.#waitingCluster;
     this.control = new AccessControl({
       clock,
-      cluster: () => node()?.cluster.access,
+      cluster: () => cluster()?.access,
       administrator: () => this.#administrator?.hash,
       ticketSigner: () => this.#signer(),
       isClosed: () => isClosed || this.#administrator?.isGuarded === true,
@@ -85,7 +89,7 @@ export class ServerAccess {
     this.trust = new ServerTrust({
       proofs: () => this.#proofs,
       isGuarded: () => this.control.isGuarded,
-      addresses: () => (node()?.cluster.members() ?? []).map(({ address }) => address),
+      addresses: () => (cluster()?.members() ?? []).map(({ address }) => address),
     });
   }
 
@@ -133,20 +137,30 @@ export class ServerAccess {
     });
   }
 
+  /** Authenticates callers before the node is open. It announces nothing to the cluster. */
+  async startEarly(address: string, cluster: ClusterView): Promise<void> {
+    await this.#openAdministrator(address);
+    this.#waitingCluster = cluster;
+  }
+
   /**
    * To be called when the data directory is open: makes the administrator's token, and looks after the files from now on.
    * @param address where the server listens
    * @param reload reads the files again, and uses them
    */
   async start(address: string, reload: () => Promise<void>): Promise<void> {
-    const dataDir = this.#settings["data-dir"];
-    const [administrator, mustBeStored] = await openAdministrator(dataDir, address, this.#random);
-    this.#administrator = administrator;
-    if (mustBeStored) await this.#store(address, administrator);
+    await this.#openAdministrator(address);
     this.#repeat(LOOK_MS, () => this.#look(reload));
     this.#repeat(KEYS_MS, () => this.renewKeys());
     this.#repeat(CLUSTER_MS, () => this.#announce(address));
     this.#repeat(WARN_MS, async () => this.#warnOfCertificates());
+  }
+
+  async #openAdministrator(address: string): Promise<void> {
+    const dataDir = this.#settings["data-dir"];
+    const [administrator, mustBeStored] = await openAdministrator(dataDir, address, this.#random);
+    this.#administrator = administrator;
+    if (mustBeStored) await this.#store(address, administrator);
   }
 
   /** Its key follows from the administrator's token, so rotating that token ends this server's tickets. */

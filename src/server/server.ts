@@ -40,6 +40,7 @@ import { QuotaFileSystem } from "../platform/quota-file-system.ts";
 import { SystemClock, SystemRandom } from "../platform/runtime.ts";
 import { QUOTAS } from "../platform/thread-pool.ts";
 import { PeerNetwork } from "../rpc/peer/network.ts";
+import type { ServedNode } from "../service/node-source.ts";
 import { ServingState } from "../service/serving-state.ts";
 import { CALL_METRICS, CallStats } from "../service/stats.ts";
 import { tracingHook } from "../service/tracing.ts";
@@ -103,6 +104,7 @@ export class Server {
   readonly #network: PeerNetwork;
   readonly #api: ApiServer;
   readonly #opened = Promise.withResolvers<Node>();
+  readonly #belowFloor = Promise.withResolvers<ServedNode>();
   #port: Port | undefined;
   #externalAddress: string | undefined;
   #probePort: Port | undefined;
@@ -193,6 +195,7 @@ export class Server {
     const probeMetrics = [...common, new TopicMetrics(node, named, 0, this.#clock)];
     this.#api = new ApiServer({
       node: this.#opened.promise,
+      belowFloor: this.#belowFloor.promise,
       clientTls,
       isRenewalPending: (address) => this.#network.renewal.isPending(address),
       access: { control: this.#access.control, trust: this.#access.trust, random: this.#random },
@@ -397,6 +400,10 @@ export class Server {
       callCount: () => clientCallCount(this.#stats),
       onWaiting: (what) => this.#waitFor(what ?? "recovery"),
       onRefusal: (error) => this.#state.drain(error),
+      onBelowFloor: async (node) => {
+        await this.#access.startEarly(this.address, node.cluster);
+        this.#belowFloor.resolve(node);
+      },
       settings: {
         ...toNodeSettings(settings),
         ...this.#memory.node,

@@ -7,9 +7,10 @@ import { test } from "node:test";
 // Goal: the pages for users describe the current version, and only those on compatibility describe earlier ones.
 
 /** Benchmarks name the version that was measured. */
-const EXEMPT = ["compatibility", "earlier-releases", "benchmarks"].map(
-  (name) => `docs/reference/${name}.md`,
-);
+const EXEMPT = [
+  "docs/operations/upgrades.md",
+  ...["compatibility", "earlier-releases", "benchmarks"].map((name) => `docs/reference/${name}.md`),
+];
 
 const CHANGELOG = ["CHANGELOG.md", "docs/CHANGELOG-early.md"]
   .map((path) => readFileSync(path, "utf8"))

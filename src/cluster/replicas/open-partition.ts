@@ -414,7 +414,7 @@ async function openLog(
  * @throws STORE_CORRUPT when the topic's records prove that the journal has lost its end; nothing was changed
  */
 async function refuseLostEntries(
-  { fs, journal, unsynced, hasLevel, logger }: NodeContext,
+  { fs, journal, unsynced, storedLevel, logger }: NodeContext,
   entry: LocalEntry,
   { extent, appliedIndex, conf }: FoundPartition,
 ): Promise<void> {
@@ -422,16 +422,14 @@ async function refuseLostEntries(
   const { id, replicaId, name } = entry;
   const lastIndex = Math.max(journal.lastIndex(replicaId), appliedIndex);
   const provenIndex = (await provenEntry(fs, { partitionId: id, extent })) ?? 0;
+  // Data of level 1 does not note that a copy is under way.
+  const notesCopies = storedLevel() >= LEVELS.journalRecovery;
   if (provenIndex <= lastIndex) {
-    const needsCommit =
-      provenIndex > appliedIndex &&
-      !isOnlyVoter(conf, replicaId) &&
-      hasLevel(LEVELS.journalRecovery);
+    const needsCommit = provenIndex > appliedIndex && !isOnlyVoter(conf, replicaId) && notesCopies;
     if (needsCommit) await restoreCommit(journal, replicaId, provenIndex);
     return;
   }
-  // Version 0.1.0 does not note that a copy is under way.
-  if (!isOnlyVoter(conf, replicaId) && !hasLevel(LEVELS.journalRecovery)) {
+  if (!isOnlyVoter(conf, replicaId) && !notesCopies) {
     const fields = { topic: name, provenIndex, lastIndex };
     logger.warn("A topic has records beyond the end of the journal; discarding them", fields);
     return;

@@ -19,6 +19,7 @@ import type {
 } from "../peers/peers.ts";
 import type { CatalogueClient } from "../replicas/catalogue-replica.ts";
 import { catalogueReplica, makeTopicsDir, refuseLostJournal } from "../replicas/replica-files.ts";
+import { refuseOldCluster } from "./level-floor.ts";
 import { WaitLog } from "./wait-log.ts";
 
 const WAITING = "Waiting for the servers that bootstrap the cluster";
@@ -75,7 +76,7 @@ export class Bootstrap {
    *
    * @param firstTopicId where ids of topics begin in a cluster that this server founds
    * @param signal aborted when the server is to stop before it has begun
-   * @throws JOURNAL_CORRUPT when the journal was lost; SERVER_ID_TAKEN, SERVER_REMOVED
+   * @throws JOURNAL_CORRUPT when the journal was lost; SERVER_ID_TAKEN, SERVER_REMOVED, FEATURE_LEVEL_LOW
    */
   async openCatalogue(firstTopicId: number, signal: AbortSignal): Promise<void> {
     const { fs, journal, server } = this.#context;
@@ -114,7 +115,9 @@ export class Bootstrap {
     const { server, directory } = this.#context;
     const addresses = () => [...this.#invitedBy, ...server.seeds];
     this.#onWaiting("a member of the cluster to admit this server");
-    const answer = await joinCluster(this.#context, server.joinRequest(), addresses, signal);
+    const join = (request: JoinRequest) => joinCluster(this.#context, request, addresses, signal);
+    if (!this.#catalogue.isOpen) await refuseOldCluster(server.joinRequest(), join);
+    const answer = await join(server.joinRequest());
     this.#onWaiting(undefined);
     directory.learn(answer);
     return answer;

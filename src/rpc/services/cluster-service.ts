@@ -194,6 +194,14 @@ export function clusterService(): Readonly<Record<string, Method>> {
   };
 }
 
+/** The methods that `proglog cluster remove` calls. They need only the catalogue. */
+export function removalMethods(): Readonly<Record<string, Method>> {
+  const names = ["listServers", "listReplicas", "removeServer"];
+  return Object.fromEntries(
+    Object.entries(clusterService()).filter(([name]) => names.includes(name)),
+  );
+}
+
 function toServerMessage({ member, report, lagEntries = 0 }: ServerDetails) {
   const { nodeId: id, state, isUp, ...rest } = member;
   const { certificateExpireMs, disk, load } = report ?? {};

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter, viewOf } from "../../../src/base/bytes.ts";
-import { FEATURE_LEVEL } from "../../../src/base/features.ts";
+import { FEATURE_LEVEL, LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { encodeCatalogueCommand } from "../../../src/metadata/catalogue-commands.ts";
 import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { TOPIC_ENTRY } from "../../../src/metadata/catalogue-topics.ts";
@@ -123,32 +123,43 @@ test("a raised feature level is soon in a checkpoint, where an older program loo
   await node.close().catch(() => {});
 });
 
-test("the feature level can be raised as soon as an upgraded server is ready", async () => {
+/** The files of a stopped server that has run the release of that level. */
+async function filesAt(featureLevel: number, ...others: string[]): Promise<Files> {
   const { files } = await stoppedNode();
   changeState(files, CATALOGUE, (state) => {
     const [, , ...levelOne] = withoutAccess(state);
     const catalogue = CatalogueState.decode(Uint8Array.of(2, ...levelOne));
-    const server = { ...(catalogue.members()[0] ?? assert.fail()), featureLevel: 1 };
-    catalogue.apply({ kind: "addServer", clockUs: 0, server });
+    const own = catalogue.members()[0] ?? assert.fail();
+    for (const server of [own, ...others.map((nodeId) => serverOf(nodeId))])
+      catalogue.apply({ kind: "addServer", clockUs: 0, server: { ...server, featureLevel } });
+    catalogue.apply({ kind: "raise", clockUs: 0, featureLevel });
     return [...catalogue.encode()];
   });
+  return files;
+}
+
+test("a start leaves the level of the previous release, and it can be raised as soon as the server is ready", async () => {
+  const files = await filesAt(LEVEL_FLOOR);
   const { node } = await startOn(files);
+  assert.equal(node.cluster.status().featureLevel, LEVEL_FLOOR);
   assert.equal(node.cluster.members()[0]?.featureLevel, FEATURE_LEVEL);
   assert.equal(await node.cluster.raiseFeatureLevel(0, {}), FEATURE_LEVEL);
   await node.close();
 });
 
-// A released server ends at a command that it does not know, at every start.
+test("a start raises an older level to the floor, and saves it in the checkpoint", async () => {
+  const { node, disk } = await startOn(await filesAt(1));
+  const path = "topics/0/checkpoint";
+  const checkpoint = decodeCheckpoint(disk.dump().get(path) ?? assert.fail(), path);
+  assert.ok(checkpoint !== "damaged");
+  assert.equal(CatalogueState.decode(checkpoint.state).featureLevel, LEVEL_FLOOR);
+  await node.close();
+});
+
 test("while a member does not know a feature level, no entry speaks of it", async () => {
-  const { files } = await stoppedNode();
-  changeState(files, CATALOGUE, (state) => {
-    const [, , ...levelOne] = withoutAccess(state);
-    const catalogue = CatalogueState.decode(Uint8Array.of(2, ...levelOne));
-    catalogue.apply({ kind: "addServer", clockUs: 0, server: serverOf("old") });
-    return [...catalogue.encode()];
-  });
+  const files = await filesAt(LEVEL_FLOOR, "old");
   const { node, disk } = await startOn(files);
-  assert.equal(await node.cluster.raiseFeatureLevel(0, {}), 1);
+  assert.equal(await node.cluster.raiseFeatureLevel(0, {}), LEVEL_FLOOR);
   await assert.rejects(node.cluster.raiseFeatureLevel(FEATURE_LEVEL, {}), {
     reason: "SERVER_TOO_OLD",
     message: /server "old"/,

@@ -78,6 +78,15 @@ export class ClusterProcesses {
     return cluster;
   }
 
+  /** Gives new addresses to the servers whose data directories are in `dir`, and starts none of them. */
+  static async ofStored(options: ClusterOptions): Promise<ClusterProcesses> {
+    const cluster = new ClusterProcesses(options);
+    for (let count = 0; count < (options.size ?? 3); count += 1) await cluster.#place();
+    const seeds = cluster.nodes.map(({ address }) => address).join(",");
+    for (const node of cluster.nodes) cluster.#flags.set(node, ["--join", seeds]);
+    return cluster;
+  }
+
   /** Starts a server with the flags of its first start; {@link restart} waits for it. */
   launch(node: ClusterNode): void {
     node.launch(this.#flags.get(node));
