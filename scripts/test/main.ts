@@ -20,7 +20,7 @@ const USAGE = `Usage: npm test -- [OPTIONS WORD...]
   --no-build  Use the executable and the packages in dist/. The results are not recorded.`;
 
 const COMMANDS = {
-  fast: "npm test",
+  fast: "npm test --",
   ci: "npm run suite -- ci",
   release: "npm run suite -- release",
 };
@@ -77,7 +77,7 @@ function selectNamed(steps: readonly Step[]): readonly Step[] {
       (one) => one !== tier && stepsOf(one).some((step) => isNamed(step, word)),
     );
     const advice =
-      other === undefined ? `${COMMANDS[tier]} -- --status` : `${COMMANDS[other]} -- ${word}`;
+      other === undefined ? `${COMMANDS[tier]} --status` : `${COMMANDS[other]} ${word}`;
     refuse(`No step of the ${tier} tier is named ${word}. Try "${advice}".`);
   }
   return steps.filter((step) => words.length === 0 || words.some((word) => isNamed(step, word)));
@@ -134,7 +134,7 @@ function run(all: readonly Step[]): Promise<number> {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
     process.once(signal, () => {
       interruption.abort();
-      process.stderr.write(`\nInterrupted. To continue, run "${COMMANDS[tier]} -- --resume".\n`);
+      process.stderr.write(`\nInterrupted. To continue, run "${COMMANDS[tier]} --resume".\n`);
       process.exit(1);
     });
   }
