@@ -50,8 +50,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["queue", "retrying"],
-    summary:
-      "List the jobs that await another attempt or were rescheduled, with their last failure.",
+    summary: "List the retrying and the rescheduled jobs, with their last failure.",
     examples: {
       "proglog queue retrying orders mailer": "Show why each job failed, and when it runs again.",
       "proglog queue retrying orders mailer -o json": "Print the complete records and reasons.",
