@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { globSync, readFileSync } from "node:fs";
 import { test } from "node:test";
+import { RELEASES } from "../system/released/releases.ts";
 
 // Goal: the pages for users describe the current version, and only those on compatibility describe earlier ones.
 
@@ -12,10 +13,7 @@ const EXEMPT = [
   ...["compatibility", "earlier-releases", "benchmarks"].map((name) => `docs/reference/${name}.md`),
 ];
 
-const CHANGELOG = ["CHANGELOG.md", "docs/CHANGELOG-early.md"]
-  .map((path) => readFileSync(path, "utf8"))
-  .join("");
-const EARLIER_VERSIONS = new Set(CHANGELOG.match(/(?<=^## )[\d.]+$/gm)?.slice(1));
+const EARLIER_VERSIONS = new Set<string>(RELEASES.map(({ version }) => version));
 
 /** The earlier versions and numbered feature levels that a page names. */
 function historyIn(markdown: string): string[] {

@@ -7,7 +7,7 @@ import { KafkaClient } from "../kafka/client.ts";
 import { REQUEST_TIMEOUT_MS } from "./request-timeout.ts";
 import { BUSY, type Check, type Stage } from "./stage.ts";
 
-/** The bound that SECURITY.md states. */
+/** The bound that docs/operations/security.md states. */
 const REVOCATION_MS = 10_000;
 
 /** A frozen server responds when it is thawed, before it has heard from its peers. */
