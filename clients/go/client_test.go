@@ -24,6 +24,7 @@ import (
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/anypb"
 
 	"example.com/proglog/internal/pb"
 )
@@ -652,5 +653,17 @@ func TestTimeoutDoesNotHideLimit(t *testing.T) {
 	}, func(*Error) bool { return false })
 	if err.Reason != ReasonRateLimited || !err.MayBeDone {
 		t.Errorf("got %#v", err)
+	}
+}
+
+func TestAServerThatLacksAMethodIsCalledOlder(t *testing.T) {
+	for key, isOlder := range map[string]bool{"method": true, "httpStatus": false} {
+		wire := connect.NewError(connect.CodeUnimplemented, errors.New("refused"))
+		info, _ := proto.Marshal(&pb.ErrorInfo{Reason: "UNIMPLEMENTED", Metadata: map[string]string{key: "x"}})
+		detail, _ := connect.NewErrorDetail(&anypb.Any{TypeUrl: "type.googleapis.com/google.rpc.ErrorInfo", Value: info})
+		wire.AddDetail(detail)
+		if err := serverError(wire); strings.Contains(err.Message, serverIsOlder) != isOlder {
+			t.Errorf("with %s: %v", key, err)
+		}
 	}
 }

@@ -121,10 +121,6 @@ func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlem
 		if err == nil || isConflict(err) || !err.MayBeDone && err.Reason == ReasonLeaseLost {
 			return err
 		}
-		if err.Code == "unimplemented" || err.Metadata["httpStatus"] == "404" {
-			err = refusal(ReasonUnimplemented, nil,
-				"cannot commit the transaction: the server has no TransactionService; upgrade it to 0.11.0 or later")
-		}
 		isUnknown = isUnknown || err.MayBeDone && hasEffect
 		reported = err.after(reported)
 		mayLearnOutcome := err.MayBeDone && err.Reason != "" && err.Reason != ReasonCommitUnknown

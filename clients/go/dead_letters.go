@@ -24,7 +24,7 @@ type DeadLetterInfo struct {
 	// process ID. They are zero if they are unknown.
 	Failed time.Time
 	Member string
-	// Record is nil if the record has been removed, or the server is older than 0.5.0.
+	// Record is nil if the record has been removed.
 	Record *StoredRecord
 }
 

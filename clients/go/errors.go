@@ -106,7 +106,7 @@ func refusal(reason Reason, metadata map[string]string, format string, args ...a
 	return &Error{Code: reason.code(), Reason: reason, Metadata: metadata, Message: fmt.Sprintf(format, args...)}
 }
 
-// tooOld is the error for a server that lacks a feature. what continues "too old to".
+// tooOld is the error for a server that has ignored a part of a read. what continues "too old to".
 func tooOld(what string) *Error {
 	return &Error{Code: "unimplemented", Message: "the server is too old to " + what + "; upgrade it"}
 }
@@ -128,6 +128,9 @@ func contextError(ctx context.Context, mayBeDone bool) *Error {
 	return err
 }
 
+// serverIsOlder is the advice for a server that lacks a method or a field.
+const serverIsOlder = "The server is too old for this call. Upgrade it: clients support only their own release and the previous one."
+
 // serverError decodes an error that came over the wire.
 func serverError(wire *connect.Error) *Error {
 	err := &Error{Code: wire.Code().String(), Message: wire.Message()}
@@ -141,6 +144,9 @@ func serverError(wire *connect.Error) *Error {
 		case "google.rpc.RetryInfo":
 			err.Retryable = true
 		}
+	}
+	if err.Reason == ReasonFieldUnknown || err.Reason == ReasonUnimplemented && err.Metadata["method"] != "" {
+		err.Message = serverIsOlder + " " + err.Message
 	}
 	err.Retryable = err.Retryable || err.Reason.isRetryable() || isRetryableCode(err.Code)
 	if outcome, ok := err.Metadata["outcome"]; ok {

@@ -17,7 +17,7 @@ type Delivery struct {
 	*StoredRecord
 	// Attempt is the number of this attempt to process the record, starting at 1.
 	Attempt int
-	// MaxAttempts is the number of the last attempt. It is 0 if the server is older than 0.10.0.
+	// MaxAttempts is the number of the last attempt.
 	MaxAttempts int
 	// Topic and Group are the names of the topic and of the consumer group.
 	Topic, Group string

@@ -113,7 +113,7 @@ type JobStatus struct {
 	UnknownCause string
 }
 
-// JobHandle inspects and changes one job in one consumer group. Its methods need feature level 18.
+// JobHandle inspects and changes one job in one consumer group.
 type JobHandle struct {
 	group      string
 	partition  *Topic
@@ -151,7 +151,7 @@ func (j *JobHandle) ForAllGroups() *JobHandle {
 }
 
 // IncludingRunning returns a handle whose Cancel also cancels a running job: the context of its handler ends with a
-// [JobCanceledError], and Cancel waits until the job has ended. It needs feature level 21.
+// [JobCanceledError], and Cancel waits until the job has ended.
 func (j *JobHandle) IncludingRunning() *JobHandle {
 	including := *j
 	including.running = true

@@ -136,17 +136,10 @@ func (g *Group) createQueue(ctx context.Context, options QueueOptions, lacksTopi
 			return err
 		}
 	}
-	settings := options.groupSettings()
-	err := g.Ensure(ctx, FromStart(), settings)
-	if errors.Is(err, ReasonFeatureLevelLow) || errors.Is(err, ReasonFieldUnknown) {
-		settings.DecodeGrace, settings.DeadLetterHold = nil, nil
-		return g.Ensure(ctx, FromStart(), settings)
-	}
-	return err
+	return g.Ensure(ctx, FromStart(), options.groupSettings())
 }
 
 func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
-	const needsLevel = " (a setting of feature level 18)"
 	var facts, flags []string
 	firstDelay := found.GetRetryDelay().AsDuration()
 	if kept := retryDuration(firstDelay, int(found.GetMaxAttempts())); kept < options.RetryFor {
@@ -155,23 +148,23 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 		}
 		facts, flags = append(facts, "retry-for "+flagValue(&kept)), append(flags, "--retry-for "+flagValue(&options.RetryFor))
 	}
-	compare := func(flag, asked, kept, note string) {
+	compare := func(flag, asked, kept string) {
 		if asked != "" && asked != kept {
-			facts, flags = append(facts, flag+" "+kept+note), append(flags, "--"+flag+" "+asked)
+			facts, flags = append(facts, flag+" "+kept), append(flags, "--"+flag+" "+asked)
 		}
 	}
 	asked := options.groupSettings()
 	if continues := asked.ContinuePastDeadLetters; continues != nil {
 		policies := map[bool]string{true: "continue", false: "block"}
-		compare("after-dead-letter", policies[*continues], policies[found.GetContinuePastAside()], "")
+		compare("after-dead-letter", policies[*continues], policies[found.GetContinuePastAside()])
 	}
-	compare("lease", flagValue(asked.Lease), flagValue(new(found.GetLease().AsDuration())), "")
-	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())), needsLevel)
-	compare("holds-retention", flagValue(asked.HoldsRetention), flagValue(new(found.GetHoldsRetention())), "")
-	compare("dead-letter-hold", flagValue(asked.DeadLetterHold), flagValue(new(found.GetDeadLetterHold().AsDuration())), needsLevel)
-	compare("max-concurrency", flagValue(asked.MaxConcurrency), fmt.Sprint(found.GetMaxConcurrency()), "")
-	compare("max-rate", flagValue(asked.MaxRate), fmt.Sprint(found.GetMaxRate()), "")
-	compare("rate-period", flagValue(asked.RatePeriod), flagValue(new(found.GetRatePeriod().AsDuration())), "")
+	compare("lease", flagValue(asked.Lease), flagValue(new(found.GetLease().AsDuration())))
+	compare("decode-grace", flagValue(asked.DecodeGrace), flagValue(new(found.GetDecodeGrace().AsDuration())))
+	compare("holds-retention", flagValue(asked.HoldsRetention), flagValue(new(found.GetHoldsRetention())))
+	compare("dead-letter-hold", flagValue(asked.DeadLetterHold), flagValue(new(found.GetDeadLetterHold().AsDuration())))
+	compare("max-concurrency", flagValue(asked.MaxConcurrency), fmt.Sprint(found.GetMaxConcurrency()))
+	compare("max-rate", flagValue(asked.MaxRate), fmt.Sprint(found.GetMaxRate()))
+	compare("rate-period", flagValue(asked.RatePeriod), flagValue(new(found.GetRatePeriod().AsDuration())))
 	if len(flags) > 0 {
 		g.topic.client.logger.Warn("proglog: the consumer group already exists and keeps its settings",
 			"topic", g.topic.name, "group", g.name, "kept", strings.Join(facts, ", "),

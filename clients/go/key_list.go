@@ -122,8 +122,6 @@ func (r *reading) newKeyPages(retrier *retrier, name string, topicID uint64, par
 			// The topic has become the first of several partitions.
 			request.Topic = partitionName(r.name, 0)
 			return nil
-		case err != nil && err.Code == "unimplemented":
-			return tooOld("list keys")
 		case err != nil:
 			return err
 		}

@@ -75,10 +75,6 @@ func (f *feed) consume(ctx context.Context) (*pb.ConsumeResponse, *Error) {
 		f.request, c.request = fallback, fallback
 	}
 	if err := f.retrier.do(ctx, c); err != nil {
-		// Only a server that takes the prefix for a key assigns it to a partition.
-		if f.request.KeyIsPrefix && err.Reason == ReasonWrongPartition {
-			return nil, tooOld("read by key prefix")
-		}
 		return nil, err
 	}
 	return response, f.checkFiltered(response)

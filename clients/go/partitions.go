@@ -46,8 +46,7 @@ type layout struct {
 	isByKey bool
 	// mayHaveGroups is true if the topic has a consumer group with a limit.
 	mayHaveGroups bool
-	// hasLimitedGroup is the same as of the latest acknowledgement, and needs the appender's lock. It cannot replace
-	// mayHaveGroups, because older servers never set it.
+	// hasLimitedGroup is the same as of the latest acknowledgement, and needs the appender's lock.
 	hasLimitedGroup bool
 }
 

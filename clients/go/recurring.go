@@ -27,9 +27,6 @@ const (
 // passingReasons are final for a call, but not for a schedule.
 var passingReasons = []Reason{ReasonTopicReplaced, ReasonPartitionRequired, ReasonDelayedRecordsFull}
 
-// unreportedCodes mean that the server cannot store schedules yet, or that the topic is missing.
-var unreportedCodes = []string{"unimplemented", "failed_precondition", "not_found"}
-
 // Recurrence defines the times of a recurring job. The package example.com/proglog/cron makes one from a cron
 // expression.
 type Recurrence interface {
@@ -159,7 +156,8 @@ func (s *schedule) register(ctx context.Context, nextTimes []int64) error {
 			return err
 		}
 		s.isHeldBack = false
-		if !s.hasWarned && (s.coalesces || !slices.Contains(unreportedCodes, err.Code)) {
+		// The next append reports a missing topic.
+		if !s.hasWarned && (s.coalesces || err.Code != "not_found") {
 			s.hasWarned = true
 			s.warn("is not stored, so it is neither listed nor coalesced", "error", err)
 		}

@@ -74,6 +74,7 @@ export function underSameName(steps: RestoreSteps, archived: ArchivedState): Res
   const point = decodeIfKnown(archived)?.restore;
   if (point !== undefined && !hasArchivedName(point)) return steps;
   let suffix: string | undefined;
+  const check = steps.check?.bind(steps);
   return {
     async restore(source, block) {
       if (suffix !== undefined) return await steps.restore(source + suffix, block);
@@ -87,7 +88,7 @@ export function underSameName(steps: RestoreSteps, archived: ArchivedState): Res
         return await steps.restore(source, block);
       }
     },
-    check: async (source, range) => steps.check?.(source + (suffix ?? ""), range),
+    ...(check && { check: (source, range) => check(source + (suffix ?? ""), range) }),
     end: (source, ...rest) => steps.end(source + (suffix ?? ""), ...rest),
     open: async () => steps.open?.(),
   };

@@ -2,10 +2,10 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { CommandError, EXIT, UsageError } from "../base/command-errors.ts";
 import { InvariantError, isNoSpace, ProglogError, platformCode } from "../base/errors.ts";
 import { type ErrorCode, REASONS, type Reason } from "../base/reasons.ts";
-import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
 import type { Failure } from "../client-core/failure.ts";
+import { isUnknownToServer, SERVER_IS_OLDER } from "../client-core/servers.ts";
 import { describeMissingPermission } from "../platform/permissions.ts";
 import {
   describePlatformError,
@@ -178,12 +178,14 @@ const EXIT_OF_CODE: Readonly<Partial<Record<Code, number>>> = {
 export function withFix(
   message: string,
   reason: Reason | undefined,
-  { topic = "", field, max }: Readonly<Record<string, string>> = {},
+  metadata: Readonly<Record<string, string>> = {},
 ): readonly string[] {
   if (reason === undefined) return [message];
-  if (reason === "SETTING_INVALID") return [message, settingFix(field, Number(max))];
+  if (isUnknownToServer(reason, metadata)) return [message, SERVER_IS_OLDER];
+  const { topic = "", field } = metadata;
+  if (reason === "SETTING_INVALID") return [message, settingFix(field)];
   const special = isServerTopic(topic) ? SERVER_TOPIC_FIXES[reason] : undefined;
-  // The server's own advice is for older clients.
+  // The server's own advice is for programs.
   const grown = /^(.*)\. Start again, or use a client/.exec(message)?.[1];
   if (reason === "PARTITION_REQUIRED" && grown !== undefined)
     return [grown, "Run the command again."];
@@ -192,11 +194,7 @@ export function withFix(
   return [cause, special ?? FIXES[reason] ?? REASONS[reason].fix.replaceAll("`", "")];
 }
 
-/** @param max the highest value that the server accepts */
-function settingFix(field: string | undefined, max: number): string {
-  if (field === GROUP_SETTINGS.attemptsMax.field && max === OLD_ATTEMPTS_MAX) {
-    return "Upgrade the server to version 0.10.0 or later, or choose shorter retries, such as --retry-for 15h.";
-  }
+function settingFix(field: string | undefined): string {
   return Object.values(GROUP_SETTINGS).some((setting) => setting.field === field)
     ? "For the available settings, see proglog queue update --help. For their current values, run proglog group get TOPIC GROUP."
     : "For the available settings, see proglog topic create --help. For their current values, run proglog topic get TOPIC.";
@@ -213,7 +211,6 @@ const SERVER_TOPIC_FIXES: Readonly<Partial<Record<Reason, string>>> = {
 /** Advice for the command line, where that of the table is for programs. */
 const FIXES: Readonly<Partial<Record<Reason, string>>> = {
   FIELD_INVALID: "Run the command with --help to see the valid values.",
-  FIELD_UNKNOWN: "The server is older than this CLI. Upgrade the server.",
   MESSAGE_INVALID:
     "The server and this CLI may be different versions. Compare the output of proglog version on both.",
   RECORD_INVALID:
@@ -239,8 +236,6 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
     "Read the keys again with proglog latest, and retry if the append still applies. If this happens often, enlarge the conflict window: proglog topic update TOPIC --conflict-window-records N.",
   GROUP_NOT_FOUND:
     "Create the queue first: proglog queue create TOPIC GROUP. Consuming does not create it.",
-  GROUP_LIMIT:
-    "Delete a consumer group that you no longer need. In a cluster that was upgraded from 0.4.0 or earlier, the limits rise when you run: proglog cluster upgrade",
   GROUP_ASIDE_FULL:
     "List the dead letters with proglog queue dead-letters, then resolve them with proglog queue retry or proglog job cancel.",
   TOPIC_REPLACED:

@@ -28,8 +28,8 @@ const REPEAT_MS = 10_000;
 const POLL_MS = 10;
 
 /**
- * Makes a health check, and returns the ID of the cluster. The ID is empty if the address is serving but reports none, as an
- * older server does. Otherwise it returns undefined or rejects.
+ * Makes a health check, and returns the ID of the cluster. The ID is empty if the address is serving but reports none, as a
+ * proxy may. Otherwise it returns undefined or rejects.
  */
 export type Identify = (url: string, signal: AbortSignal) => Promise<string | undefined>;
 

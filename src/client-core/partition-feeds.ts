@@ -26,7 +26,6 @@ import {
   checkSelection,
   EVERYTHING,
   encodeRequest,
-  explained,
   type Position,
   type ReadCalls,
   ReadMessage,
@@ -325,7 +324,7 @@ export class PartitionFeeds {
     } catch (thrown) {
       feed.windowBytes = PAGE_BYTES_MIN;
       if (isUnavailable(calls.failureOf(thrown))) this.#failureCount += 1;
-      throw explained(this.#options, thrown);
+      throw thrown;
     }
   }
 

@@ -6,7 +6,7 @@ export interface PartitionLayout {
   readonly isByKey: boolean;
   /** The topic has a consumer group with a limit, which is divided among its partitions. */
   readonly mayHaveGroups?: true;
-  /** The same, as of the latest acknowledgement. It cannot replace {@link mayHaveGroups}, because older servers never set it. */
+  /** The same, as of the latest acknowledgement. */
   hasLimitedGroup?: boolean;
 }
 

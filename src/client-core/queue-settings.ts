@@ -1,13 +1,10 @@
 /** The settings of a job queue, for `createQueue` and `proglog queue create`. */
 import { retriesLastMs } from "../base/retries.ts";
 import { printDuration } from "../base/units.ts";
-import type { CallFailure } from "./servers.ts";
 
 /** The server's default, from which the number of attempts is derived. */
 export const QUEUE_RETRY_DELAY_MS = 1_000;
 export const AFTER_DEAD_LETTER = ["continue", "block"] as const;
-
-const NEEDS_LEVEL = " (a setting of feature level 18)";
 
 /** The settings of the group that a caller can choose. Those that it has not given are undefined. */
 interface Choices {
@@ -19,11 +16,6 @@ interface Choices {
   readonly concurrencyMax: number | undefined;
   readonly rateMax: number | undefined;
   readonly ratePeriodMs: number | undefined;
-}
-
-/** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */
-export function mayLackSetting({ reason }: CallFailure): boolean {
-  return ["FEATURE_LEVEL_LOW", "FIELD_UNKNOWN", "MESSAGE_INVALID"].includes(reason ?? "");
 }
 
 /** Returns a warning if an existing group differs from the request. Longer retries are no difference. */
@@ -44,11 +36,11 @@ export function groupWarning(
     facts.push(`its after-dead-letter is ${found.continues ? "continue" : "block"}`);
     flags.push(`--after-dead-letter ${wanted.continues ? "continue" : "block"}`);
   }
-  for (const [choice, flag, note = ""] of [
+  for (const [choice, flag] of [
     ["leaseMs", "lease"],
-    ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
+    ["decodeGraceMs", "decode-grace"],
     ["holdsRetention", "holds-retention"],
-    ["deadLetterHoldMs", "dead-letter-hold", NEEDS_LEVEL],
+    ["deadLetterHoldMs", "dead-letter-hold"],
     ["concurrencyMax", "max-concurrency"],
     ["rateMax", "max-rate"],
     ["ratePeriodMs", "rate-period"],
@@ -56,7 +48,7 @@ export function groupWarning(
     const [asked, kept = 0] = [wanted[choice], found[choice]];
     if (asked === undefined || asked === kept) continue;
     const show = choice === "concurrencyMax" || choice === "rateMax" ? String : print;
-    facts.push(`its ${flag} is ${show(kept)}${note}`);
+    facts.push(`its ${flag} is ${show(kept)}`);
     flags.push(`--${flag} ${show(asked)}`);
   }
   if (flags.length === 0) return undefined;

@@ -250,7 +250,7 @@ export async function* readOnce(
       cancel = options.clock.schedule(silenceMs, stop);
     }
   } catch (thrown) {
-    throw silence.signal.aborted ? silence.signal.reason : explained(options, thrown);
+    throw silence.signal.aborted ? silence.signal.reason : thrown;
   } finally {
     cancel();
     silence.abort();
@@ -267,15 +267,6 @@ export function checkSelection(
     throw calls.error("unimplemented", PREFIX_IGNORED);
   if ((key.length > 0 || isNewestFirst) && !message.isFiltered)
     throw calls.error("unimplemented", SELECTION_IGNORED);
-}
-
-/** Replaces the error of a server that has taken a prefix for a key, and found that it belongs to another partition. */
-export function explained(
-  { calls, selection }: Pick<ReadOptions, "calls" | "selection">,
-  thrown: unknown,
-): unknown {
-  const isIgnored = selection?.isPrefix && calls.failureOf(thrown).reason === "WRONG_PARTITION";
-  return isIgnored ? calls.error("unimplemented", PREFIX_IGNORED) : thrown;
 }
 
 function silenceMsOf({ answerMs = 0 }: Pick<ReadOptions, "answerMs">): number {

@@ -97,3 +97,18 @@ export class Servers<S> {
     return mayMove;
   }
 }
+
+/**
+ * The advice for a server that lacks a method or a field. Clients do not ask for a server's version: every release refuses
+ * what it does not know, except in reads, whose responses say what was applied (`checkSelection`).
+ */
+export const SERVER_IS_OLDER =
+  "The server is too old for this call. Upgrade it: clients support only their own release and the previous one.";
+
+/** Whether the server has refused a call because it does not know its method or one of its fields. */
+export function isUnknownToServer(
+  reason: string | undefined,
+  metadata: Readonly<Record<string, string>>,
+): boolean {
+  return reason === "FIELD_UNKNOWN" || (reason === "UNIMPLEMENTED" && "method" in metadata);
+}

@@ -1,4 +1,4 @@
-import { type Client, Code, ConnectError } from "@connectrpc/connect";
+import { type Client, ConnectError } from "@connectrpc/connect";
 import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb.ts";
 import { type GroupService, JobState } from "../gen/proglog/v1/group_service_pb.ts";
 import type { Change } from "./jobs.ts";
@@ -7,7 +7,7 @@ import type { Change } from "./jobs.ts";
  * Returns the changes of a list's Cancel or Skip button. A single job goes through CancelJob, which frees its record ID for
  * a replacement.
  * @param group is undefined for delayed jobs, which are canceled for all consumer groups
- * @param change cancels several jobs, or one where CancelJob is unavailable. Servers before 0.17.0 leave their IDs in use.
+ * @param change cancels several jobs, or a delayed one of a topic without consumer groups
  */
 export function cancellation(
   groups: Pick<Client<typeof GroupService>, "cancelJob" | "listGroups">,
@@ -26,8 +26,7 @@ export function cancellation(
       const error = ConnectError.from(thrown);
       const reason = error.findDetails(ErrorInfoSchema)[0]?.reason;
       if (reason === "JOB_NOT_DELAYED") return { count: 0 };
-      if (reason !== "FEATURE_LEVEL_LOW" && error.code !== Code.Unimplemented) throw thrown;
-      return await change(topic, offsets);
+      throw thrown;
     }
   };
   return { change, changeOne };

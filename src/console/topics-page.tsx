@@ -99,7 +99,6 @@ function NewTopicDialog({ onClose }: { readonly onClose: () => void }) {
   const send = async (fields: FormData) => {
     const topic = `${fields.get("name")}`.trim();
     const partitioning = Number(fields.get("partitioning")) as Partitioning;
-    // A cluster below the feature level of partitions refuses these settings.
     const settings = isPartitioned ? { partitions: Number(partitions), partitioning } : {};
     await topics.createTopic({ topic, settings });
     location.hash = placeOf("topics", topic);

@@ -3,7 +3,6 @@ import { DAY_MS } from "../base/units.ts";
 import {
   AFTER_DEAD_LETTER,
   groupWarning,
-  mayLackSetting,
   QUEUE_RETRY_DELAY_MS,
   retentionWarning,
 } from "../client-core/queue-settings.ts";
@@ -40,7 +39,7 @@ export async function createQueue(
   const wanted = readOptions(options);
   const { partitions, retentionMs } = wanted;
   const admin = createAdmin(log);
-  const create = (ofLevel18: object) =>
+  const createGroup = () =>
     admin.createGroup(topic, group, {
       maxAttempts: wanted.attemptsMax,
       ifExists: "keep",
@@ -51,16 +50,9 @@ export async function createQueue(
         maxConcurrency: wanted.concurrencyMax,
         maxRate: wanted.rateMax,
         ratePeriod: wanted.ratePeriodMs,
-        ...ofLevel18,
+        decodeGrace: wanted.decodeGraceMs,
+        deadLetterHold: wanted.deadLetterHoldMs,
       }),
-    });
-  const createGroup = () =>
-    create({
-      decodeGrace: wanted.decodeGraceMs,
-      deadLetterHold: wanted.deadLetterHoldMs,
-    }).catch((error: LogError) => {
-      if (!mayLackSetting(error)) throw error;
-      return create({});
     });
   const found = await admin.getGroup(topic, group).then(
     (existing) =>

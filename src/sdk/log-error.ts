@@ -1,4 +1,9 @@
-import { type CallFailure, isOutcomeOpen } from "../client-core/servers.ts";
+import {
+  type CallFailure,
+  isOutcomeOpen,
+  isUnknownToServer,
+  SERVER_IS_OLDER,
+} from "../client-core/servers.ts";
 import { FieldCursor } from "../client-core/wire.ts";
 import {
   ERROR_INFO_METADATA_KEY_TAG,
@@ -94,7 +99,8 @@ export function decodeError(json: unknown): LogError | undefined {
   const info = details?.find(({ type }) => type === "google.rpc.ErrorInfo");
   const { reason, metadata } = decodeInfo(info?.value ?? "");
   const isToRetry = details?.some(({ type }) => type === "google.rpc.RetryInfo") === true;
-  return new LogError(`${message ?? code}`, {
+  const text = `${message ?? code}`;
+  return new LogError(isUnknownToServer(reason, metadata) ? `${SERVER_IS_OLDER} ${text}` : text, {
     code,
     reason,
     metadata,

@@ -160,12 +160,6 @@ test("status --check says by its exit code whether the next server may be restar
   assert.equal(no.code, 4);
   assert.equal(no.stdout, "The next server must not be restarted yet:\n  It expired\n");
   assert.equal((await run("cluster status --check -o json")).code, 4);
-  // As servers of version 0.1.0 answer.
-  cluster.problems = [];
-  cluster.status = () => ({ ...well, membersDown: 1 });
-  const old = await check();
-  assert.equal(old.code, 4);
-  assert.match(old.stdout, /Servers that are down: 1\n$/);
 });
 
 test("status --check names the topics that a restart stops, and refuses it from three servers on", async (t) => {

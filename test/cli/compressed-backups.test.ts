@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Code, ConnectError, createRouterTransport } from "@connectrpc/connect";
+import { createRouterTransport } from "@connectrpc/connect";
 import { remoteTarget } from "../../src/cli/backup/backup-client.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
 import { isCompressedBlock } from "../../src/storage/record-block.ts";
@@ -56,18 +56,16 @@ test("backups of a compressed topic", async (t) => {
   });
 });
 
-test("a restore names the setting that a server of version 0.8 refuses", async () => {
-  const transport = createRouterTransport(({ rpc }) =>
-    rpc(BackupService.method.beginRestore, () => {
-      const message = "Cannot read state: A topic setting has the unknown tag 17";
-      throw new ConnectError(message, Code.InvalidArgument);
-    }),
+test("a restore refuses a cluster that cannot restore a topic exactly", async () => {
+  const transport = createRouterTransport(({ service }) =>
+    service(BackupService, { beginRestore: () => ({}), checkRestore: () => ({ exactEnd: true }) }),
   );
   const limits = { timeoutMs: 60_000, signal: new AbortController().signal };
-  const bytes = PartitionState.empty({ compression: 1 }).encode();
-  const state = { bytes, timeUs: 0, startOffset: 0, nextOffset: 0, topicsMade: 0 };
-  await assert.rejects(
-    remoteTarget(transport, false, limits).begin("t", state),
-    /too old for its setting compression/,
-  );
+  const target = remoteTarget(transport, false, limits);
+  const bytes = PartitionState.empty({}).encode();
+  await target.begin("t", { bytes, timeUs: 0, startOffset: 0, nextOffset: 0, topicsMade: 0 });
+  const range = { firstOffset: 0, endOffset: 0, checksum: 0, ignored: new Uint8Array() };
+  await assert.rejects(async () => target.check?.("source", range), {
+    reason: "FEATURE_LEVEL_LOW",
+  });
 });

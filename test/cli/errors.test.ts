@@ -10,7 +10,9 @@ import {
   endingOf,
   InterruptedError,
   OutputClosedError,
+  withFix,
 } from "../../src/cli/errors.ts";
+import { SERVER_IS_OLDER } from "../../src/client-core/servers.ts";
 import { ErrorInfoSchema } from "../../src/gen/google/rpc/error_details_pb.ts";
 
 function fromServer(reason: string, domain = "proglog"): ConnectError {
@@ -117,13 +119,18 @@ test("only errors of proglog's own domain are read as its reasons", () => {
   assert.equal(newer.isRetryable, false, "what it does not know it does not repeat");
 });
 
-test("the advice for a refused setting fits its owner, and the server's version", () => {
+test("the advice for a refused setting fits its owner", () => {
   const adviceFor = (field: string, max: number) => {
     const error = new ProglogError("SETTING_INVALID", "said", { metadata: { field, max } });
     return `${endingOf(error).lines[1]}`;
   };
-  assert.match(adviceFor("max_attempts", 100), /Upgrade the server.*--retry-for 15h/);
   assert.match(adviceFor("max_attempts", 10_000), /queue update --help/);
   assert.match(adviceFor("lease", 100), /queue update --help/);
   assert.match(adviceFor("max_delay", 100), /topic create --help/);
+});
+
+test("a server that lacks a method or a field is called too old, and a wrong transport is not", () => {
+  assert.deepEqual(withFix("x", "FIELD_UNKNOWN"), ["x", SERVER_IS_OLDER]);
+  assert.deepEqual(withFix("x", "UNIMPLEMENTED", { method: "m" }), ["x", SERVER_IS_OLDER]);
+  assert.notEqual(withFix("x", "UNIMPLEMENTED", { httpStatus: "505" })[1], SERVER_IS_OLDER);
 });

@@ -4,13 +4,12 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
-import { namingOldServer } from "../../src/cli/consume/selection.ts";
 import { usesValues } from "../../src/cli/record-formats.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { eventually } from "../support/eventually.ts";
 import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
-import { refusal, StubServer } from "./support/stub-server.ts";
+import { StubServer } from "./support/stub-server.ts";
 
 // Goal: reading, listing and deleting keys on the command line. Method: against a real server, with the same records in a
 // topic with one partition and in one with several.
@@ -132,16 +131,7 @@ test("a server that ignores the prefix is not believed", async (t) => {
     const args = [...line.split(" "), "orders", "--key-prefix", "a"];
     const { code, stdout, stderr } = await runCli(args, { env: { PROGLOG_SERVER: old.address } });
     assert.deepEqual([code, `${stdout}`], [1, ""]);
-    assert.match(stderr, /too old to (read by key prefix|list keys); upgrade it/);
-  }
-});
-
-test("a server that takes the prefix for a key of another partition is called too old", () => {
-  const error = refusal("WRONG_PARTITION", "the key belongs to partition 0");
-  const selection = { key: Buffer.from("a"), isNewestFirst: false };
-  for (const thrown of [error, new Error("Cannot read partition 1", { cause: error })]) {
-    assert.match(`${namingOldServer(thrown, { ...selection, isPrefix: true })}`, /too old/);
-    assert.equal(namingOldServer(thrown, selection), thrown);
+    assert.match(stderr, line === "latest" ? /not implemented/ : /too old to read by key prefix/);
   }
 });
 

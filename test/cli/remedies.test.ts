@@ -339,7 +339,6 @@ const PROSE = [
   "see the cuts; with --ignore-cuts",
   "too many consumer groups. Delete that group",
   "Check the applications that use them",
-  "Upgrade the cluster, or reset the setting",
   "of version 0.5.0 or later",
   "of version 0.10.0 or later",
 ];

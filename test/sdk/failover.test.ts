@@ -39,7 +39,6 @@ function cluster(t: TestContext, hosts: string, { open = connect, scheme = "http
   const world = {
     silent: new Set<string>(),
     /** These report no cluster, and a browser sends them no request that names one. */
-    older: new Set<string>(),
     /** The reasons with which the next calls are refused. */
     refusals: [] as string[],
     leader: "",
@@ -64,15 +63,13 @@ function cluster(t: TestContext, hosts: string, { open = connect, scheme = "http
         });
       },
     });
-  const fetch: Fetch = async (url, { headers: sent, signal }) => {
+  const fetch: Fetch = async (url, { signal }) => {
     const [{ host }, method] = [new URL(url), url.split("/").at(-1)];
-    if (world.older.has(host) && new Headers(sent).has(CLUSTER_ID_HEADER))
-      throw new TypeError("Failed to fetch");
     world.calls.push(`${host} ${method}`);
     if (world.silent.has(host)) await pause(clock, 1e9, signal);
     if (method === "Check") {
       const headers = new Headers({ "content-length": "2", [SERVER_ID_HEADER]: host });
-      if (!world.older.has(host)) headers.set(CLUSTER_ID_HEADER, "cluster");
+      headers.set(CLUSTER_ID_HEADER, "cluster");
       return new Response(Uint8Array.of(8, 1), { headers });
     }
     const reason = world.refusals.shift();
@@ -148,22 +145,6 @@ test("a page does not return to a silent address until it responds", async (t) =
   world.silent.clear();
   world.refusals.push("ACCESS_UNKNOWN");
   assert.equal(await append(), "ba");
-});
-
-test("a page can call older servers during an upgrade and after a rollback", async (t) => {
-  Reflect.set(globalThis, "location", { origin: "http://page" });
-  t.after(() => Reflect.deleteProperty(globalThis, "location"));
-  const { world, append } = cluster(t, "ab", { open: connectInPage });
-  world.older.add("a");
-  assert.equal(await append(), "a");
-  world.older.add("b");
-  world.silent.add("a");
-  assert.equal(await append(), "ab");
-
-  const rolledBack = cluster(t, "ab", { open: connectInPage });
-  await rolledBack.append();
-  rolledBack.world.older = new Set("ab");
-  assert.equal((await rolledBack.append()).length, 1);
 });
 
 test("a slow upload that delays the probes is repeated at most once, and with one address never", async (t) => {

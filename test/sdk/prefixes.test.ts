@@ -22,6 +22,7 @@ import {
   ListKeysRequestSchema,
   ListKeysResponseSchema,
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
+import type { LogError } from "../../src/sdk/log-error.ts";
 import { ENVELOPE_HEAD_BYTES, envelope } from "../../src/sdk/transport/envelopes.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { eventually } from "../support/eventually.ts";
@@ -199,8 +200,7 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
     const { cursor } = await readPage(topic);
     const asOlder: Parameters<typeof withFetch>[0] = async (real, url, init) => {
       let body = init.body as Uint8Array;
-      if (url.endsWith("/ListKeys"))
-        return Response.json({ code: "unimplemented" }, { status: 501 });
+      if (url.endsWith("/ListKeys")) return await real(`${url}OfALaterRelease`, init);
       if (url.endsWith("/Consume"))
         body = toBinary(ConsumeRequestSchema, {
           ...fromBinary(ConsumeRequestSchema, body),
@@ -213,7 +213,9 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
       return await real(url, { ...init, body: body as Uint8Array<ArrayBuffer> });
     };
     await withFetch(asOlder, async () => {
-      const tooOld = { code: "unimplemented", message: /too old to read by key prefix/ };
+      // Such a server takes the prefix for a key, which may belong to another partition.
+      const tooOld = ({ message, reason }: LogError) =>
+        /too old to read by key prefix/.test(message) || reason === "WRONG_PARTITION";
       for (const from of ["start", -1, cursor])
         await assert.rejects(topic.read({ keyPrefix, from }).next(), tooOld);
       if (layout !== "chosen")
@@ -224,7 +226,7 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
         await assert.rejects(topic.read({ keyPrefix, partition }).next(), tooOld);
         await assert.rejects(readPage(topic, { keyPrefix, partition }), tooOld);
       }
-      await assert.rejects(listKeys(topic), { message: /too old to list keys/ });
+      await assert.rejects(listKeys(topic), { message: /too old for this call.*no method/ });
     });
   });
 }

@@ -132,21 +132,17 @@ test("a retry is the same request with the age of its first unknown outcome", as
   assert.deepEqual(await textsOf(topic.read()), ["once"]);
 });
 
-test("a canceled commit has an unknown outcome, and an older server is named", async () => {
+test("a canceled commit has an unknown outcome", async () => {
   const stop = new AbortController();
-  const { client } = faulty(
-    (send) => {
-      stop.abort();
-      return send();
-    },
-    async () => Response.json({ code: "unimplemented" }, { status: 501 }),
-  );
+  const { client } = faulty((send) => {
+    stop.abort();
+    return send();
+  });
   const topic = await client.createTopic("canceled");
   const work = (transaction: Transaction) => transaction.append(topic, "maybe");
   const options = { signal: stop.signal };
   await assert.rejects(client.transaction(work, options), { code: "canceled", mayBeDone: true });
   await assert.rejects(client.transaction(work, options), { code: "canceled", mayBeDone: false });
-  await assert.rejects(client.transaction(work), { message: /0\.11\.0/, mayBeDone: false });
 });
 
 test("an invalid output fails the whole transaction, and one that has ended is refused", async () => {

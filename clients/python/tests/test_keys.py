@@ -82,6 +82,17 @@ def test_every_response_must_be_filtered(topic: Topic, monkeypatch: pytest.Monke
         next(tail)
 
 
+def test_server_without_a_method_is_older(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
+    attempt = Transport.attempt
+
+    async def renamed(self: Transport, method: str, *rest: Any, **named: Any) -> Any:
+        return await attempt(self, method + "OfALaterRelease", *rest, **named)
+
+    monkeypatch.setattr(Transport, "attempt", renamed)
+    with pytest.raises(LogError, match="too old for this call"):
+        list(topic.list_keys())
+
+
 def test_tail_leaves_consistency_to_server(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
     topic.append("v", key="k")
     sent: set[int] = set()

@@ -17,7 +17,7 @@ import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
 import { ConsumedRecord } from "./consumed-record.js";
 import { nextWindow, PAGE_BYTES_MIN } from "./link-window.js";
-import { checkSelection, EVERYTHING, encodeRequest, explained, ReadMessage, readOnce, } from "./reader.js";
+import { checkSelection, EVERYTHING, encodeRequest, ReadMessage, readOnce, } from "./reader.js";
 import { isUnavailable } from "./servers.js";
 /** Browsers have six connections to a server, and 1,024 partitions need two of them for their streams. */
 const CALLS_MAX = 3;
@@ -263,7 +263,7 @@ export class PartitionFeeds {
             feed.windowBytes = PAGE_BYTES_MIN;
             if (isUnavailable(calls.failureOf(thrown)))
                 this.#failureCount += 1;
-            throw explained(this.#options, thrown);
+            throw thrown;
         }
     }
     #readOptions({ partition, stop }) {

@@ -5,11 +5,6 @@ import { printDuration } from "../base/units.js";
 /** The server's default, from which the number of attempts is derived. */
 export const QUEUE_RETRY_DELAY_MS = 1_000;
 export const AFTER_DEAD_LETTER = ["continue", "block"];
-const NEEDS_LEVEL = " (a setting of feature level 18)";
-/** Whether a server may have refused to create a group because its version or its feature level lacks a setting. */
-export function mayLackSetting({ reason }) {
-    return ["FEATURE_LEVEL_LOW", "FIELD_UNKNOWN", "MESSAGE_INVALID"].includes(reason ?? "");
-}
 /** Returns a warning if an existing group differs from the request. Longer retries are no difference. */
 export function groupWarning(topic, group, wanted, found) {
     const [facts, flags] = [[], []];
@@ -24,11 +19,11 @@ export function groupWarning(topic, group, wanted, found) {
         facts.push(`its after-dead-letter is ${found.continues ? "continue" : "block"}`);
         flags.push(`--after-dead-letter ${wanted.continues ? "continue" : "block"}`);
     }
-    for (const [choice, flag, note = ""] of [
+    for (const [choice, flag] of [
         ["leaseMs", "lease"],
-        ["decodeGraceMs", "decode-grace", NEEDS_LEVEL],
+        ["decodeGraceMs", "decode-grace"],
         ["holdsRetention", "holds-retention"],
-        ["deadLetterHoldMs", "dead-letter-hold", NEEDS_LEVEL],
+        ["deadLetterHoldMs", "dead-letter-hold"],
         ["concurrencyMax", "max-concurrency"],
         ["rateMax", "max-rate"],
         ["ratePeriodMs", "rate-period"],
@@ -37,7 +32,7 @@ export function groupWarning(topic, group, wanted, found) {
         if (asked === undefined || asked === kept)
             continue;
         const show = choice === "concurrencyMax" || choice === "rateMax" ? String : print;
-        facts.push(`its ${flag} is ${show(kept)}${note}`);
+        facts.push(`its ${flag} is ${show(kept)}`);
         flags.push(`--${flag} ${show(asked)}`);
     }
     if (flags.length === 0)

@@ -133,7 +133,7 @@ export async function* readOnce(options, position) {
         }
     }
     catch (thrown) {
-        throw silence.signal.aborted ? silence.signal.reason : explained(options, thrown);
+        throw silence.signal.aborted ? silence.signal.reason : thrown;
     }
     finally {
         cancel();
@@ -147,11 +147,6 @@ export function checkSelection({ calls, selection = EVERYTHING }, message) {
         throw calls.error("unimplemented", PREFIX_IGNORED);
     if ((key.length > 0 || isNewestFirst) && !message.isFiltered)
         throw calls.error("unimplemented", SELECTION_IGNORED);
-}
-/** Replaces the error of a server that has taken a prefix for a key, and found that it belongs to another partition. */
-export function explained({ calls, selection }, thrown) {
-    const isIgnored = selection?.isPrefix && calls.failureOf(thrown).reason === "WRONG_PARTITION";
-    return isIgnored ? calls.error("unimplemented", PREFIX_IGNORED) : thrown;
 }
 function silenceMsOf({ answerMs = 0 }) {
     return Math.min(Math.max(answerMs || SILENCE_MS_MAX, SILENCE_MS_MIN), SILENCE_MS_MAX);

@@ -1,7 +1,7 @@
 // Generated from src/sdk/create-queue.ts by "npm run generate -- code". Do not edit.
 import { ATTEMPTS_MAX, attemptsFor, RETRY_FOR_MS, retriesLastMs } from "../base/retries.js";
 import { DAY_MS } from "../base/units.js";
-import { AFTER_DEAD_LETTER, groupWarning, mayLackSetting, QUEUE_RETRY_DELAY_MS, retentionWarning, } from "../client-core/queue-settings.js";
+import { AFTER_DEAD_LETTER, groupWarning, QUEUE_RETRY_DELAY_MS, retentionWarning, } from "../client-core/queue-settings.js";
 import { createAdmin } from "./admin.js";
 import { checkKnown, invalid, toChoice, toCount, toMs } from "./input.js";
 import { report } from "./logging.js";
@@ -25,7 +25,7 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
     const wanted = readOptions(options);
     const { partitions, retentionMs } = wanted;
     const admin = createAdmin(log);
-    const create = (ofLevel18) => admin.createGroup(topic, group, {
+    const createGroup = () => admin.createGroup(topic, group, {
         maxAttempts: wanted.attemptsMax,
         ifExists: "keep",
         ...defined({
@@ -35,16 +35,9 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
             maxConcurrency: wanted.concurrencyMax,
             maxRate: wanted.rateMax,
             ratePeriod: wanted.ratePeriodMs,
-            ...ofLevel18,
+            decodeGrace: wanted.decodeGraceMs,
+            deadLetterHold: wanted.deadLetterHoldMs,
         }),
-    });
-    const createGroup = () => create({
-        decodeGrace: wanted.decodeGraceMs,
-        deadLetterHold: wanted.deadLetterHoldMs,
-    }).catch((error) => {
-        if (!mayLackSetting(error))
-            throw error;
-        return create({});
     });
     const found = await admin.getGroup(topic, group).then((existing) => existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup() : existing, async (error) => {
         if (error.reason === "TOPIC_NOT_FOUND")

@@ -1,5 +1,5 @@
 // Generated from src/sdk/log-error.ts by "npm run generate -- code". Do not edit.
-import { isOutcomeOpen } from "../client-core/servers.js";
+import { isOutcomeOpen, isUnknownToServer, SERVER_IS_OLDER, } from "../client-core/servers.js";
 import { FieldCursor } from "../client-core/wire.js";
 /** The error thrown when a request fails. Check `reason` or `code` rather than the message, which may change. */
 export class LogError extends Error {
@@ -50,7 +50,8 @@ export function decodeError(json) {
     const info = details?.find(({ type }) => type === "google.rpc.ErrorInfo");
     const { reason, metadata } = decodeInfo(info?.value ?? "");
     const isToRetry = details?.some(({ type }) => type === "google.rpc.RetryInfo") === true;
-    return new LogError(`${message ?? code}`, {
+    const text = `${message ?? code}`;
+    return new LogError(isUnknownToServer(reason, metadata) ? `${SERVER_IS_OLDER} ${text}` : text, {
         code,
         reason,
         metadata,

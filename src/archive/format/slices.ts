@@ -133,15 +133,3 @@ export function emptyBlock(firstOffset: number, endOffset = firstOffset): Uint8A
   const records = { starts: places, ends: places, offsets: numbers, appendTimesUs: numbers };
   return encodeBlock({ bytes: EMPTY_BYTES, ...records, count: 0, firstOffset, endOffset });
 }
-
-/** The offset after the last one of a sliced block that has no record; 0 if all have one. */
-export function gapEndOf({ block, first, end }: SlicedBlock): number {
-  if (block.count === block.endOffset - block.firstOffset) return 0;
-  let next = end;
-  for (let at = block.count - 1; at >= 0 && next > first; at -= 1) {
-    const offset = elementAt(block.offsets, at);
-    if (offset < next - 1) break;
-    if (offset < end) next = offset;
-  }
-  return next > first ? next : 0;
-}

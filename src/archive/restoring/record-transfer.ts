@@ -6,13 +6,11 @@ import { forEachOf } from "../../base/for-each.ts";
 import { sliceBlock } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
 import type { RangeVerdict, RestoreProgress } from "../../topics/topics.ts";
-import { orderOf } from "../format/compacted-ranges.ts";
 import type { ArchivedState } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
 import type { PartitionSource } from "../format/partition-source.ts";
 import {
   emptyBlock,
-  gapEndOf,
   joinEmpty,
   type LostRange,
   readSlices,
@@ -30,12 +28,14 @@ import {
 } from "./restore-check.ts";
 import type { RestorePlan } from "./restore-plan.ts";
 
+type Verdict = Pick<RangeVerdict, "isDone" | "isEqual" | "recordCount" | "startOffset">;
+
 /** A topic or a partition that is being restored. All methods may be repeated. */
 export interface RestoreSteps {
   /** Takes a block if it is the next one, in the order of the calls. @param source names what is restored */
   restore(source: string, block: Uint8Array): Promise<RestoreProgress>;
-  /** See `TopicBackups.check`. @returns undefined if the server is too old for it */
-  check?(source: string, range: SummedRange): Promise<RangeVerdict | undefined>;
+  /** See `TopicBackups.check`. Without it, the topic is compared when it is available. */
+  check?(source: string, range: SummedRange): Promise<Verdict>;
   /**
    * @param startOffset see `RestoreEnd`
    * @returns see `EndedRestore.countedBytes`
@@ -130,8 +130,6 @@ export class RecordTransfer {
   #extent: RecordExtent | undefined;
   #measuredEnd = 0;
   #countedBytes: number | undefined;
-  /** A server before 0.12.0 refuses a request with sizes. They came with the same feature level as wide blocks. */
-  #takesSizes = false;
 
   constructor(planned: PlannedRestore, target: RestoreSteps, options: TransferOptions) {
     this.#planned = planned;
@@ -166,22 +164,18 @@ export class RecordTransfer {
       this.#report("resumed", sliced.end, expected.total.count, nextOffset);
     }
     this.#report("restored", nextOffset, 0);
-    const { hasExactEnd = false, takesWideBlocks = false } = begun ?? {};
-    this.#takesSizes = takesWideBlocks;
-    await this.#sendRest(expected, hasExactEnd, takesWideBlocks);
+    await this.#sendRest(expected);
     if (this.#nextOffset < endOffset) throw this.#wrongEnd();
     expected.close();
     await this.#verifyRest(expected);
     if (this.#isChecking) this.#check = { ...expected.total, removedCount: 0 };
-    if (!hasExactEnd) this.#noteOldEnd(storedStart, expected.gapEnd);
   }
 
   /** Makes the topic available. */
   async end(state: ArchivedState): Promise<void> {
     const { source, startOffset, endOffset } = this.#planned.plan;
     if (this.#wasRestored) return;
-    const sent = this.#takesSizes ? state : { ...state, sizes: "" };
-    this.#countedBytes = await this.#target.end(source, endOffset, sent, startOffset);
+    this.#countedBytes = await this.#target.end(source, endOffset, state, startOffset);
   }
 
   /** Compares the available topic if {@link send} could not. @throws as {@link send} */
@@ -267,13 +261,8 @@ export class RecordTransfer {
     };
   }
 
-  async #sendRest(
-    expected: ExpectedRecords,
-    hasExactEnd: boolean,
-    takesWideBlocks: boolean,
-  ): Promise<void> {
-    const { source, endOffset, state } = this.#planned.plan;
-    const { compactedTo } = orderOf(state.bytes, state.nextOffset);
+  async #sendRest(expected: ExpectedRecords): Promise<void> {
+    const { source, endOffset } = this.#planned.plan;
     const sent: { readonly block: SentBlock; readonly taken: Promise<RestoreProgress> }[] = [];
     /** @returns false when the oldest block was not the next one: one before it came later */
     const settleOldest = async (): Promise<boolean> => {
@@ -286,17 +275,13 @@ export class RecordTransfer {
       return true;
     };
     const sendFrom = async (from: number): Promise<void> => {
-      const blocks = this.#read(from, endOffset);
-      for await (const sliced of takesWideBlocks ? joinEmpty(blocks) : blocks) {
+      for await (const sliced of joinEmpty(this.#read(from, endOffset))) {
         expected.add(sliced);
-        // Below feature level 12 a topic is compacted up to the end of the last block that has a gap.
-        const gapEnd = hasExactEnd || sliced.end <= compactedTo ? 0 : gapEndOf(sliced);
-        for (const block of cut(sliced, gapEnd)) {
-          const taken = this.#target.restore(source, block.bytes);
-          taken.catch(() => {}); // it is thrown when its turn comes
-          sent.push({ block, taken });
-          if (sent.length === SENT_MAX && !(await settleOldest())) return;
-        }
+        const block = toSent(sliced);
+        const taken = this.#target.restore(source, block.bytes);
+        taken.catch(() => {}); // it is thrown when its turn comes
+        sent.push({ block, taken });
+        if (sent.length === SENT_MAX && !(await settleOldest())) return;
       }
     };
     for (let from = -1; from < this.#nextOffset && this.#nextOffset < endOffset; ) {
@@ -309,8 +294,8 @@ export class RecordTransfer {
     }
   }
 
-  /** @returns undefined if the server cannot compare ranges, or another run has made the topic available */
-  async #compare(range: SummedRange): Promise<RangeVerdict | undefined> {
+  /** @returns undefined if another run has made the topic available */
+  async #compare(range: SummedRange): Promise<Verdict | undefined> {
     if (!this.#isChecking) return undefined;
     const verdict = await this.#target.check?.(this.#planned.plan.source, range);
     if (verdict?.isDone === false) return verdict;
@@ -358,29 +343,12 @@ export class RecordTransfer {
       `it lacks the records at offsets ${nextOffset} to ${endOffset - 1}, ${why}`,
     );
   }
-
-  /** Reports what a cluster below feature level 12 does differently. */
-  #noteOldEnd(storedStart: number, gapEnd: number): void {
-    const { state, startOffset } = this.#planned.plan;
-    const { compactedTo, isCompacting } = orderOf(state.bytes, state.nextOffset);
-    const why = "because the cluster is below feature level 12";
-    if (storedStart < startOffset) {
-      this.#notes.push(
-        `keeps the records before offset ${startOffset}, which the original has removed since the restore began, ${why}`,
-      );
-    }
-    if (gapEnd > compactedTo && (isCompacting || compactedTo > 0)) {
-      this.#notes.push(
-        `will be compacted up to offset ${gapEnd}, which is further than the original was, ${why}`,
-      );
-    }
-  }
 }
 
-/** The records of a sliced block, as two blocks if `middle` is within it. */
-function cut({ bytes, block, first, end }: SlicedBlock, middle: number): SentBlock[] {
-  const slice = (from: number, to: number) => ({ ...sliceBlock(block, from, to), endOffset: to });
-  if (first < middle && middle < end) return [slice(first, middle), slice(middle, end)];
+function toSent({ bytes, block, first, end }: SlicedBlock): SentBlock {
   const isWhole = first === block.firstOffset && end === block.endOffset;
-  return [isWhole ? { bytes, count: block.count, endOffset: end } : slice(first, end)];
+  return {
+    ...(isWhole ? { bytes, count: block.count } : sliceBlock(block, first, end)),
+    endOffset: end,
+  };
 }

@@ -20,7 +20,7 @@ import {
 } from "../../storage/record-checksum.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
 import type { PartitionSource } from "../format/partition-source.ts";
-import { gapEndOf, type SlicedBlock } from "../format/slices.ts";
+import type { SlicedBlock } from "../format/slices.ts";
 
 /** A range is closed at this size, so that one call has little to read. */
 const RANGE_BYTES = 4 * MIB;
@@ -42,8 +42,6 @@ export interface ExpectedRange extends SummedRange {
 /** Summarizes the archived blocks, in order, as ranges that a server can compare. A range takes about 100 bytes. */
 export class ExpectedRecords {
   readonly total = new RecordSum();
-  /** The offset after the last one without a record. */
-  gapEnd = 0;
   readonly #resumedAt: number;
   #closed: ExpectedRange[] = [];
   #firstOffset: number;
@@ -83,7 +81,6 @@ export class ExpectedRecords {
     }
     this.#skipTo(end);
     this.#bytes += block.bytes.length;
-    this.gapEnd = Math.max(this.gapEnd, gapEndOf(sliced));
   }
 
   /** Ends the present range. */

@@ -10,7 +10,6 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { assert, ProglogError } from "../../base/errors.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { Reason } from "../../base/reasons.ts";
-import { flagOf, TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import {
@@ -18,11 +17,7 @@ import {
   type BeginRestoreResponse,
 } from "../../gen/proglog/v1/backup_service_pb.ts";
 import { SystemClock } from "../../platform/runtime.ts";
-import {
-  type ArchivedBlock,
-  BLOCK_BYTES_MAX,
-  decompressBlock,
-} from "../../storage/record-block.ts";
+import { type ArchivedBlock, BLOCK_BYTES_MAX } from "../../storage/record-block.ts";
 import { PartitionState } from "../../topics/state/partition-state.ts";
 import { failureOf } from "../client/failure.ts";
 import { type ServerConnection, withLimits } from "../server-connection.ts";
@@ -222,21 +217,14 @@ function beginRestore(
     ? PartitionState.empty(PartitionState.decode(bytes).settings).encode()
     : bytes;
   const request = { topic, state, source, topicsMade: BigInt(topicsMade + lostIds) };
-  return repeat((client) => client.beginRestore(request)).catch((cause) => {
-    // A released server reports a setting that it does not know only by its tag, as an invalid field.
-    const tag = /topic setting has the unknown tag (\d+)/.exec(failureOf(cause).message)?.[1];
-    const setting = Object.values(TOPIC_SETTINGS).find((one) => `${one.tag}` === tag);
-    if (setting === undefined) throw cause;
-    const message = `Cannot restore topic "${topic}": the server is too old for its setting ${flagOf(setting)}. Upgrade the cluster, or reset the setting on the original topic and back it up again`;
-    throw new ProglogError("FEATURE_LEVEL_LOW", message, { cause });
-  });
+  return repeat((client) => client.beginRestore(request));
 }
 
 function remoteSteps(
   transport: Transport,
   limits: CallLimits,
   name: string,
-  { topicId, statePieces, compressedBlocks }: BeginRestoreResponse,
+  { topicId }: BeginRestoreResponse,
   keepRecords: boolean,
 ): Required<RestoreSteps> {
   const repeat = repeating(transport, limits);
@@ -259,11 +247,7 @@ function remoteSteps(
   };
   return {
     async restore(source, block) {
-      const request = {
-        ...topic,
-        source,
-        block: compressedBlocks ? block : decompressBlock(block),
-      };
+      const request = { ...topic, source, block };
       const { nextOffset, isDone } = await repeat((client) => client.restoreBlock(request)).catch(
         rethrow("TOPIC_NOT_EMPTY"),
       );
@@ -272,21 +256,14 @@ function remoteSteps(
     async check(source, { firstOffset, endOffset, checksum, ignored }) {
       const range = { firstOffset: BigInt(firstOffset), endOffset: BigInt(endOffset) };
       const request = { ...topic, source, ...range, checksum, ignored };
-      try {
-        const answer = await repeat((client) => client.checkRestore(request));
-        const { isDone, isEqual, recordCount, exactEnd: hasExactEnd } = answer;
-        return {
-          isDone,
-          isEqual,
-          recordCount,
-          hasExactEnd,
-          takesWideBlocks: answer.wideBlocks,
-          startOffset: Number(answer.firstOffset),
-        };
-      } catch (thrown) {
-        if (ConnectError.from(thrown).code !== Code.Unimplemented) throw thrown;
-        return undefined;
+      const answer = await repeat((client) => client.checkRestore(request));
+      const { isDone, isEqual, recordCount } = answer;
+      // Such a cluster would accept the records, but restore another state. The first check precedes the first record.
+      if (!isDone && !(answer.exactEnd && answer.wideBlocks)) {
+        const message = `Cannot restore topic "${name}": the cluster is too old to restore it exactly`;
+        throw new ProglogError("FEATURE_LEVEL_LOW", message);
       }
+      return { isDone, isEqual, recordCount, startOffset: Number(answer.firstOffset) };
     },
     async open() {
       const stored = remoteTopic(transport, name, limits, topicId);
@@ -299,7 +276,7 @@ function remoteSteps(
       }
     },
     async end(source, endOffset, { bytes, sizes = "" }, startOffset = 0) {
-      const isInPieces = statePieces && bytes.length > PIECE_BYTES;
+      const isInPieces = bytes.length > PIECE_BYTES;
       if (isInPieces) await sendState(source, bytes);
       const state = isInPieces ? EMPTY_BYTES : bytes;
       const range = { firstOffset: BigInt(startOffset), endOffset: BigInt(endOffset) };

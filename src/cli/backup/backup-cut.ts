@@ -1,6 +1,5 @@
 /* The consistent cut of `proglog backup` (ADR 63). */
 import { timestampMs } from "@bufbuild/protobuf/wkt";
-import { Code } from "@connectrpc/connect";
 import type { ArchivedCut } from "../../archive/cuts/archived-cuts.ts";
 import { findUncovered, hasTransactions, isTransactional } from "../../archive/cuts/cut-choice.ts";
 import { findInexact } from "../../archive/cuts/cut-plan.ts";
@@ -96,7 +95,7 @@ export class BackupCut {
     for (let attempt = 1; ; attempt += 1) {
       const cut = (attempt === 1 && this.#cut) || (await this.#take());
       if (cut === undefined)
-        return "The backup has no consistent cut, so a restore may split transactions. Cuts need version 0.16.0 and feature level 19";
+        return "The backup has no consistent cut, so a restore may split transactions";
       // The cut may have partitions that were created or deleted during the backup. After a failure, it is not worth more time.
       const hasFailed = this.#context.exitCode !== EXIT.fine;
       const names = this.#findUnsaved(cut, saved).map(({ name }) => topicOfName(name));
@@ -134,15 +133,13 @@ export class BackupCut {
     return `The backup has no consistent cut of its transactions. ${why}`;
   }
 
-  /** @returns undefined if the topics have had no transactions, or the cluster is too old */
+  /** @returns undefined if the topics have had no transactions */
   async #take(retryMs?: number): Promise<ArchivedCut | undefined> {
     const { given } = this.#options;
     const repeat = repeating(this.#server.transport, this.#server.callOptions, retryMs);
     const topics = given.length > NAMED_TOPICS_MAX ? [] : [...given];
-    const response = await repeat((client) => client.takeCut({ topics })).catch((thrown) => {
-      if (failureOf(thrown).code !== Code.Unimplemented) throw thrown;
-    });
-    if (!response?.cut.length) return undefined;
+    const response = await repeat((client) => client.takeCut({ topics }));
+    if (response.cut.length === 0) return undefined;
     const taken = decodeWith(TAKEN_CUT, response.cut);
     const isWanted = ({ name }: { readonly name: string }) =>
       given.length === 0 || given.includes(name) || given.includes(topicOfName(name));

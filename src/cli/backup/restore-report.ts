@@ -53,12 +53,9 @@ function describeUnchecked(topic: string, restored: readonly RestoredPartition[]
   const unchecked = restored.filter(({ check }) => check === undefined);
   const partitions = unchecked.flatMap(({ name }) => parsePartitionName(name)?.partition ?? []);
   const which = partitions.length === 0 ? "" : `${printPartitions(partitions)} of `;
-  const when = unchecked.every(({ wasRestored }) => wasRestored)
-    ? "for a topic that was already restored"
-    : "with servers before version 0.8.0";
   return (
     unchecked.length > 0 &&
-    `Only the last offset of ${which}topic ${topic} was checked. To compare the records ${when}, run the command again with the consume permission`
+    `Only the last offset of ${which}topic ${topic} was checked. To compare the records of a topic that was already restored, run the command again with the consume permission`
   );
 }
 

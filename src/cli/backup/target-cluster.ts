@@ -20,7 +20,7 @@ export interface PresentTopic {
 /** Leaves room for a suffix within the longest name of a topic. */
 const STEM_LENGTH_MAX = 220;
 
-/** A result is undefined if the server is too old to give it, or if the caller lacks the permission. */
+/** A result is undefined if the caller lacks the permission. */
 export class TargetCluster {
   readonly #server: ServerConnection;
   readonly #repeat: ReturnType<typeof repeating>;
@@ -84,7 +84,7 @@ export class TargetCluster {
 }
 
 function asUnknown(thrown: unknown): undefined {
-  const unknown = [Code.Unimplemented, Code.PermissionDenied, Code.Unauthenticated];
+  const unknown = [Code.PermissionDenied, Code.Unauthenticated];
   if (unknown.includes(failureOf(thrown).code)) return undefined;
   throw thrown;
 }

@@ -1,4 +1,3 @@
-import { Code, ConnectError } from "@connectrpc/connect";
 import { tidyCuts } from "../../archive/cuts/cut-cleanup.ts";
 import { backUpCluster, nextListedTopics } from "../../archive/format/cluster-archive.ts";
 import type { PartitionSource } from "../../archive/format/partition-source.ts";
@@ -345,13 +344,8 @@ async function backUpList(
       const present = (await server.listTopics())
         .map(({ name, id }) => ({ name, topicId: Number(id) }))
         .filter(({ topicId }) => known.has(topicId));
-      const deleted = await findDeletedTopics(server, clusterId, [...known]).catch((thrown) => {
-        if (!isUnimplemented(thrown)) throw thrown;
-        return undefined;
-      });
-      const topics = deleted
-        ? nextListedTopics(newest?.topics ?? [], present, new Set(deleted))
-        : present;
+      const deleted = await findDeletedTopics(server, clusterId, [...known]);
+      const topics = nextListedTopics(newest?.topics ?? [], present, new Set(deleted));
       const text = Buffer.from(state).toString("base64");
       const timeUs = Date.now() * 1_000;
       return { clusterId, timeUs, topics, ...(text !== "" && { access: text }) };
@@ -387,11 +381,6 @@ async function findDeletedTopics(
   return deleted;
 }
 
-/** Servers before version 0.3.0 cannot confirm deletions. */
-function isUnimplemented(thrown: unknown): boolean {
-  return ConnectError.from(thrown).code === Code.Unimplemented;
-}
-
 /** Removes the topics from the archive whose deletion the cluster confirms, when their retention has passed. */
 async function purge(
   clusterId: string,
@@ -404,11 +393,9 @@ async function purge(
     try {
       return await findDeletedTopics(server, clusterId, ids);
     } catch (thrown) {
-      const isOld = isUnimplemented(thrown);
-      if (!isOld && endingOf(thrown).exitCode !== EXIT.notAllowed) throw thrown;
-      const needed = isOld ? "servers of release 0.3.0 or later" : "the admin permission";
+      if (endingOf(thrown).exitCode !== EXIT.notAllowed) throw thrown;
       context.say(
-        `Deleted topics were not removed from the archive: removing them requires ${needed}`,
+        "Deleted topics were not removed from the archive: removing them requires the admin permission",
       );
       return [];
     }

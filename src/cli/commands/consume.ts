@@ -1,4 +1,3 @@
-import { Code, ConnectError } from "@connectrpc/connect";
 import { UsageError } from "../../base/command-errors.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { printDuration } from "../../base/units.ts";
@@ -13,9 +12,7 @@ import { HANDLER_FLAGS, readHandling } from "../consume/handler-flags.ts";
 import { printKeyList } from "../consume/key-list.ts";
 import {
   BINARY_PREFIX_FLAG,
-  ignoredSelection,
   KEY_FLAG_NAMES,
-  namingOldServer,
   parseStartPlace,
   printKey,
   readKeys,
@@ -158,8 +155,6 @@ export const consumeCommand = serverCommand({
       start: cursor ?? place,
       isAnew: input.has("anew") && cursor === undefined,
       signal: AbortSignal.any([context.interrupted, closed.signal]),
-    }).catch((thrown: unknown) => {
-      throw namingOldServer(thrown, selection);
     });
     if (countMax === 0) return;
     const unwatch = context.stdout.watch(() => closed.abort(new OutputClosedError()));
@@ -170,8 +165,6 @@ export const consumeCommand = serverCommand({
       const printing = { format, decoding, countMax, isFollowing, file };
       const count = await printRecords(reader, context, printing);
       if (hint !== undefined && !isFollowing && count === 0) context.say(hint);
-    } catch (thrown) {
-      throw namingOldServer(thrown, selection);
     } finally {
       unwatch();
       file?.save();
@@ -287,11 +280,6 @@ function refuseWithGroup(input: CommandInput): void {
   }
 }
 
-/** Servers before version 0.2.0 do not have the method. */
-function namingAge(error: unknown): never {
-  throw ConnectError.from(error).code === Code.Unimplemented ? ignoredSelection() : error;
-}
-
 export const latestCommand = serverCommand({
   words: ["latest"],
   summary: "Print the latest record of each given key, or of all keys with a prefix.",
@@ -366,7 +354,7 @@ export const latestCommand = serverCommand({
     for (let at = 0; at < keys.length; ) {
       const request = { topic, topicId, keys: keys.slice(at, at + 1_000) };
       const asOf = readOffset === undefined ? {} : { readOffset };
-      const answer = await server.log.getLatest({ ...request, ...asOf }).catch(namingAge);
+      const answer = await server.log.getLatest({ ...request, ...asOf });
       ({ readOffset, topicId } = answer);
       if (answer.partition !== undefined) {
         topic = partitionName(named.topic, answer.partition);

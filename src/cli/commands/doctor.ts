@@ -382,7 +382,7 @@ const UNKNOWN: Advice = ["cluster", "See docs/operations/monitoring.md."];
 
 /** What one server said to `GET /livez`. */
 interface Sign {
-  /** How far its clock is ahead of this machine's; undefined: it is too old to say. */
+  /** How far its clock is ahead of this machine's; undefined if the response does not say. */
   readonly offsetMs: number | undefined;
   /** Half the round trip: the uncertainty of the offset. */
   readonly doubtMs: number;
@@ -438,10 +438,6 @@ async function* examineServers(
 /** What the servers say of themselves, and of each other. */
 function* examineProblems(status: GetStatusResponse): Generator<Diagnosis> {
   const { servers, topics, problems } = status;
-  if (problems.length === 0) {
-    yield* examineCounts(status);
-    return;
-  }
   // See `examineCertificates` for certificates.
   for (const { kind, message, blocksRestart } of problems) {
     if (kind === ProblemKind.CERTIFICATE_EXPIRES) continue;
@@ -487,22 +483,6 @@ function describeMissingTopics(names: readonly string[]): Diagnosis {
 
 function allThere(topics: number): Diagnosis {
   return fine("replicas", `all present for ${plural(topics, "topic")}`);
-}
-
-/** Version 0.1.0 tells no more. */
-function* examineCounts(status: GetStatusResponse): Generator<Diagnosis> {
-  const { servers, serversDown, topics, topicsLeaderless, topicsUnderReplicated } = status;
-  if (serversDown > 0) yield problem("servers", `${serversDown} of ${servers} down`, START);
-  else yield fine("servers", `${servers} up`);
-  if (topicsLeaderless > 0) {
-    const what = `no leader for ${topicsLeaderless} of ${plural(topics, "topic")}, so appends to them fail`;
-    yield problem("replicas", what, START);
-  } else if (topicsUnderReplicated > 0) {
-    const what = `too few replicas for ${topicsUnderReplicated} of ${plural(topics, "topic")}`;
-    const fix =
-      "Wait for replication to finish, or add a server. To see the lag, run proglog topic describe.";
-    yield warning("replicas", what, fix);
-  } else yield allThere(topics);
 }
 
 function examineVersions(servers: readonly Server[], featureLevel: number): Diagnosis {

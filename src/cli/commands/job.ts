@@ -1,12 +1,10 @@
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { Code } from "@connectrpc/connect";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { workerOfMember } from "../../base/member-names.ts";
 import { parsePartitionName, topicOfName } from "../../base/partitions.ts";
 import { type Job, JobSchema, JobState } from "../../gen/proglog/v1/group_service_pb.ts";
-import { failureOf } from "../client/failure.ts";
 import {
   COUNT,
   type Command,
@@ -104,12 +102,6 @@ export const JOB_COMMANDS: readonly Command[] = [
       const request = await readJob(server, input);
       let job = await jobOf(server.groups.getJob(request));
       if (input.has("wait")) job = await untilEnded(server, request, job);
-      if (job.blockingOffset !== undefined && !job.blockingJob && !context.isJson) {
-        // An older server names the blocking job by the offset of its delivery, which differs if it was delayed.
-        const blocking = { ...request, offset: job.blockingOffset, appendTimeUnixUs: 0n };
-        const { originalOffset } = await jobOf(server.groups.getJob(blocking));
-        job.blockingOffset = originalOffset ?? blocking.offset;
-      }
       context.print(protoJson(JobSchema, job), describeJob(job, request.topic));
       if (!input.has("wait") || job.state === JobState.DONE) return;
       await context.stdout.flush();
@@ -151,7 +143,7 @@ export const JOB_COMMANDS: readonly Command[] = [
         allGroups: input.has("all-groups"),
         includeRunning,
       });
-      let job = await jobOf(canceling.catch(namingRunningVersion));
+      let job = await jobOf(canceling);
       if (includeRunning && job.cancelRequested) {
         context.say(`Waiting for ${workerOfMember(job.member)} to stop the job`);
         job = await untilEnded(server, request, job);
@@ -223,7 +215,7 @@ export const JOB_COMMANDS: readonly Command[] = [
         JobSchema,
         isBlocking ? BLOCKING_COLUMNS : RUNNING_COLUMNS,
         topic,
-        (page) => server.groups[method]({ ...request, ...page }).catch(namingVersion),
+        (page) => server.groups[method]({ ...request, ...page }),
       );
     },
   }),
@@ -281,24 +273,10 @@ async function readJob(server: ServerConnection, input: CommandInput) {
 }
 
 async function jobOf(call: Promise<{ readonly job?: Job | undefined }>): Promise<Job> {
-  return (await call.catch(namingVersion)).job ?? create(JobSchema);
+  return (await call).job ?? create(JobSchema);
 }
 
 function report(context: CommandContext, job: Job, message: string): void {
   context.say(message);
   context.print(protoJson(JobSchema, job));
-}
-
-function namingRunningVersion(cause: unknown): never {
-  if (failureOf(cause).reason !== "FIELD_UNKNOWN") throw cause;
-  throw new CommandError("Cannot use --include-running: the server needs version 0.18.0 or later", {
-    cause,
-  });
-}
-
-function namingVersion(cause: unknown): never {
-  if (failureOf(cause).code !== Code.Unimplemented) throw cause;
-  throw new CommandError("Cannot use this command: the server needs version 0.14.0 or later", {
-    cause,
-  });
 }

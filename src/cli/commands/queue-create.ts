@@ -9,7 +9,6 @@ import { printDuration } from "../../base/units.ts";
 import {
   AFTER_DEAD_LETTER,
   groupWarning,
-  mayLackSetting,
   QUEUE_RETRY_DELAY_MS,
   retentionWarning,
 } from "../../client-core/queue-settings.ts";
@@ -82,17 +81,11 @@ export const QUEUE_CREATE: Command = serverCommand({
     let isCreated = false;
     if (found === undefined || found.partitions.some(({ missing }) => missing)) {
       // An interrupted creation is completed with the settings that the other partitions have.
-      const createGroup = (own: GroupSettings) =>
-        server.groups.createGroup({
-          topic,
-          group: name,
-          settings: found?.settings ?? own,
-          includePartitions: true,
-        });
-      const { decodeGrace: _grace, deadLetterHold: _hold, ...older } = settings;
-      const creation = createGroup(settings).catch((thrown) => {
-        if (!mayLackSetting(failureOf(thrown))) throw thrown;
-        return createGroup(older);
+      const creation = server.groups.createGroup({
+        topic,
+        group: name,
+        settings: found?.settings ?? settings,
+        includePartitions: true,
       });
       isCreated = (await creation.catch(ignoring(Code.AlreadyExists))) !== undefined;
     }

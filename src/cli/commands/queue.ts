@@ -1,7 +1,5 @@
-import { Code } from "@connectrpc/connect";
 import { CommandError, EXIT, UsageError } from "../../base/command-errors.ts";
 import { AsideRecordSchema, DelayedRecordSchema } from "../../gen/proglog/v1/group_service_pb.ts";
-import { failureOf } from "../client/failure.ts";
 import { type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import { listGroups } from "../partitions.ts";
 import { plural } from "../results.ts";
@@ -44,7 +42,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     async call(server, input, context) {
       const request = { topic: await readAddress(server, input), includeRecords: true };
       await printJobs(context, DelayedRecordSchema, DELAYED_COLUMNS, request.topic, (page) =>
-        server.groups.listDelayed({ ...request, ...page }).catch(namingVersion),
+        server.groups.listDelayed({ ...request, ...page }),
       );
     },
   }),
@@ -64,7 +62,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
       const topic = await readAddress(server, input);
       const request = { topic, group: input.argument("GROUP"), includeRecords: true };
       await printJobs(context, AsideRecordSchema, RETRYING_COLUMNS, topic, (page) =>
-        server.groups.listRetrying({ ...request, ...page }).catch(namingVersion),
+        server.groups.listRetrying({ ...request, ...page }),
       );
     },
   }),
@@ -160,7 +158,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
       const scope = group === undefined ? "all consumer groups" : `consumer group ${group}`;
       await context.confirm(`Cancel ${jobs} of topic ${topic} for ${scope}`, input.has("yes"));
       const { count } = await (group === undefined
-        ? server.groups.cancelDelayed({ topic, offsets }).catch(namingVersion)
+        ? server.groups.cancelDelayed({ topic, offsets })
         : server.groups.skipAside({ topic, group, offsets, includeRetrying: true }));
       if (count === offsets.length) return context.say(`Canceled ${jobs}`);
       const why =
@@ -192,10 +190,3 @@ export const QUEUE_COMMANDS: readonly Command[] = [
     },
   }),
 ];
-
-function namingVersion(cause: unknown): never {
-  if (failureOf(cause).code !== Code.Unimplemented) throw cause;
-  throw new CommandError("Cannot manage waiting jobs: the server needs version 0.10.0 or later", {
-    cause,
-  });
-}

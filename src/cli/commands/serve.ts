@@ -75,8 +75,7 @@ export const logLevelCommand: Command = {
       process.kill(pid, "SIGHUP");
       const endMs = performance.now() + ANSWER_MS;
       while (await fs.exists(LOG_LEVEL_FILE)) {
-        if (performance.now() > endMs)
-          throw new CommandError("it did not respond, and may be an older version");
+        if (performance.now() > endMs) throw new CommandError("it did not respond");
         await pause(LOOK_MS);
       }
     } catch (cause) {

@@ -503,7 +503,7 @@ function whyNoLeader({ code, reason }: Pick<Failure, "code" | "reason">): string
   return code === Code.DeadlineExceeded ? "Timed out waiting for the leader of" : undefined;
 }
 
-/** Empty when the server has no groups yet, or the caller may not see them. */
+/** Empty if the caller may not see them. */
 async function groupsOf(
   listed: Promise<readonly Group[]>,
   topic: string,
@@ -513,7 +513,7 @@ async function groupsOf(
     return await listed;
   } catch (thrown) {
     const { code, reason } = failureOf(thrown);
-    if (code === Code.Unimplemented || code === Code.PermissionDenied) return [];
+    if (code === Code.PermissionDenied) return [];
     const why = whyNoLeader({ code, reason });
     if (why === undefined) throw thrown;
     context.say(`${why} topic ${topic}: cannot list its consumer groups`);

@@ -89,7 +89,6 @@ class GroupWorker {
   readonly #stopped: AbortSignal;
   /** Stops the running handlers. */
   readonly #canceled = new AbortController();
-  /** Servers before 0.10.0 do not report it. */
   #attemptsMax = Number.POSITIVE_INFINITY;
   /** The `original_name` that each partition has last reported. */
   readonly #originalNames = new Map<string | undefined, string>();

@@ -1,4 +1,3 @@
-import { Code } from "@connectrpc/connect";
 import { CommandError } from "../../base/command-errors.ts";
 import { newestFirst } from "../../base/newest-first.ts";
 import { allPartitions, partitionName } from "../../base/partitions.ts";
@@ -86,14 +85,12 @@ export async function printKeyList(
 /** @param name of the topic or the partition */
 function explain(cause: unknown, name: string, hasOutput: boolean): CommandError {
   const failure = failureOf(cause);
-  const { code, reason, message, metadata } = failure;
+  const { reason, message, metadata } = failure;
   const what = `Cannot list the keys of ${name}`;
   const lines =
-    code === Code.Unimplemented
-      ? [`${what}: the server is too old to list keys; upgrade it`]
-      : reason === "OFFSET_OUT_OF_RANGE"
-        ? [`${what}: records were removed while they were listed`, "Run the command again."]
-        : withFix(reason === undefined ? `${what}: ${message}` : message, reason, metadata);
+    reason === "OFFSET_OUT_OF_RANGE"
+      ? [`${what}: records were removed while they were listed`, "Run the command again."]
+      : withFix(reason === undefined ? `${what}: ${message}` : message, reason, metadata);
   const all = hasOutput ? [...lines, "The output is incomplete"] : lines;
   return new CommandError(all.join("\n"), { exitCode: exitCodeOf(failure), cause });
 }

@@ -4,21 +4,13 @@ import { UsageError } from "../../base/command-errors.ts";
 import { isBase64 } from "../../base/text.ts";
 import { PREFIX_IGNORED, SELECTION_IGNORED, type Selection } from "../../client-core/reader.ts";
 import { ReadConsistency, ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
-import { failureOf } from "../client/failure.ts";
 import { type CommandInput, type FlagSpec, flag, readValue } from "../command.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { time } from "../time-flag.ts";
 
 /** For calls other than the reader's. */
-export function ignoredSelection(message = SELECTION_IGNORED): ConnectError {
+function ignoredSelection(message = SELECTION_IGNORED): ConnectError {
   return new ConnectError(message, Code.Unimplemented);
-}
-
-/** Replaces the error of a server that does not know prefixes, and takes one for a key that belongs to another partition. */
-export function namingOldServer(thrown: unknown, { isPrefix }: Selection): unknown {
-  const errors = [thrown, thrown instanceof Error && thrown.cause];
-  const isMistaken = isPrefix && errors.some((one) => failureOf(one).reason === "WRONG_PARTITION");
-  return isMistaken ? ignoredSelection(PREFIX_IGNORED) : thrown;
 }
 
 /** A place in a topic, as `consume --offset` and `topic trim --before` take it. */

@@ -101,7 +101,7 @@ async function examineGroup(
     const letter = await findBlocking(server, group, partition);
     const key = preview(letter?.record?.record?.key);
     const example = letter?.record && key !== undefined ? `, such as "${key}"` : "";
-    // `blockedRecords` also has those that wait for a running job, or for their turn. Old servers report nothing else.
+    // `blockedRecords` also has those that wait for a running job, or for their turn.
     const blockedCount = jobCounts?.blockedByDeadLetter ?? status.blockedRecords;
     const waiting = blockedCount
       ? `; ${jobCounts?.estimated ? "about " : ""}${countRecords(blockedCount)} of the group cannot be delivered yet`

@@ -28,7 +28,7 @@ export function checkRestart(question: RestartQuestion): { isRefused: boolean; t
   const verdict = (isRefused: boolean, ...lines: readonly string[]) => {
     return { isRefused, text: `${lines.join("\n  ")}\n` };
   };
-  const reasons = reasonsToWait(status);
+  const reasons = status.problems.filter((one) => one.blocksRestart).map(({ message }) => message);
   if (reasons.length > 0) return verdict(true, `${subject} must not be restarted yet:`, ...reasons);
   const problems = status.problems.map(({ message }) => message);
   const stops = interruptionsOf(question);
@@ -40,22 +40,6 @@ export function checkRestart(question: RestartQuestion): { isRefused: boolean; t
   }
   const fix = "Raise their replication factor to 3, or accept this with --allow-interruption";
   return verdict(true, `${subject} cannot be restarted without stopping topics:`, ...stops, fix);
-}
-
-/** Servers before 0.2.0 list no problems, so their counts are used. */
-function reasonsToWait(status: GetStatusResponse): readonly string[] {
-  const { leader, problems, serversDown, topicsLeaderless, topicsUnderReplicated } = status;
-  if (problems.length > 0) {
-    return problems.filter(({ blocksRestart }) => blocksRestart).map(({ message }) => message);
-  }
-  return [
-    ...(serversDown > 0 ? [`Servers that are down: ${serversDown}`] : []),
-    ...(leader === undefined ? ["The cluster has no leader"] : []),
-    ...(topicsLeaderless > 0 ? [`Topics without a leader: ${topicsLeaderless}`] : []),
-    ...(topicsUnderReplicated > 0
-      ? [`Topics with too few replicas: ${topicsUnderReplicated}`]
-      : []),
-  ];
 }
 
 /** One line for each server in question without which a topic has no majority. */

@@ -46,13 +46,9 @@ export function warnIfHistoryStays(
     );
     return;
   }
-  const first = settings.eraseDeletedKeys === undefined ? "upgrade the cluster, and then " : "";
   const command = printRemedy(input, "topic update", [name], { "erase-deleted-keys": "on" });
   const what = `a tombstone leaves the history in topic ${name}: ${stays}`;
-  warnOf(
-    [warning("history", what, `To erase them, and no others, ${first}run: ${command}`)],
-    context,
-  );
+  warnOf([warning("history", what, `To erase them, and no others, run: ${command}`)], context);
 }
 
 export function warnOf(risks: readonly Diagnosis[], context: CommandContext): void {

@@ -1,6 +1,5 @@
 /* The text that commands print about open transactions. */
 import { durationMs } from "@bufbuild/protobuf/wkt";
-import { Code } from "@connectrpc/connect";
 import type { TopicStatus } from "../../gen/proglog/v1/topic_service_pb.ts";
 import type { OpenTransaction } from "../../gen/proglog/v1/transaction_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
@@ -54,7 +53,6 @@ export async function printOldestTransaction(
     context.print("", `\nOldest open transaction${known}:\n${transactionTable(list.transactions)}`);
   } catch (thrown) {
     if (context.interrupted.aborted) throw thrown;
-    const { code, message } = failureOf(thrown);
-    if (code !== Code.Unimplemented) context.say(`The open transactions are unknown. ${message}`);
+    context.say(`The open transactions are unknown. ${failureOf(thrown).message}`);
   }
 }

@@ -17,7 +17,7 @@ type OnAppended = (appended: AppendedBatch, batch: EncodedBatch) => void;
  */
 export class BatchCalls {
   readonly #sender: BatchSender;
-  /** Older servers take a stream over HTTP/2 only, and on a slow line several batches take too long for one call. */
+  /** A proxy may refuse a stream, and on a slow line several batches take too long for one call. */
   #isOneByOne = false;
 
   constructor(sender: BatchSender) {

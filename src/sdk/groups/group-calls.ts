@@ -106,7 +106,7 @@ const SETTLED: ResponseTags = {
 
 /** What a response says about the group. */
 interface GroupRules {
-  /** The group's number of attempts, or 0 from a server before 0.10.0. */
+  /** The group's number of attempts. */
   attemptsMax: number;
   decodeGraceMs: number;
   asideBlocksKey: boolean;

@@ -58,7 +58,7 @@ export interface JobChangeOptions extends JobOptions {
 export interface CancelOptions extends JobChangeOptions {
   /**
    * Also cancels a running job: its handler's signal is aborted with a `JobCanceledError`, and the call waits until the job has
-   * ended. It needs feature level 21.
+   * ended.
    */
   readonly includeRunning?: boolean;
 }
@@ -70,7 +70,7 @@ export interface RescheduleOptions extends JobChangeOptions {
   readonly notBefore?: Date;
 }
 
-/** One job in one consumer group. Its methods need feature level 18, and reject with a `LogError`. */
+/** One job in one consumer group. Its methods reject with a `LogError`. */
 export interface JobHandle {
   status(options?: JobOptions): Promise<JobStatus>;
   /**

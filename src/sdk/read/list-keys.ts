@@ -103,12 +103,7 @@ class KeyPages extends Pages {
     request.raw(this.#head).u8(LIST_KEYS_REQUEST_TOPIC_ID_TAG).varint(this.target.topicId);
     request.u8(LIST_KEYS_REQUEST_PAGE_SIZE_TAG).varint(keysMax);
     request.u8(LIST_KEYS_REQUEST_PAGE_TOKEN_TAG).sized(this.#token);
-    const response = await this.#calls
-      .call("LogService/ListKeys", request.finish(), signal)
-      .catch((error: LogError) => {
-        if (error?.code !== "unimplemented") throw error;
-        throw this.#calls.error("unimplemented", "the server is too old to list keys; upgrade it");
-      });
+    const response = await this.#calls.call("LogService/ListKeys", request.finish(), signal);
     // The records, the ID and the partition have the field numbers of a ConsumeResponse.
     const page = new ReadMessage(splitFields(response));
     this.readOffset = numberIn(response, LIST_KEYS_RESPONSE_READ_OFFSET_TAG);

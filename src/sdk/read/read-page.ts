@@ -16,7 +16,6 @@ import { layoutOf } from "../../client-core/partition-layout.ts";
 import {
   checkSelection,
   encodeRequest,
-  explained,
   ReadMessage,
   type ReadStart,
   type Selection,
@@ -255,11 +254,7 @@ class OlderPages extends Pages {
     );
     const request = new ByteWriter().raw(head).u8(CONSUME_REQUEST_MAX_BYTES_TAG);
     request.varint(this.#bytesMax).u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(recordsMax);
-    const response = await calls
-      .call("LogService/Consume", request.finish(), signal)
-      .catch((thrown) => {
-        throw explained({ calls, selection }, thrown);
-      });
+    const response = await calls.call("LogService/Consume", request.finish(), signal);
     const message = new ReadMessage(splitFields(response));
     checkSelection({ calls, selection }, message);
     return message;

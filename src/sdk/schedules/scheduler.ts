@@ -20,8 +20,6 @@ const PASSING_REASONS = new Set<unknown>([
   "PARTITION_REQUIRED",
   "DELAYED_RECORDS_FULL",
 ]);
-/** The codes of a server that cannot store schedules yet, and of a missing topic, which the next append reports. */
-const UNREPORTED_CODES = new Set<unknown>(["unimplemented", "failed_precondition", "not_found"]);
 
 export function mayPass(error: unknown): boolean {
   const { isRetryable, mayBeDone, reason } = Object(error) as LogError;
@@ -125,7 +123,8 @@ export class Scheduler {
       const { code, message, isRetryable } = error as LogError;
       if (signal.aborted || isRetryable) throw error;
       this.#isHeldBack = false;
-      if (this.#hasWarnedUnstored || (UNREPORTED_CODES.has(code) && !coalesces)) return;
+      // The next append reports a missing topic.
+      if (this.#hasWarnedUnstored || (code === "not_found" && !coalesces)) return;
       this.#hasWarnedUnstored = true;
       return this.warn(`is not stored, so it is neither listed nor coalesced: ${message}`, error);
     }

@@ -265,7 +265,7 @@ function hintFor(server: string | undefined): string {
   return isOther ? `; check that --cors-origins includes ${page.origin}` : "";
 }
 
-/** A server that takes streams over HTTP/2 only says so with 505. */
+/** A proxy that takes streams over HTTP/2 only says so with 505. */
 function strangerError(server: string, { status }: Answer): LogError {
   const mayPass = (status >= 500 && status !== 505) || status === 429;
   return new LogError(

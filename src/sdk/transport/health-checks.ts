@@ -20,8 +20,6 @@ const SERVING = 1;
 /** A smaller body arrives together with its header, and delays no probe. */
 const SMALL_BYTES = 16_384;
 const SLOW_UPLOADS_MS = 60_000;
-/** The timeout of the probe that follows a failed request of a page. */
-const PAGE_PROBE_MS = 2_000;
 
 /** Calls `grpc.health.v1.Health/Check` without a token. @returns no status if the response is not that of a health check */
 export async function askHealth(send: Fetch, url: string, signal: AbortSignal) {
@@ -48,15 +46,10 @@ export function watchHealth(
   tryConnecting?: (url: string, signal: AbortSignal) => Promise<unknown>,
 ): FetchCalls {
   const { send, clock, servers, urls } = calls;
-  const isPage = "location" in globalThis;
-  /** The CORS rules of an older server, which reports no cluster, do not allow a page to name one. */
-  const olderUrls = new Set<string>();
   const ask = async (url: string, signal: AbortSignal) => {
     // A proxy or a rate limit may refuse the probes of a healthy server.
     const { answer, isServing = answer.status < 500 } = await askHealth(send, url, signal);
     const clusterId = answer.headers.get(CLUSTER_ID_HEADER) ?? (isServing ? "" : undefined);
-    if (isPage && clusterId === "") olderUrls.add(url);
-    else olderUrls.delete(url);
     return { isServing, clusterId };
   };
   const probe = async (url: string, signal: AbortSignal) => (await ask(url, signal)).isServing;
@@ -111,14 +104,8 @@ export function watchHealth(
     const { length } = init.body;
     const mayDelayProbes = length > SMALL_BYTES && url.startsWith("https:");
     const headers = { ...init.headers };
-    if (cluster.id && !olderUrls.has(url)) headers[CLUSTER_ID_HEADER] = cluster.id;
+    if (cluster.id) headers[CLUSTER_ID_HEADER] = cluster.id;
     const sent = send(target, { ...init, headers, signal: ending.signal });
-    if (isPage && cluster.id) {
-      // A browser does not say whether CORS has refused the request.
-      const askVersion = async () =>
-        ending.signal.aborted || ask(url, AbortSignal.timeout(PAGE_PROBE_MS));
-      sent.catch(askVersion).catch(() => olderUrls.delete(url));
-    }
     const answer = await waitFor(sent, mayDelayProbes ? length : 0);
     if (answer.status >= 500) {
       const text = await waitFor(answer.text());

@@ -1,11 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  emptyBlock,
-  gapEndOf,
-  joinEmpty,
-  type SlicedBlock,
-} from "../../../src/archive/format/slices.ts";
+import { emptyBlock, joinEmpty, type SlicedBlock } from "../../../src/archive/format/slices.ts";
 import { compareAvailable, ExpectedRecords } from "../../../src/archive/restoring/restore-check.ts";
 import { MIB } from "../../../src/base/units.ts";
 import { decodeBlock } from "../../../src/storage/record-block.ts";
@@ -29,14 +24,6 @@ test("consecutive blocks without records are joined", async () => {
       yield sliced(bytes);
   }
   assert.equal(rangesOf(await collect(joinEmpty(blocks()))), "0-4 4-6 6-7 8-9");
-});
-
-test("the last gap of a block is sought only within its slice", () => {
-  const bytes = blockOf(0, 8, { removed: [2, 5] });
-  assert.deepEqual(
-    [{}, { end: 5 }, { first: 6 }].map((range) => gapEndOf(sliced(bytes, range))),
-    [6, 3, 0],
-  );
 });
 
 test("expected records count once, and only within their slices", () => {

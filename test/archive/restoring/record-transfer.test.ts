@@ -108,18 +108,6 @@ test("a damaged part is skipped and reported only if an inexact restore is allow
   assert.deepEqual([rangesOf(lost), restoredRecords], ["2-4", 4]);
 });
 
-test("a restore says what a cluster below feature level 12 does differently", async () => {
-  const topic = await new ScriptedTopic()
-    .with({ startOffset: 2, compactedTo: 3, removed: [4] })
-    .save(6);
-  const { calls, notes } = await restore(topic, { nextOffset: 2, verdict: { hasExactEnd: false } });
-  assert.equal(calls, "2-4 4-5 5-6 end");
-  assert.match(
-    notes.join("\n"),
-    /^keeps the records before offset 2,.*\nwill be compacted up to offset 5,/,
-  );
-});
-
 test("a topic without a complete backup is refused, as damaged if its head is", async () => {
   const topic = await savedTopic(2);
   topic.damage("heads");

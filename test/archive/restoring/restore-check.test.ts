@@ -101,7 +101,7 @@ const FAULTS: Record<string, (block: RecordBlock) => RecordBlock> = {
 };
 
 for (const [fault, change] of Object.entries(FAULTS)) {
-  test(`a restore fails if its target ${fault}, also when it is resumed, and on an old server`, async (t) => {
+  test(`a restore fails if its target ${fault}, also when it is resumed, or compared by reading`, async (t) => {
     const { node, append, backUp, restore } = await start(t);
     await append("abc");
     await backUp();
@@ -109,9 +109,9 @@ for (const [fault, change] of Object.entries(FAULTS)) {
     await assert.rejects(restore({ name: "new" }, changing(targetOf(node), change)), mismatch);
     await assert.rejects(restore({ name: "new" }), mismatch);
     assert.throws(() => node.topics.topic("new"), { reason: "TOPIC_RESTORING" });
-    const old = { ...changing(targetOf(node), change), check: async () => undefined };
-    await assert.rejects(restore({ name: "old" }, old), mismatch);
-    await assert.rejects(restore({ name: "old" }), mismatch);
+    const { check: _, ...unchecked } = changing(targetOf(node), change);
+    await assert.rejects(restore({ name: "read" }, unchecked), mismatch);
+    await assert.rejects(restore({ name: "read" }), mismatch);
   });
 }
 
@@ -128,9 +128,9 @@ test("every way to check gives the same count and checksum, and none is claimed 
   assert.deepEqual([resumed.restoredRecords, resumed.check], [3, check]);
   const again = await restore({ name: "first" });
   assert.deepEqual([again.wasRestored, again.check], [true, check]);
-  const old = { ...targetOf(node), check: async () => undefined };
-  assert.deepEqual((await restore({}, old)).check, check);
-  assert.equal((await restore({}, { ...old, open: async () => undefined })).check, undefined);
+  const { check: _, ...unchecked } = targetOf(node);
+  assert.deepEqual((await restore({}, unchecked)).check, check);
+  assert.equal((await restore({}, { ...unchecked, open: async () => undefined })).check, undefined);
 });
 
 test("a topic that was restored earlier may have been trimmed, but must not lack newer records", async (t) => {

@@ -66,7 +66,7 @@ class Appender:
         self.topic = topic
         self.layout: Layout | None = None
         self.has_limited_group = False
-        """The latest acknowledgement reported a limited consumer group. Older servers never do."""
+        """The latest acknowledgement reported a limited consumer group."""
         self.tasks = Tasks()
         self.line = Line()
         """The program's tasks that wait for room."""

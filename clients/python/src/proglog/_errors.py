@@ -16,6 +16,11 @@ from ._reasons import IS_RETRYABLE, LEAVES_OUTCOME_OPEN, RETRYABLE_CODES, TRIES_
 _LOST_CODES = (*RETRYABLE_CODES, "aborted", "internal", "unknown")
 # How gRPC describes a call for which it never had a connection.
 _UNSENT = ("failed to connect to all addresses", "DNS resolution failed", "errors resolving")
+# The advice for a server that lacks a method or a field.
+_SERVER_IS_OLDER = (
+    "The server is too old for this call. "
+    "Upgrade it: clients support only their own release and the previous one."
+)
 
 
 class LogError(Exception):
@@ -105,6 +110,8 @@ def from_rpc(error: grpc.RpcError, url: str) -> LogError:
         )
     details, has_retry_info = info
     reason, outcome = details.reason, details.metadata.get("outcome")
+    if reason == "FIELD_UNKNOWN" or (reason == "UNIMPLEMENTED" and "method" in details.metadata):
+        message = f"{_SERVER_IS_OLDER} {message}"
     # A newer server may have reasons that the table lacks.
     is_retryable = has_retry_info or code in RETRYABLE_CODES or reason in IS_RETRYABLE
     may_be_done = reason in LEAVES_OUTCOME_OPEN if outcome is None else outcome == "unknown"

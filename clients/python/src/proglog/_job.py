@@ -205,7 +205,7 @@ class _JobCalls(Handle):
 
 
 class Job(_JobCalls):
-    """A handle to one job in one consumer group. Its methods need feature level 18."""
+    """A handle to one job in one consumer group."""
 
     def status(self) -> JobStatus:
         return self._client.call(self._call("GetJob")).result()
@@ -228,7 +228,7 @@ class Job(_JobCalls):
     def cancel(self, *, all_groups: bool = False, include_running: bool = False) -> bool:
         """Return True if the job is canceled, and False if it is running, done or unknown.
 
-        With `include_running`, which needs feature level 21, the handler of a running job is
+        With `include_running`, the handler of a running job is
         canceled with a `JobCanceledError`, and the call waits until the job has ended.
 
         A delayed job can only be changed for all groups, so with several it needs `all_groups`.

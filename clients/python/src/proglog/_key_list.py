@@ -10,7 +10,7 @@ from ._newest_first import Descent, fill, take
 from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._reader import Source
 from ._records import Record
-from ._selection import Selection, too_old
+from ._selection import Selection
 from ._tasks import gather
 from ._transport import Transport
 
@@ -36,8 +36,6 @@ class _Pages(Descent):
                 "LogService/ListKeys", request, ListKeysResponse, is_patient=request.topic_id != 0
             )
         except LogError as error:
-            if error.code == "unimplemented":
-                raise too_old("list keys") from error
             if not (has_grown(error) and request.page_token and "~" not in request.topic):
                 raise
             # The topic has become the first of several partitions.

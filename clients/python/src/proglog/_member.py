@@ -48,7 +48,6 @@ class Lease:
     open_offset: int
     """A record that is not settled yet. Renewing its lease renews that of the others."""
     max_attempts: int
-    """It is 0 if the server is older than 0.10.0."""
     has_total_order: bool
     source: str
     """The name with which the idempotency keys of the records begin."""

@@ -96,9 +96,8 @@ async def call_partition(
         try:
             return await call(partition_name(topic, partition))
         except LogError as error:
-            # The only partition of a topic has the topic's own name. Servers before 0.5.0 know no
-            # names of partitions.
-            if partition > 0 or error.reason not in ("TOPIC_NOT_FOUND", "TOPIC_NAME_INVALID"):
+            # The only partition of a topic has the topic's own name.
+            if partition > 0 or error.reason != "TOPIC_NOT_FOUND":
                 raise
     return await call(topic)
 

@@ -27,7 +27,6 @@ _FLAGS = {
     "max_rate": "max-rate",
     "rate_period": "rate-period",
 }
-_OF_LEVEL_18 = ("decode_grace", "dead_letter_hold")
 
 AfterDeadLetter: TypeAlias = Literal["continue", "block"]
 
@@ -118,7 +117,7 @@ class QueuePlan:
             await topic.warn_of_differences(self._layout)
 
         if info is None:
-            await self._create_group(group)
+            await group.create("start", "keep", {"max_attempts": self._attempts, **self._chosen})
             # Another process may have been first, with other settings.
             info = await group.info()
         elif info.is_incomplete:
@@ -133,15 +132,6 @@ class QueuePlan:
             if warning:
                 await asyncio.wrap_future(transport.warn("%s", warning))
 
-    async def _create_group(self, group: GroupAdmin) -> None:
-        settings = {"max_attempts": self._attempts, **self._chosen}
-        try:
-            await group.create("start", "keep", settings)
-        except LogError as error:
-            if error.reason not in ("FEATURE_LEVEL_LOW", "FIELD_UNKNOWN"):
-                raise
-            await group.create("start", "keep", {**settings, **dict.fromkeys(_OF_LEVEL_18)})
-
     def _compare_group(self, group: GroupAdmin, found: Mapping[str, Any]) -> str | None:
         facts, flags = [], []
         first_delay = to_seconds(found["retry_delay"], "retry_delay")
@@ -154,8 +144,7 @@ class QueuePlan:
         for name, asked in self._chosen.items():
             show = _PRINTERS.get(name, _print)
             if (kept := show(found.get(name, 0))) != show(asked):
-                note = " (a setting of feature level 18)" if name in _OF_LEVEL_18 else ""
-                facts.append(f"its {_FLAGS[name]} is {kept}{note}")
+                facts.append(f"its {_FLAGS[name]} is {kept}")
                 flags.append(f"--{_FLAGS[name]} {show(asked)}")
         if not flags:
             return None

@@ -34,8 +34,6 @@ _REGISTER_SECONDS = 20
 # A superseded definition applies again when the other one has been silent for this time.
 _TAKEOVER_SECONDS = 60
 _MICROS = 1_000_000
-# The server cannot store schedules yet, or the topic is missing, which the next append reports.
-_UNREPORTED_CODES = ("unimplemented", "failed_precondition", "not_found")
 # These errors are final for a call, but not for a schedule.
 _PASSING_REASONS = ("TOPIC_REPLACED", "PARTITION_REQUIRED", "DELAYED_RECORDS_FULL")
 
@@ -215,7 +213,8 @@ class Scheduler:
             if error.is_retryable:
                 raise
             self._is_held_back = False
-            if not self._has_warned and (self._coalesces or error.code not in _UNREPORTED_CODES):
+            # The next append reports a missing topic.
+            if not self._has_warned and (self._coalesces or error.code != "not_found"):
                 self._has_warned = True
                 self._report(f"is not stored, so it is neither listed nor coalesced: {error}")
             return

@@ -40,13 +40,7 @@ class Selection:
 
     async def checked(self, call: Awaitable[ConsumeResponse]) -> ConsumeResponse:
         """Await a response, and fail if its server has not applied the selection."""
-        try:
-            response = await call
-        except LogError as error:
-            # Only a server that takes the prefix for a key assigns it to a partition.
-            if self.is_prefix and error.reason == "WRONG_PARTITION":
-                raise too_old("read by key prefix") from None
-            raise
+        response = await call
         if self.is_prefix and not response.filtered_by_prefix:
             raise too_old("read by key prefix")
         if self.key and not response.filtered:

@@ -233,12 +233,6 @@ async def _repeat(transport: Transport, request: pb.CommitRequest, has_effect: b
             if not raised.may_be_done and raised.reason in _CONCLUSIVE:
                 raise
             error = raised
-        if error.code == "unimplemented":
-            message = (
-                "Cannot commit the transaction: the server has no TransactionService; "
-                "upgrade it to 0.11.0 or later"
-            )
-            error = LogError(message, error.code, "UNIMPLEMENTED")
         if unknown_at is None and error.may_be_done and has_effect:
             unknown_at = sent_at
         reported = to_report(error, reported)

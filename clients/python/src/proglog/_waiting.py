@@ -27,7 +27,7 @@ class _FailedRecord(Generic[V]):
     reason: str
     """What the handler raised, in up to 1,000 bytes, or a note that the lease expired."""
     record: Record[V] | None
-    """None if the record has been removed, or the server is older than 0.5.0."""
+    """None if the record has been removed."""
     fail_time: datetime | None = None
     """When the last attempt failed, if that is known."""
     member: str | None = None

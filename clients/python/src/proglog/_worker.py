@@ -226,13 +226,7 @@ class Worker:
                 deadline=deadline,
             ),
         )
-        try:
-            response = await until(self._stopped, call)
-        except LogError as error:
-            # Servers before 0.5.0 have no partitions.
-            if error.code != "unimplemented":
-                raise
-            response = pb.FindReadyPartitionsResponse(partition_count=1)
+        response = await until(self._stopped, call)
         if response.partition_count > 1:
             self._start_polls(response)
         else:

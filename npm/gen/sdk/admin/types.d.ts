@@ -211,7 +211,7 @@ export interface DeadLetter {
     readonly failTime?: Date;
     /** The member whose attempt failed last, if it is known. Its name begins with its host and process ID. */
     readonly member?: string;
-    /** Undefined if the record has been removed or is corrupt, or the server is older than 0.5.0. */
+    /** Undefined if the record has been removed or is corrupt. */
     readonly record: LogRecord | undefined;
 }
 /** A record that consumer groups have not received, because it is not due. */
@@ -307,7 +307,7 @@ export interface Admin {
     /** Returns a consumer group with its lag and its members. */
     getGroup(topic: string, group: string): Promise<GroupDetails>;
     listGroups(topic: string): Promise<GroupInfo[]>;
-    /** Lists the groups of Kafka's clients that have committed offsets in a topic. Needs a server of version 0.6.0. */
+    /** Lists the groups of Kafka's clients that have committed offsets in a topic. */
     listKafkaGroups(topic: string): Promise<KafkaGroupList>;
     updateGroup(topic: string, group: string, changes: Changes<Omit<GroupSettings, "order">>): Promise<GroupInfo>;
     deleteGroup(topic: string, group: string): Promise<void>;

@@ -8,7 +8,7 @@ import { ENVELOPE_HEAD_BYTES, messagesIn } from "../transport/envelopes.js";
  */
 export class BatchCalls {
     #sender;
-    /** Older servers take a stream over HTTP/2 only, and on a slow line several batches take too long for one call. */
+    /** A proxy may refuse a stream, and on a slow line several batches take too long for one call. */
     #isOneByOne = false;
     constructor(sender) {
         this.#sender = sender;

@@ -1,7 +1,6 @@
 // Generated from src/sdk/groups/failure-reason.ts by "npm run generate -- code". Do not edit.
-/** The server stores this many bytes of a reason, and one before 0.10.0 fewer. */
+/** The server stores this many bytes of a reason. */
 const BYTES_MAX = 1_000;
-const OLD_BYTES_MAX = 200;
 /** The thrown value, its first causes and its root cause. */
 const PARTS_MAX = 4;
 const CAUSES_MAX = 100;
@@ -16,8 +15,7 @@ const sizeOf = (text) => ENCODER.encode(text).length;
  * Describes what a handler threw. The first line has the error and its causes, since `fetch` of Node.js names the problem
  * only there. Stack frames follow if there is room. Never throws, although getters, proxies and `toString` may.
  */
-export function failureReason(thrown, isOldServer = false) {
-    const bytesMax = isOldServer ? OLD_BYTES_MAX : BYTES_MAX;
+export function failureReason(thrown) {
     const chain = [thrown];
     while (chain.length < CAUSES_MAX) {
         const cause = causeOf(chain.at(-1));
@@ -28,7 +26,7 @@ export function failureReason(thrown, isOldServer = false) {
     chain.splice(PARTS_MAX - 1, chain.length - PARTS_MAX);
     const parts = chain.map((value) => oneLine(textOf(value)));
     // The longest parts are shortened, so that a long message does not displace its cause.
-    let room = bytesMax - SEPARATOR.length * (parts.length - 1);
+    let room = BYTES_MAX - SEPARATOR.length * (parts.length - 1);
     const bySize = [...parts.entries()].sort(([, one], [, other]) => sizeOf(one) - sizeOf(other));
     for (const [rank, [at, part]] of bySize.entries()) {
         const kept = shortened(part, Math.floor(room / (parts.length - rank)));

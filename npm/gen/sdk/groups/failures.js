@@ -23,8 +23,7 @@ export class Failures {
     report(one, result, isBehind) {
         const { error, isUnknown } = result;
         const { attemptsMax, decodeGraceMs } = one.rules;
-        const isOldServer = attemptsMax === 0;
-        const reason = failureReason(error, isOldServer);
+        const reason = failureReason(error);
         const summary = firstLine(reason);
         const postponed = isUnknown && this.#postpone(one, summary, error);
         if (postponed)
@@ -33,7 +32,7 @@ export class Failures {
             return { outcome: result.outcome, reason: summary };
         const isExhausted = isUnknown && decodeGraceMs === 0 && one.attempt >= UNKNOWN_ATTEMPTS_MAX;
         const outcome = isExhausted ? OUTCOME.deadLetter : result.outcome;
-        if (outcome === OUTCOME.deadLetter || (!isOldServer && one.attempt >= attemptsMax)) {
+        if (outcome === OUTCOME.deadLetter || one.attempt >= attemptsMax) {
             const what = `failed, and the record becomes a dead letter: ${summary}${this.#blockage(one)}`;
             this.log("error", one, what + reason.slice(summary.length), error);
         }

@@ -72,8 +72,7 @@ async function untilEnded(call, group, job, first) {
 export async function cancel(call, group, job) {
     checkKnown(call.options, { signal: 1, allGroups: 1, includeRunning: 1 });
     const allGroups = toFlag(call.options.allGroups ?? false, "allGroups");
-    // Older servers refuse the field even if it is false.
-    const includeRunning = toFlag(call.options.includeRunning ?? false, "includeRunning") || undefined;
+    const includeRunning = toFlag(call.options.includeRunning ?? false, "includeRunning");
     const { state } = await send(call, "CancelJob", job, { group, allGroups, includeRunning });
     const isStopping = includeRunning && state === "running";
     return (isStopping ? (await untilEnded(call, group, job)).state : state) === "canceled";

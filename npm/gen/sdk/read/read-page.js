@@ -8,7 +8,7 @@ import { afterGrowth, formatCursor, } from "../../client-core/cursor.js";
 import { MESSAGE_BYTES_MAX } from "../../client-core/link-window.js";
 import { startAt } from "../../client-core/partition-feeds.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
-import { checkSelection, encodeRequest, explained, ReadMessage, } from "../../client-core/reader.js";
+import { checkSelection, encodeRequest, ReadMessage, } from "../../client-core/reader.js";
 import { splitFields } from "../../client-core/wire.js";
 import { selectionOf } from "../arguments.js";
 import { checkKnown, invalid, toCount } from "../input.js";
@@ -207,11 +207,7 @@ class OlderPages extends Pages {
         const head = encodeRequest({ calls: { watchesSilence: true }, clock: calls.clock, topic, selection, signal }, { start, end: isNewestFirst ? undefined : "end", topicId, cleanOffset: 0 });
         const request = new ByteWriter().raw(head).u8(/* CONSUME_REQUEST_MAX_BYTES_TAG */ 0x40);
         request.varint(this.#bytesMax).u8(/* CONSUME_REQUEST_MAX_RECORDS_TAG */ 0x38).varint(recordsMax);
-        const response = await calls
-            .call("LogService/Consume", request.finish(), signal)
-            .catch((thrown) => {
-            throw explained({ calls, selection }, thrown);
-        });
+        const response = await calls.call("LogService/Consume", request.finish(), signal);
         const message = new ReadMessage(splitFields(response));
         checkSelection({ calls, selection }, message);
         return message;

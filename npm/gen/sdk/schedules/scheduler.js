@@ -16,8 +16,6 @@ const PASSING_REASONS = new Set([
     "PARTITION_REQUIRED",
     "DELAYED_RECORDS_FULL",
 ]);
-/** The codes of a server that cannot store schedules yet, and of a missing topic, which the next append reports. */
-const UNREPORTED_CODES = new Set(["unimplemented", "failed_precondition", "not_found"]);
 export function mayPass(error) {
     const { isRetryable, mayBeDone, reason } = Object(error);
     return isRetryable || mayBeDone || PASSING_REASONS.has(reason);
@@ -104,7 +102,8 @@ export class Scheduler {
             if (signal.aborted || isRetryable)
                 throw error;
             this.#isHeldBack = false;
-            if (this.#hasWarnedUnstored || (UNREPORTED_CODES.has(code) && !coalesces))
+            // The next append reports a missing topic.
+            if (this.#hasWarnedUnstored || (code === "not_found" && !coalesces))
                 return;
             this.#hasWarnedUnstored = true;
             return this.warn(`is not stored, so it is neither listed nor coalesced: ${message}`, error);

@@ -36,7 +36,7 @@ export async function commit({ calls, timeoutMs }, request, signal) {
             return await unlessAborted(call, signal);
         }
         catch (thrown) {
-            const error = explainOldServer(calls.failureOf(thrown));
+            const error = calls.failureOf(thrown);
             const { isRetryable, mayBeDone, reason } = error;
             if (!mayBeDone && CONCLUSIVE.includes(reason))
                 throw error;
@@ -64,12 +64,6 @@ async function unlessAborted(call, signal) {
             stop = onAbort(signal, () => reject(canceled(signal, true)));
         call.then(resolve, reject);
     }).finally(stop);
-}
-function explainOldServer(error) {
-    if (error.code !== "unimplemented" && error.metadata["httpStatus"] !== "404")
-        return error;
-    const message = "Cannot commit the transaction: the server has no TransactionService; upgrade it to 0.11.0 or later";
-    return new LogError(message, { code: "unimplemented", reason: "UNIMPLEMENTED", cause: error });
 }
 function withOutcome(error, isUnknown) {
     if (!isUnknown)

@@ -182,7 +182,7 @@ function hintFor(server) {
     const isOther = server && page && !`${server}/`.startsWith(`${page.origin}/`);
     return isOther ? `; check that --cors-origins includes ${page.origin}` : "";
 }
-/** A server that takes streams over HTTP/2 only says so with 505. */
+/** A proxy that takes streams over HTTP/2 only says so with 505. */
 function strangerError(server, { status }) {
     const mayPass = (status >= 500 && status !== 505) || status === 429;
     return new LogError(`Cannot call ${server}: the response (HTTP ${status}) is not from a proglog server`, {
