@@ -3,9 +3,9 @@
  * mirrors `scripts/`. For a change of `src/topics/delivery/dispatcher.ts`, the tests run in this order:
  *
  * 1. test files that changed themselves;
- * 2. tests in `test/topics/groups/`, first those that import the changed file or are named after it;
+ * 2. tests in `test/topics/delivery/`, first those that import the changed file or are named after it;
  * 3. other tests in `test/topics/` that are named after the changed file, and tests anywhere that import it;
- * 4. the remaining tests in `test/topics/`, by their distance from `test/topics/groups/`.
+ * 4. the remaining tests in `test/topics/`, by their distance from `test/topics/delivery/`.
  */
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";

@@ -12,13 +12,13 @@
  *     |    IN_FLIGHT --- record of its lane came back -----------------------> WAITING  |
  *     |     |     |  <-- delivered again, after its delay --------------------    ^     |
  *     |     |     |                                                               |     |
- *     |     |     +----- last attempt failed, or rejected -> DEAD_LETTER - retried +     |
+ *     |     |     +-- last attempt failed, or rejected -> DEAD_LETTER -- retried -+     |
  *     +-----|-----------------------------------------------------|---------------------+
  *           | settled as done                                     | skipped
  *           +------------------------> finished <-----------------+
  *
- * A late settlement can still finish or dead-letter a record that has come back, unless it was
- * delivered again or an earlier record of its lane is open. A seek or a trim also finishes records that are not in flight.
+ * A late settlement can still finish or dead-letter a record that has come back, unless it was delivered again or an
+ * earlier record of its lane is open. A seek or a trim also finishes records that are not in flight.
  * A record in flight whose cancellation was requested is finished instead of coming back (`cancel-requests.ts`).
  */
 import type { Lane } from "./lane.ts";
