@@ -1,4 +1,6 @@
 import { canRemoveRecords, findRemoval, printRecordCount } from "../client-core/removals.ts";
+import { countReleased, type Release } from "../client-core/retention-holds.ts";
+import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import type { TopicSettings } from "../gen/proglog/v1/topic_service_pb.ts";
 import type { CommandContext } from "./context.ts";
 import { getTopic } from "./partitions.ts";
@@ -23,4 +25,17 @@ export async function confirmRemoval(
   if (removal === undefined) return;
   const what = `Update topic ${topic}, and remove ${printRecordCount(removal)}`;
   await context.confirm(`${what} (${removal.causes.join("; ")})`, false);
+}
+
+/** Says, as a clause, what retention removes once a consumer group stops holding it. Undefined if it removes nothing. */
+export async function describeRelease(
+  server: ServerConnection,
+  group: Group,
+  release: Release | undefined,
+): Promise<string | undefined> {
+  if (release === undefined) return undefined;
+  const found = await getTopic(server, { topic: group.topic });
+  const released = await countReleased(server.topics, found, group, release, Date.now());
+  if (released === undefined) return undefined;
+  return `let retention remove ${printRecordCount(released)}, including unfinished jobs`;
 }

@@ -14,10 +14,10 @@ import type {
   TopicStatus,
 } from "../gen/proglog/v1/topic_service_pb.ts";
 
-type Topics = Pick<Client<typeof TopicService>, "getTopic" | "findOffset">;
+export type Topics = Pick<Client<typeof TopicService>, "getTopic" | "findOffset">;
 
 /** Partitions that are asked at the same time. A browser has only six connections to a server without TLS. */
-const CALLS_AT_ONCE = 4;
+export const CALLS_AT_ONCE = 4;
 
 export interface RecordCount {
   /** Undefined if it is unknown. */
@@ -55,17 +55,17 @@ export function countAll(found: GetTopicResponse): RecordCount {
   return { count, isUpperBound: mayHaveGaps(found) };
 }
 
-function statusesIn({ status, partitions }: GetTopicResponse): (TopicStatus | undefined)[] {
+export function statusesIn({ status, partitions }: GetTopicResponse): (TopicStatus | undefined)[] {
   return partitions.length === 0 ? [status] : partitions.map((one) => one.status);
 }
 
-function sumOf(counts: readonly (bigint | undefined)[]): bigint | undefined {
+export function sumOf(counts: readonly (bigint | undefined)[]): bigint | undefined {
   const known = counts.filter((count) => count !== undefined);
   return known.length < counts.length ? undefined : known.reduce((sum, one) => sum + one, 0n);
 }
 
 /** The settings that can remove records, as `TOPIC_SETTINGS` stores them. */
-function limitsOf(settings: TopicSettings | undefined) {
+export function limitsOf(settings: TopicSettings | undefined) {
   const msOf = (value: Duration | undefined) => value && durationMs(value);
   const numberOf = (value: bigint | boolean | undefined) =>
     value === undefined ? undefined : Number(value);
@@ -121,7 +121,7 @@ function causesOf(before: Limits, after: Limits, changed: readonly LimitName[]):
       countIn: (one) => (ageMs === undefined ? one.recordCount : one.olderThan(ageMs)),
     },
     tightens("retentionBytes") && {
-      clause: `retention keeps only the newest ${bytes === undefined ? "records within the server's default size" : printSize(bytes)} of each partition`,
+      clause: `retention keeps only the newest records within ${bytes === undefined ? "the server's default size" : `a size of ${printSize(bytes)}`} in each partition`,
       countIn: (one) => (one.status.diskBytes > (bytes ?? 0) ? one.recordCount : 0n),
     },
     turnsOn("compaction") && {
@@ -156,7 +156,7 @@ function causesOf(before: Limits, after: Limits, changed: readonly LimitName[]):
 }
 
 /** The defaults, of which a server's configuration can override only retention. The topic `default` shows that, unless it has its own. */
-async function readDefaults(topics: Topics): Promise<Limits> {
+export async function readDefaults(topics: Topics): Promise<Limits> {
   const request = { topic: "default", consistency: ReadConsistency.COMMITTED };
   // The caller may have no permission on that topic.
   const { topic } = await topics.getTopic(request).catch(() => ({ topic: undefined }));
@@ -217,7 +217,12 @@ export async function findRemoval(
   return { count: sumOf(counts), isUpperBound: true, causes: clauses };
 }
 
-function partitionOf(topics: Topics, topic: string, status: TopicStatus, nowMs: number): Partition {
+export function partitionOf(
+  topics: Topics,
+  topic: string,
+  status: TopicStatus,
+  nowMs: number,
+): Partition {
   return {
     status,
     recordCount: recordCountOf(status),

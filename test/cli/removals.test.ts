@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { create } from "@bufbuild/protobuf";
+import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { findRemoval, printRecordCount } from "../../src/client-core/removals.ts";
 import {
   GetTopicResponseSchema,
@@ -13,8 +14,11 @@ import { eventually } from "../support/eventually.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 async function start(t: TestContext, flags: Record<string, string> = {}) {
+  const warnings: string[] = [];
+  const warn = (text: string, fields?: object) =>
+    warnings.push(`${text} ${JSON.stringify(fields)}`);
   const dir = makeDirectory();
-  const server = await LocalServer.start(join(dir, "data"), flags);
+  const server = await LocalServer.start(join(dir, "data"), flags, { ...SILENT_LOGGER, warn });
   t.after(async () => {
     await server.stop();
     removeDirectory(dir);
@@ -36,7 +40,7 @@ async function start(t: TestContext, flags: Record<string, string> = {}) {
     assert.deepEqual([code, await stateOf()], [2, before], `${line}: ${stderr}`);
     return /Cannot ask "(.*)\?": .* Add --yes/.exec(stderr)?.[1] ?? assert.fail(stderr);
   };
-  return { run, questionOf };
+  return { run, questionOf, server, warnings, dir };
 }
 
 test("topic update says how many records it may remove, and asks first", async (t) => {
@@ -50,7 +54,7 @@ test("topic update says how many records it may remove, and asks first", async (
     for (const [change, cause] of [
       ["--compaction on", /up to 5 records .*every key loses its history/],
       ["--erase-deleted-keys on", /up to 5 records .*earlier tombstones/],
-      ["--retention-bytes 1", /up to 5 records .*newest 1B? of each partition/],
+      ["--retention-bytes 1", /up to 5 records .*a size of 1B? in each partition/],
       ["--compaction on --retention-bytes 1", /up to 5 records \(retention.*; with compaction/],
     ] as const) {
       assert.match(await questionOf(`${update} ${change}`), cause);
@@ -92,7 +96,7 @@ test("a reset asks if the server's default retention removes records, or is unkn
   await run("topic create t --retention-bytes 0");
   await run(`produce t -m ${"x".repeat(2_048)}`);
   const reset = "topic update t --reset retention-bytes";
-  assert.match(await questionOf(reset), /up to 1 record .*newest 1KiB/);
+  assert.match(await questionOf(reset), /up to 1 record .*a size of 1KiB/);
   await run("topic update default --retention-bytes 0");
   assert.match(await questionOf(reset), /up to 1 record .*server's default size/);
 });
@@ -123,4 +127,76 @@ test("a partition without a status makes the count unknown, even if the setting 
   const update = { settings, updateMask: { paths: ["compaction"] } };
   const removal = (await findRemoval(topics, "t", found, update, 0)) ?? assert.fail();
   assert.equal(printRecordCount(removal), "an unknown number of records");
+});
+
+test("an update of a queue asks before retention removes its records", async (t) => {
+  const { run, questionOf } = await start(t);
+  for (const count of [1, 3]) {
+    await run(`queue create t${count} g --partitions ${count}`);
+    await run(`produce t${count} --key k`, "1\n2\n3\n4\n5\n");
+    await run(`consume t${count} --group g -n 2`);
+    await run(`queue update t${count} g --retention 1h`);
+    await run(`queue update t${count} g --holds-retention off`);
+    await run(`queue update t${count} g --holds-retention on`);
+  }
+  await eventually("the records to be a second old", () => run("consume t3 --offset @-1s"), {
+    is: "",
+  });
+  for (const queue of ["t1 g", "t3 g"]) {
+    const before = await run(`group get ${queue} -ojson`);
+    assert.match(await questionOf(`queue update ${queue} --retention 1s`), /up to 5 .*than 1s/);
+    const settingsOf = (json: string) => JSON.parse(json).settings;
+    assert.deepEqual(settingsOf(await run(`group get ${queue} -ojson`)), settingsOf(before));
+    await run(`queue update ${queue} --retention 1s --yes`);
+    for (const command of [
+      `queue update ${queue} --holds-retention off`,
+      `group update ${queue} --holds-retention off`,
+      `queue delete ${queue}`,
+    ]) {
+      assert.match(await questionOf(command), /let retention remove up to 3 records/);
+    }
+    await run(`queue update ${queue} --holds-retention off --yes`);
+  }
+});
+
+test("a shorter hold of dead letters asks only if there are any that it releases", async (t) => {
+  const { run, questionOf, server } = await start(t);
+  await run("topic create t --retention-age 1s");
+  await run("group create t g --max-attempts 1");
+  await run("group create t idle");
+  await run("produce t -m job");
+  await server.run(["consume", "t", "--group", "g", "--exec", "exit 1"]);
+  await eventually("the record to be a second old", () => run("consume t --offset @-1s"), {
+    is: "",
+  });
+  await run("queue update t idle --dead-letter-hold 1s");
+  await run("queue update t g --dead-letter-hold 1h");
+  assert.match(await questionOf("queue update t g --dead-letter-hold 1s"), /up to 1 record,/);
+});
+
+test("a group that keeps records beyond the retention is reported", async (t) => {
+  const { run, server, warnings } = await start(t, { "retention-interval": "1s" });
+  const reportsOf = async (topic: string) => {
+    const lines = [`doctor ${server.address}`, `queue get ${topic} g`, `group get ${topic} g`];
+    const results = await Promise.all(lines.map((line) => server.run(line.split(" "))));
+    const report = new RegExp(`group g (of topic ${topic} )?keeps records beyond`);
+    return results.map(({ stdout, stderr }) => report.test(`${stdout}${stderr}`));
+  };
+  for (const [topic, flags] of [
+    ["aged", "--retention-age 1s --partitions 2"],
+    ["large", "--retention-bytes 1KiB"],
+    ["within", "--retention-age 1h --retention-bytes 1MiB"],
+  ]) {
+    await run(`topic create ${topic} ${flags}`);
+    await run(`queue create ${topic} g`);
+    await run(`produce ${topic} -m ${"x".repeat(2_048)}`);
+  }
+  await eventually("the log to name the group", () =>
+    warnings.some((line) => /beyond a topic's retention .*"aged~\d","groups":"g"/.test(line)),
+  );
+  assert.deepEqual(await reportsOf("aged"), [true, true, true]);
+  assert.deepEqual(await reportsOf("large"), [true, true, true]);
+  assert.deepEqual(await reportsOf("within"), [false, false, false]);
+  await run("consume aged --group g");
+  assert.deepEqual(await reportsOf("aged"), [false, false, false]);
 });

@@ -4,6 +4,7 @@ import { partitionName, topicOfName } from "../../base/partitions.ts";
 import { RETRY_FOR_MS } from "../../base/retries.ts";
 import { printDuration } from "../../base/units.ts";
 import { planMove, printSkipped } from "../../client-core/move-plans.ts";
+import { releaseOf } from "../../client-core/retention-holds.ts";
 import {
   type AsideRecord,
   AsideRecordSchema,
@@ -31,6 +32,7 @@ import {
 } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { addressOf, layoutIn, readPartition } from "../partitions.ts";
+import { describeRelease } from "../removals.ts";
 import { countRecords, plural, protoJson, protoLines } from "../results.ts";
 import {
   attemptsToLast,
@@ -50,6 +52,7 @@ import {
 } from "../status/group-reports.ts";
 import { GROUP_DEAD_LETTER_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
+import { reportHold } from "../status/retention-holds.ts";
 import { printOldestTransaction } from "../status/transaction-reports.ts";
 import { printTime } from "../time.ts";
 import { groupCommand } from "./kafka-group.ts";
@@ -70,6 +73,8 @@ export const PARTITION_FLAG = flag("--partition N", "Only this partition of a pa
 export const CHANGEABLE_FLAGS = GROUP_SETTINGS.flags
   .filter(({ name }) => name !== "order")
   .map(({ fallback: _, ...flag }) => flag);
+export const UPDATE_CONFIRMATION =
+  "If the change lets retention remove records that the topic has now, the command says how many at most, and asks for confirmation.";
 const OFFSET = /^\d{1,16}$/;
 
 export const GROUP_COMMANDS: readonly Command[] = [
@@ -183,6 +188,7 @@ export const GROUP_COMMANDS: readonly Command[] = [
         !context.isJson,
       );
       for (const warning of warningsOf(group)) context.say(warning);
+      await reportHold(server, group, context);
       context.print(protoJson(GroupSchema, group), describeGroup(group));
       const busy = members.filter(({ inFlightRecords }) => inFlightRecords > 0);
       if (busy.length > 0) context.print("", `\n${memberTable(busy)}`);
@@ -219,8 +225,10 @@ export const GROUP_COMMANDS: readonly Command[] = [
       ...CHANGEABLE_FLAGS,
       RETRY_FOR_FLAG,
       resetFlag("Restore a setting to its default.", CHANGEABLE_FLAGS),
+      YES_FLAG,
       OUTPUT_FLAG,
     ],
+    details: [UPDATE_CONFIRMATION],
     call: updateGroup,
   }),
   groupCommand({
@@ -408,6 +416,12 @@ export async function updateGroup(
     const base = isDelayChanged ? settings : (await getGroup(server, topic, group)).settings;
     settings.maxAttempts = attemptsToLast(retryForMs, firstDelayMsOf(base));
   }
+  if (!input.has("yes") && (settings.holdsRetention === false || settings.deadLetterHold)) {
+    const found = await getGroup(server, topic, group);
+    const loss = await describeRelease(server, found, releaseOf(found, settings));
+    const what = `Update consumer group ${group} of topic ${topic}, and ${loss}`;
+    if (loss !== undefined) await context.confirm(what, false);
+  }
   const request = { topic, group, settings, updateMask: { paths } };
   const answer = await groups.updateGroup(request).catch((thrown: unknown) => {
     layoutIn(thrown);
@@ -449,7 +463,11 @@ export async function deleteGroup(
       ? ""
       : ` and ${found.incomplete ? "at least " : ""}${plural(letterCount, "dead letter")}`;
   const what = `Delete consumer group ${group} of topic ${topic}, which has a lag of ${printLag(found)}${letters}`;
-  await context.confirm(what, input.has("yes"));
+  if (!input.has("yes")) {
+    const release = found.effectiveSettings?.holdsRetention ? {} : undefined;
+    const loss = await describeRelease(server, found, release);
+    await context.confirm(loss === undefined ? what : `${what}, and ${loss}`, false);
+  }
   await server.groups.deleteGroup({ topic, group });
   context.say(`Deleted consumer group ${group} of topic ${topic}`);
 }

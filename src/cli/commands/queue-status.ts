@@ -14,6 +14,7 @@ import { protoJson, protoLines } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { warningsOf } from "../status/group-reports.ts";
 import { adviceFor, describeQueue, queueTable, workerTable } from "../status/queue-reports.ts";
+import { reportHold } from "../status/retention-holds.ts";
 import { printOldestTransaction } from "../status/transaction-reports.ts";
 import { getWithMembers, PARTITION_FLAG } from "./group.ts";
 import { QUEUE_ARGUMENTS } from "./queue-arguments.ts";
@@ -57,6 +58,7 @@ export const QUEUE_STATUS_COMMANDS: readonly Command[] = [
     async call(server, input, context) {
       const { group = create(GroupSchema) } = await getWithMembers(server, input, true);
       for (const warning of warningsOf(group)) context.say(warning);
+      await reportHold(server, group, context);
       context.print(protoJson(GroupSchema, group), describeQueue(group));
       for (const advice of adviceFor(group)) context.print("", `\n${advice}\n`);
       if (group.status?.heldBackRecords) await printOldestTransaction(server, group.topic, context);

@@ -1,13 +1,16 @@
+import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { UsageError } from "../../base/command-errors.ts";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { choice, duration } from "../../base/setting-types.ts";
 import { printDuration } from "../../base/units.ts";
 import { AFTER_DEAD_LETTER } from "../../client-core/queue-settings.ts";
-import { type Command, flag, OUTPUT_FLAG, resetFlag, withFlags } from "../command.ts";
+import { TopicSettingsSchema } from "../../gen/proglog/v1/topic_service_pb.ts";
+import { type Command, flag, OUTPUT_FLAG, resetFlag, withFlags, YES_FLAG } from "../command.ts";
+import { confirmRemoval } from "../removals.ts";
 import { RETRY_FOR_FLAG } from "../retries.ts";
 import { serverCommand } from "../server-connection.ts";
-import { CHANGEABLE_FLAGS, updateGroup } from "./group.ts";
+import { CHANGEABLE_FLAGS, UPDATE_CONFIRMATION, updateGroup } from "./group.ts";
 import { QUEUE_ARGUMENTS } from "./queue-arguments.ts";
 
 const POLICY = choice(...AFTER_DEAD_LETTER);
@@ -37,8 +40,10 @@ export const QUEUE_UPDATE: Command = serverCommand({
       one.name === POLICY_SETTING ? { ...one, successor: "after-dead-letter" } : one,
     ),
     resetFlag("Restore a setting to its default.", CHANGEABLE_FLAGS),
+    YES_FLAG,
     OUTPUT_FLAG,
   ],
+  details: [UPDATE_CONFIRMATION],
   async call(server, input, context) {
     const policy = input.read("after-dead-letter", POLICY);
     const retentionMs = input.read("retention", duration(TOPIC_SETTINGS.retentionAgeMs));
@@ -51,17 +56,21 @@ export const QUEUE_UPDATE: Command = serverCommand({
     if (retentionMs !== undefined && !input.has("dead-letter-hold"))
       settings["dead-letter-hold"] = printDuration(retentionMs);
     if (retentionMs && !input.has("holds-retention")) settings["holds-retention"] = "on";
+    const topic = input.argument("TOPIC");
+    const request =
+      retentionMs === undefined
+        ? undefined
+        : {
+            topic,
+            settings: create(TopicSettingsSchema, { retentionAge: durationFromMs(retentionMs) }),
+            updateMask: { paths: ["retention_age"] },
+          };
+    if (request !== undefined && !input.has("yes")) await confirmRemoval(server, request, context);
     // The group changes first, so that a shorter retention cannot remove its unfinished jobs.
     await updateGroup(server, withFlags(input, settings), context, (name) =>
       name.startsWith("continue-past-") ? "after-dead-letter" : name,
     );
-    if (retentionMs === undefined) return;
-    const topic = input.argument("TOPIC");
-    const request = {
-      topic,
-      settings: { retentionAge: durationFromMs(retentionMs) },
-      updateMask: { paths: ["retention_age"] },
-    };
+    if (request === undefined) return;
     await server.topics.updateTopic(request);
     context.say(`Updated the retention of topic ${topic}`);
   },

@@ -7,12 +7,13 @@ import type { AsideRecord, Group } from "../../gen/proglog/v1/group_service_pb.t
 import type { Topic } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandInput } from "../command.ts";
-import { listGroups } from "../partitions.ts";
+import { getTopic, listGroups } from "../partitions.ts";
 import { countRecords, plural } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { type Diagnosis, warning } from "./diagnosis.ts";
 import { preview } from "./job-reports.ts";
 import { listVisibleTopics } from "./partition-checks.ts";
+import { describeHold } from "./retention-holds.ts";
 import { compactionRisks } from "./setting-risks.ts";
 
 const CHECK = "dead letters";
@@ -48,6 +49,7 @@ export async function examineGroups(
         );
       }
       for (const group of groups) found.push(...(await examineGroup(server, group, hasRetention)));
+      if (hasRetention) found.push(...(await examineHolds(server, topic.name, groups)));
     } catch (thrown) {
       const { reason } = failureOf(thrown);
       // After another error, such as a timeout, each further topic could take as long.
@@ -69,6 +71,26 @@ async function readSettings({ topics }: ServerConnection, listed: Topic): Promis
   const isPartitioned = (listed.settings?.partitions ?? 1) > 1;
   const topic = isPartitioned ? partitionName(listed.name, 0) : listed.name;
   return (await topics.getTopic({ topic })).topic ?? listed;
+}
+
+async function examineHolds(
+  server: ServerConnection,
+  topic: string,
+  groups: readonly Group[],
+): Promise<Diagnosis[]> {
+  // Dead letters that hold retention have their own finding.
+  const lagging = groups.filter(({ status }) => status?.lagRecords && !status.asideRecords);
+  if (lagging.length === 0) return [];
+  const found = await getTopic(server, { topic });
+  return lagging.flatMap((group) => {
+    const hold = describeHold(found, group);
+    if (hold === undefined) return [];
+    return warning(
+      "retention",
+      `consumer group ${group.name} of topic ${topic} ${hold.what}`,
+      hold.fix,
+    );
+  });
 }
 
 async function examineGroup(

@@ -21,6 +21,8 @@ export class Trimmer {
   readonly #running = new Map<number, Promise<boolean>>();
   /** The IDs of the topics whose proposed sizes have not been applied yet. */
   readonly #recording = new Set<number>();
+  /** The IDs of the topics whose consumer groups hold back retention, and were reported. */
+  readonly #held = new Set<number>();
 
   constructor(node: LocalNode, archiver: Archiver) {
     this.#node = node;
@@ -46,12 +48,26 @@ export class Trimmer {
     const { startOffset } = state;
     const byAge = await this.#trimByAge(topic, reports);
     const bySize = await this.#trimBySize(topic, reports);
-    const due = Math.min(
-      Math.max(byAge, bySize),
-      this.#keptByGroupsFrom(topic),
-      state.stableOffset,
-    );
+    const wanted = Math.min(Math.max(byAge, bySize), state.stableOffset);
+    this.#reportHold(topic, wanted);
+    const due = Math.min(wanted, this.#keptByGroupsFrom(topic));
     return due <= startOffset || state.startOffset > startOffset;
+  }
+
+  /** Logs when consumer groups begin to keep records below `wanted`, which retention would otherwise remove. */
+  #reportHold({ entry, machine: { state } }: LocalReplica, wanted: number): void {
+    const { clock, logger } = this.#node;
+    const groups =
+      wanted > state.startOffset ? state.groups.holdersBelow(wanted, clock.wallUs()) : [];
+    if (groups.length === 0) {
+      this.#held.delete(entry.id);
+    } else if (!this.#held.has(entry.id)) {
+      this.#held.add(entry.id);
+      logger.warn("Consumer groups keep records beyond a topic's retention", {
+        topic: entry.name,
+        groups: groups.join(","),
+      });
+    }
   }
 
   /** @returns the offset below which records have expired */

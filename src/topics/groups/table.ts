@@ -150,6 +150,13 @@ export class GroupTable {
     );
   }
 
+  /** The names of the consumer groups that keep retention from removing the records below an offset. */
+  holdersBelow(offset: number, nowUs: number): string[] {
+    return [...this.#groups].flatMap(([name, { state }]) =>
+      state.settings.holdsRetention === 1 && neededFrom(state, nowUs) < offset ? name : [],
+    );
+  }
+
   /** The offset below which all consumer groups have finished, or undefined if there is no consumer group. */
   get finishedTo(): number | undefined {
     return this.#finishedBy(oldestOpenOf);
