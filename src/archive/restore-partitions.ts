@@ -94,6 +94,7 @@ export async function restorePartitions(
   const source = partitionedSourceOf(topic, untilUs);
   const sizeOf = ({ partition, plan }: FoundPartition) =>
     [partitionName(name, partition), new SliceMeter(plan?.slices ?? []).bytes] as const;
+  await options.confirm?.(found.flatMap(({ archive, plan }) => (plan ? { archive, plan } : [])));
   options.progress?.expect(new Map(found.map(sizeOf)));
   const named = (state: ArchivedState) => (name === topic.name ? state : forAnotherName(state));
   const stepsOf = await target.begin(name, named(shared.empty), source);

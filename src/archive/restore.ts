@@ -7,6 +7,7 @@ import { planAtCut } from "./cuts/cut-plan.ts";
 import type { ArchivedState } from "./format/heads.ts";
 import { type ArchivedTopic, PartitionArchive } from "./format/partition-archive.ts";
 import {
+  type PlannedRestore,
   RecordTransfer,
   type RestoredPartition,
   type RestoreSteps,
@@ -31,6 +32,10 @@ export interface RestoreOptions extends TransferOptions {
   readonly untilUs?: number | undefined;
   /** Only the transactions of this cut, which `CutChoice` has found for the topic. */
   readonly cut?: ArchivedCut | undefined;
+  /** Called with the plans of all partitions before the target is changed. It throws to cancel the restore. */
+  readonly confirm?:
+    | ((partitions: readonly Pick<PlannedRestore, "archive" | "plan">[]) => Promise<void>)
+    | undefined;
 }
 
 /**
@@ -56,6 +61,7 @@ export async function restoreTopic(
   const own = archive.head?.generations ? withPartitionCount(topic, plan.state, 1) : plan.state;
   const state = name === topic.name ? own : forAnotherName(own);
   if (flaw !== undefined && !mayBeInexact) throw await planner.refusal(flaw, untilUs);
+  await options.confirm?.([{ archive, plan }]);
   options.progress?.expect(new Map([[name, 1]]));
   await target.begin(name, state);
   const planned = { name, archive, plan, newestTimeUs: planner.newestUs };
@@ -113,7 +119,7 @@ export function forAnotherName(archived: ArchivedState): ArchivedState {
 }
 
 /** Undefined for a state of a newer version. A newer server may be able to read it, and an older one refuses it. */
-function decodeIfKnown({ bytes }: ArchivedState): PartitionState | undefined {
+export function decodeIfKnown({ bytes }: ArchivedState): PartitionState | undefined {
   try {
     return PartitionState.decode(bytes);
   } catch (error) {

@@ -42,6 +42,8 @@ export class CommandContext {
   readonly #isStdoutTerminal: boolean;
   readonly #stderr: number;
   #hasProgress = false;
+  /** A question waits for its answer, so no progress may overwrite it. */
+  #isAsking = false;
   /** Exit code of the process when the command ends without an error. */
   exitCode: number = EXIT.fine;
   /** Results are printed as JSON: `--output json`. */
@@ -109,6 +111,7 @@ export class CommandContext {
     const isReading = use === "output" && this.#isStdoutTerminal;
     if (!this.isStderrTerminal || isTyping || isReading) return () => {};
     const timer = setInterval(() => {
+      if (this.#isAsking) return;
       const line = visibleText(text());
       // A line that wraps cannot be written over. Its figures are at its end.
       const width = (process.stderr.columns || COLUMNS) - 1;
@@ -137,6 +140,8 @@ export class CommandContext {
         `Cannot ask "${what}?": standard input is not a terminal. Add --yes to confirm`,
       );
     }
+    this.sayRaw("");
+    this.#isAsking = true;
     // The terminal stays in its usual mode, in which Ctrl-C is a signal and Ctrl-D the end of the input.
     const streams = { input: process.stdin, output: process.stderr, terminal: false };
     const prompt = createInterface(streams);
@@ -148,6 +153,7 @@ export class CommandContext {
     } catch (thrown) {
       throw this.interrupted.aborted ? new InterruptedError() : thrown;
     } finally {
+      this.#isAsking = false;
       prompt.close();
     }
     throw new CommandError("Nothing was changed");

@@ -39,7 +39,7 @@ export function targetOf(node: Node, keepsRecords = false): Required<RestoreTarg
         state,
         sizes: Buffer.from(sizes, "base64"),
       };
-      return (await topics.backups.end(topic, id, source, end, {})).countedBytes;
+      await topics.backups.end(topic, id, source, end, {});
     },
     open: async () => sourceOf(node, topic),
   };

@@ -213,9 +213,12 @@ test("a copy under another name has no retention or compaction, and the original
     assert.doesNotMatch(copy.stderr, /retention/);
     assert.deepEqual(await settingsOf(`${name}-copy`), ["0s", "0", false, true]);
     assert.equal(`${(await server.run(["consume", `${name}-copy`])).stdout}`, "a\nb\n");
-    const same = await server.run(["restore", archive, name, "--as", name]);
-    assert.match(same.stderr, /All records of topic short\d are older/);
+    const same = ["restore", archive, name, "--as", name];
+    assert.match((await server.run(same)).stderr, /its retention will remove up to 2 records/);
+    await run(server, ...same, "--yes");
     assert.deepEqual(await settingsOf(name), ["1s", "1048576", true, true]);
+    // A later restore of all topics would ask about its expired records.
+    await run(server, "topic", "delete", name, "--yes");
   }
 });
 
@@ -333,7 +336,7 @@ test("a restore of everything names what is damaged or missing, and revives no t
   }
 });
 
-test("manage is enough for a verified restore, which warns if retention will remove some records", async () => {
+test("manage is enough for a verified restore, which asks because it cannot read the default retention", async () => {
   const archive = join(dir, "managed");
   await run(server, "topic", "create", "managed", "--retention-bytes", "1KiB");
   await run(server, "produce", "managed", "-m", "x".repeat(2 * KIB));
@@ -349,13 +352,13 @@ test("manage is enough for a verified restore, which warns if retention will rem
     "--topic",
     "managed",
   );
-  const restore = () =>
-    server.run(["restore", archive, "managed"], "", {
+  const restore = (...flags: string[]) =>
+    server.run(["restore", archive, "managed", ...flags], "", {
       PROGLOG_TOKEN: secret.trim(),
     });
-  const first = await restore();
+  assert.match((await restore()).stderr, /default retention may remove an unknown number/);
+  const first = await restore("--yes");
   assert.match(first.stdout.toString(), /1 record restored {2}1 verified/);
-  assert.match(first.stderr, /exceeds its retention size/);
   const again = await restore();
   assert.equal(again.code, 0);
   assert.match(again.stdout.toString(), /not verified/);

@@ -113,23 +113,6 @@ testRemedies("a topic that is already restored", ["rename"], async (site) => {
   await site.expect("-copy-restored-2", "one", "two");
 });
 
-testRemedies("retention removes restored records", ["keepRecords", "rename"], async (site) => {
-  const value = "x".repeat(2_048);
-  await site.createDeleted("orders", value, "--retention-bytes=1KiB");
-  const message = await site.run("restore @ orders");
-  await site.run("topic trim orders --before 1 --yes");
-  await site.untilArchived("orders");
-  await site.follow(message, "keepRecords");
-  await site.expect("orders", value);
-  assert.doesNotMatch(await site.run("topic get orders"), /retention-bytes +1KiB/);
-  await site.run("topic create other --partitions=2 --retention-bytes=1KiB");
-  await site.run(`produce other --partition 0 -m ${value}`);
-  await site.run("backup @ other");
-  await site.run("topic delete other --yes");
-  await site.follow(await site.run("restore @ other~0"), "rename");
-  await site.expect("other-restored~0", value);
-});
-
 testRemedies("records behind an open transaction", ["exactTime", "inexact"], async (site, t) => {
   await site.create("orders", "first");
   await site.untilArchived("orders");

@@ -200,3 +200,39 @@ test("a group that keeps records beyond the retention is reported", async (t) =>
   await run("consume aged --group g");
   assert.deepEqual(await reportsOf("aged"), [false, false, false]);
 });
+
+test("a restore asks before it creates a topic whose retention removes restored records", async (t) => {
+  const source = await start(t, { "retention-interval": "1h" });
+  const archive = join(source.dir, "archive");
+  const topics = [
+    ["aged", "--retention-age 1s", 5],
+    ["wide", "--retention-age 1s --partitions 3", 5],
+    ["held", "--retention-age 1s", 2],
+    ["large", "--max-segment-bytes 1KiB --retention-age 0 --retention-bytes 1KiB", 4],
+    ["young", "--retention-age 1h", 0],
+    ["inherits", "--partitions 1", 5],
+  ] as const;
+  for (const [topic, flags] of topics) {
+    await source.run(`topic create ${topic} ${flags}`);
+    for (const value of "12345") await source.run(`produce ${topic} -m ${value.repeat(2_048)}`);
+  }
+  await source.run("queue create held g");
+  await source.run("consume held --group g -n 2");
+  await source.run(`backup ${archive}`);
+  const newest = () => source.run("consume inherits --offset @-1s");
+  await eventually("the records to be a second old", newest, { is: "" });
+
+  const { run, server } = await start(t, { "topic-retention-age": "1s" });
+  for (const [topic, , count] of topics) {
+    const { code, stderr } = await server.run(["restore", archive, topic]);
+    assert.equal(code, count === 0 ? 0 : 2, `${topic}: ${stderr}`);
+    if (count === 0) continue;
+    assert.match(stderr, new RegExp(`topic ${topic}, .* up to ${count} records .* Add --yes`));
+    assert.equal((await server.run(["topic", "get", topic])).code, 3);
+  }
+  await run(`restore ${archive} aged --yes`);
+  await run(`restore ${archive} wide --keep-records`);
+  assert.match(await run("topic get wide"), /retention-age +for ever/);
+  // A topic that is already restored stays as it is.
+  await run(`restore ${archive} wide`);
+});

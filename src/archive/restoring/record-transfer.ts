@@ -36,16 +36,8 @@ export interface RestoreSteps {
   restore(source: string, block: Uint8Array): Promise<RestoreProgress>;
   /** See `TopicBackups.check`. Without it, the topic is compared when it is available. */
   check?(source: string, range: SummedRange): Promise<Verdict>;
-  /**
-   * @param startOffset see `RestoreEnd`
-   * @returns see `EndedRestore.countedBytes`
-   */
-  end(
-    source: string,
-    endOffset: number,
-    state: ArchivedState,
-    startOffset?: number,
-  ): Promise<number | undefined>;
+  /** @param startOffset see `RestoreEnd` */
+  end(source: string, endOffset: number, state: ArchivedState, startOffset?: number): Promise<void>;
   /** The topic when it is available. @returns undefined if the caller may not read it */
   open?(): Promise<PartitionSource | undefined>;
 }
@@ -84,24 +76,11 @@ export interface RestoredPartition
   readonly restoredBytes: number;
   /** Undefined if the stored records could not be read back. */
   readonly check: RecordCheck | undefined;
-  /** Of the archived records that this run has read; undefined if there are none. */
-  readonly extent: RecordExtent | undefined;
   /** Rising; only with `mayBeInexact`. */
   readonly lost: readonly LostRange[];
   /** What the user should know, although no record is missing. Each completes a sentence that begins with the topic. */
   readonly notes: readonly string[];
 }
-
-/** What decides whether retention removes records. */
-interface RecordExtent {
-  readonly firstTimeUs: number;
-  readonly lastTimeUs: number;
-  /** As retention counts them, or an estimate if the server does not say. */
-  readonly bytes: number;
-}
-
-/** About what an offset takes besides the bytes of its record. Below feature level 16, one without a record does too. */
-const OVERHEAD_BYTES = 42;
 
 /** Most calls in flight. */
 const SENT_MAX = 4;
@@ -127,9 +106,6 @@ export class RecordTransfer {
   /** False once the server cannot compare ranges. */
   #isChecking = true;
   #check: RecordCheck | undefined;
-  #extent: RecordExtent | undefined;
-  #measuredEnd = 0;
-  #countedBytes: number | undefined;
 
   constructor(planned: PlannedRestore, target: RestoreSteps, options: TransferOptions) {
     this.#planned = planned;
@@ -175,7 +151,7 @@ export class RecordTransfer {
   async end(state: ArchivedState): Promise<void> {
     const { source, startOffset, endOffset } = this.#planned.plan;
     if (this.#wasRestored) return;
-    this.#countedBytes = await this.#target.end(source, endOffset, state, startOffset);
+    await this.#target.end(source, endOffset, state, startOffset);
   }
 
   /** Compares the available topic if {@link send} could not. @throws as {@link send} */
@@ -217,12 +193,6 @@ export class RecordTransfer {
       restoredRecords: this.#restoredRecords,
       restoredBytes: this.#restoredBytes,
       check: this.#check,
-      extent: this.#extent && {
-        ...this.#extent,
-        bytes:
-          this.#countedBytes ??
-          this.#extent.bytes + (plan.endOffset - startOffset) * OVERHEAD_BYTES,
-      },
       lost: [...this.#lost.values()].sort((left, right) => left.first - right.first),
       notes: this.#notes,
       cut: isWhole ? plan.cut : { ...plan.cut, completeUs: 0 },
@@ -238,27 +208,8 @@ export class RecordTransfer {
     const { mayBeInexact } = this.#options;
     const blocks = readSlices(archive, plan.slices, from, to, mayBeInexact ? onLost : undefined);
     for await (const archived of blocks) {
-      const sliced = plan.omitted ? withoutRanges(archived, plan.omitted) : archived;
-      if (sliced.end > this.#measuredEnd) this.#measure(sliced);
-      yield sliced;
+      yield plan.omitted ? withoutRanges(archived, plan.omitted) : archived;
     }
-  }
-
-  #measure({ bytes: encoded, block, first, end }: SlicedBlock): void {
-    const { offsets, appendTimesUs, starts, ends } = block;
-    this.#measuredEnd = end;
-    const low = offsets.findIndex((offset) => offset >= first);
-    const high = offsets.findLastIndex((offset) => offset < end);
-    if (low < 0 || high < low) return;
-    const { firstTimeUs = elementAt(appendTimesUs, low), bytes = 0 } = this.#extent ?? {};
-    const ratio = block.isCompressed ? Math.min(1, encoded.length / block.bytes.length) : 1;
-    const bodyBytes = elementAt(ends, high) - elementAt(starts, low);
-    const added = Math.ceil(ratio * bodyBytes);
-    this.#extent = {
-      firstTimeUs,
-      lastTimeUs: elementAt(appendTimesUs, high),
-      bytes: bytes + added,
-    };
   }
 
   async #sendRest(expected: ExpectedRecords): Promise<void> {

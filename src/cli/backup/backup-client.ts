@@ -288,7 +288,7 @@ function remoteSteps(
         keepRecords,
         sizes: Buffer.from(sizes, "base64"),
       };
-      return optionalNumber((await repeat((client) => client.endRestore(request))).countedBytes);
+      await repeat((client) => client.endRestore(request));
     },
   };
 }

@@ -16,7 +16,6 @@ export const REMEDIES = {
   inexact: "To restore what the archive has",
   allowMissing: "To restore the other partitions and leave these empty",
   backUp: "To copy the missing data from the original topic and try again",
-  keepRecords: "To delete the topic and restore it with all records",
   addAccess: "To add the missing ones",
   olderAccess: "To restore that list",
   review: "To review them as an administrator",

@@ -103,15 +103,6 @@ export async function adviseRename(topic: WholeTopic, request: ClusterRequest): 
   return advise("rename", lineFor(topic, request).print({ as }));
 }
 
-/** For a restored topic whose retention removes records. */
-export async function adviseKeeping(topic: WholeTopic, request: ClusterRequest): Promise<string> {
-  const { name = topic.name } = request;
-  if (!isReplaceable(topic, request)) return await adviseRename(topic, request);
-  const keeping = { ...request, line: request.line.with({ "keep-records": true }) };
-  const line = lineFor(topic, keeping);
-  return advise("keepRecords", line.printDeletion(name), line.print());
-}
-
 /** `default` cannot be deleted, and a command for some partitions would not bring the others back. */
 function isReplaceable(topic: WholeTopic, request: ClusterRequest): boolean {
   const { name = topic.name, given, skipped } = request;

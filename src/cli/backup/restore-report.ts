@@ -5,8 +5,6 @@ import type { RestoredPartition } from "../../archive/restore.ts";
 import { findSplit } from "../../archive/restoring/transaction-cuts.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { printNames } from "../../base/text.ts";
-import { printSizeRoughly } from "../results.ts";
-import type { ServerConnection } from "../server-connection.ts";
 import { printTime } from "../time.ts";
 
 /**
@@ -95,28 +93,4 @@ export function describeSplit(restored: readonly RestoredPartition[]): string | 
   if (split === undefined) return undefined;
   const listOf = (names: readonly string[]) => printNames(names.map((name) => ({ name })));
   return `Transactions may have been restored only in part. The last ones in ${listOf(split.having)} may lack their records, offsets or settlements in ${listOf(split.lacking)}. Check the applications that use them: see docs/operations/restore.md`;
-}
-
-/** Warns if retention is about to remove restored records. Every permission on a topic includes GetTopic. */
-export async function describeRetention(
-  topic: string,
-  restored: readonly RestoredPartition[],
-  { topics }: ServerConnection,
-): Promise<string | undefined> {
-  const found = await topics.getTopic({ topic, includePartitions: true }).catch(() => undefined);
-  // With the defaults of the target, which may differ from those of the original.
-  const settings = found?.topic?.effectiveSettings;
-  if (settings === undefined)
-    return `Cannot read the retention of topic ${topic}, which may remove old records`;
-  const ageUs =
-    Number(settings.retentionAge?.seconds ?? 0) * 1e6 + (settings.retentionAge?.nanos ?? 0) / 1e3;
-  const extents = restored.flatMap(({ extent }) => extent ?? []);
-  const isExpired = (timeUs: number) => ageUs > 0 && Date.now() * 1_000 - timeUs >= ageUs;
-  if (extents.some(({ firstTimeUs }) => isExpired(firstTimeUs))) {
-    const share = extents.every(({ lastTimeUs }) => isExpired(lastTimeUs)) ? "All" : "Some";
-    return `${share} records of topic ${topic} are older than its retention age and will be removed`;
-  }
-  const bytesMax = Number(settings.retentionBytes ?? 0);
-  if (bytesMax === 0 || extents.every(({ bytes }) => bytes <= bytesMax)) return undefined;
-  return `Topic ${topic} exceeds its retention size of ${printSizeRoughly(bytesMax)}, so its oldest records may be removed`;
 }

@@ -3,6 +3,7 @@
 import { Code } from "@connectrpc/connect";
 import { parseSource, type RestoreSource } from "../../archive/restoring/restore-source.ts";
 import { partitionName } from "../../base/partitions.ts";
+import { readDefaults } from "../../client-core/removals.ts";
 import { failureOf } from "../client/failure.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { repeating } from "./backup-client.ts";
@@ -24,6 +25,7 @@ const STEM_LENGTH_MAX = 220;
 export class TargetCluster {
   readonly #server: ServerConnection;
   readonly #repeat: ReturnType<typeof repeating>;
+  #defaults: ReturnType<typeof readDefaults> | undefined;
 
   constructor(server: ServerConnection) {
     this.#server = server;
@@ -32,6 +34,12 @@ export class TargetCluster {
 
   async id(): Promise<string | undefined> {
     return (await this.#server.cluster.getStatus({}).catch(asUnknown))?.clusterId;
+  }
+
+  /** Read once, because a restore may replace the settings of the topic that shows them. */
+  defaults(): ReturnType<typeof readDefaults> {
+    this.#defaults ??= readDefaults(this.#server.topics);
+    return this.#defaults;
   }
 
   /** The names of the topics that the caller may see. */

@@ -10,7 +10,11 @@ import {
   type WholeTopic,
   wholeTopics,
 } from "../../archive/format/partitioned-topics.ts";
-import { type RestoredPartition, restoreTopic } from "../../archive/restore.ts";
+import {
+  type RestoredPartition,
+  type RestoreOptions,
+  restoreTopic,
+} from "../../archive/restore.ts";
 import { restorePartitions } from "../../archive/restore-partitions.ts";
 import { findAccess } from "../../archive/restoring/archived-access.ts";
 import {
@@ -51,11 +55,12 @@ import {
   isSplitUnexpectedly,
   type WantedTopic,
 } from "../backup/restore-cut.ts";
-import { adviseKeeping, adviseRename, withRemedies } from "../backup/restore-remedies.ts";
-import { describeDifferences, describeRetention } from "../backup/restore-report.ts";
+import { adviseRename, withRemedies } from "../backup/restore-remedies.ts";
+import { describeDifferences } from "../backup/restore-report.ts";
+import { confirmExpiry } from "../backup/restore-retention.ts";
 import { TargetCluster } from "../backup/target-cluster.ts";
 import { RESTORE_STEPS, type TopicTurn, withProgress } from "../backup/topic-progress.ts";
-import { COUNT, type Command, flag, OUTPUT_FLAG } from "../command.ts";
+import { COUNT, type Command, flag, OUTPUT_FLAG, YES_FLAG } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { endingOf } from "../errors.ts";
 import { SERVER_FLAGS, type ServerConnection, withServer } from "../server-connection.ts";
@@ -111,13 +116,14 @@ export const restoreCommand: Command = {
     ),
     flag(
       "--keep-records",
-      "Turn off retention on the topics that keep their names. Otherwise it may remove old records immediately.",
+      "Turn off retention on the topics that keep their names. Otherwise, if retention would remove restored records at once, the command says how many at most, and asks for confirmation.",
     ),
     flag(
       "--access",
       "Add missing tokens and grants from the archive, even if the cluster already has its own.",
     ),
     flag("--list", "List the contents of the archive without restoring anything."),
+    YES_FLAG,
     OUTPUT_FLAG,
     ...SERVER_FLAGS,
   ],
@@ -152,6 +158,7 @@ export const restoreCommand: Command = {
       topicId,
       untilUs,
       keepsRecords: input.has("keep-records"),
+      isConfirmed: input.has("yes"),
       mayBeInexact: input.has("inexact"),
       allowsMissing: input.has("allow-missing"),
       ignoresCuts: input.has("ignore-cuts"),
@@ -172,6 +179,7 @@ export const restoreCommand: Command = {
 interface Request extends RestoreRequest {
   readonly server: ServerConnection;
   readonly keepsRecords: boolean;
+  readonly isConfirmed: boolean;
   readonly addsAccess: boolean;
   readonly ignoresCuts: boolean;
 }
@@ -232,7 +240,9 @@ async function restoreCluster(
       if (only?.length === 0) return;
       const cut = chosen?.topicIds.has(topic.topicId) ? chosen.cut : undefined;
       const keepsRecords = request.keepsRecords || (request.name ?? topic.name) !== topic.name;
-      const restore = { ...request, keepsRecords, only, cut, turn };
+      const asks = !keepsRecords && !request.isConfirmed;
+      const confirm = asks ? confirmExpiry(topic.name, request.target, context) : undefined;
+      const restore = { ...request, keepsRecords, confirm, only, cut, turn };
       restored.push(...(await restoreChosen(topic, restore, context)));
     } catch (thrown) {
       const { aborted } = context.interrupted;
@@ -295,7 +305,7 @@ function unknownTopics(
   return unreadable.filter(({ topicId }) => listed.every((topic) => topic.topicId < topicId));
 }
 
-interface Restore extends Request, ClusterRequest {
+interface Restore extends Request, ClusterRequest, Pick<RestoreOptions, "confirm"> {
   /** See {@link lostPartitionIds}. */
   readonly lostIds: number;
   /** See {@link wantedPartitions}. */
@@ -334,7 +344,7 @@ async function restoreChosen(
   restore: Restore,
   context: CommandContext,
 ): Promise<RestoredPartition[]> {
-  const { store, server, keepsRecords, untilUs, name = topic.name } = restore;
+  const { store, untilUs, name = topic.name } = restore;
   const work = topic.partitions === undefined ? restorePlain : restorePartitioned;
   const restored = await work(topic, restore, context);
   for (const line of describeDifferences(name, restored, topic.doubt, untilUs)) context.say(line);
@@ -353,8 +363,6 @@ async function restoreChosen(
       `Topic ${name} was already restored from this archive and was left unchanged. ${await adviseRename(topic, restore)}`,
     );
   }
-  const warning = isNew && !keepsRecords && (await describeRetention(name, restored, server));
-  if (warning) context.say(`${warning}. ${await adviseKeeping(topic, restore)}`);
   printRestored(name, restored, topic.partitions && topic.partitionCount, context);
   return restored;
 }

@@ -88,7 +88,6 @@ test("four blocks are in flight, and are sent again from the one that was not ta
     calls: "0-2 2-4 4-6 6-8 8-10 2-4 4-6 6-8 8-10 10-12 end",
     restoredRecords: 12,
     check: { count: 12 },
-    extent: { firstTimeUs: 0, lastTimeUs: 110, bytes: 12 * 47 },
   });
 });
 

@@ -59,7 +59,7 @@ async function sentSources(archivedSource: string, reason?: ProglogError["reason
     if (sent.push(source) === 1 && reason) throw new ProglogError(reason, "Refused");
     return { nextOffset: 0, isDone: false };
   };
-  const steps = underSameName({ restore, end: async () => 0 }, restoredFrom(archivedSource).state);
+  const steps = underSameName({ restore, end: async () => {} }, restoredFrom(archivedSource).state);
   for (const offset of [0, 1]) await steps.restore("s", emptyBlock(offset));
   return sent;
 }

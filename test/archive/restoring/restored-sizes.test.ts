@@ -62,8 +62,7 @@ for (const isLimitedLater of [false, true]) {
     const { node, maintain, statusOf } = await start(t);
     await node.topics.create("t", { ...COMPRESSED, ...(isLimitedLater ? {} : LIMIT) });
     await appendSimilar(node, "t", 4);
-    const { extent } = await copy(node);
-    assert.equal(extent?.bytes, statusOf("t").diskBytes);
+    await copy(node);
     assert.ok(statusOf("copy").diskBytes > 4 * LIMIT.retentionBytes);
     for (const name of ["t", "copy"]) await node.topics.update(name, LIMIT, []);
     for (const expected of [0, 0, 0, 0, 8, 16, 24, 32, 40]) {

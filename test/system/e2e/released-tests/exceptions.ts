@@ -20,6 +20,13 @@ const GROUP_DEFAULTS = {
 
 export const EXCEPTIONS: readonly Exception[] = [
   {
+    version: "0.21.0",
+    upgradeNote: "Commands ask before they remove or skip records.",
+    file: "test/cli/backup.test.ts",
+    name: "manage is enough for a verified restore, which warns if retention will remove some records",
+    error: /1 record restored/,
+  },
+  {
     ...GROUP_DEFAULTS,
     file: SCENARIOS_FILE,
     name: "failing jobs: createQueue applies its options, and names the commands for a queue that differs",
