@@ -337,21 +337,52 @@ func (g *Group) Resume(ctx context.Context) error {
 	return err
 }
 
-// Seek moves the consumer group, to replay or skip records, once its records in flight are settled. The position cannot
-// be a cursor. In a partitioned topic, [FromOffset] and [FromLast] need [Group.SeekPartition].
-func (g *Group) Seek(ctx context.Context, to Position) error { return g.seek(ctx, g.topic, to) }
+// MoveOptions are the options of [Group.Move].
+type MoveOptions struct {
+	// Partition moves the group in only this partition. In a partitioned topic, [FromOffset] and [FromLast] need it.
+	Partition *int
+	// SkipUnfinished skips the unfinished jobs before the new position even if the group moves back.
+	SkipUnfinished bool
+}
+
+// MoveResult is the result of [Group.Move].
+type MoveResult struct {
+	// Skipped is the number of unfinished jobs that the move skips. It is nil if the server could not count them.
+	Skipped *uint64
+}
+
+// Move moves the consumer group, to replay or skip records, once its records in flight are settled. A move back keeps
+// the unfinished jobs before the new position. The position cannot be a cursor.
+func (g *Group) Move(ctx context.Context, to Position, options MoveOptions) (MoveResult, error) {
+	t := g.topic
+	if options.Partition != nil {
+		t = t.Partition(*options.Partition)
+	}
+	response := &pb.MoveGroupResponse{}
+	if err := g.move(ctx, t, to, options.SkipUnfinished, response); err != nil {
+		return MoveResult{}, err
+	}
+	return MoveResult{Skipped: response.SkippedRecords}, nil
+}
+
+// Seek is [Group.Move] without options or a result.
+func (g *Group) Seek(ctx context.Context, to Position) error {
+	_, err := g.Move(ctx, to, MoveOptions{})
+	return err
+}
 
 // SeekPartition is like [Group.Seek], but moves the group in only one partition.
 func (g *Group) SeekPartition(ctx context.Context, partition int, to Position) error {
-	return g.seek(ctx, g.topic.Partition(partition), to)
+	_, err := g.Move(ctx, to, MoveOptions{Partition: &partition})
+	return err
 }
 
-func (g *Group) seek(ctx context.Context, t *Topic, to Position) error {
+func (g *Group) move(ctx context.Context, t *Topic, to Position, skips bool, response *pb.MoveGroupResponse) error {
 	if err := cmp.Or(g.check(), t.err, to.err); err != nil {
 		return err
 	}
-	request := &pb.MoveGroupRequest{Group: g.name}
-	c := newCall("GroupService/MoveGroup", request, &pb.MoveGroupResponse{})
+	request := &pb.MoveGroupRequest{Group: g.name, SkipUnfinished: skips}
+	c := newCall("GroupService/MoveGroup", request, response)
 	switch {
 	case to.cursor != nil:
 		return invalid("a consumer group cannot move to a cursor")

@@ -516,7 +516,23 @@ func TestDeadLettersAndSeek(t *testing.T) {
 		expect(4)(lagAfter(group.Seek(ctx, FromStart())))
 		expect(0)(lagAfter(group.Seek(ctx, FromEnd())))
 		expect(4/partitions - 1)(lagAfter(group.SeekPartition(ctx, partitions-1, FromOffset(1))))
-		expect(0)(lagAfter(group.Seek(ctx, FromTime(time.Now().Add(time.Hour)))))
+		future := FromTime(time.Now().Add(time.Hour))
+		expect(0)(lagAfter(group.Seek(ctx, future)))
+
+		skipped := func(to Position, options MoveOptions) (int, error) {
+			moved, err := group.Move(ctx, to, options)
+			if moved.Skipped == nil {
+				return -1, err
+			}
+			return int(*moved.Skipped), err
+		}
+		expect(0)(skipped(FromStart(), MoveOptions{}))
+		expect(4)(skipped(FromEnd(), MoveOptions{}))
+		expect(0)(skipped(FromStart(), MoveOptions{}))
+		reject(4)
+		expect(4)(group.RetryAllDeadLetters(ctx))
+		expect(0)(skipped(future, MoveOptions{}))
+		expect(4)(skipped(future, MoveOptions{SkipUnfinished: true}))
 	}
 }
 

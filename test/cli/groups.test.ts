@@ -100,10 +100,15 @@ test("the library keeps unfinished jobs in a move to a time, and skips them in o
   const log = connect(`http://${server.address}`);
   t.after(() => log.close());
   const admin = createAdmin(log);
-  assert.equal(await admin.seekGroup("library", "g", new Date("2100-01-01")), 4);
+  const future = new Date("2100-01-01");
+  assert.deepEqual(await admin.seekGroup("library", "g", future), { offset: 4, skippedRecords: 0 });
   assert.equal((await admin.getGroup("library", "g")).lag, 2);
-  assert.equal(await admin.seekGroup("library", "g", "end"), 4);
+  assert.deepEqual(await admin.seekGroup("library", "g", "end"), { offset: 4, skippedRecords: 2 });
   assert.equal((await admin.getGroup("library", "g")).lag, 0);
+
+  await withUnfinishedJobs("skipping");
+  const moved = await admin.seekGroup("skipping", "g", future, { skipUnfinished: true });
+  assert.deepEqual([moved.skippedRecords, (await admin.getGroup("skipping", "g")).lag], [2, 0]);
 });
 
 test("members print what is left, each record once, and a group goes on where it was", async () => {

@@ -105,7 +105,7 @@ test("a consumer group takes every setting, shows its lag, and can be moved", as
   assert.deepEqual([created.settings, created.lag], [settings, 2]);
 
   const lagAfter = async (to: Parameters<Admin["seekGroup"]>[2]) => [
-    await admin.seekGroup("lag", "g", to),
+    (await admin.seekGroup("lag", "g", to)).offset,
     (await admin.getGroup("lag", "g")).lag,
   ];
   assert.deepEqual(await lagAfter("end"), [3, 0]);

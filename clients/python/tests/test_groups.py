@@ -4,6 +4,7 @@ import asyncio
 import concurrent.futures
 import threading
 from collections.abc import Callable
+from datetime import datetime, timezone
 from typing import Any
 
 import pytest
@@ -119,8 +120,13 @@ def test_dead_letters_and_seek(request: Any, kind: str) -> None:
     assert group.skip_dead_letters(letters[:1]) == 1
     assert (group.skip_dead_letters("all"), group.info().dead_letters) == (3, 0)
 
-    group.seek("start")
+    assert group.seek("start") == 0
     assert group.info().lag == 5
-    group.seek("end")
+    assert group.seek("end") == 5
+    group.seek("start")
+    work(group, 5, lambda record: record.dead_letter("invalid"))
+    assert group.retry_dead_letters("all") == 5
+    future = datetime(2100, 1, 1, tzinfo=timezone.utc)
+    assert (group.seek(future), group.seek(future, skip_unfinished=True)) == (0, 5)
     group.seek(-1, partition=last.partition)
     assert group.info().lag == 1

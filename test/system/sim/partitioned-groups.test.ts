@@ -275,8 +275,11 @@ test("lag, seeking and dead letters are available for the topic and for each par
     await world.sleep(6_000);
     const { lagHistory } = await rpc.groups.getGroup({ ...ALL, includeLagHistory: true });
     assert.equal(lagHistory?.samples.at(-1)?.lagRecords, 9n);
-    assert.equal(await admin.seekGroup("events", "h", "end"), undefined);
-    assert.equal(await admin.seekGroup("events", "h", 1, { partition: 2 }), 1);
+    assert.deepEqual(await admin.seekGroup("events", "h", "end"), {
+      offset: undefined,
+      skippedRecords: 9,
+    });
+    assert.equal((await admin.seekGroup("events", "h", 1, { partition: 2 })).offset, 1);
     assert.deepEqual(await lags(), [2, 0, 0, 2, 0, 0, 0]);
     await admin.seekGroup("events", "h", new Date(1));
     assert.deepEqual(await lags(), [9, 0, 3, 3, 0, 0, 3]);

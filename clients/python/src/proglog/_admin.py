@@ -381,15 +381,20 @@ class GroupAdmin:
             )
             await self._change("UpdateGroup", request, True, None)
 
-    async def seek(self, start: Start, partition: int | None) -> None:
+    async def seek(self, start: Start, partition: int | None, skip_unfinished: bool) -> int | None:
         fields = start_fields(start)
+        skips = to_flag(skip_unfinished, "skip_unfinished")
 
-        async def move(name: str) -> None:
-            request = groups.MoveGroupRequest(topic=name, group=self.name, **fields)
+        async def move(name: str) -> int | None:
+            request = groups.MoveGroupRequest(
+                topic=name, group=self.name, skip_unfinished=skips, **fields
+            )
             # A retry would skip the records that were appended in the meantime.
-            await self._change("MoveGroup", request, "last_records" not in fields, None)
+            response = await self._change("MoveGroup", request, "last_records" not in fields, None)
+            moved = cast(groups.MoveGroupResponse, response)
+            return moved.skipped_records if moved.HasField("skipped_records") else None
 
-        await call_partition(self.topic, to_partition(partition), move)
+        return await call_partition(self.topic, to_partition(partition), move)
 
     async def delete(self) -> None:
         await self._transport.call(
@@ -405,10 +410,10 @@ class GroupAdmin:
         request: groups.CreateGroupRequest | groups.UpdateGroupRequest | groups.MoveGroupRequest,
         is_repeatable: bool,
         deadline: float | None,
-    ) -> None:
+    ) -> object:
         """Servers before 0.5.0 refuse `include_partitions`, so it is set only when needed."""
         try:
-            await self._transport.call(
+            return await self._transport.call(
                 f"GroupService/{method}",
                 request,
                 getattr(groups, f"{method}Response"),
@@ -419,7 +424,7 @@ class GroupAdmin:
             if error.reason != "PARTITION_REQUIRED" or request.include_partitions:
                 raise
             request.include_partitions = True
-            await self._change(method, request, is_repeatable, deadline)
+            return await self._change(method, request, is_repeatable, deadline)
 
 
 def _erasure_of(status: topics.TopicStatus) -> KeyErasure | None:

@@ -102,9 +102,17 @@ class Group(GroupHandle[V]):
         """Delete the group and its progress."""
         await self._client.call_async(self._admin.delete())
 
-    async def seek(self, start: Start, *, partition: int | None = None) -> None:
-        """Move the group, to replay or skip records, once its records in flight are settled."""
-        await self._client.call_async(self._admin.seek(start, partition))
+    async def seek(
+        self, start: Start, *, partition: int | None = None, skip_unfinished: bool = False
+    ) -> int | None:
+        """Move the group, to replay or skip records, once its records in flight are settled.
+
+        A move back keeps the unfinished jobs before the new position, unless `skip_unfinished` is
+        set. In a partitioned topic, an offset or a number of last records needs `partition`.
+
+        Return the number of unfinished jobs that the move skips, or None if it is unknown.
+        """
+        return await self._client.call_async(self._admin.seek(start, partition, skip_unfinished))
 
     async def list_dead_letters(
         self, *, limit: int | None = None, partition: int | None = None

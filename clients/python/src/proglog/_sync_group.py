@@ -111,12 +111,17 @@ class Group(GroupHandle[V]):
         """Delete the group and its progress."""
         self._client.call(self._admin.delete()).result()
 
-    def seek(self, start: Start, *, partition: int | None = None) -> None:
+    def seek(
+        self, start: Start, *, partition: int | None = None, skip_unfinished: bool = False
+    ) -> int | None:
         """Move the group, to replay or skip records, once its records in flight are settled.
 
-        In a partitioned topic, an offset or a number of last records needs `partition`.
+        A move back keeps the unfinished jobs before the new position, unless `skip_unfinished` is
+        set. In a partitioned topic, an offset or a number of last records needs `partition`.
+
+        Return the number of unfinished jobs that the move skips, or None if it is unknown.
         """
-        self._client.call(self._admin.seek(start, partition)).result()
+        return self._client.call(self._admin.seek(start, partition, skip_unfinished)).result()
 
     def list_dead_letters(
         self, *, limit: int | None = None, partition: int | None = None
