@@ -117,7 +117,8 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
 
 /** The servers as the user wrote them, and their URLs. @throws {UsageError} */
 export function readServers(input: CommandInput, context: CommandContext, tls: TransportTls) {
-  const text = flagOrEnv("server", input, context) ?? DEFAULT_SERVER;
+  // An empty flag is an error, so that an unset variable does not select the local server.
+  const text = input.value("server") ?? flagOrEnv("server", input, context) ?? DEFAULT_SERVER;
   const names = splitList(text);
   if (names.length === 0)
     throw new UsageError(`Cannot read --server: "${text}" contains no address`);

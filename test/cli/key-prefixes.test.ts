@@ -56,7 +56,6 @@ for (const topic of Object.keys(TOPICS)) {
     assert.equal(await read("--key-prefix ann/ --newest-first"), "deleted v6 v5 v4 v2 v0");
     assert.equal(await read("--key-prefix ann/ --offset -5"), "v2 v4 v5 v6 deleted");
     assert.equal(await read("--key-prefix-base64 Ym9i"), "v1");
-    assert.equal(await read("--key-prefix= -n 2"), "v0 v1");
     assert.equal(await read("--key-prefix cy/"), "");
     const time = await linesOf(`consume ${topic} --key anna/a --format %d\\n`);
     assert.equal(await read(`--key-prefix ann/ --offset @${time} -n 2`), "v4 v5");
@@ -68,7 +67,7 @@ for (const topic of Object.keys(TOPICS)) {
   test(`latest lists the keys of topic ${topic}, most recent first and without deleted ones`, async () => {
     const list = (flags: string) => linesOf(`latest ${topic} ${flags}`);
     assert.equal(await list("--key-prefix ann/"), "v6 v5 v2");
-    assert.equal(await list("--key-prefix= --format %k\\n"), "ann/d ann/a anna/a ann/b bob/a");
+    assert.equal(await list("--all-keys --format %k\\n"), "ann/d ann/a anna/a ann/b bob/a");
     assert.equal(await list("--key-prefix ann -n 3 --format %V%k\\n"), "2ann/d 2ann/a 2anna/a");
     assert.equal(await list("--key-prefix ann -n 0"), "");
     assert.equal(
@@ -115,6 +114,11 @@ test("flags that conflict with a prefix are refused", async () => {
     ["consume many --key-prefix a --offset 1", /Add --partition N/],
     ["latest one --key-base64 YQ== --key-prefix=", /Cannot use --key-prefix with --key-base64/],
     ["latest one --key-prefix-base64 %", /--key-prefix-base64: "%" is not base64/],
+    ["consume one --key-prefix=", /--key-prefix: the prefix is empty/],
+    ["latest one --key-prefix=", /--key-prefix: the prefix is empty/],
+    ["latest one --key-prefix-base64=", /--key-prefix-base64: the prefix is empty/],
+    ["latest one --all-keys --key-prefix a", /Cannot use --all-keys with --key-prefix/],
+    ["latest one --all-keys --server=", /--server: "" contains no address/],
     ["latest one --key a -n 1", /Cannot use --count without --key-prefix/],
   ] as const) {
     const { code, stderr } = await server.run(line.split(" "));

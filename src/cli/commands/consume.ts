@@ -107,7 +107,7 @@ export const consumeCommand = serverCommand({
     "The partitions of a partitioned topic are merged by append time, but a partition that takes more than a second to respond does not hold back the others. The records of each key always stay in order. -N and @TIME apply to the whole topic. An offset belongs to one partition, so --offset N needs --partition or --key. If a partition cannot be read, the command fails and names it; with --follow, it reports the partition and keeps retrying while it reads the others.",
     "A cursor is a position in all partitions that are read. --cursor-file saves it at the end and about once a second, and only after the records before it have been written to standard output. If the command is killed, the next run repeats the records since then.",
     "With --key, -N and --count count only the records that have the key. The key can be at most 1,024 bytes. The first reads by key in a large topic are slower, because the server has to scan the topic once. In a topic that is partitioned by client, all partitions are searched.",
-    "--key-prefix works in the same way, but searches all partitions, and an empty prefix selects every record. A prefix that ends with the topic's prefix-delimiter is indexed. Others are slower, because the server searches the records of a shorter prefix, or the whole topic.",
+    "--key-prefix works in the same way, but searches all partitions. A prefix that ends with the topic's prefix-delimiter is indexed. Others are slower, because the server searches the records of a shorter prefix, or the whole topic.",
     "--offset N assumes that you are resuming an earlier read. In a compacted topic, the command fails with exit code 3 if tombstones at or after N may have been removed, because you would miss those deletions. Add --anew to read from there anyway. Compaction leaves gaps in the offsets, so the first record printed may come after N.",
     "A consumer group keeps its own position, which `proglog queue create` sets to the oldest record, and `proglog group move` changes. A record is acknowledged once it has been written to standard output, once the --exec command exits with code 0, or once the --post request gets a status from 200 to 299. Otherwise it is delivered again, to this member or another one. Without --follow, the command exits as soon as no record is ready for delivery.",
     "When a record has failed as many times as the group's `--max-attempts`, it is dead-lettered, and its key is blocked until you run `job retry` or `job cancel`. `proglog queue get` shows how long that takes.",
@@ -289,7 +289,7 @@ export const latestCommand = serverCommand({
       "Print two accounts as they were at the same moment.",
     "proglog latest chat --key-prefix ann/ -n 10 --format '%k %v\\n'":
       "Print the ten most recently written keys that begin with ann/, with their values.",
-    "proglog latest orders --key-prefix '' --format '%k\\n'": "List all keys, without values.",
+    "proglog latest orders --all-keys --format '%k\\n'": "List all keys, without values.",
   },
   arguments: [{ name: "TOPIC", help: "Topic to read." }],
   flags: [
@@ -297,12 +297,10 @@ export const latestCommand = serverCommand({
     flag("--key-base64 BASE64", "Like --key, for a binary key encoded in base64.", {
       isRepeatable: true,
     }),
-    flag(
-      "--key-prefix TEXT",
-      "List the keys that begin with this text, most recent first. An empty text lists all keys.",
-    ),
+    flag("--key-prefix TEXT", "List the keys that begin with this text, most recent first."),
     BINARY_PREFIX_FLAG,
-    flag("-n, --count COUNT", "With --key-prefix, exit after this many keys."),
+    flag("--all-keys", "List all keys, as --key-prefix lists those of a prefix."),
+    flag("-n, --count COUNT", "With --key-prefix or --all-keys, exit after this many keys."),
     flag(
       "--partition N",
       "Partition to look in. --key requires it if the topic is partitioned by client.",
@@ -321,11 +319,12 @@ export const latestCommand = serverCommand({
   async call(server, input, context) {
     const named = readPartition(input, input.argument("TOPIC"));
     const keys = readKeys(input);
-    const keyPrefix = readPrefix(input);
+    const filter = KEY_FLAG_NAMES.find((name) => input.has(name));
+    if (input.has("all-keys") && filter !== undefined)
+      throw new UsageError(`Cannot use --all-keys with --${filter}: specify only one of them`);
+    const keyPrefix = input.has("all-keys") ? new Uint8Array() : readPrefix(input);
     if (keys.length === 0 && keyPrefix === undefined) {
-      throw new UsageError(
-        "Cannot read without a key: add --key, or --key-prefix '' to list all keys",
-      );
+      throw new UsageError("Cannot read without a key: add --key, or --all-keys to list all keys");
     }
     const formatText = input.value("format") ?? "text";
     const format = parseFormat(formatText, named.topic);
@@ -343,7 +342,8 @@ export const latestCommand = serverCommand({
       });
       return decoding?.finish();
     }
-    if (input.has("count")) throw new UsageError("Cannot use --count without --key-prefix");
+    if (input.has("count"))
+      throw new UsageError("Cannot use --count without --key-prefix or --all-keys");
     let topic = await addressOf(server, named.topic, named.partition);
     let where = "";
     const record = new ConsumedRecord();

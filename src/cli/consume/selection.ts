@@ -109,14 +109,14 @@ export function readSelection(input: CommandInput): Selection {
     );
   }
   const prefix = readPrefix(input);
-  if (prefix === undefined || prefix.length === 0) return { key, isNewestFirst };
+  if (prefix === undefined) return { key, isNewestFirst };
   return { key: prefix, isPrefix: true, isNewestFirst };
 }
 
 /** The flags that select keys. */
 export const KEY_FLAG_NAMES = ["key", "key-base64", "key-prefix", "key-prefix-base64"];
 
-/** The value of --key-prefix or --key-prefix-base64, which may be empty. @throws {UsageError} */
+/** The value of --key-prefix or --key-prefix-base64. An empty one is refused, so that an unset variable does not select all keys. @throws {UsageError} */
 export function readPrefix(input: CommandInput): Uint8Array | undefined {
   const [prefix, another] = [
     ...readTexts(input, "key-prefix"),
@@ -130,6 +130,11 @@ export function readPrefix(input: CommandInput): Uint8Array | undefined {
     );
   if (another !== undefined)
     throw new UsageError("Cannot read several prefixes at once: run the command once for each");
+  if (prefix.length === 0) {
+    throw new UsageError(
+      `Cannot read --${given[0]}: the prefix is empty. To select all keys, omit the flag, and give proglog latest the flag --all-keys`,
+    );
+  }
   return prefix;
 }
 
