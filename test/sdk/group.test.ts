@@ -255,5 +255,9 @@ test("a group that does not exist, and bad input, are errors", async () => {
   await assert.rejects(topic.group("none").run(handle), { reason: "GROUP_NOT_FOUND" });
   await assert.rejects(topic.group("none").run(handle, { concurrency: 0 }), /concurrency/);
   await assert.rejects(topic.group("none").run(undefined as never), /without a handler function/);
+  for (const generator of [function* () {}, async function* () {}]) {
+    await assert.rejects(topic.group("none").run(generator as never), /a generator function/);
+    await assert.rejects(log.transaction(generator as never), /a generator function/);
+  }
   assert.throws(() => topic.group(""), /without a name/);
 });

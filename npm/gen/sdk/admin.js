@@ -4,7 +4,7 @@
  * read do not load it. See docs/guides/typescript.md for examples.
  */
 import { describeUnarchived } from "../base/archive-status.js";
-import { checkNoOptions, wrongKind } from "../base/option-names.js";
+import { BOOLEAN, checkNoOptions, wrongKind } from "../base/option-names.js";
 import { partitionName, topicOfName } from "../base/partitions.js";
 import { layoutOf } from "../client-core/partition-layout.js";
 import { AdminCalls } from "./admin/calls.js";
@@ -179,23 +179,28 @@ function groupMethods(calls) {
             await calls.once("GroupService/DeleteGroup", groupOf(topic, group));
         },
         async seekGroup(name, group, to, options = {}) {
-            checkKnown(options, { partition: 1 });
+            checkKnown(options, { partition: 1, skipUnfinished: BOOLEAN });
             const topic = await addressOf(calls, name, options.partition);
-            const names = groupOf(topic, group);
+            const names = {
+                ...groupOf(topic, group),
+                ...(options.skipUnfinished && { skipUnfinished: true }),
+            };
             const start = startOf(to);
             // The server must tell the end, which skips the backlog, from a time that no record has reached, which does not.
             const isResolved = Boolean(start.lastRecords);
             const request = { ...names, ...(isResolved ? await resolve(calls, topic, to) : start) };
             // A retry would skip the records that were appended in the meantime.
             const send = (fields) => calls[start.lastRecords === 0 ? "once" : "repeatable"]("GroupService/MoveGroup", fields);
+            const skippedIn = ({ skippedRecords }) => skippedRecords === undefined ? undefined : countOf(skippedRecords);
             try {
-                return countOf((await send(request))["offset"]);
+                const moved = await send(request);
+                return { offset: countOf(moved["offset"]), skippedRecords: skippedIn(moved) };
             }
             catch (thrown) {
                 if (thrown.reason !== "PARTITION_REQUIRED")
                     throw thrown;
-                await send({ ...request, ...ALL_PARTITIONS });
-                return undefined;
+                const moved = await send({ ...request, ...ALL_PARTITIONS });
+                return { offset: undefined, skippedRecords: skippedIn(moved) };
             }
         },
     };

@@ -7,6 +7,7 @@ import { GroupStops } from "../../client-core/group-stops.ts";
 import { OutageLog } from "../../client-core/outage-log.ts";
 import { type CallFailure, isUnavailable } from "../../client-core/servers.ts";
 import { readStart } from "../arguments.ts";
+import { checkNoGenerator } from "../callbacks.ts";
 import { report } from "../logging.ts";
 import type { TopicCall } from "../session.ts";
 import type { FetchCalls } from "../transport/fetch-calls.ts";
@@ -36,6 +37,7 @@ export async function run(
   const settings = readRunOptions(call, isBatch);
   if (typeof handle !== "function")
     throw new TypeError("Cannot run a consumer group without a handler function");
+  checkNoGenerator(handle, "a handler");
   const handleOne: TransactionBatchHandler = (jobs, { transaction }) => {
     const job = jobs[0] as Job;
     const { record, attempt, isLastAttempt, idempotencyKey, retryAfter } = job;

@@ -1,5 +1,6 @@
 import { SIGNAL } from "../../base/option-names.ts";
 import { waitFor } from "../../base/wait.ts";
+import { checkNoGenerator } from "../callbacks.ts";
 import { checkKnown, invalid } from "../input.ts";
 import { ConflictTimeout } from "../keys/conflict-timeout.ts";
 import { canceled, type LogError } from "../log-error.ts";
@@ -16,6 +17,7 @@ export async function run(
   ...[work, options = {}]: TransactionArguments
 ): Promise<unknown> {
   if (typeof work !== "function") throw invalid(work, "a transaction", "a function");
+  checkNoGenerator(work, "a transaction");
   checkKnown(options, { signal: SIGNAL });
   const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
   const backoff = conflictBackoff(log.calls.random);

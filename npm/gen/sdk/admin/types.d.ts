@@ -313,13 +313,13 @@ export interface Admin {
     deleteGroup(topic: string, group: string): Promise<void>;
     /**
      * Moves a consumer group, to replay or skip records. It continues there once its records in flight are settled.
-     * A move back keeps the unfinished jobs before the new position.
+     * A move back keeps the unfinished jobs before the new position, unless `options.skipUnfinished` is set.
      * On a partitioned topic, an offset or a number of last records needs `options.partition`.
-     * @returns the offset at which it continues, or undefined for a whole partitioned topic
      */
     seekGroup(topic: string, group: string, to: Position, options?: {
         readonly partition?: number;
-    }): Promise<number | undefined>;
+        readonly skipUnfinished?: boolean;
+    }): Promise<SeekResult>;
     /** Lists the dead letters of a consumer group by partition and offset. */
     listDeadLetters(topic: string, group: string, options?: ListOptions): Promise<DeadLetter[]>;
     /** Delivers dead letters again, starting at attempt 1. @returns how many of the offsets were dead letters */
@@ -400,4 +400,11 @@ export interface ScheduleInfo {
     readonly nextRun: Date | undefined;
     /** True if no scheduler has appended the next run a minute after it was due. */
     readonly isOverdue: boolean;
+}
+/** The result of {@link Admin.seekGroup}. */
+export interface SeekResult {
+    /** The offset at which the group continues. Undefined for a whole partitioned topic. */
+    readonly offset: number | undefined;
+    /** The number of unfinished jobs that the move skips. Undefined if the server could not count them. */
+    readonly skippedRecords: number | undefined;
 }

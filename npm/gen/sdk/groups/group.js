@@ -8,6 +8,7 @@ import { GroupStops } from "../../client-core/group-stops.js";
 import { OutageLog } from "../../client-core/outage-log.js";
 import { isUnavailable } from "../../client-core/servers.js";
 import { readStart } from "../arguments.js";
+import { checkNoGenerator } from "../callbacks.js";
 import { report } from "../logging.js";
 import { warnOfLimit } from "../transport/retry.js";
 import { Attempts } from "./attempts.js";
@@ -25,6 +26,7 @@ export async function run(call, group, handle, isBatch) {
     const settings = readRunOptions(call, isBatch);
     if (typeof handle !== "function")
         throw new TypeError("Cannot run a consumer group without a handler function");
+    checkNoGenerator(handle, "a handler");
     const handleOne = (jobs, { transaction }) => {
         const job = jobs[0];
         const { record, attempt, isLastAttempt, idempotencyKey, retryAfter } = job;

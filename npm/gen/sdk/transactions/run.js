@@ -1,6 +1,7 @@
 // Generated from src/sdk/transactions/run.ts by "npm run generate -- code". Do not edit.
 import { SIGNAL } from "../../base/option-names.js";
 import { waitFor } from "../../base/wait.js";
+import { checkNoGenerator } from "../callbacks.js";
 import { checkKnown, invalid } from "../input.js";
 import { ConflictTimeout } from "../keys/conflict-timeout.js";
 import { canceled } from "../log-error.js";
@@ -10,6 +11,7 @@ import { Staging } from "./staging.js";
 export async function run(log, ...[work, options = {}]) {
     if (typeof work !== "function")
         throw invalid(work, "a transaction", "a function");
+    checkNoGenerator(work, "a transaction");
     checkKnown(options, { signal: SIGNAL });
     const signal = options.signal ? AbortSignal.any([log.closing, options.signal]) : log.closing;
     const backoff = conflictBackoff(log.calls.random);
