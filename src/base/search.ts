@@ -7,7 +7,8 @@ export function firstNotBefore(
   end: number,
   isBefore: (at: number) => boolean,
 ): number {
-  let [low, high] = [start, end];
+  let low = start;
+  let high = end;
   while (low < high) {
     const middle = low + Math.floor((high - low) / 2);
     if (isBefore(middle)) low = middle + 1;

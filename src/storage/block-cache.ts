@@ -45,6 +45,10 @@ export class BlockCache {
     this.#bytesMax = bytesMax;
   }
 
+  get bytesMax(): number {
+    return this.#bytesMax();
+  }
+
   shrink(): void {
     while (this.bytes > 0 && this.bytes > this.#bytesMax()) this.drop(this.#end.newer);
   }
@@ -66,10 +70,14 @@ export class BlockCache {
     return count;
   }
 
-  /** @returns false if this read must go to the file */
-  use(entry: Entry<unknown>): boolean {
+  touch(entry: Entry<unknown>): void {
     entry.unlink();
     entry.linkBefore(this.#end);
+  }
+
+  /** @returns false if this read must go to the file */
+  use(entry: Entry<unknown>): boolean {
+    this.touch(entry);
     this.#hitCount += 1;
     return this.#hitCount % HITS_MAX !== 0;
   }
@@ -109,6 +117,13 @@ export class CachedBlocks<Value> {
   use(key: number): Value | undefined {
     const entry = this.#entries?.get(key);
     return entry !== undefined && this.#cache.use(entry) ? entry.value : undefined;
+  }
+
+  /** As {@link use}, for a table that only leads to other reads. It never asks for a read of what is cached. */
+  get(key: number): Value | undefined {
+    const entry = this.#entries?.get(key);
+    if (entry !== undefined) this.#cache.touch(entry);
+    return entry?.value;
   }
 
   /**
