@@ -5,6 +5,7 @@ import { GatheredBytes, type Gathering } from "../../base/gathered-bytes.ts";
 import { socketBytes } from "../../platform/runtime.ts";
 import type { SizeLimit } from "../../service/limits.ts";
 import { tooLargeError } from "../../service/request-errors.ts";
+import { unreadableError } from "../fields.ts";
 import type { Encoded } from "../method.ts";
 
 /**
@@ -168,7 +169,7 @@ export class EnvelopeReader implements Gathering {
   #wantedBytes = ENVELOPE_HEADER_BYTES;
 
   /**
-   * @param endFlag marks envelopes that hold no message of the client; 0: there are none
+   * @param endFlag marks the envelope that ends a response, which no request may have; 0: there are none
    * @param compressed makes the error for a compressed message
    */
   constructor(endFlag: number, limit: SizeLimit, compressed: () => ProglogError) {
@@ -246,17 +247,14 @@ export class EnvelopeReader implements Gathering {
       this.#wantedBytes += byteLength;
       if (byteLength > 0) return undefined;
     }
-    if ((flags & this.#endFlag) === 0) {
-      messages.push(bytes.subarray(ENVELOPE_HEADER_BYTES));
-      this.#completeBuffer = this.#restBuffer;
-    }
+    messages.push(bytes.subarray(ENVELOPE_HEADER_BYTES));
+    this.#completeBuffer = this.#restBuffer;
     this.drop();
     return undefined;
   }
 
   /** Splits `bytes` from `from` on, where an envelope begins. */
   #split(bytes: Uint8Array, from: number, messages: Uint8Array[]): ProglogError | undefined {
-    const endFlag = this.#endFlag;
     const { length } = bytes;
     let at = from;
     while (length - at >= ENVELOPE_HEADER_BYTES) {
@@ -270,7 +268,6 @@ export class EnvelopeReader implements Gathering {
         break;
       }
       at = start + byteLength;
-      if ((flags & endFlag) !== 0) continue;
       const message = bytes.subarray(start, at);
       this.hasCopied = this.pool !== undefined;
       messages.push(this.hasCopied ? new Uint8Array(message) : message);
@@ -282,6 +279,7 @@ export class EnvelopeReader implements Gathering {
   #check(flags: number, byteLength: number): ProglogError | undefined {
     const { bytesMax, statedBytesMax, advice } = this.#limit;
     if (byteLength > bytesMax) return tooLargeError(statedBytesMax, advice);
-    return (flags & COMPRESSED_FLAG) === 0 ? undefined : this.#compressed();
+    if ((flags & COMPRESSED_FLAG) !== 0) return this.#compressed();
+    return (flags & this.#endFlag) === 0 ? undefined : unreadableError("unexpected end flag");
   }
 }

@@ -61,7 +61,7 @@ export interface Framing {
   readonly encodingHeader: string;
   /** False: the body is the message, without an envelope. */
   readonly hasEnvelopes: boolean;
-  /** Marks envelopes that hold no message of the client; 0: there are none. */
+  /** Marks the envelope that ends a response; 0: there are none. */
   readonly endFlag: number;
   /** The kinds of methods that use it. */
   readonly isFor: "unary" | "streams" | "all";

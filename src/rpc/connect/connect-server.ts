@@ -329,7 +329,7 @@ function answerStatus(call: Call, status: number, route: Route, allowed: string)
  */
 
 /** The library's words for unreadable bytes, whatever its code for them. */
-const UNREADABLE = /^(?:parse binary: |decompression failed)/;
+const UNREADABLE = /^(?:parse binary: |decompression failed|protocol error: incomplete envelope)/;
 /** And for a compressed message in a request that names no compression. */
 const NO_COMPRESSION = "received compressed envelope";
 

@@ -20,7 +20,7 @@ const COMPRESSED_FLAG = 1;
 /** What came out of a stream: messages, and then why there are no more. */
 interface Reading {
   readonly messages: readonly string[];
-  readonly end: "whole" | "cut" | "too large" | "compressed";
+  readonly end: "whole" | "cut" | "too large" | "compressed" | "end flag";
 }
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -34,7 +34,8 @@ function readByPieces(pieces: readonly Uint8Array[], endFlag: number): Reading {
   for (const piece of pieces) {
     const error = reader.read(piece, messages);
     if (error === undefined) continue;
-    const end = error.reason === "REQUEST_TOO_LARGE" ? "too large" : "compressed";
+    const refused = error.reason === "MESSAGE_INVALID" ? "end flag" : "compressed";
+    const end = error.reason === "REQUEST_TOO_LARGE" ? "too large" : refused;
     return { messages: messages.map(hex), end };
   }
   return { messages: messages.map(hex), end: reader.restBytes > 0 ? "cut" : "whole" };
@@ -50,9 +51,10 @@ function readAtOnce(bytes: Uint8Array, endFlag: number): Reading {
     const length = view.getUint32(at + 1);
     if (length > BYTES_MAX) return { messages, end: "too large" };
     if ((flags & COMPRESSED_FLAG) !== 0) return { messages, end: "compressed" };
+    if ((flags & endFlag) !== 0) return { messages, end: "end flag" };
     const end = at + HEADER_BYTES + length;
     if (end > bytes.length) return { messages, end: "cut" };
-    if ((flags & endFlag) === 0) messages.push(hex(bytes.subarray(at + HEADER_BYTES, end)));
+    messages.push(hex(bytes.subarray(at + HEADER_BYTES, end)));
     at = end;
   }
   return { messages, end: "whole" };
