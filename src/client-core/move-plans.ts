@@ -1,5 +1,6 @@
 /* Asks the server what a move of a consumer group would skip, so that the CLI and the console can have it confirmed. */
-import type { Client } from "@connectrpc/connect";
+import { type Client, ConnectError } from "@connectrpc/connect";
+import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb.ts";
 import type {
   GroupService,
   MovedPartition,
@@ -23,16 +24,23 @@ type Target<Request extends MoveGroupRequest | ResetKafkaOffsetsRequest> = Pick<
   "topic" | "group" | "start"
 > & { readonly topicId?: bigint };
 
+const UNCOUNTED = { skippedRecords: undefined, offset: undefined };
+
+/** A server of the previous release can move a group, but cannot count beforehand. */
+function unlessOlder(thrown: unknown): undefined {
+  const [info] = ConnectError.from(thrown).findDetails(ErrorInfoSchema);
+  if (info?.reason !== "FIELD_UNKNOWN") throw thrown;
+}
+
 /** In a single partition, the move does not skip records that are appended while the user decides. */
 export async function planMove(
   groups: Pick<Groups, "moveGroup">,
   target: Target<MoveGroupRequest> & { readonly skipUnfinished?: boolean },
 ): Promise<MovePlan<MoveGroupResponse>> {
   const request = { ...target, includePartitions: true };
-  const { offset, partitions, skippedRecords } = await groups.moveGroup({
-    ...request,
-    validateOnly: true,
-  });
+  const counted = await groups.moveGroup({ ...request, validateOnly: true }).catch(unlessOlder);
+  if (counted === undefined) return { ...UNCOUNTED, move: () => groups.moveGroup(request) };
+  const { offset, partitions, skippedRecords } = counted;
   const isSingle = partitions.length === 0;
   const skips = skippedRecords !== 0n;
   const isPinned = isSingle && (skips || target.start.case === "lastRecords");
@@ -49,8 +57,13 @@ export async function planKafkaMove(
   groups: Pick<Groups, "resetKafkaOffsets">,
   { start, ...names }: Target<ResetKafkaOffsetsRequest>,
 ): Promise<MovePlan<readonly MovedPartition[]>> {
-  const request = { ...names, start, validateOnly: true };
-  const { partitions, skippedRecords } = await groups.resetKafkaOffsets(request);
+  const request = { ...names, start };
+  const counted = await groups
+    .resetKafkaOffsets({ ...request, validateOnly: true })
+    .catch(unlessOlder);
+  if (counted === undefined)
+    return { ...UNCOUNTED, move: async () => (await groups.resetKafkaOffsets(request)).partitions };
+  const { partitions, skippedRecords } = counted;
   return {
     skippedRecords,
     offset: partitions.length === 1 ? partitions[0]?.offset : undefined,
