@@ -3,6 +3,8 @@ import type { ByteReader, ByteWriter } from "../base/bytes.ts";
 import {
   bytesOf,
   type Codec,
+  type CommandFormat,
+  type CommandFormats,
   type Decoded,
   INTEGER,
   kindOfTag,
@@ -13,7 +15,6 @@ import {
   TEXT,
 } from "../base/codec.ts";
 import type { Random } from "../base/environment.ts";
-import { type CommandFormat, type CommandFormats, LEVELS } from "../base/features.ts";
 import { DAY_MS } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
 import { GRANTS, type Grant, joinGrants, withoutGrants } from "./grants.ts";
@@ -125,28 +126,22 @@ const COMMANDS = {
   createToken: [
     1,
     struct({ name: TEXT, grants: GRANTS, limits: LIMITS, hash: HASH, expireTimeUs: INTEGER }),
-    LEVELS.access,
   ],
   /** Gives a token a new secret and keeps its grants. The old secret is accepted until `oldExpireTimeUs`. */
   replaceToken: [
     2,
     struct({ name: TEXT, hash: HASH, expireTimeUs: INTEGER, oldExpireTimeUs: INTEGER }),
-    LEVELS.access,
   ],
-  revokeToken: [3, struct({ name: TEXT }), LEVELS.access],
+  revokeToken: [3, struct({ name: TEXT })],
   /** Adds to what a name may do. */
-  grant: [4, GRANT, LEVELS.access],
+  grant: [4, GRANT],
   /** Without grants: removes all grants of the name, with its limits. */
-  revoke: [5, struct({ name: TEXT, grants: GRANTS }), LEVELS.access],
-  administrator: [6, ADMINISTRATOR, LEVELS.access],
-  ticketKey: [7, TICKET_KEY, LEVELS.tickets],
+  revoke: [5, struct({ name: TEXT, grants: GRANTS })],
+  administrator: [6, ADMINISTRATOR],
+  ticketKey: [7, TICKET_KEY],
 } as const satisfies CommandFormats;
 export type AccessCommand = OfKind<typeof COMMANDS>;
 type CommandOf<K extends keyof typeof COMMANDS> = OfKind<typeof COMMANDS, K>;
-
-export function levelOfAccessCommand({ kind }: AccessCommand): number {
-  return COMMANDS[kind][2];
-}
 
 export const ACCESS_COMMAND: Codec<AccessCommand> = {
   write: (writer, command) => {

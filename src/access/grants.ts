@@ -1,6 +1,6 @@
 import { MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
 import { type Codec, listOf } from "../base/codec.ts";
-import { isOriginalTopicName, isTopicName } from "../base/topic-names.ts";
+import { isTopicName } from "../base/topic-names.ts";
 import { keyPatternProblem, toByteString } from "./key-patterns.ts";
 
 /** The actions that can be granted, with their bits in stored grants: never reuse a bit for another action. */
@@ -19,7 +19,7 @@ export type Action = keyof typeof ACTIONS;
 
 export const ACTION_NAMES = Object.keys(ACTIONS) as readonly Action[];
 
-/** The parts of `consume` and `produce`. Only they can be limited to keys or groups, and older servers refuse them. */
+/** The parts of `consume` and `produce`. Only they can be limited to keys or groups. */
 export type NarrowAction = "read" | "append" | "work";
 
 export type WideAction = Exclude<Action, NarrowAction>;
@@ -47,11 +47,6 @@ export const EVERYTHING: readonly Grant[] = [{ actions: WIDE_ACTIONS, topic: "*"
 /** True for what may stand in {@link Grant.topic}. */
 export function isTopicPattern(text: string): boolean {
   return isTopicName(text) || /^[A-Za-z0-9._-]{0,248}\*$/.test(text);
-}
-
-/** Whether servers below feature level 9 refuse the topic pattern of the grant. */
-export function hasExtendedPattern({ topic }: Grant): boolean {
-  return !isOriginalTopicName(topic) && !/^(?:[a-z0-9][a-z0-9._-]{0,126})?\*$/.test(topic);
 }
 
 export function isAction(name: unknown): name is Action {
@@ -92,11 +87,6 @@ function groupProblem(actions: number, group: string | undefined): string | unde
   if (other !== undefined) return `only work can be limited to consumer groups, not ${other}`;
   if (GROUP_PATTERN.test(group)) return undefined;
   return 'expected the name of a consumer group, a prefix followed by "*", or "*", in up to 64 lowercase characters';
-}
-
-/** Whether servers below feature level 9 refuse the grant. That includes every valid grant with a key or a group. */
-export function isNarrow({ actions }: Grant): boolean {
-  return (actions & ~WIDE_ACTIONS) !== 0;
 }
 
 export function isOnlyNarrow({ actions }: Grant): boolean {
@@ -227,7 +217,7 @@ export function withoutGrants(grants: readonly Grant[], removed: readonly Grant[
     .filter(({ actions }) => actions !== 0);
 }
 
-/** The part of a topic that a stored grant covers. Servers below feature level 9 refuse all but the first. */
+/** The part of a topic that a stored grant covers. */
 const WHOLE_TOPIC = 0;
 const KEYS = 1;
 const GROUPS = 2;

@@ -96,9 +96,9 @@ export async function backUpTopic(
   { verifiesAll = false, withoutList = false, onReadBack = () => {} }: BackupOptions = {},
 ): Promise<BackedUpPartition> {
   let uploadedBytes = 0;
-  const { clusterId, topicId, name, partitionCount, hasPartLists, timeUs } = await source.capture();
+  const { clusterId, topicId, name, partitionCount, timeUs } = await source.capture();
   const retentionMs = typeof retention === "number" ? retention : (await retention(clusterId)).ms;
-  const open = () => PartitionArchive.openToWrite(store, clusterId, topicId, hasPartLists);
+  const open = () => PartitionArchive.openToWrite(store, clusterId, topicId);
   let fault: string | undefined;
   let readBackFailure: string | undefined;
   const readBack = (mode: "continue" | "restart" | "recheck") =>
@@ -290,7 +290,7 @@ export class Upload {
       ...(sizes && { sizes: Buffer.from(sizes).toString("base64") }),
     };
     const { states } = this.#archive;
-    const state = this.#captured.hasStateObjects ? await states.save(whole, head.state) : whole;
+    const state = await states.save(whole, head.state);
     const origin = head.state === undefined ? { timeUs, startOffset } : head.origin;
     const present = { ...onlyRecords(records), parts, state, origin, renewal: undefined };
     if (!(await this.#archive.commit({ ...head, ...present }, isNew))) return false;

@@ -146,3 +146,8 @@ export function encodeWith<T>(codec: Codec<T>, value: T): Uint8Array {
 export function decodeWith<T>(codec: Codec<T>, bytes: Uint8Array): T {
   return codec.read(new ByteReader(bytes));
 }
+
+/** The declaration of a replicated command. */
+export type CommandFormat = readonly [tag: number, fields: Codec<object>];
+
+export type CommandFormats = Readonly<Record<string, CommandFormat>>;

@@ -236,8 +236,8 @@ const TABLE = {
   },
   GROUP_LIMIT: {
     code: "resource_exhausted",
-    when: "The topic would have more than 1,000 consumer groups, or exceed a lower limit that applies until an upgrade is finalized.",
-    fix: "Delete a consumer group. After an upgrade, run `proglog cluster upgrade`. The `limit` metadata is `groups`, or the name of a setting to lower for one of the groups.",
+    when: "The topic would have more than 1,000 consumer groups.",
+    fix: "Delete a consumer group.",
     metadata: ["topic", "limit", "limitMax"],
   },
   GROUP_ASIDE_FULL: {
@@ -670,7 +670,7 @@ const TABLE = {
   },
   FEATURE_LEVEL_LOW: {
     code: "failed_precondition",
-    when: "The cluster was created by an older version, and its feature level is too low for this request.",
+    when: "The request needs a feature of this version, and the cluster's upgrade is not finalized.",
     fix: "When all servers run the new version, run `proglog cluster upgrade`.",
     metadata: ["featureLevel", "featureLevelMin"],
   },

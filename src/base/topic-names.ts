@@ -1,16 +1,10 @@
 /** Kafka's rule. */
 const TOPIC_NAME = /^(?!\.\.?$)[A-Za-z0-9._-]{1,249}$/;
 const SERVER_TOPIC_NAME = /^(?:_cluster|_proglog[A-Za-z0-9._-]{0,241})$/;
-const ORIGINAL_TOPIC_NAME = /^[a-z0-9](?:[a-z0-9._-]{0,126}[a-z0-9])?$/;
 
 /** True for names that a client's topic may have. */
 export function isTopicName(name: string): boolean {
   return TOPIC_NAME.test(name) && !isServerTopic(name);
-}
-
-/** True for names that servers below feature level 9 accept. */
-export function isOriginalTopicName(name: string): boolean {
-  return ORIGINAL_TOPIC_NAME.test(name);
 }
 
 /** True for names of the server's own topics. */

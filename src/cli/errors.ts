@@ -186,7 +186,7 @@ export function withFix(
   if (reason === "SETTING_INVALID") return [message, settingFix(field)];
   const special = isServerTopic(topic) ? SERVER_TOPIC_FIXES[reason] : undefined;
   // The server's own advice is for programs.
-  const grown = /^(.*)\. Start again, or use a client/.exec(message)?.[1];
+  const grown = /^(.*)\. Start again[.,]/.exec(message)?.[1];
   if (reason === "PARTITION_REQUIRED" && grown !== undefined)
     return [grown, "Run the command again."];
   const cause =

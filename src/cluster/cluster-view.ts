@@ -33,7 +33,7 @@ export interface Behind {
   readonly entries: number;
   /** About how many bytes of records they lack together. Undefined if their node has not told. */
   readonly bytes?: number | undefined;
-  /** The topics of these replicas, as far as there is room. Version 0.3.0 names none. */
+  /** The topics of these replicas, as far as there is room. */
   readonly topicIds?: readonly number[];
 }
 
@@ -119,7 +119,7 @@ export interface ServerReport {
   readonly diverged?: readonly string[];
   /** It is absent if there are none. */
   readonly disagreements?: readonly Disagreement[];
-  /** Absent before version 0.8.0. */
+  /** Absent until the catalogue is open. */
   readonly catalogue?: CatalogueFingerprint;
   readonly behind: readonly Behind[];
   /** See `status/tolerance.ts`. It is absent if the server cannot tell. */
@@ -433,7 +433,7 @@ export interface ClusterView {
   /** Decides and begins it, unless `validateOnly`. */
   rebalance(validateOnly: boolean, waiting: Waiting): Promise<RebalancePlan>;
 
-  /** @throws what the catalogue refuses it for: TOKEN_EXISTS, GRANT_NOT_FOUND, ACCESS_LIMIT, FEATURE_LEVEL_LOW */
+  /** @throws what the catalogue refuses it for: TOKEN_EXISTS, GRANT_NOT_FOUND, ACCESS_LIMIT */
   changeAccess(command: AccessCommand, waiting: Waiting): Promise<AccessOutcome>;
 
   /**

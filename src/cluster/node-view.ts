@@ -1,7 +1,6 @@
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { isContainable, ProglogError } from "../base/errors.ts";
-import { LEVELS } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { countTopics } from "../base/partitions.ts";
 import { Serial } from "../base/serial.ts";
@@ -316,8 +315,7 @@ export class NodeView implements ClusterView {
     const request = { partitionId: entry.id, sourceNodeId, targetNodeId };
     const layout = this.layout();
     const change = planMove(layout, request);
-    const isPinned =
-      this.#node.hasLevel(LEVELS.pinnedPlacement) && misplacementTest(layout)(change.places);
+    const isPinned = misplacementTest(layout)(change.places);
     await this.#node.catalogue.propose({ kind: isPinned ? "pin" : "place", ...change }, { caller });
   }
 
@@ -346,7 +344,6 @@ export class NodeView implements ClusterView {
     }
     const wanted = featureLevel === 0 ? state.featureLevelKnown : featureLevel;
     if (wanted <= state.featureLevel) return state.featureLevel;
-    // Before it is proposed: a member of level 1 does not know the command, and would end at it at every start.
     const refusal = state.refusalOfLevel(wanted);
     if (refusal !== undefined) throw refusalError(refusal, CLUSTER_TOPIC_NAME);
     const command = { kind: "raise", featureLevel: wanted } as const;

@@ -20,7 +20,7 @@ import { type BudgetUse, usesOf } from "../base/budget-table.ts";
 import { poisoningPool } from "../base/buffer-pool.ts";
 import { bytesEqual } from "../base/bytes.ts";
 import { hasReason, isContainable, ProglogError } from "../base/errors.ts";
-import { LEVEL_FLOOR, LEVELS } from "../base/features.ts";
+import { LEVEL_FLOOR } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { waitFor } from "../base/wait.ts";
@@ -247,7 +247,6 @@ export class Node implements NodeListener {
       members: directory,
       fitness,
       listener: this,
-      sendsLargeStates: () => hasLevel(LEVELS.largeClusters),
     });
     const clockWatch: ClockWatch = new ClockWatch({
       clock,
@@ -305,7 +304,6 @@ export class Node implements NodeListener {
     const stateMemory = new StateMemory({
       clock,
       logger,
-      hasLevel,
       settings,
       replicas: () => replicas.list(),
     });
@@ -454,9 +452,9 @@ export class Node implements NodeListener {
   /** Stores the hash of this node's administrator token in the catalogue, if it is not there yet. */
   async announceAdministrator(hash: Uint8Array): Promise<void> {
     const { nodeId } = this.work.server;
-    const { access, featureLevel } = this.work.catalogue.state;
+    const { access } = this.work.catalogue.state;
     const known = access.administrators().get(nodeId);
-    if (featureLevel < LEVELS.access || (known !== undefined && bytesEqual(known, hash))) return;
+    if (known !== undefined && bytesEqual(known, hash)) return;
     const change = { kind: "administrator", nodeId, hash } as const;
     await this.work.catalogue.submit({ kind: "access", change });
   }

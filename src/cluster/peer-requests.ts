@@ -1,15 +1,12 @@
 import type { Abortable } from "../base/abortable.ts";
 import { MalformedBytesError } from "../base/bytes.ts";
 import { hasReason, ProglogError } from "../base/errors.ts";
-import { LEVELS } from "../base/features.ts";
 import {
   decodeCatalogueCommand,
   type ProposedCatalogueCommand,
 } from "../metadata/catalogue-commands.ts";
-import type { CatalogueState } from "../metadata/catalogue-state.ts";
 import type { Member } from "../metadata/members.ts";
 import type { RaftEnvelope } from "../raft/state-machine.ts";
-import { expandRuns } from "../storage/peer-frames.ts";
 import type { Archiver } from "./backup/archiver.ts";
 import type { History, Rates, ServerReport } from "./cluster-view.ts";
 import { serveCall } from "./kafka/peer-calls.ts";
@@ -40,8 +37,6 @@ const NOTHING = new Uint8Array(0);
 
 /** For the answer of a server that wants to join, at the address that it gives. */
 const CALL_BACK_MS = 3_000;
-
-const LEVEL_1_MEMBERS_MAX = 64;
 
 /** Answers what other servers ask of this one. */
 export class PeerRequestHandler implements PeerHost {
@@ -122,7 +117,6 @@ export class PeerRequestHandler implements PeerHost {
     }
     this.#refuseTaken(nodeId, address);
     if (known === undefined) refuseWhileWaiting(state, "add the server");
-    if (known === undefined) refuseTooMany(state);
     const isNew = known === undefined && request.clusterId === "";
     if (isNew && this.#node.catalogue.replica.raft.role === "leader") await this.#callBack(request);
     const outcome = await this.#propose({ kind: "addServer", server: request }, caller);
@@ -217,9 +211,7 @@ export class PeerRequestHandler implements PeerHost {
     const stored = replica.machine.copies.serve(request, replica.machine.stored(request));
     try {
       if (request.snapshotIndex !== undefined) await this.#health.checkSource(replica);
-      for await (const piece of this.#node.hasLevel(LEVELS.sparseCopy)
-        ? stored
-        : expandRuns(stored)) {
+      for await (const piece of stored) {
         replica.raft.sentSnapshots.progressed(fromReplica);
         yield piece;
       }
@@ -291,21 +283,6 @@ export class PeerRequestHandler implements PeerHost {
     const message = "Cannot change the cluster: this server is not the cluster leader";
     return new ProglogError("NOT_LEADER", message, { metadata, cause });
   }
-}
-
-/**
- * Servers that know only level 1 do not start again in a cluster with more members.
- * @throws SERVER_LIMIT
- */
-export function refuseTooMany(state: Pick<CatalogueState, "featureLevel" | "members">): void {
-  if (state.featureLevel >= LEVELS.largeClusters || state.members().length < LEVEL_1_MEMBERS_MAX)
-    return;
-  throw new ProglogError(
-    "SERVER_LIMIT",
-    `Cannot add a server: the cluster has ${LEVEL_1_MEMBERS_MAX} servers, the most that version 0.1.0 supports. ` +
-      "When all servers run a newer version, `proglog cluster upgrade` lifts this limit",
-    { metadata: { serverCountMax: LEVEL_1_MEMBERS_MAX } },
-  );
 }
 
 function commandOf(bytes: Uint8Array): ProposedCatalogueCommand {

@@ -1,5 +1,4 @@
 import { ProglogError } from "../base/errors.ts";
-import { LEVELS, needLevel } from "../base/features.ts";
 import { PARTITION_COUNT_MAX, topicOfName } from "../base/partitions.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import { isReserved } from "../metadata/topic-commands.ts";
@@ -12,7 +11,7 @@ import type { LocalReplica } from "./replicas/reconciler.ts";
 /**
  * Checks that a topic can get another number of partitions than it has.
  * @param first the topic's first partition
- * @throws SETTING_INVALID, TOPIC_RESERVED, TOPIC_LIMIT, FEATURE_LEVEL_LOW
+ * @throws SETTING_INVALID, TOPIC_RESERVED, TOPIC_LIMIT
  */
 export function checkGrowth(
   node: LocalNode,
@@ -70,7 +69,6 @@ export function checkGrowth(
       `its consumer group "${name}" has total order, which needs a single partition. Delete that group first, when "proglog group get" shows that it has no lag or dead letters`,
     );
   }
-  needLevel(node.hasLevel, LEVELS.growth, what);
   const { topicCountMax } = node.settings;
   if (node.catalogue.state.partitionCount + partitionCount - present <= topicCountMax) return;
   throw new ProglogError(

@@ -1,10 +1,9 @@
 import { ByteWriter } from "../base/bytes.ts";
 import { assert, hasReason, isFatal, ProglogError, withOutcome } from "../base/errors.ts";
-import { LEVELS, needLevel } from "../base/features.ts";
 import { forEachOf } from "../base/for-each.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import { topicOfName } from "../base/partitions.ts";
-import { isOriginalTopicName, isServerTopic } from "../base/topic-names.ts";
+import { isServerTopic } from "../base/topic-names.ts";
 import { withDeadline } from "../base/wait.ts";
 import type { ProposedCatalogueCommand } from "../metadata/catalogue-commands.ts";
 import {
@@ -13,7 +12,7 @@ import {
   TOPIC_ENTRY_BYTES_MAX,
 } from "../metadata/catalogue-topics.ts";
 import { planPartitions, planTopic } from "../metadata/placement.ts";
-import { CORE_STATE_BYTES_MAX, LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
+import { LARGE_STATE_BYTES_MAX } from "../raft/core.ts";
 import {
   refusalError,
   refuse,
@@ -31,7 +30,6 @@ import {
 import type { PartitionHandle } from "../topics/partition-handle.ts";
 import { partitionOf, withLayout } from "../topics/records/partitioning.ts";
 import type { Waiting } from "../topics/records/reads.ts";
-import { needLevelOfSettings } from "../topics/state/levels.ts";
 import type {
   DeletedTopic,
   Growth,
@@ -88,14 +86,10 @@ export class TopicRegistry implements Topics {
   /** @param restoreSource creates the partitions of a partitioned topic unavailable, for the restore that it identifies */
   async create(name: string, settings: TopicSettings, restoreSource = ""): Promise<TopicInfo> {
     checkTopicName(name);
-    if (!isOriginalTopicName(name)) {
-      const what = `create topic "${name}", whose name is not valid before version 0.5.0`;
-      needLevel(this.#node.hasLevel, LEVELS.partitions, what);
-    }
+
     const given = TOPIC_SETTING_TABLE.check(settings);
     const isPartitioned = (given.partitions ?? 1) > 1;
-    const wanted = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
-    const { changes: checked } = this.#toStored(wanted, [], {});
+    const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     const entries = await this.#createEntries(name, checked, restoreSource);
     await this.#untilUsable(entries);
     return this.#infoOf(entries);
@@ -127,12 +121,8 @@ export class TopicRegistry implements Topics {
     const handle = this.#handle(name);
     const given = TOPIC_SETTING_TABLE.check(changes);
     refuseRepartitioning(handle.info, given, cleared);
-    const stored = this.#toStored(
-      TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS),
-      cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting)),
-      handle.info.settings,
-    );
-    const [checked, reset] = [stored.changes, [...stored.cleared]];
+    const checked = TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
+    const reset = cleared.filter((setting) => !FIXED_SETTINGS.some((fixed) => fixed === setting));
     // A stored codec without the setting would look like a config from before feature level 13, and still be described.
     const endsCompression = checked.compression === 0 || reset.includes("compression");
     if (endsCompression && checked["compression.type"] === undefined)
@@ -186,19 +176,6 @@ export class TopicRegistry implements Topics {
     const found = state.topicNames({ ...options, limit: limit + 1 });
     const topics = found.slice(0, limit).map((name) => this.#infoOf(state.partitionsOf(name)));
     return { topics, more: found.length > limit };
-  }
-
-  /** Omits the settings above the feature level, which must have their defaults. @throws FEATURE_LEVEL_LOW */
-  #toStored(changes: TopicSettings, cleared: readonly StoredSettingName[], present: TopicSettings) {
-    const { hasLevel, settings } = this.#node;
-    const stored = TOPIC_SETTING_TABLE.withoutUnknownDefaults(
-      hasLevel,
-      { changes, cleared },
-      present,
-      settings.topicDefaults,
-    );
-    needLevelOfSettings(hasLevel, "set", stored.changes, stored.cleared);
-    return stored;
   }
 
   #handle(name: string, topicId?: number): PartitionHandle {
@@ -325,16 +302,15 @@ export class TopicRegistry implements Topics {
     extraBytes = 0,
   ): void {
     const { state } = this.#node.catalogue;
-    // A server that is alone can raise the feature level before another one joins.
-    const isLarge = state.members().length < 2 || this.#node.hasLevel(LEVELS.largeClusters);
-    const bytesMax = isLarge ? CATALOGUE_BYTES_MAX : CORE_STATE_BYTES_MAX;
+
     const topicCount = state.partitionCount;
     const entryBytes = TOPIC_ENTRY_BYTES_MAX + kafkaConfigsOf(settings).flat().join().length;
-    if (state.encodedBytes + partitionCount * entryBytes + extraBytes <= bytesMax) return;
+    if (state.encodedBytes + partitionCount * entryBytes + extraBytes <= CATALOGUE_BYTES_MAX)
+      return;
     throw new ProglogError(
       "TOPIC_LIMIT",
-      `Cannot ${what}: the metadata of ${topicCount} topics would exceed ${bytesMax} bytes, ` +
-        "which would prevent new servers from joining. Delete topics, or raise the cluster's feature level if it is 1",
+      `Cannot ${what}: the metadata of ${topicCount} topics would exceed ${CATALOGUE_BYTES_MAX} bytes, ` +
+        "which would prevent new servers from joining. Delete topics",
       { metadata: { topicCountMax: topicCount } },
     );
   }

@@ -23,10 +23,10 @@ export const END_USER_HEADER = "proglog-end-user";
 /** Names the caller of a forwarded write, percent-encoded. Only the header of a proven server is used. */
 export const WRITER_HEADER = "proglog-writer";
 
-/** Marks a forwarded call whose writer owns its producers. Servers send it from feature level 9 on. */
+/** Marks a forwarded call whose writer owns its producers. */
 export const OWNER_HEADER = "proglog-owns-producers";
 
-/** `RequestAccess.grantedBytes` of a forwarded read by prefix. Servers send it from feature level 24 on. */
+/** `RequestAccess.grantedBytes` of a forwarded read by prefix. */
 export const GRANTED_BYTES_HEADER = "proglog-granted-bytes";
 
 /** The ID of the partition for which a call is forwarded, if the call names only its topic. */

@@ -76,11 +76,8 @@ export const OF_TRANSACTIONS: ErrorCodes["byReason"] = {
   TRANSACTION_STATE_INVALID: "INVALID_TXN_STATE",
 };
 
-/** librdkafka repeats a request indefinitely after most other codes, so a low feature level is reported as a denial too. */
-export const TRANSACTIONS_REFUSED: ErrorCodes["byReason"] = {
-  ...denialsAs("TRANSACTIONAL_ID_AUTHORIZATION_FAILED"),
-  FEATURE_LEVEL_LOW: "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
-};
+/** librdkafka repeats a request indefinitely after most other codes. */
+export const TRANSACTIONS_REFUSED = denialsAs("TRANSACTIONAL_ID_AUTHORIZATION_FAILED");
 
 /** After REQUEST_TIMED_OUT, librdkafka would abort a transaction that may have been committed, and Sarama would stop. */
 export const TRANSACTION_CODES: ErrorCodes = {

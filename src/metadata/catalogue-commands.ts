@@ -1,8 +1,16 @@
-import { ACCESS_COMMAND, levelOfAccessCommand } from "../access/access-state.ts";
+import { ACCESS_COMMAND } from "../access/access-state.ts";
 import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
-import { type Codec, FLAG, INTEGER, kindOfTag, type OfKind, struct, TEXT } from "../base/codec.ts";
-import { type CommandFormat, type CommandFormats, LEVELS } from "../base/features.ts";
-import { levelOfSettings } from "../topics/definitions/settings.ts";
+import {
+  type Codec,
+  type CommandFormat,
+  type CommandFormats,
+  FLAG,
+  INTEGER,
+  kindOfTag,
+  type OfKind,
+  struct,
+  TEXT,
+} from "../base/codec.ts";
 import { SERVER_ARCHIVE } from "./archive-state.ts";
 import { KAFKA_GROUP_CHANGE } from "./kafka-groups.ts";
 import { MEMBER_ADDRESS } from "./member-addresses.ts";
@@ -25,73 +33,56 @@ const PLACE = struct({ partitionId: INTEGER, placementVersion: INTEGER, places: 
  */
 const COMMANDS = {
   /** Begins a cluster with its first member, once. */
-  found: [1, struct({ clusterId: TEXT, server: SERVER }), LEVELS.initial],
+  found: [1, struct({ clusterId: TEXT, server: SERVER })],
   /** Takes a server in; repeated by a member it says where the member is now. */
-  addServer: [2, struct({ server: SERVER }), LEVELS.initial],
-  updateServer: [3, serverUpdate(), LEVELS.initial],
+  addServer: [2, struct({ server: SERVER })],
+  updateServer: [3, serverUpdate()],
   /** `force`: also when it holds replicas. */
-  removeServer: [4, struct({ nodeId: TEXT, force: FLAG }), LEVELS.initial],
+  removeServer: [4, struct({ nodeId: TEXT, force: FLAG })],
   ...TOPIC_COMMANDS,
   /** A topic's own setting has changed: how many servers shall hold it. 0: the default. */
-  target: [7, struct({ topicId: INTEGER, replicationFactor: INTEGER }), LEVELS.initial],
+  target: [7, struct({ topicId: INTEGER, replicationFactor: INTEGER })],
   /**
    * Says where all replicas of a partition shall be. For `_cluster` too, which has one on every member.
    * `placementVersion` is that of the placement that was planned from.
    */
-  place: [8, PLACE, LEVELS.initial],
+  place: [8, PLACE],
   /**
    * A replica that was leaving belongs to its partition no more. `placementVersion` is that of the placement that it
    * leaves by: had it been wanted again since, it would not have left.
    */
-  left: [
-    9,
-    struct({ partitionId: INTEGER, placementVersion: INTEGER, replicaId: INTEGER }),
-    LEVELS.initial,
-  ],
+  left: [9, struct({ partitionId: INTEGER, placementVersion: INTEGER, replicaId: INTEGER })],
   /** A replica is lost: it leaves, and its node gets another one, which plays the same part. */
-  replace: [
-    10,
-    struct({ partitionId: INTEGER, placementVersion: INTEGER, replicaId: INTEGER }),
-    LEVELS.initial,
-  ],
-  /** Raises the level in force. Servers of level 1 do not know it, so its proposer checks the level of every member. */
-  raise: [11, struct({ featureLevel: INTEGER }), LEVELS.initial],
+  replace: [10, struct({ partitionId: INTEGER, placementVersion: INTEGER, replicaId: INTEGER })],
+  /** Raises the level in force.  */
+  raise: [11, struct({ featureLevel: INTEGER })],
   /** Changes who may do what. */
-  access: [12, struct({ change: ACCESS_COMMAND }), LEVELS.access],
+  access: [12, struct({ change: ACCESS_COMMAND })],
   /**
    * Later topics get ids as if so many had been made: fencing tokens rise with them, also those of topics that are
    * restored from another cluster.
    */
-  skip: [13, struct({ topicsBefore: INTEGER }), LEVELS.restore],
+  skip: [13, struct({ topicsBefore: INTEGER })],
   /** Sets the address at which Kafka's clients reach a member. */
-  kafkaAddress: [15, MEMBER_ADDRESS, LEVELS.kafka],
+  kafkaAddress: [15, MEMBER_ADDRESS],
   /** Changes the stored membership of one of Kafka's consumer groups. */
-  kafkaGroup: [16, KAFKA_GROUP_CHANGE, LEVELS.kafka],
+  kafkaGroup: [16, KAFKA_GROUP_CHANGE],
   /** As `access`, from a leader whose clock is in doubt. Expired tokens are forgotten by `earliestUs`. */
-  accessInDoubt: [24, struct({ earliestUs: INTEGER, change: ACCESS_COMMAND }), LEVELS.doubtedClock],
+  accessInDoubt: [24, struct({ earliestUs: INTEGER, change: ACCESS_COMMAND })],
   /** Says which continuous archive a member has. */
-  archive: [17, SERVER_ARCHIVE, LEVELS.archiveState],
+  archive: [17, SERVER_ARCHIVE],
   /** Says which default retention a member has. */
-  retention: [25, SERVER_RETENTION, LEVELS.retention],
+  retention: [25, SERVER_RETENTION],
   /** As `place`, and the partition is pinned until a `place` changes it. */
-  pin: [26, PLACE, LEVELS.pinnedPlacement],
+  pin: [26, PLACE],
   /** Sets the advertised address of a member's external listener. */
-  externalAddress: [27, MEMBER_ADDRESS, LEVELS.externalAddress],
+  externalAddress: [27, MEMBER_ADDRESS],
 } as const satisfies CommandFormats;
 
 /** A command before it has its entry, and with that the leader's clock. */
 export type ProposedCatalogueCommand = OfKind<typeof COMMANDS>;
 export type CatalogueCommand = ProposedCatalogueCommand & { readonly clockUs: number };
 export type CommandOf<K extends keyof typeof COMMANDS> = OfKind<typeof COMMANDS, K>;
-
-/** The feature level from which every member understands the command. */
-export function levelOfCatalogueCommand(command: ProposedCatalogueCommand): number {
-  return Math.max(
-    COMMANDS[command.kind][2],
-    "change" in command ? levelOfAccessCommand(command.change) : 0,
-    "settings" in command ? levelOfSettings(command.settings) : 0,
-  );
-}
 
 export function encodeCatalogueCommand(command: CatalogueCommand): Uint8Array {
   const [tag, fields]: CommandFormat = COMMANDS[command.kind];

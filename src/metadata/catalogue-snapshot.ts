@@ -1,7 +1,6 @@
 import { AccessState } from "../access/access-state.ts";
 import { ByteReader, ByteWriter, MalformedBytesError, NewerFormatError } from "../base/bytes.ts";
 import { INTEGER, listOf } from "../base/codec.ts";
-import { LEVELS } from "../base/features.ts";
 import { ArchiveState } from "./archive-state.ts";
 import { TOPIC_ENTRY, TopicTable } from "./catalogue-topics.ts";
 import { KafkaState } from "./kafka-state.ts";
@@ -16,13 +15,14 @@ import {
 } from "./members.ts";
 import { SERVER_RETENTION, type ServerRetention } from "./retention-defaults.ts";
 import { readSkipped, type SkippedIds, writeSkipped } from "./skipped-ids.ts";
+import { STORED_LEVELS } from "./stored-levels.ts";
 
 const NOWHERE: PartitionPlacement = { initial: [], replicas: [], leaving: [], placementVersion: 0 };
 
 /** The replicated fields of the catalogue. `CatalogueState` changes them. */
 export class CatalogueData {
   clusterId = "";
-  featureLevel = LEVELS.initial;
+  featureLevel: number = STORED_LEVELS.initial;
   readonly members = new Map<string, Member>();
   /** The IDs of removed members, which cannot join again. */
   readonly removed = new Set<string>();
@@ -67,28 +67,28 @@ const RETENTIONS = listOf(SERVER_RETENTION);
 const SECTIONS: readonly Section[] = [
   {
     version: 3,
-    level: LEVELS.versionGuard,
+    level: STORED_LEVELS.versionGuard,
     write: (writer, data) => writer.varint(data.featureLevel),
     read: (reader, data) => {
       data.featureLevel = reader.varint();
     },
   },
-  { version: 2, level: LEVELS.initial, write: writeCluster, read: readCluster },
+  { version: 2, level: STORED_LEVELS.initial, write: writeCluster, read: readCluster },
   {
     version: 4,
-    level: LEVELS.access,
+    level: STORED_LEVELS.access,
     write: (writer, { access }) => access.write(writer),
     read: (reader, { access }) => access.become(AccessState.read(reader)),
   },
   {
     version: 5,
-    level: LEVELS.tickets,
+    level: STORED_LEVELS.tickets,
     write: (writer, { access }) => access.writeTicketKeys(writer),
     read: (reader, { access }) => access.readTicketKeys(reader),
   },
   {
     version: 6,
-    level: LEVELS.kafka,
+    level: STORED_LEVELS.kafka,
     write: (writer, { kafka }) => kafka.write(writer),
     read: (reader, data) => {
       data.kafka = KafkaState.read(reader);
@@ -96,7 +96,7 @@ const SECTIONS: readonly Section[] = [
   },
   {
     version: 7,
-    level: LEVELS.archiveState,
+    level: STORED_LEVELS.archiveState,
     write: (writer, { archive }) => archive.write(writer),
     read: (reader, data) => {
       data.archive = ArchiveState.read(reader);
@@ -104,7 +104,7 @@ const SECTIONS: readonly Section[] = [
   },
   {
     version: 9,
-    level: LEVELS.retention,
+    level: STORED_LEVELS.retention,
     isUsed: ({ retentions }) => retentions.size > 0,
     write: (writer, { retentions }) => RETENTIONS.write(writer, [...retentions.values()]),
     read: (reader, { retentions }) => {
@@ -113,7 +113,7 @@ const SECTIONS: readonly Section[] = [
   },
   {
     version: 10,
-    level: LEVELS.pinnedPlacement,
+    level: STORED_LEVELS.pinnedPlacement,
     isUsed: ({ topics }) => topics.pinnedIds().length > 0,
     write: (writer, { topics }) => PINNED_IDS.write(writer, topics.pinnedIds()),
     read: (reader, _data, pinnedIds) => {
@@ -122,14 +122,14 @@ const SECTIONS: readonly Section[] = [
   },
   {
     version: 11,
-    level: LEVELS.externalAddress,
+    level: STORED_LEVELS.externalAddress,
     isUsed: ({ externalAddresses }) => externalAddresses.size > 0,
     write: (writer, { externalAddresses }) => externalAddresses.write(writer),
     read: (reader, { externalAddresses }) => externalAddresses.read(reader),
   },
   {
     version: 8,
-    level: LEVELS.growth,
+    level: STORED_LEVELS.growth,
     isUsed: ({ topics }) => topics.hasGenerations,
     write: (writer, { topics }) => topics.writeGenerations(writer),
     read: (reader, { topics }) => topics.readGenerations(reader),
@@ -175,7 +175,7 @@ export function decodeSnapshot(bytes: Uint8Array): CatalogueData {
     if (section.version <= version) section.read(reader, data, pinnedIds);
   data.topics.read(reader);
   for (const id of pinnedIds) data.topics.setPinned(id, true);
-  if (data.featureLevel >= LEVELS.skippedIds) data.skippedIds = readSkipped(reader);
+  if (data.featureLevel >= STORED_LEVELS.skippedIds) data.skippedIds = readSkipped(reader);
   if (reader.remaining > 0) {
     throw new MalformedBytesError(`The cluster metadata has ${reader.remaining} trailing bytes`);
   }

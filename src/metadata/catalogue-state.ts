@@ -1,11 +1,5 @@
-import {
-  type AccessCommand,
-  type AccessOutcome,
-  type AccessState,
-  levelOfAccessCommand,
-} from "../access/access-state.ts";
+import type { AccessCommand, AccessOutcome, AccessState } from "../access/access-state.ts";
 import { assertShared, never } from "../base/errors.ts";
-import { LEVELS } from "../base/features.ts";
 import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { isServerTopic } from "../base/topic-names.ts";
 import { type Refusal, refuse } from "../topics/definitions/errors.ts";
@@ -50,6 +44,7 @@ import {
   type ServerRetention,
 } from "./retention-defaults.ts";
 import { withSkipped } from "./skipped-ids.ts";
+import { STORED_LEVELS } from "./stored-levels.ts";
 import {
   createPartitioned,
   createTopic,
@@ -484,8 +479,11 @@ export class CatalogueState {
   #place(command: CommandOf<"place" | "pin">): CatalogueOutcome {
     const { kind, partitionId, placementVersion, places } = command;
     const { featureLevel } = this;
-    if (kind === "pin" && featureLevel < LEVELS.pinnedPlacement)
-      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: LEVELS.pinnedPlacement });
+    if (kind === "pin" && featureLevel < STORED_LEVELS.pinnedPlacement)
+      return refuse("FEATURE_LEVEL_LOW", {
+        featureLevel,
+        featureLevelMin: STORED_LEVELS.pinnedPlacement,
+      });
     const partition = this.partition(partitionId);
     if (partition?.placementVersion !== placementVersion || !this.#canHold(places, partitionId)) {
       return refuse("PLACEMENT_STALE", { topicId: partitionId });
@@ -513,7 +511,7 @@ export class CatalogueState {
    * The limit ends the replacements on a server that corrupts every copy.
    */
   allowsReplacement({ leaving }: PartitionPlacement): boolean {
-    if (this.featureLevel < LEVELS.repeatedReplacement) return leaving.length === 0;
+    if (this.featureLevel < STORED_LEVELS.repeatedReplacement) return leaving.length === 0;
     return leaving.length <= REPLICA_COUNT_MAX;
   }
 
@@ -543,7 +541,8 @@ export class CatalogueState {
 
   #changeAccess(change: AccessCommand, clockUs: number, earliestUs = clockUs): CatalogueOutcome {
     const { featureLevel } = this;
-    const featureLevelMin = levelOfAccessCommand(change);
+    const featureLevelMin =
+      change.kind === "ticketKey" ? STORED_LEVELS.tickets : STORED_LEVELS.access;
     if (featureLevel >= featureLevelMin) return this.access.apply(change, clockUs, earliestUs);
     return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin });
   }
@@ -553,7 +552,7 @@ export class CatalogueState {
       return refuse("FIELD_INVALID", { field: "topicsBefore" });
     }
     const nextTopicId = Math.max(this.#data.nextTopicId, this.firstTopicId + topicsBefore);
-    if (this.featureLevel >= LEVELS.skippedIds) {
+    if (this.featureLevel >= STORED_LEVELS.skippedIds) {
       this.#data.skippedIds = withSkipped(
         this.#data.skippedIds,
         this.#data.nextTopicId,
@@ -582,8 +581,11 @@ export class CatalogueState {
 
   #announceArchive(server: CommandOf<"archive">): CatalogueOutcome {
     const { featureLevel } = this;
-    if (featureLevel < LEVELS.archiveState)
-      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: LEVELS.archiveState });
+    if (featureLevel < STORED_LEVELS.archiveState)
+      return refuse("FEATURE_LEVEL_LOW", {
+        featureLevel,
+        featureLevelMin: STORED_LEVELS.archiveState,
+      });
     if (!this.#data.members.has(server.nodeId))
       return refuse("SERVER_NOT_FOUND", { serverId: server.nodeId });
     this.#data.archive.announce(server, this.#data.members.size);
@@ -596,8 +598,11 @@ export class CatalogueState {
     retentionBytes,
   }: ServerRetention): CatalogueOutcome {
     const { featureLevel } = this;
-    if (featureLevel < LEVELS.retention)
-      return refuse("FEATURE_LEVEL_LOW", { featureLevel, featureLevelMin: LEVELS.retention });
+    if (featureLevel < STORED_LEVELS.retention)
+      return refuse("FEATURE_LEVEL_LOW", {
+        featureLevel,
+        featureLevelMin: STORED_LEVELS.retention,
+      });
     if (!this.#data.members.has(nodeId)) return refuse("SERVER_NOT_FOUND", { serverId: nodeId });
     const announced = { nodeId, retentionAgeMs, retentionBytes };
     if (isSameRetention(announced, NO_RETENTION)) this.#data.retentions.delete(nodeId);
@@ -665,7 +670,7 @@ function newMember(server: ServerInfo, clusterReplicaId: number): Member {
 }
 
 function isTooOld(server: ServerInfo, featureLevel: number): boolean {
-  return featureLevel >= LEVELS.versionGuard && server.featureLevel < featureLevel;
+  return featureLevel >= STORED_LEVELS.versionGuard && server.featureLevel < featureLevel;
 }
 
 function tooOld({ nodeId, featureLevel }: ServerInfo, wanted: number): Refusal {

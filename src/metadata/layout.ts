@@ -1,10 +1,9 @@
-import { LEVELS } from "../base/features.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import { CLUSTER_TOPIC_NAME, TRANSACTIONS_TOPIC_NAME } from "../topics/definitions/names.ts";
 import { CATALOGUE_PARTITION_ID, type CatalogueState } from "./catalogue-state.ts";
 import type { CatalogueEntry } from "./catalogue-topics.ts";
 import type { Member, PartitionPlacement } from "./members.ts";
-import { SYSTEM_VOTERS_MIN, systemVoterCount } from "./system-voters.ts";
+import { systemVoterCount } from "./system-voters.ts";
 
 export interface PlannedPartition extends Omit<PartitionPlacement, "initial"> {
   readonly partitionId: number;
@@ -54,14 +53,8 @@ export class ClusterLayout {
     return this.#state.members();
   }
 
-  /** False while an older server may lead the catalogue, because it would undo the plans for the system partitions. */
-  get hasSystemRules(): boolean {
-    return this.#state.featureLevelKnown >= LEVELS.systemVoters;
-  }
-
   /** How many voters a system partition shall have, if there are so many servers. See `system-voters.ts`. */
   get systemFactor(): number {
-    if (!this.hasSystemRules) return SYSTEM_VOTERS_MIN;
     const factors = this.#state.replicationFactors().map((own) => own || this.#replicationFactor);
     return systemVoterCount(this.members, Math.max(0, ...factors));
   }
@@ -71,7 +64,7 @@ export class ClusterLayout {
     name,
     replicationFactor,
   }: Pick<CatalogueEntry, "name" | "replicationFactor">): number {
-    if (name === TRANSACTIONS_TOPIC_NAME && this.hasSystemRules) return this.systemFactor;
+    if (name === TRANSACTIONS_TOPIC_NAME) return this.systemFactor;
     return replicationFactor || this.#replicationFactor;
   }
 

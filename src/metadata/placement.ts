@@ -90,7 +90,7 @@ export function planChange(
 ): PlaceProposal | undefined {
   if (partition.partitionId === CATALOGUE_PARTITION_ID)
     return changed(partition, planCluster(layout, model, partition));
-  if (partition.name === TRANSACTIONS_TOPIC_NAME && layout.hasSystemRules)
+  if (partition.name === TRANSACTIONS_TOPIC_NAME)
     return proposalOf(model, { partition, nodeIds: planSystemNodes(layout, partition) });
   return proposalOf(model, { partition, nodeIds: planNodes(model, partition) });
 }

@@ -6,8 +6,7 @@ import { TOPIC_SETTINGS } from "../base/setting-definitions.ts";
 import { type Member, machineOf, zoneOf } from "./members.ts";
 import { toleratedLosses } from "./tolerated-losses.ts";
 
-/** Also the number of voters that servers before 0.13.0 give the catalogue. */
-export const SYSTEM_VOTERS_MIN = 3;
+const SYSTEM_VOTERS_MIN = 3;
 
 /**
  * The number of voters for a system partition. It is the highest possible one, unless fewer voters tolerate the loss of

@@ -1,7 +1,6 @@
 /* The commands of the catalogue that create, grow and delete topics. */
 
-import { INTEGER, listOf, type OfKind, struct, TEXT } from "../base/codec.ts";
-import { type CommandFormats, LEVELS } from "../base/features.ts";
+import { type CommandFormats, INTEGER, listOf, type OfKind, struct, TEXT } from "../base/codec.ts";
 import { topicIdsOf } from "../base/generations.ts";
 import {
   PARTITION_COUNT_MAX,
@@ -28,10 +27,9 @@ export const TOPIC_COMMANDS = {
       settings: TOPIC_SETTING_TABLE,
       places: PLACES,
     }),
-    LEVELS.initial,
   ],
   /** Deletes a topic with all of its partitions. `topicId` 0: whichever has the name. */
-  delete: [6, struct({ name: TEXT, topicId: INTEGER }), LEVELS.initial],
+  delete: [6, struct({ name: TEXT, topicId: INTEGER })],
   /** Creates a partitioned topic, with the places of each of its partitions. */
   createPartitioned: [
     14,
@@ -43,7 +41,6 @@ export const TOPIC_COMMANDS = {
       /** See {@link CatalogueEntry}. Empty unless a restore creates the topic. */
       restoreSource: TEXT,
     }),
-    LEVELS.partitions,
   ],
   /** Adds partitions to the topic, if it still has this ID. They begin with these settings and groups. */
   grow: [
@@ -56,7 +53,6 @@ export const TOPIC_COMMANDS = {
       groups: FIRST_GROUPS,
       partitions: listOf(PLACES),
     }),
-    LEVELS.growth,
   ],
 } as const satisfies CommandFormats;
 

@@ -147,8 +147,6 @@ export interface RaftNodeOptions {
   readonly listener: ReplicaListener;
   /** Records the steps of entries that are part of traces; absent: there are no traces. */
   readonly tracer?: Tracer | undefined;
-  /** Whether other nodes take a state that does not fit into a message; asked each time. Default: they do not. */
-  readonly sendsLargeStates?: () => boolean;
   readonly limits?: Partial<RaftLimits>;
 }
 

@@ -777,7 +777,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     const isSent = node.send(this, to, message, { payloads: beside });
     this.sentSnapshots.sent(to);
     const snapshot = messageSnapshot(message);
-    if (snapshot) this.#machine.snapshotSent?.(to, snapshot.index, beside?.[0] ?? snapshot.data);
+    if (snapshot) this.#machine.snapshotSent?.(snapshot.index);
     if (!isSent) this.#onSnapshotLost(to);
     return isSent;
   }

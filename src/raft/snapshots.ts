@@ -41,12 +41,12 @@ export class SentSnapshots {
   pack(snapshot: CoreSnapshot): CoreSnapshot | undefined {
     const { index, data } = snapshot;
     if (data.length <= CORE_STATE_BYTES_MAX) return snapshot;
-    const { sendsLargeStates, logger } = this.#node.options;
-    if (data.length > LARGE_STATE_BYTES_MAX || sendsLargeStates?.() !== true) {
-      logger.error(
-        "A snapshot is too large to send to a replica; raise the cluster's feature level",
-        { topicId: this.#partitionId, stateBytes: data.length },
-      );
+    const { logger } = this.#node.options;
+    if (data.length > LARGE_STATE_BYTES_MAX) {
+      logger.error("A snapshot is too large to send to a replica", {
+        topicId: this.#partitionId,
+        stateBytes: data.length,
+      });
       return undefined;
     }
     this.#large = { index, data };

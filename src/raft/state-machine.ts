@@ -136,8 +136,8 @@ export interface StateMachine<O, C> {
   readonly isDiskFull: boolean;
   /** The state without the files: the data of a snapshot. */
   readonly state: { encode(): Uint8Array };
-  /** A snapshot was sent to that replica. @param head the beginning of its data, or all of it */
-  snapshotSent?(toReplica: number, index: number, head: Uint8Array): void;
+  /** A snapshot was sent to another replica. */
+  snapshotSent?(index: number): void;
 }
 
 /** A snapshot that a leader offers: everything up to `index`, without records. */

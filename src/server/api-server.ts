@@ -284,7 +284,7 @@ function servicesOf(
   stats: CallStats,
   { access, clock, peers, reflection = true, schemas, self, state }: ApiServerOptions,
 ): readonly ServedService[] {
-  const log = logService(limits, server.service);
+  const log = logService(limits);
   const serve = (
     desc: DescService,
     methods: Readonly<Record<string, Method>>,
@@ -297,10 +297,10 @@ function servicesOf(
     serve(LogService, log),
     serve(FollowService, followService(server, log.consumeStream, stats, limits)),
     serve(TopicService, {
-      ...topicService(self, server.service.hasLevel),
+      ...topicService(self),
       getSchema: getSchemaMethod(schemas),
     }),
-    serve(GroupService, groupService(server.forwarding, server.service.hasLevel)),
+    serve(GroupService, groupService(server.forwarding)),
     serve(TransactionService, transactionService(limits)),
     {
       desc: ClusterService,

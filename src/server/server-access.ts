@@ -3,7 +3,6 @@ import { type ClusterProofs, NO_PROOFS } from "../access/cluster-proofs.ts";
 import { TicketSigner } from "../access/tickets.ts";
 import { rethrowBug } from "../base/bugs.ts";
 import type { Clock, Logger, Random } from "../base/environment.ts";
-import { LEVELS } from "../base/features.ts";
 import { Serial } from "../base/serial.ts";
 import { DAY_MS } from "../base/units.ts";
 import type { ClusterView } from "../cluster/cluster-view.ts";
@@ -221,8 +220,7 @@ export class ServerAccess {
     });
     // The first ticket would do this too, but then it could not be created during an election.
     const { cluster } = node;
-    const hasTickets = this.control.isGuarded && cluster.access.featureLevel >= LEVELS.tickets;
-    const signer = hasTickets ? this.#signer() : undefined;
+    const signer = this.control.isGuarded ? this.#signer() : undefined;
     if (signer === undefined) return;
     await cluster.announceTicketKey(signer.publicKey).catch((error: unknown) => {
       rethrowBug(error);

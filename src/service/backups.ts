@@ -5,7 +5,7 @@ import { topicOfName } from "../base/partitions.ts";
 import type { ArchivedBlock } from "../storage/record-block.ts";
 import { blockRecordCount, decompressedBytesOf } from "../storage/record-block.ts";
 import type { SummedRange } from "../storage/record-checksum.ts";
-import type { BackupReader, RestoreEnd, RestoreProgress, StatePiece } from "../topics/topics.ts";
+import type { RestoreEnd, RestoreProgress, StatePiece } from "../topics/topics.ts";
 import { type PieceRequest, TAKEN_CUT } from "../topics/transactions/cut.ts";
 import { topicResource } from "./access/rules.ts";
 import type { Operation, TopicRequest } from "./operation.ts";
@@ -23,13 +23,11 @@ import { fieldError } from "./request-errors.ts";
 /** `topicId` is 0 to accept any topic of that name. */
 type ArchivedTopic = Required<Pick<TopicRequest, "topic" | "topicId">>;
 
-export const CAPTURE_TOPIC = operation(
-  FROM_LEADER,
-  (node, request: ArchivedTopic & BackupReader, caller) =>
-    node.present.backups.capture(request.topic, request.topicId, { caller }, request),
+export const CAPTURE_TOPIC = operation(FROM_LEADER, (node, request: ArchivedTopic, caller) =>
+  node.present.backups.capture(request.topic, request.topicId, { caller }),
 );
 
-interface BlockRequest extends TopicRequest, BackupReader {
+interface BlockRequest extends TopicRequest {
   readonly firstOffset: number;
   readonly endOffset: number;
 }
@@ -45,9 +43,7 @@ export const READ_BLOCK: Operation<BlockRequest, ArchivedBlock> = {
     const topic = node.topicOf(request);
     // This replica may be behind the leader, which has said where the topic ends.
     if (topic.status().nextOffset < endOffset) await topic.confirm({ caller: context });
-    return await context.reserving(() =>
-      node.present.backups.read(topic, firstOffset, endOffset, request),
-    );
+    return await context.reserving(() => node.present.backups.read(topic, firstOffset, endOffset));
   },
 
   meterResult(result, meter) {

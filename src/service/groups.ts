@@ -1,8 +1,6 @@
 import { hasReason, ProglogError } from "../base/errors.ts";
-import { LEVELS, needLevel } from "../base/features.ts";
 import { HISTORY_INTERVAL_MS } from "../cluster/cluster-view.ts";
 import { refusalError, refuse } from "../topics/definitions/errors.ts";
-import { isWideGroupName } from "../topics/definitions/names.ts";
 import {
   type EffectiveGroupSettings,
   type GroupSettingName,
@@ -76,11 +74,6 @@ const TO_CREATE: Rule<CreateRequest> = {
 
 export const CREATE_GROUP = operation(TO_CREATE, async (node, request: CreateRequest, caller) => {
   const topic = node.topicOf(request);
-  const { featureLevel } = node.view.access;
-  if (isWideGroupName(request.group)) {
-    const what = "create a consumer group whose name has capitals or more than 64 characters";
-    needLevel(featureLevel, LEVELS.shareGroups, what);
-  }
   const { partition } = topic;
   if (partition !== undefined && request.settings.order === ORDER_TOTAL)
     throw noTotalOrder(partition.topic);
@@ -93,7 +86,7 @@ export const CREATE_GROUP = operation(TO_CREATE, async (node, request: CreateReq
     },
   );
   const { groups } = unlessGrowing(topic, { partition });
-  const settings = withInitialSettings(request.settings, featureLevel);
+  const settings = withInitialSettings(request.settings);
   return await groups.create(request.group, offset, settings);
 });
 
@@ -166,7 +159,7 @@ export interface UpdateRequest extends GroupRequest {
 export const UPDATE_GROUP = operation(TO_ALL_LEADERS, async (node, request: UpdateRequest) => {
   const { groups } = unlessGrowing(node.topicOf(request));
   const present = groups.settingsOf(request.group) ?? {};
-  const { changes, cleared } = clearingToInitial(request, present, node.view.access.featureLevel);
+  const { changes, cleared } = clearingToInitial(request, present);
   return await groups.update(request.group, changes, cleared);
 });
 

@@ -25,10 +25,6 @@ export interface Rule<Request> {
   readonly isWrite: boolean;
   /** What the request reads or changes. The caller is authorized for it before the request is served or forwarded. */
   readonly resourceOf: (request: Request) => Resource;
-  /** The feature level without which another server could misread the request, and the end of "Cannot ...". */
-  readonly levelOf?:
-    | ((request: Request) => readonly [level: number, what: string] | undefined)
-    | undefined;
   /** Undefined if every server can serve the request. */
   readonly targetOf: (request: Request) => Target | undefined;
   /**

@@ -1,6 +1,5 @@
 import { unknownAccess } from "../access/access-control.ts";
 import { InvariantError } from "../base/errors.ts";
-import { type HasLevel, LEVELS, needLevel } from "../base/features.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
 import { topicNotFound } from "../topics/definitions/errors.ts";
@@ -141,17 +140,6 @@ export class Service {
     return this.#node.cluster?.nodeId;
   }
 
-  /** Whether that feature level is in force. While the server is starting, it is true. */
-  readonly hasLevel: HasLevel = (level) => {
-    const { cluster } = this.#node;
-    return cluster === undefined || cluster.access.featureLevel >= level;
-  };
-
-  /** False if the cluster's feature level is too low for record IDs. */
-  get hasRecordIds(): boolean {
-    return this.hasLevel(LEVELS.recordOptions);
-  }
-
   /** When a topic or partition was created; 0 if this server does not know it. This authorizes nothing. */
   createTimeUsOf(topicId: number): number {
     return this.#node.cluster?.createTimeUsOf(topicId) ?? 0;
@@ -189,11 +177,6 @@ export class Service {
     const { meter } = context;
     if (meter !== undefined) operation.meterRequest?.(request, meter);
     const node = this.#node;
-    const level = operation.levelOf?.(request);
-    if (level !== undefined) {
-      await node.get(context);
-      needLevel(node.view.access.featureLevel, ...level);
-    }
     const { cluster } = node;
     const target = operation.targetOf(request);
     context.partition = target;

@@ -32,7 +32,7 @@ export interface CapturedPartition {
   readonly clusterId: string;
   readonly topicId: number;
   readonly name: string;
-  /** When the topic was created. A server of release 0.2.0 does not report it. */
+  /** When the topic was created. */
   readonly createTimeUs?: number | undefined;
   /** Set for a partition of a partitioned topic. */
   readonly partitionCount?: number | undefined;
@@ -48,13 +48,9 @@ export interface CapturedPartition {
   readonly topicsMade: number;
   /** As `PartitionState.encode` gives it. */
   readonly state: Uint8Array;
-  /** The sizes that retention uses (`topics/state/record-sizes.ts`). A server before version 0.12.0 reports none. */
+  /** The sizes that retention uses (`topics/state/record-sizes.ts`). */
   readonly sizes?: Uint8Array;
-  /** All servers of the cluster can read archives with lists of parts. */
-  readonly hasPartLists: boolean;
-  /** All servers of the cluster can read archives with state objects. */
-  readonly hasStateObjects?: boolean;
-  /** The cluster has ever had a token or a grant. A server before version 0.12.0 does not report it. */
+  /** The cluster has ever had a token or a grant. */
   readonly isGuarded?: boolean | undefined;
   /** Absent if no transaction has used the topic. */
   readonly transactions?: CapturedTransactions | undefined;
@@ -108,7 +104,7 @@ const CRC_BYTES = 4;
 export const BLOCK_BYTES_MAX = 256 * KIB;
 export const BLOCK_OFFSETS_MAX = 8_192;
 
-/** From feature level 16 on, a restore may send a block without records that has this many offsets. Archives have none. */
+/** A restore may send a block without records that has this many offsets. Archives have none. */
 export const EMPTY_BLOCK_OFFSETS_MAX = 2 ** 24;
 
 /** A larger content stays uncompressed. This bounds what a small request or entry can make a server allocate. */

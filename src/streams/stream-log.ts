@@ -109,11 +109,6 @@ export class StreamLog {
     this.#remote = remote;
   }
 
-  /** See {@link Service.hasRecordIds}. */
-  get hasRecordIds(): boolean {
-    return this.#service.hasRecordIds;
-  }
-
   /**
    * Reads the state and the last record. The result includes everything that was acknowledged before.
    * @param before reads them as they were before this offset

@@ -285,8 +285,7 @@ export class StreamWriter {
 
   /** The options of the messages from `from` to below `to`, as one batch. */
   #optionsOf(request: AppendRequest, from: number, to: number): RecordOptions[] | undefined {
-    // A cluster that does not know record options yet ignores an ID, but refuses a delay.
-    const id = this.#log.hasRecordIds ? request.id : undefined;
+    const { id } = request;
     if ((id ?? request.due) === undefined || from === to) return undefined;
     return Array.from({ length: to - from }, (_, index) => ({
       index,
@@ -302,7 +301,7 @@ export class StreamWriter {
     parse: (state: StreamState | undefined) => Messages,
     call: RequestContext,
   ): Promise<Written | undefined> {
-    if (id === undefined || !this.#log.hasRecordIds) return undefined;
+    if (id === undefined) return undefined;
     const known = await this.#log.look(place, call);
     const lastId = idOfRecord(id, parse(known.state).length - 1);
     const offset = await this.#log.findId(place, known.topicId, lastId, call);

@@ -4,7 +4,6 @@ import type { Clock, Logger } from "../base/environment.ts";
 import { hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import { type HasLevel, LEVELS, needLevel } from "../base/features.ts";
 import { countWorkers, stemOfMember } from "../base/member-names.ts";
-import { OLD_ATTEMPTS_MAX } from "../base/retries.ts";
 import { Serial } from "../base/serial.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
 import { toOffset } from "../base/units.ts";
@@ -14,11 +13,7 @@ import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
-  hasLongRatePeriod,
   hasQuota,
-  levelOfGroupSetting,
-  OLD_DEAD_LETTERS_MAX,
-  QUEUE_SETTING_NAMES,
 } from "./definitions/settings.ts";
 import type {
   MemberCall,
@@ -45,7 +40,6 @@ import { PassedCounter } from "./delivery/passed-counter.ts";
 import { SETTLE_MS_MAX } from "./delivery/poll-queue.ts";
 import { checkDivisible, type QuotaLimit } from "./delivery/quota.ts";
 import { NOTHING_RECEIVED, readRecord } from "./delivery/received.ts";
-import { firstLeaseEnd, withoutShortening } from "./delivery/renewals.ts";
 import { Ticker } from "./delivery/ticker.ts";
 import { type GroupActivity, LIVE_MS } from "./groups/activity.ts";
 import {
@@ -58,7 +52,7 @@ import {
   type Settlement,
 } from "./groups/commands.ts";
 import { countBlocking, type DeadLetter, listDeadLetters } from "./groups/dead-letters/listing.ts";
-import { parseFailure, SHORT_REASON_BYTES_MAX, shortReason } from "./groups/failures.ts";
+import { parseFailure } from "./groups/failures.ts";
 import type { JobChange } from "./groups/jobs/commands.ts";
 import {
   blockingOffsetOf,
@@ -99,23 +93,12 @@ const RETRIED_AT_ONCE = 10_000;
 /** The commands for single jobs that one call proposes together. */
 const CHANGED_AT_ONCE = 100;
 
-function toLogged(settlement: Settlement, hasLevel: HasLevel): Settlement {
-  const { outcome, delayMs = 0, reason } = settlement;
-  if (outcome === OUTCOME_DEAD_LETTER && hasLevel(LEVELS.permanentFailures))
+function toLogged(settlement: Settlement): Settlement {
+  const { outcome, delayMs = 0 } = settlement;
+  if (outcome === OUTCOME_DEAD_LETTER)
     return { ...settlement, outcome: OUTCOME_FAILED_PERMANENTLY };
-  if (
-    outcome === OUTCOME_RELEASED &&
-    delayMs >= POSTPONED_MS_MIN &&
-    hasLevel(LEVELS.recordOptions)
-  ) {
-    return {
-      ...settlement,
-      outcome: OUTCOME_POSTPONED,
-      reason: hasLevel(LEVELS.queues) ? reason : "",
-    };
-  }
-  if (reason === "" || hasLevel(LEVELS.jobs)) return settlement;
-  return { ...settlement, reason: shortReason(reason, SHORT_REASON_BYTES_MAX) };
+  const isPostponed = outcome === OUTCOME_RELEASED && delayMs >= POSTPONED_MS_MIN;
+  return isPostponed ? { ...settlement, outcome: OUTCOME_POSTPONED } : settlement;
 }
 
 /** Adds the records that the response reports as canceled. */
@@ -217,53 +200,24 @@ export class GroupsHandle implements PartitionGroups {
   }
 
   async create(group: string, offset: number, given: GroupSettings): Promise<GroupInfo> {
-    needLevel(this.#led.hasLevel, LEVELS.keys, "create a consumer group");
-    const { changes: settings } = this.#toStored(given, [], {});
-    const topicsBefore = this.#topicsBefore;
-    const idBase = this.#led.hasLevel(LEVELS.idBase) ? this.#idBase : undefined;
     const command = {
       kind: "create-group",
       group,
-      topicsBefore,
-      idBase,
+      topicsBefore: this.#topicsBefore,
+      idBase: this.#idBase,
       offset,
-      settings,
-      mayOversubscribe: this.#led.hasLevel(LEVELS.manyGroups),
+      settings: this.#checked(given),
+      mayOversubscribe: true,
     } as const;
     const outcome = await this.#led.propose(command, "group-changed");
     return await this.#describe(outcome.group);
   }
 
-  /** Checks settings. It omits those above the feature level, which must have their defaults. */
-  #toStored(settings: GroupSettings, cleared: readonly GroupSettingName[], present: GroupSettings) {
-    const { attemptsMax = 0 } = GROUP_SETTING_TABLE.check(settings);
-    if (attemptsMax > OLD_ATTEMPTS_MAX) {
-      needLevel(
-        this.#led.hasLevel,
-        LEVELS.jobs,
-        `retry a record for more than ${OLD_ATTEMPTS_MAX} attempts`,
-      );
-    }
-    if (hasLongRatePeriod(settings))
-      needLevel(this.#led.hasLevel, LEVELS.longRatePeriod, "set a rate_period above one hour");
-    checkDivisible(settings, this.#led.layout().partitionCount);
-    if ((settings.deadLettersMax ?? 0) > OLD_DEAD_LETTERS_MAX.max) {
-      needLevel(
-        this.#led.hasLevel,
-        LEVELS.queues,
-        `keep more than ${OLD_DEAD_LETTERS_MAX.max} dead letters`,
-      );
-    }
-    const { hasLevel } = this.#led;
-    const update = { changes: settings, cleared };
-    const stored = GROUP_SETTING_TABLE.withoutUnknownDefaults(hasLevel, update, present);
-    for (const name of QUEUE_SETTING_NAMES) {
-      // For a setting that is stored, `Replica.propose` also accepts a level that the partition has used.
-      if (stored.changes[name] === undefined || present[name] !== undefined) continue;
-      const what = `set "${GROUP_SETTINGS[name].field}" for a consumer group`;
-      needLevel(hasLevel, levelOfGroupSetting(name), what);
-    }
-    return stored;
+  /** @throws SETTING_INVALID */
+  #checked(settings: GroupSettings): GroupSettings {
+    const checked = GROUP_SETTING_TABLE.check(settings);
+    checkDivisible(checked, this.#led.layout().partitionCount);
+    return checked;
   }
 
   /** Reports that an append of these records was just proposed. */
@@ -308,14 +262,15 @@ export class GroupsHandle implements PartitionGroups {
   ): Promise<GroupInfo> {
     if (given.order !== undefined || reset.includes("order"))
       refuseOtherOrder(this.#led.group(group), reset.includes("order") ? undefined : given.order);
-    const present = this.#led.table.get(group)?.settings ?? {};
-    const { changes, cleared } = this.#toStored(
-      GROUP_SETTING_TABLE.change(given, {}, ["order"]),
-      reset.filter((name) => name !== "order"),
-      present,
-    );
-    const mayOversubscribe = this.#led.hasLevel(LEVELS.manyGroups);
-    const command = { kind: "update-group", group, changes, cleared, mayOversubscribe } as const;
+    const changes = this.#checked(GROUP_SETTING_TABLE.change(given, {}, ["order"]));
+    const cleared = reset.filter((name) => name !== "order");
+    const command = {
+      kind: "update-group",
+      group,
+      changes,
+      cleared,
+      mayOversubscribe: true,
+    } as const;
     const outcome = await this.#led.propose(command, "group-changed");
     this.#changed(group);
     return await this.#describe(outcome.group);
@@ -561,17 +516,12 @@ export class GroupsHandle implements PartitionGroups {
     startMs: number,
   ): Promise<SettleResult> {
     const { settling } = this.#dispatcherOf(group);
-    const { logged, keptIds } = withoutShortening(
-      this.#led,
-      group,
-      settlements.map((one) => toLogged(one, this.#led.hasLevel)),
-    );
     let settled: Settled;
     try {
       const command = { kind: "settle", group, member, isReceive, sequence } as const;
       const count = settlements.reduce((sum, { offsets }) => sum + offsets.length, 0);
       ({ settled } = await this.#led.propose(
-        { ...command, settlements: logged },
+        { ...command, settlements: settlements.map(toLogged) },
         "settled",
         count,
       ));
@@ -579,8 +529,7 @@ export class GroupsHandle implements PartitionGroups {
       settling.delete(settlements);
     }
     this.#changed(group);
-    const { lost, lostCount } = settled;
-    const leaseEndMs = firstLeaseEnd(this.#led, group, keptIds, settled.leaseEndMs);
+    const { lost, lostCount, leaseEndMs } = settled;
     const endsAfterMs =
       leaseEndMs === undefined ? undefined : this.#endsAfterMs(leaseEndMs, startMs);
     const result = { lost, lostCount, leaseEndsAfterMs: endsAfterMs };
@@ -744,8 +693,6 @@ export class GroupsHandle implements PartitionGroups {
   ): Promise<number> {
     const led = this.#led;
     const includesRetrying = kind === "retry-failed" || kind === "skip-failed";
-    if (includesRetrying)
-      needLevel(led.hasLevel, LEVELS.jobs, "retry or skip a record that awaits a retry");
     // The command affects only the first open record of a lane, so each other retrying job is changed on its own.
     const others = new Set(offsets);
     const rescheduled = includesRetrying

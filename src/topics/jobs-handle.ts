@@ -11,7 +11,6 @@
  */
 import { readU48 } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
-import { LEVELS, needLevel } from "../base/features.ts";
 import { printJobId } from "../base/job-identity.ts";
 import { DAY_MS, printDuration } from "../base/units.ts";
 import { sha256 } from "../platform/sha256.ts";
@@ -95,7 +94,6 @@ export class JobsHandle implements PartitionJobs {
 
   async #find(address: JobAddress, caller: JobCaller): Promise<FoundJob> {
     const led = this.#led;
-    needLevel(led.hasLevel, LEVELS.queues, "inspect or change a single job");
     for (;;) {
       if (caller.reason !== undefined) throw caller.reason;
       const { state } = led.group(address.group);
@@ -107,8 +105,6 @@ export class JobsHandle implements PartitionJobs {
 
   async cancel(call: CancelCall, caller: JobCaller): Promise<Job> {
     const { includesRunning = false } = call;
-    if (includesRunning)
-      needLevel(this.#led.hasLevel, LEVELS.runningCancellation, "cancel a running job");
     for (;;) {
       const found = await this.#find(call, caller);
       const { offset, originalOffset, state, isCancelRequested } = found.job;

@@ -3,7 +3,7 @@
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
-import { type HasLevel, LEVELS, needLevel } from "../base/features.ts";
+import type { HasLevel } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
 import { RELAY_PRODUCER_PREFIX } from "../base/job-identity.ts";
@@ -130,7 +130,6 @@ export class PartitionHandle implements Partition {
   readonly #isSynced: boolean;
   readonly #clock: Clock;
   readonly #logger: Logger;
-  readonly #hasLevel: HasLevel;
   readonly #delayHost: DelayHost;
   readonly #dueTimes: DueTimes;
   readonly delays: Releaser;
@@ -149,7 +148,7 @@ export class PartitionHandle implements Partition {
     const { entry, replica, raft, isSynced, usage, clock, hasLevel, topicsBefore, delayHost } =
       options;
     this.#delayHost = delayHost;
-    this.delays = new Releaser(replica, raft, clock, delayHost, hasLevel);
+    this.delays = new Releaser(replica, raft, clock, delayHost);
     this.schedules = new Schedules({
       clock,
       table: () => {
@@ -164,7 +163,6 @@ export class PartitionHandle implements Partition {
     replica.onDelayed = () => this.delays.update();
     this.changes = replica.changes;
     raft.freshness.subscribe(() => this.changes.note());
-    this.#hasLevel = hasLevel;
     this.#clock = clock;
     this.#logger = options.logger;
     this.usage = new PartitionUsage(usage);
@@ -322,10 +320,7 @@ export class PartitionHandle implements Partition {
       annotated = this.#annotate(sent, batch, options.sender);
       recordBytes = this.#check(annotated?.records ?? sent, sent);
       if (producer !== undefined) checkProducerId(producer.id);
-      if (fencingScope !== undefined)
-        needLevel(this.#hasLevel, LEVELS.keys, "use a fencing token with a scope");
       if (unchanged !== undefined) {
-        needLevel(this.#hasLevel, LEVELS.keys, "make a conditional append on keys");
         const { since } = unchanged;
         if (this.#replica.isFarBack(since)) return this.#produceExpired(batch, since, options);
         if (this.#raft.isLeaderReady && !this.#replica.conflicts.isKnown(since)) {
@@ -402,7 +397,6 @@ export class PartitionHandle implements Partition {
     const writer = sender?.writer;
     if (isStamped && writer === undefined) throw this.#refused(refuse("WRITER_UNKNOWN", {}));
     if (options === undefined) return annotateBatch(sent, { options: [], writer, isStamped });
-    needLevel(this.#hasLevel, LEVELS.recordOptions, "append a record with an ID or a delay");
     const { maxDelayMs, maxRecordBytes } = this.#replica.effectiveSettings;
     const now = { wallUs: this.#clock.wallUs(), aheadUs: this.#delayHost.clusterAheadUs() };
     const resolved = this.#dueTimes.resolve(options, now, maxDelayMs);
@@ -469,10 +463,6 @@ export class PartitionHandle implements Partition {
   #opening(producerId: string): ProposedCommand {
     const { state } = this.#replica;
     const floor = state.restore?.epochFloor ?? 0;
-    // A new leader may not know the feature level yet, and its epochs must not be lower than its predecessor's.
-    const hasIdBase =
-      this.#hasLevel(LEVELS.idBase) || (floor === 0 && state.highestEpoch > this.idBase);
-    if (!hasIdBase) return { kind: "open", producerId };
     // With the floor in it, the entry gives the same epoch when it is replayed without a checkpoint.
     return { kind: "open-above", producerId, idBase: Math.max(this.idBase, floor) };
   }
@@ -500,7 +490,7 @@ export class PartitionHandle implements Partition {
     if (!isDue()) return { firstOffset: fromOffset };
     const options = { caller, makesRoom: true };
     const command: ProposedCommand =
-      losses.length > 0 && this.#hasLevel(LEVELS.lossCounts)
+      losses.length > 0
         ? { kind: "trim-counted", beforeOffset, losses }
         : { kind: "trim", beforeOffset };
     const { firstOffset, delayedCount = 0 } = await this.#propose(command, "trimmed", options);

@@ -91,17 +91,16 @@ export interface ProduceBatch {
   /** Append only if this is the topic's next offset. */
   readonly expectedNextOffset?: number | undefined;
   readonly producer?: ProducerBatch | undefined;
-  /** Needs feature level 10. A batch that has it has no other conditions and no options. */
+  /** A batch that has it has no other conditions and no options. */
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
   /** Append only if no higher token was used on this topic in this scope. */
   readonly fencingToken?: number | undefined;
-  /** Absent: the topic's own. Needs feature level 4. */
+  /** Absent: the topic's own. */
   readonly fencingScope?: string | undefined;
-  /** Needs feature level 4. */
   readonly unchanged?: UnchangedKeys | undefined;
-  /** In ascending order of `index`. Needs feature level 9. */
+  /** In ascending order of `index`. */
   readonly options?: readonly RecordOptions[] | undefined;
-  /** Needs feature level 15. Only `cluster/transactions/` sets it, and such a batch has no options. */
+  /** Only `cluster/transactions/` sets it, and such a batch has no options. */
   readonly transaction?: Enlistment | undefined;
 }
 
@@ -174,7 +173,7 @@ export interface Topics {
   /**
    * Raises the number of a topic's partitions. To be called at the leader of its first partition, with that one's name.
    * @returns the number that it had before
-   * @throws TOPIC_NOT_FOUND, TOPIC_RESERVED, SETTING_INVALID, TOPIC_LIMIT, FEATURE_LEVEL_LOW, NOT_LEADER, NO_QUORUM
+   * @throws TOPIC_NOT_FOUND, TOPIC_RESERVED, SETTING_INVALID, TOPIC_LIMIT, NOT_LEADER, NO_QUORUM
    */
   grow(name: string, growth: Growth, waiting: Waiting): Promise<number>;
   /**
@@ -201,7 +200,7 @@ export interface RestoreProgress {
 
 /** How a restore ends; see `topics/state/commands.ts`. */
 export interface RestoreEnd {
-  /** From feature level 12 on, earlier records are trimmed. */
+  /** Earlier records are trimmed. */
   readonly startOffset?: number | undefined;
   readonly endOffset: number;
   readonly keepsRecords: boolean;
@@ -212,8 +211,8 @@ export interface RestoreEnd {
 }
 
 export interface EndedRestore extends RestoreProgress {
-  /** The size of the topic as retention counts it. It is absent below feature level 16. */
-  readonly countedBytes?: number;
+  /** The size of the topic as retention counts it. */
+  readonly countedBytes: number;
 }
 
 /** See {@link TopicBackups.check}. */
@@ -225,19 +224,6 @@ export interface RangeVerdict {
   readonly recordCount: number;
   /** The first offset of the topic. */
   readonly startOffset: number;
-  /** The cluster has the feature level at which the topic gets the first offset and compaction point of its original. */
-  readonly hasExactEnd: boolean;
-  /** A block without records may have `EMPTY_BLOCK_OFFSETS_MAX` offsets. */
-  readonly takesWideBlocks: boolean;
-}
-
-/** A topic that takes a restore. */
-export interface BegunRestore {
-  readonly topicId: number;
-  /** Its state may come in pieces: see {@link TopicBackups.restoreState}. */
-  readonly takesPieces: boolean;
-  /** Its blocks may be compressed. */
-  readonly takesCompressed: boolean;
 }
 
 /** See GetRestoreResponse. */
@@ -246,16 +232,6 @@ export interface RecordedRestore {
   readonly topicId: number;
   readonly source: string;
   readonly isRestoring: boolean;
-}
-
-/** What the program that makes a backup can read. By default, that is everything that this version writes. */
-export interface BackupReader {
-  /** If false, it gets uncompressed blocks, and a state without the setting `compression`. */
-  readonly acceptsCompression?: boolean;
-  /** If false, it cannot capture a topic that has grown. */
-  readonly acceptsGenerations?: boolean;
-  /** If false, it gets a state without the setting `transactions`. */
-  readonly acceptsTransactions?: boolean;
 }
 
 /** A piece of an archived state; see `topics/state/commands.ts`. */
@@ -269,12 +245,7 @@ export interface StatePiece {
 /** Topics as backups and restores see them. `topicId` 0: whichever has the name. */
 export interface TopicBackups {
   /** To be called at the topic's leader. @throws TOPIC_RESTORING and as {@link RecordSource.confirm} */
-  capture(
-    topic: string,
-    topicId: number,
-    waiting: Waiting,
-    reader?: BackupReader,
-  ): Promise<CapturedPartition>;
+  capture(topic: string, topicId: number, waiting: Waiting): Promise<CapturedPartition>;
   /**
    * Some of the records from `firstOffset` on, all below `endOffset`, as a block (`storage/record-block.ts`).
    * @throws as {@link RecordSource.readRun}
@@ -283,7 +254,6 @@ export interface TopicBackups {
     topic: Pick<Partition, "readStored" | "marks" | "compaction" | "status" | "info">,
     firstOffset: number,
     endOffset: number,
-    reader?: BackupReader,
   ): Promise<ArchivedBlock>;
   /** Those of the topics that this cluster has created and deleted; none when it is not the cluster `clusterId`. */
   findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[];
@@ -294,6 +264,7 @@ export interface TopicBackups {
    * @param state archived: the new topic gets its settings
    * @param topicsMade of the archived cluster: later ids are above those that it has given since
    * @param source identifies an archived topic that is partitioned. All of its partitions are created unavailable
+   * @returns the ID of the topic
    * @throws FIELD_INVALID when `state` cannot be read; FEATURE_LEVEL_LOW; as {@link Topics.create}; TOPIC_NOT_EMPTY if
    *   either topic is partitioned, and the existing one was not created for this source
    */
@@ -303,7 +274,7 @@ export interface TopicBackups {
     topicsMade: number,
     waiting: Waiting,
     source?: string,
-  ): Promise<BegunRestore>;
+  ): Promise<number>;
   /**
    * Appends a block if it is the next one. Safe to repeat. To be called at the topic's
    * leader, as is {@link end}.
@@ -321,7 +292,7 @@ export interface TopicBackups {
   /**
    * Takes a piece of the archived state if it is the next one. Safe to repeat.
    * @returns how many bytes of this state are there
-   * @throws as {@link restore}; FEATURE_LEVEL_LOW
+   * @throws as {@link restore}
    */
   restoreState(
     topic: string,
@@ -418,7 +389,7 @@ export interface Partition extends PartitionView {
    * flight, calls wait in order until their callers give up; when too many wait, further ones are RATE_LIMITED.
    *
    * @throws NOT_LEADER, NO_QUORUM, BATCH_EMPTY, BATCH_TOO_LARGE, RECORD_TOO_LARGE, OFFSET_MISMATCH, PRODUCER_UNKNOWN,
-   *   PRODUCER_FENCED, SEQUENCE_GAP, SEQUENCE_TOO_OLD, FENCED, KEY_CHANGED, CONDITION_EXPIRED, FEATURE_LEVEL_LOW,
+   *   PRODUCER_FENCED, SEQUENCE_GAP, SEQUENCE_TOO_OLD, FENCED, KEY_CHANGED, CONDITION_EXPIRED,
    *   DISK_FULL, RATE_LIMITED, DRAINING, TOPIC_NOT_FOUND, CANCELED, DEADLINE_EXCEEDED, DISK_FAILED, WRITER_UNKNOWN,
    *   WRONG_PARTITION
    */
@@ -532,12 +503,12 @@ export interface PartitionGroups {
   attemptFailed(error: unknown): void;
   /** Consumer groups of Kafka's protocol have committed offsets here. They are not among these groups. */
   readonly hasKafkaGroups: boolean;
-  /** @throws GROUP_EXISTS, GROUP_LIMIT, SETTING_INVALID, FEATURE_LEVEL_LOW */
+  /** @throws GROUP_EXISTS, GROUP_LIMIT, SETTING_INVALID */
   create(group: string, offset: number, settings: GroupSettings): Promise<GroupInfo>;
   get(group: string): Promise<GroupInfo>;
   /** Names of up to `limit` groups behind the name `after`, in order. */
   list(after: string | undefined, limit: number): readonly string[];
-  /** @throws GROUP_LIMIT, SETTING_INVALID, FEATURE_LEVEL_LOW */
+  /** @throws GROUP_LIMIT, SETTING_INVALID */
   update(
     group: string,
     changes: GroupSettings,

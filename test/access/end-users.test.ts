@@ -2,11 +2,7 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { createClient } from "@connectrpc/connect";
 import { connect } from "proglog";
-import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
-import { clientsOf, failsWith, GRPC } from "../support/in-process/api.ts";
-import { startGuarded } from "../support/in-process/guarded-api.ts";
 import { startServer } from "../support/in-process/start-server.ts";
 import { Issuer } from "./matrix/callers.ts";
 
@@ -88,25 +84,4 @@ test("a caller that can only append learns that a transaction needs produce", as
   t.after(() => log.close());
   const committing = log.transaction((one) => one.append(log.topic("default"), "a"));
   await assert.rejects(committing, /does not have the "produce" permission/);
-});
-
-test("below feature level 9, narrow actions are neither stored nor used", async (t) => {
-  const api = await startGuarded(t);
-  const admin = { headers: await api.token("admin", "*", "admin") };
-  // A JWT can have such a grant at any level.
-  const reader = { headers: await api.token("reader", "orders", "read") };
-  const access = createClient(AccessService, GRPC.open(api.port));
-  const { state } = await access.captureAccess({}, admin);
-  const { log } = clientsOf(api.port);
-  await log.consume({ topic: "orders" }, reader);
-
-  api.cluster.access.featureLevel = 8;
-  const refused = (call: Promise<unknown>) => failsWith(call, "FEATURE_LEVEL_LOW");
-  await refused(log.consume({ topic: "orders" }, reader));
-  await access.revokeToken({ name: "reader" }, admin);
-  const request = { name: "n", grants: [{ actions: [Action.READ], topic: "orders" }] };
-  await refused(access.createToken(request, admin));
-  await refused(access.grantAccess(request, admin));
-  await refused(access.revokeAccess(request, admin));
-  await refused(access.restoreAccess({ state }, admin));
 });

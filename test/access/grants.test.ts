@@ -6,7 +6,6 @@ import {
   actionsOf,
   type Grant,
   GrantSet,
-  hasExtendedPattern,
   isTopicPattern,
   namesOf,
 } from "../../src/access/grants.ts";
@@ -93,14 +92,6 @@ test("topics are named as they may be called, with a star at the end or alone", 
     assert.equal(isTopicPattern(bad), false, bad);
   }
   assert.equal(isTopicPattern(`${"a".repeat(249)}*`), false);
-});
-
-test("patterns that older servers cannot read are recognized", () => {
-  const isExtended = (topic: string) => hasExtendedPattern({ actions: 1, topic });
-  for (const topic of ["*", "a", "a-*", "a".repeat(128), `${"a".repeat(127)}*`])
-    assert.equal(isExtended(topic), false, topic);
-  for (const topic of ["A", "a-", "_*", "a".repeat(129), `${"a".repeat(128)}*`])
-    assert.equal(isExtended(topic), true, topic);
 });
 
 test("actions have names", () => {

@@ -31,7 +31,7 @@ export async function start(t: TestContext, settings: TopicSettings = {}) {
     },
   };
   const { clusterId, topicId } = await source.capture();
-  const open = () => PartitionArchive.openToWrite(store, clusterId, topicId, true);
+  const open = () => PartitionArchive.openToWrite(store, clusterId, topicId);
   /** @returns also the time of the backup, and what the topic had then */
   const backUp = async () => {
     await clock.advance(10);

@@ -34,9 +34,9 @@ function marksOf(blocks: readonly Uint8Array[]): string {
   return blocks.map((block) => (isCompressedBlock(block) ? "z" : "-")).join("");
 }
 
-function formatOf({ keys, store }: World): number {
+function isMarked({ keys, store }: World): boolean {
   const head = new TextDecoder().decode(store.objects.get(keys("heads").at(-1) ?? ""));
-  return Number(head.split(" ")[1]);
+  return JSON.parse(head.split("\n")[1] ?? "").compressed === true;
 }
 
 test("mixed blocks are merged, verified, restored to any time, and expire in the middle of a block", async (t) => {
@@ -50,7 +50,7 @@ test("mixed blocks are merged, verified, restored to any time, and expire in the
     await clock.advance(10);
     await append(1, TEXT);
     await backUp();
-    assert.equal(formatOf(world), round === 0 ? 1 : 5);
+    assert.equal(isMarked(world), round > 0);
   }
   assert.deepEqual(await layoutOf(world), ["-z-z-z-z"]);
   for (const { timeUs, content } of moments.slice(2, 4))
@@ -121,7 +121,7 @@ test("a missing part is rebuilt under its name after the setting has changed", a
   }
 });
 
-test("a head that lists compressed blocks has format 5, also if another writer has uploaded them", async (t) => {
+test("a head that lists compressed blocks says so, also if another writer has uploaded them", async (t) => {
   const renewed = await start(t);
   await renewed.append(2, TEXT);
   await renewed.backUp();
@@ -129,7 +129,7 @@ test("a head that lists compressed blocks has format 5, also if another writer h
   const { source, open } = renewed;
   const records = await new Upload(await open(), await source.capture(), source, WEEK_MS).readAll();
   await beginRenewal(await open(), records ?? assert.fail());
-  assert.equal(formatOf(renewed), 5);
+  assert.ok(isMarked(renewed));
 
   const lost = await start(t, ON);
   await lost.append(4, TEXT);
@@ -137,7 +137,7 @@ test("a head that lists compressed blocks has format 5, also if another writer h
   for (const key of lost.keys("heads")) lost.store.objects.delete(key);
   await lost.topic.trim(4);
   await lost.backUp();
-  assert.equal(formatOf(lost), 5);
+  assert.ok(isMarked(lost));
   assert.deepEqual(await lost.restored(timeUs), content);
 });
 

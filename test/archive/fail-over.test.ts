@@ -40,9 +40,7 @@ function targetIn(cluster: Several, onBlock: (count: number) => void): RestoreTa
   return {
     async begin(name, { bytes, topicsMade }) {
       topic = name;
-      ({ topicId: id } = await repeat(() =>
-        backupsOf("_cluster").begin(name, bytes, topicsMade, {}),
-      ));
+      id = await repeat(() => backupsOf("_cluster").begin(name, bytes, topicsMade, {}));
     },
     async restore(source, block) {
       blocks += 1;

@@ -27,7 +27,7 @@ export function targetOf(node: Node, keepsRecords = false): Required<RestoreTarg
   return {
     async begin(name, { bytes, topicsMade }) {
       topic = name;
-      id = (await topics.backups.begin(name, bytes, topicsMade, {})).topicId;
+      id = await topics.backups.begin(name, bytes, topicsMade, {});
     },
     restore: (source, block) => topics.backups.restore(topic, id, source, block, {}),
     check: (source, range) => topics.backups.check(topic, id, source, range, {}),
@@ -50,7 +50,7 @@ export function partitionsOf({ topics: { backups } }: Node, onCall = () => {}): 
   return {
     async begin(name, { bytes, topicsMade }, topicSource) {
       onCall();
-      const { topicId } = await backups.begin(name, bytes, topicsMade, {}, topicSource);
+      const topicId = await backups.begin(name, bytes, topicsMade, {}, topicSource);
       return (partition) => ({
         async restore(source, block) {
           onCall();

@@ -2,22 +2,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { findVisit, writeVisit } from "../../src/archive/format/identity.ts";
 import { findAccess } from "../../src/archive/restoring/archived-access.ts";
 import { backUpTopic } from "../../src/archive/upload.ts";
 import { verifyLists } from "../../src/archive/verify-archive.ts";
 import { start, WEEK_MS } from "./backed-up-topic.ts";
-import { MemoryStore } from "./memory-store.ts";
 
 // Goal: archives work without the receipts and numbered objects that versions before 0.12.0 do not know.
-
-test("a visit is written and found under the name that older servers use", async () => {
-  const store = new MemoryStore();
-  await writeVisit(store, "c", "a", 2, true);
-  for (const key of store.objects.keys()) if (/-\d{16}$/.test(key)) store.objects.delete(key);
-  const found = await Promise.all([1, 2, 3].map((visit) => findVisit(store, "c", "a", visit)));
-  assert.deepEqual(found, ["found", "found", "missing"]);
-});
 
 test("an older archive has lost its list only if another object shows that it had one", async (t) => {
   const { store, source, clusterId, topicId, backUp } = await start(t);

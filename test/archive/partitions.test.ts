@@ -305,7 +305,7 @@ test("the server refuses every restore that would misplace a key", async (t) => 
   assert.ok(first);
   for (const name of ["events~0", "plain"]) {
     await assert.rejects(restoreTopic(store, first, targetOf(other), { name }), {
-      message: /version 0.5.0 or later/,
+      message: /must have a source/,
     });
   }
   await assert.rejects(backups.begin("default", byKey, 0, {}, "s"), refused);
@@ -352,7 +352,7 @@ test("a continuous archive lists the topic once, and loses its partitions only a
   const ids = [id, id + 1, id + 2, id + 3];
   assert.deepEqual(node.topics.backups.findDeleted(clusterId, ids), []);
   const head = store.objects.get(`${clusterId}/topics/${id + 1}/heads/0000000000000001`);
-  assert.match(new TextDecoder().decode(head), /^proglog-archive 3 /);
+  assert.match(new TextDecoder().decode(head), /"partitionCount":3/);
   const { node: other } = await start(t, 2);
   await restore(store, other);
   assert.deepEqual(await contents(other), await contents(node));

@@ -95,7 +95,7 @@ export class ScriptedTopic implements PartitionSource, Content {
     const { clusterId, name, nextOffset, startOffset, topicId } = this;
     const lastAppendTimeUs = this.timesUs[nextOffset - 1] ?? 10 * Math.max(0, nextOffset - 1);
     const state = new PartitionState({ ...this, settings: {}, lastAppendTimeUs }).encode();
-    const rest = { timeUs: lastAppendTimeUs + 5, diskBytes: 0, topicsMade: 99, hasPartLists: true };
+    const rest = { timeUs: lastAppendTimeUs + 5, diskBytes: 0, topicsMade: 99 };
     return { clusterId, topicId, name, startOffset, nextOffset, state, ...rest, ...this.captured };
   }
 
@@ -113,7 +113,7 @@ export class ScriptedTopic implements PartitionSource, Content {
   }
 
   open(): Promise<PartitionArchive> {
-    return PartitionArchive.openToWrite(this.store, this.clusterId, this.topicId, true);
+    return PartitionArchive.openToWrite(this.store, this.clusterId, this.topicId);
   }
 
   async head(): Promise<ArchiveHead> {

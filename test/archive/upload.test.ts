@@ -28,7 +28,6 @@ class EmptyTopic implements PartitionSource {
     diskBytes: 0,
     topicsMade: 1,
     state: EMPTY_BYTES,
-    hasPartLists: true,
   };
   readonly reads: number[] = [];
 

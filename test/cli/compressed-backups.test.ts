@@ -6,7 +6,6 @@ import { test } from "node:test";
 import { createRouterTransport } from "@connectrpc/connect";
 import { remoteTarget } from "../../src/cli/backup/backup-client.ts";
 import { BackupService } from "../../src/gen/proglog/v1/backup_service_pb.ts";
-import { isCompressedBlock } from "../../src/storage/record-block.ts";
 import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
@@ -35,24 +34,6 @@ test("backups of a compressed topic", async (t) => {
     await run(server, `restore ${archive} packed --as copy`);
     assert.equal(await run(server, "consume copy"), LINES);
     assert.match(await run(server, "topic get copy"), /^compression +on/m);
-  });
-
-  await t.test("have nothing that an older program cannot read, unless it asks", async () => {
-    const ask = async (method: string, field: string) => {
-      const url = `http://${server.address}/proglog.v1.BackupService/${method}`;
-      const body = JSON.stringify({
-        topic: "packed",
-        ...(field === "block" && { endOffset: 500 }),
-      });
-      const response = await fetch(url, {
-        method: "POST",
-        headers: { "content-type": "application/json" },
-        body,
-      });
-      return Buffer.from(JSON.parse(await response.text())[field], "base64");
-    };
-    assert.deepEqual(PartitionState.decode(await ask("CaptureTopic", "state")).settings, {});
-    assert.equal(isCompressedBlock(await ask("ReadBlock", "block")), false);
   });
 });
 

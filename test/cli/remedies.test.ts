@@ -322,8 +322,6 @@ const PROSE = [
   "see the cuts; with --ignore-cuts",
   "too many consumer groups. Delete that group",
   "Check the applications that use them",
-  "of version 0.5.0 or later",
-  "of version 0.10.0 or later",
 ];
 
 /** A command, a flag, or a sentence that begins with an instruction. */

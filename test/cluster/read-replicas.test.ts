@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { LEVELS } from "../../src/base/features.ts";
 import { Several } from "../support/simulated/cluster.ts";
 
 /** Each server's zone has its name, and `a` leads. */
@@ -61,11 +60,4 @@ test("a draining follower serves no consumers", async (t) => {
   const { node } = await cluster.leads("_cluster");
   await cluster.run(node.cluster.updateServer(cluster.server("b").id, { state: "draining" }, {}));
   assert.deepEqual([await choose("b"), serves("b")], [undefined, false]);
-});
-
-test("a server of an earlier version is not chosen", async (t) => {
-  const { cluster, choose } = await start(t);
-  const member = cluster.node("a").work.catalogue.state.member(cluster.server("b").id);
-  Object.assign(member ?? assert.fail(), { featureLevel: LEVELS.queues - 1 });
-  assert.equal(await choose("b"), undefined);
 });

@@ -39,15 +39,3 @@ test("a state that is too large for a message gets to a replica all the same", a
   await cluster.run(500);
   assert.equal(slow.machine.applied.at(-1), "after");
 });
-
-test("nothing is sent that an older server would not understand", async () => {
-  const { cluster, slow, route, snapshots } = await behind();
-  cluster.sendsLargeStates = false;
-  cluster.route = route;
-  await cluster.run(2_000);
-  assert.equal(snapshots(), 0);
-  assert.deepEqual(slow.machine.applied, []);
-  cluster.sendsLargeStates = true;
-  await cluster.run(2_000);
-  assert.equal(slow.machine.applied.length, TEXTS);
-});

@@ -126,7 +126,6 @@ export class Member {
       journal: this.journal,
       buffers: poisoningPool(),
       flowControl: new FlowControl(ADMISSION),
-      sendsLargeStates: () => cluster.sendsLargeStates,
       listener: {
         failed: (error) => this.failures.push(error),
         replicaFailed: () => {
@@ -204,8 +203,6 @@ export class RaftCluster {
   onStart: (member: Member) => void = () => {};
   onCrash: (member: Member) => void = () => {};
   sentCount = 0;
-  /** All nodes take states that travel beside their messages. */
-  sendsLargeStates = true;
 
   constructor(
     options: {

@@ -30,9 +30,7 @@ test("the first batches of a forwarded stream count even if no response arrives"
   const forwarding = {
     bidiStream: () => Promise.reject(new AttemptError("The call was canceled", true)),
   } as unknown as ForwardingClient;
-  const { produceStream } = new MethodServer(service, forwarding).all(
-    logService(REQUEST_LIMITS, { hasRecordIds: true }),
-  );
+  const { produceStream } = new MethodServer(service, forwarding).all(logService(REQUEST_LIMITS));
   assert.ok(produceStream?.kind === "bidi_streaming");
   const used = { records: 0, bytes: 0 };
   const meter = {
@@ -53,7 +51,7 @@ test("the first batches of a forwarded stream count even if no response arrives"
 test("a tail does not keep the message that named its key", () => {
   const body = new Uint8Array(100_000).fill(7);
   const read = create(ConsumeStreamRequestSchema, { topic: "default", key: body.subarray(0, 3) });
-  const { key } = logService(REQUEST_LIMITS, { hasRecordIds: true }).consumeStream.toRequest(read, {
+  const { key } = logService(REQUEST_LIMITS).consumeStream.toRequest(read, {
     isCopied: false,
     isHttp2: true,
     isJson: false,

@@ -5,7 +5,7 @@
 // one is covered by its entry in the table.
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { create, type DescMessage, fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
+import { type DescMessage, fromJson, type JsonObject, toJson } from "@bufbuild/protobuf";
 import { connect } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { FEATURE_LEVEL, LEVEL_FLOOR } from "../../src/base/features.ts";
@@ -19,19 +19,14 @@ import { settingsOf, updateOf } from "../../src/console/settings.ts";
 import { GroupSettingsSchema } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { TopicSettingsSchema } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
-import { GROUP_FIELDS, TOPIC_FIELDS } from "../../src/rpc/messages/setting-fields.ts";
 import { alter, createTopic, describe, entriesOf, TOPIC_RESOURCE } from "../kafka/support/admin.ts";
 import { secretOf, startKafka } from "../kafka/support/server.ts";
 import { GROUP_RESOURCE } from "../kafka/support/shares.ts";
-
-/** Version 0.20.0 reports the settings up to its level at every level. */
-const ALWAYS_REPORTED_LEVEL = 23;
 
 interface Subject {
   readonly noun: "Topic" | "Group";
   readonly definitions: SettingDefinitions;
   readonly schema: DescMessage;
-  readonly toMessage: (values: Record<string, number>) => Record<string, unknown>;
   /** The fields of a request that name it. */
   readonly named: (name: string) => Record<string, string>;
 }
@@ -40,7 +35,6 @@ const TOPICS: Subject = {
   noun: "Topic",
   definitions: TOPIC_SETTINGS,
   schema: TopicSettingsSchema,
-  toMessage: (values) => TOPIC_FIELDS.toMessage(values),
   named: (topic) => ({ topic }),
 };
 
@@ -48,8 +42,6 @@ const GROUPS: Subject = {
   noun: "Group",
   definitions: GROUP_SETTINGS,
   schema: GroupSettingsSchema,
-  toMessage: (values) => GROUP_FIELDS.toMessage(values),
-  // A topic for each level keeps the groups within the limits of the old levels.
   named: (group) => ({ topic: `queue-${Number.parseInt(group.slice(1), 10)}`, group }),
 };
 
@@ -86,16 +78,14 @@ function jsonNameOf({ schema }: Subject, { field }: SettingDefinition): string {
 }
 
 for (const subject of [TOPICS, GROUPS]) {
-  const { noun, definitions, schema, named } = subject;
+  const { noun, definitions, schema } = subject;
 
   test(`${noun}: the API and the console take back the effective settings`, async (t) => {
     const { levels, settingsBy } = await start(t);
     for await (const level of levels()) {
       const name = `n${level}`;
       const settings = await settingsBy("Create", subject, name);
-      const reported = Object.values(definitions)
-        .filter((one) => (one.level ?? 0) <= Math.max(level, ALWAYS_REPORTED_LEVEL))
-        .map((one) => jsonNameOf(subject, one));
+      const reported = Object.values(definitions).map((one) => jsonNameOf(subject, one));
       assert.deepEqual(Object.keys(settings).sort(), reported.sort());
       assert.deepEqual(await settingsBy("Get", subject, name), settings);
       assert.deepEqual(await settingsBy("Create", subject, `${name}-copy`, { settings }), settings);
@@ -112,61 +102,7 @@ for (const subject of [TOPICS, GROUPS]) {
         assert.deepEqual(await settingsBy("Update", subject, name, update), settings);
     }
   });
-
-  test(`${noun}: below its level, a setting refuses any other value than its default`, async (t) => {
-    const { call, levels, settingsBy } = await start(t);
-    for await (const level of levels()) {
-      await settingsBy("Create", subject, `n${level}`);
-      for (const [name, definition] of Object.entries(definitions)) {
-        const { fallback, min, max, isFixed } = definition;
-        if (definition.level !== level + 1 || isFixed) continue;
-        const message = subject.toMessage({ [name]: fallback === min ? max : min });
-        const settings = toJson(schema, create(schema, message));
-        for (const [verb, target] of [
-          ["Create", `n${level}-refused`],
-          ["Update", `n${level}`],
-        ] as const) {
-          const request = { ...named(target), settings };
-          const { outcome } = await call(`${noun}Service/${verb}${noun}`, request);
-          assert.equal(outcome, "FEATURE_LEVEL_LOW", `${verb} with ${name}`);
-        }
-      }
-    }
-  });
-
-  test(`${noun}: a leader whose catalogue lags does not ignore a change to the default`, async (t) => {
-    const { call, settingsBy, succeed } = await start(t);
-    await succeed("TopicService/CreateTopic", { topic: "queue-1" });
-    for (const [name, definition] of Object.entries(definitions)) {
-      const { fallback, min, max, isFixed, level = 0, tag } = definition;
-      if (level <= LEVEL_FLOOR || isFixed) continue;
-      const [settings, usual] = [fallback === min ? max : min, fallback].map((value) =>
-        toJson(schema, create(schema, subject.toMessage({ [name]: value }))),
-      );
-      const target = `n1-${tag}`;
-      const before = await settingsBy("Create", subject, target, { settings });
-      const lag = t.mock.getter(CatalogueState.prototype, "featureLevel", () => level - 1);
-      const request = { ...named(target), settings: usual };
-      const { outcome } = await call(`${noun}Service/Update${noun}`, request);
-      lag.mock.restore();
-      if (outcome !== "ok") assert.equal(outcome, "FEATURE_LEVEL_LOW");
-      else assert.notDeepEqual(await settingsBy("Get", subject, target), before, name);
-    }
-  });
 }
-
-test("a setting of a later level than that of 0.20.0 is not reported before its level", async (t) => {
-  const { settingsBy, succeed } = await start(t);
-  await succeed("TopicService/CreateTopic", { topic: "queue-1" });
-  for (const subject of [TOPICS, GROUPS]) {
-    const definition = Object.values(subject.definitions).at(-1) ?? assert.fail();
-    const { level } = definition;
-    Object.assign(definition, { level: FEATURE_LEVEL + 1 });
-    t.after(() => Object.assign(definition, { level }));
-    const settings = await settingsBy("Create", subject, "n1");
-    assert.equal(settings[jsonNameOf(subject, definition)], undefined);
-  }
-});
 
 test("the library takes back the settings that it and the CLI report", async (t) => {
   const { admin: header, levels, server, succeed, url } = await start(t);

@@ -63,8 +63,6 @@ interface RecordOrder {
   readonly timeResets: readonly number[];
   /** The topic was restored: its records may be older than the topic itself. */
   readonly isRestored: boolean;
-  /** Its settings turn compaction on. */
-  readonly isCompacting: boolean;
   /** Until the next reset, no later record has an earlier time. Undefined: the state cannot be read. */
   readonly lastAppendTimeUs: number | undefined;
 }
@@ -91,7 +89,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       lastAppendTimeUs = 0,
     } = PartitionState.decode(state);
     const { endOffset: compactedTo, marksBefore } = compaction;
-    const [isRestored, isCompacting] = [restore !== undefined, settings.compaction === 1];
+    const isRestored = restore !== undefined;
     const erased = erasure.id > 0 && { erasureId: erasure.id };
     return {
       ...erased,
@@ -103,7 +101,6 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       isErasingKeys: settings.eraseDeletedKeys === 1,
       timeResets,
       isRestored,
-      isCompacting,
       lastAppendTimeUs,
     };
   } catch (error) {
@@ -116,7 +113,6 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       isErasingKeys: false,
       timeResets: [],
       isRestored: true,
-      isCompacting: true,
       ...unknown,
     };
   }

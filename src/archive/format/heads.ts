@@ -202,13 +202,8 @@ export function endOf({ parts }: ArchivedRecords): number | undefined {
   return parts.at(-1)?.end;
 }
 
-/**
- * Format 2 has lists of parts (`partition-archive.ts`). Format 3 is that of a partition, which earlier versions would take
- * for a whole topic. Format 4 has a {@link LargeState}. Format 5 may have compressed blocks, which earlier versions would
- * take for damage and replace. Format 6 has generations. Format 7 is that of a topic that erases keys, whose records
- * earlier versions would restore and never expire. A head is of the first one that can express it.
- */
-const FORMAT_MAX = 7;
+/** The format of a partition's head, and the highest one. Each earlier format is a subset of it. Other heads have format 1. */
+export const PARTITION_FORMAT = 7;
 
 /** An object's time that is further from the time in its head may be that of a copy. */
 const CREDIBLE_MS = 600_000;
@@ -423,13 +418,13 @@ export class Heads<T extends object> {
     if (hash !== (await hashInSteps([body]))) {
       throw damagedObject(this.#store, key, "checksum mismatch");
     }
-    if (Number(format) > FORMAT_MAX) throw madeByNewer(`"${key}" in ${this.#store.name}`);
+    if (Number(format) > PARTITION_FORMAT) throw madeByNewer(`"${key}" in ${this.#store.name}`);
     return JSON.parse(new TextDecoder().decode(body));
   }
 
   /**
    * Makes `head` the newest one.
-   * @param format see {@link FORMAT_MAX}
+   * @param format see {@link PARTITION_FORMAT}
    * @returns false when another writer was faster: {@link newest} is now what that one has written
    */
   async commit(head: T, format = 1): Promise<boolean> {

@@ -72,20 +72,17 @@ async function createIdentity(store: ArchiveStore, key: string, id: string): Pro
   throw new ProglogError("ARCHIVE_UNAVAILABLE", message);
 }
 
-/**
- * Records that a server has started with this archive. A copy of an archive has its ID, but lacks later visits.
- * @param hasOldReaders servers before version 0.12.0 read only the object without a number in its name
- */
+/** Records that a server has started with this archive. A copy of an archive has its ID, but lacks later visits. */
 export async function writeVisit(
   store: ArchiveStore,
   clusterId: string,
   nodeId: string,
   visit: number,
-  hasOldReaders: boolean,
 ): Promise<void> {
-  const [key, line] = [visitKey(clusterId, nodeId), encodeText(`${visit}\n`)];
-  if (hasOldReaders) await store.putIfAbsent(key, line);
-  await store.putIfAbsent(`${key}-${padded(visit)}`, line);
+  await store.putIfAbsent(
+    `${visitKey(clusterId, nodeId)}-${padded(visit)}`,
+    encodeText(`${visit}\n`),
+  );
 }
 
 /** Looks for a visit of a server. An unreadable one does not suggest that the archive was replaced. */
@@ -97,6 +94,7 @@ export async function findVisit(
 ): Promise<"found" | "missing" | "unreadable"> {
   const key = visitKey(clusterId, nodeId);
   const numbered = await readLine(store, `${key}-${padded(visit)}`);
+  // Versions before 0.12.0 wrote only the object without a number in its name.
   const line = numbered ?? (await readLine(store, key));
   if (line === UNREADABLE) return "unreadable";
   return numbered !== undefined || Number(line) >= visit ? "found" : "missing";

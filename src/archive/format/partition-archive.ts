@@ -31,6 +31,7 @@ import {
   encodePart,
   Heads,
   hashOf,
+  PARTITION_FORMAT,
   padded,
   type StoredHead,
   type StoredPart,
@@ -94,7 +95,6 @@ export class PartitionArchive {
   readonly heads: Heads<StoredHead>;
   readonly states: StateObjects;
   readonly #lists: PartLists;
-  #hasLists = false;
   #isWriter = false;
   /** The sequence of the newest head, if that was damaged. */
   #damagedSequence: number | undefined;
@@ -120,18 +120,13 @@ export class PartitionArchive {
     return archive;
   }
 
-  /**
-   * Opens an archive for writing, with the newest undamaged head. Damaged lists are rebuilt if possible.
-   * @param hasLists false: the cluster has servers that do not know lists of parts
-   */
+  /** Opens an archive for writing, with the newest undamaged head. Damaged lists are rebuilt if possible. */
   static async openToWrite(
     store: ArchiveStore,
     clusterId: string,
     topicId: number,
-    hasLists: boolean,
   ): Promise<PartitionArchive> {
     const archive = await PartitionArchive.openToVerify(store, clusterId, topicId);
-    archive.#hasLists = hasLists;
     archive.#isWriter = true;
     await archive.#load();
     return archive;
@@ -219,7 +214,7 @@ export class PartitionArchive {
   /** `stored` with other parts. It writes the lists for them. */
   async withParts<T extends StoredRecords>(stored: T, parts: readonly ArchivedPart[]): Promise<T> {
     const records = { parts, marksBefore: 0, life: 0, compacted: [] };
-    const saved = await this.#lists.save(records, this.#hasLists);
+    const saved = await this.#lists.save(records);
     return { ...stored, parts: saved.parts, lists: saved.lists };
   }
 
@@ -242,7 +237,7 @@ export class PartitionArchive {
       orphans,
     } = head;
     const earlier = [...head.earlier, ...(isRenewed ? this.#replacedBy(head) : [])];
-    const save = (records: ArchivedRecords) => this.#lists.save(records, this.#hasLists);
+    const save = (records: ArchivedRecords) => this.#lists.save(records);
     const stored: StoredHead = {
       clusterId,
       topicId,
@@ -259,7 +254,7 @@ export class PartitionArchive {
       ...(earlier.length > 0 && { earlier }),
       ...(this.hasCompressedBlocks && { compressed: true }),
     };
-    const isFirst = await this.heads.commit(stored, formatOf(stored));
+    const isFirst = await this.heads.commit(stored, PARTITION_FORMAT);
     if (isFirst) this.head = { ...head, earlier };
     else await this.#load();
     return isFirst;
@@ -450,7 +445,6 @@ export class PartitionArchive {
           parts: await this.listedBy(newest, onLost),
         }
       : await this.recordsOf(newest);
-    this.#hasLists ||= recordsIn(newest).some(({ lists }) => lists !== undefined);
     this.hasCompressedBlocks ||= newest.compressed === true;
     const state = stateOf(newest);
     const { partitionCount, generations } = newest;
@@ -510,23 +504,6 @@ function describe(head: StoredHead): ArchivedTopic {
   };
 }
 
-/** The oldest format that can express a head. */
-function formatOf(head: StoredHead): number {
-  if (erasesKeys(head)) return 7;
-  if (head.generations !== undefined) return 6;
-  if (head.compressed) return 5;
-  if (head.state?.large !== undefined) return 4;
-  if (head.partitionCount !== undefined) return 3;
-  return recordsIn(head).some(({ lists }) => lists !== undefined) ? 2 : 1;
-}
-
-function erasesKeys(head: StoredHead): boolean {
-  const state = stateOf(head);
-  if (state === undefined) return false;
-  const { isErasingKeys, keyErasure } = orderOf(state.bytes, state.nextOffset);
-  return isErasingKeys || keyErasure.endOffset > 0;
-}
-
 function compactedTo(head: StoredHead): number {
   const state = stateOf(head);
   return state === undefined ? 0 : orderOf(state.bytes, state.nextOffset).compactedTo;
@@ -570,11 +547,11 @@ class PartLists {
     this.#mayExpire = mayExpire;
   }
 
-  /** Writes the lists that are not there yet. @param hasLists false: others would not understand them */
-  async save(records: ArchivedRecords, hasLists: boolean): Promise<StoredRecords> {
+  /** Writes the lists that are not there yet. */
+  async save(records: ArchivedRecords): Promise<StoredRecords> {
     const levels: StoredPart[][] = [];
     for (let items = records.parts; items.length > 0; ) {
-      const lists = hasLists ? listsOf(items) : [];
+      const lists = listsOf(items);
       const listed = lists.reduce((count, list) => count + list.length, 0);
       levels.push(items.slice(listed).map(toStored));
       const made: ArchivedPart[] = [];

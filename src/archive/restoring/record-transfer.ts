@@ -28,14 +28,12 @@ import {
 } from "./restore-check.ts";
 import type { RestorePlan } from "./restore-plan.ts";
 
-type Verdict = Pick<RangeVerdict, "isDone" | "isEqual" | "recordCount" | "startOffset">;
-
 /** A topic or a partition that is being restored. All methods may be repeated. */
 export interface RestoreSteps {
   /** Takes a block if it is the next one, in the order of the calls. @param source names what is restored */
   restore(source: string, block: Uint8Array): Promise<RestoreProgress>;
   /** See `TopicBackups.check`. Without it, the topic is compared when it is available. */
-  check?(source: string, range: SummedRange): Promise<Verdict>;
+  check?(source: string, range: SummedRange): Promise<RangeVerdict>;
   /** @param startOffset see `RestoreEnd` */
   end(source: string, endOffset: number, state: ArchivedState, startOffset?: number): Promise<void>;
   /** The topic when it is available. @returns undefined if the caller may not read it */
@@ -246,7 +244,7 @@ export class RecordTransfer {
   }
 
   /** @returns undefined if another run has made the topic available */
-  async #compare(range: SummedRange): Promise<Verdict | undefined> {
+  async #compare(range: SummedRange): Promise<RangeVerdict | undefined> {
     if (!this.#isChecking) return undefined;
     const verdict = await this.#target.check?.(this.#planned.plan.source, range);
     if (verdict?.isDone === false) return verdict;

@@ -115,9 +115,7 @@ export function remoteTopic(
         topicsMade: Number(captured.topicsMade),
         state: captured.state,
         ...(captured.sizes.length > 0 && { sizes: captured.sizes }),
-        hasPartLists: captured.partLists,
         isGuarded: captured.guarded,
-        hasStateObjects: captured.stateObjects,
         transactions: transactions && {
           lastUseUs: Number(transactions.lastUseTimeUnixUs),
           openSinceUs: optionalNumber(transactions.openSinceUnixUs),

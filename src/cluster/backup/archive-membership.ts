@@ -1,5 +1,4 @@
 import { ArchiveIdentity, findVisit, writeVisit } from "../../archive/format/identity.ts";
-import { LEVELS } from "../../base/features.ts";
 import { ARCHIVING_OFF, type ArchiveState } from "../../metadata/archive-state.ts";
 import type { ArchiveSession } from "./archive-session.ts";
 
@@ -135,8 +134,7 @@ export class ArchiveMembership {
   /** To be called often. Tells the catalogue what has changed, and logs a mismatch. */
   async announce(): Promise<void> {
     const { node, isConfigured } = this.#session;
-    const { catalogue, server, hasLevel } = node;
-    if (!hasLevel(LEVELS.archiveState)) return;
+    const { catalogue, server } = node;
     // What another server has noticed may be true here too.
     if (isConfigured && this.#checkedFor !== JSON.stringify(this.#cluster.servers()))
       await this.check();
@@ -183,8 +181,7 @@ export class ArchiveMembership {
       else this.#uploads.distrust();
     }
     // A failure of this step is reported, but does not stop the uploads.
-    if (node.hasLevel(LEVELS.archiveState))
-      await this.#session.attempt("visit", undefined, () => this.#compareVisits());
+    await this.#session.attempt("visit", undefined, () => this.#compareVisits());
     // A copy that was made after the last start has the same ID and visits.
     if (await this.#uploads.isLastUploadLost()) this.#lost();
   }
@@ -199,7 +196,7 @@ export class ArchiveMembership {
   }
 
   async #compareVisits(): Promise<void> {
-    const { catalogue, server, hasLevel } = this.#session.node;
+    const { catalogue, server } = this.#session.node;
     const { clusterId } = catalogue.state;
     const store = await this.#session.store();
     let unseenNodeId: string | undefined;
@@ -220,10 +217,8 @@ export class ArchiveMembership {
       // The object was deleted, or the archive was replaced with an earlier copy of itself.
       if (own === "missing") this.#lost();
     }
-    // Older servers would look for a higher number in an object that this one does not overwrite.
-    const hasOldReaders = !hasLevel(LEVELS.numberedVisits);
-    const visit = hasOldReaders ? Math.max(last, 1) : last + 1;
-    await writeVisit(store, clusterId, server.nodeId, visit, hasOldReaders);
+    const visit = last + 1;
+    await writeVisit(store, clusterId, server.nodeId, visit);
     this.#visit = visit;
   }
 }

@@ -1,7 +1,6 @@
 import { PartitionArchive } from "../../archive/format/partition-archive.ts";
 import type { ArchiveStore } from "../../archive/stores/store.ts";
 import type { Abortable } from "../../base/abortable.ts";
-import { LEVELS } from "../../base/features.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { ArchiveOptions } from "../node-options.ts";
@@ -62,15 +61,10 @@ export class ArchiveSession {
   }
 
   async openArchive(topicId: number): Promise<PartitionArchive> {
-    const { catalogue, hasLevel } = this.node;
+    const { catalogue } = this.node;
     const { clusterId } = catalogue.state;
     const store = await this.store();
-    return await PartitionArchive.openToWrite(
-      store,
-      clusterId,
-      topicId,
-      hasLevel(LEVELS.partLists),
-    );
+    return await PartitionArchive.openToWrite(store, clusterId, topicId);
   }
 
   /**

@@ -19,7 +19,6 @@
 
 import { EMPTY_BYTES, MalformedBytesError } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { KIB } from "../../base/units.ts";
 import {
   type ArchivedBlock,
@@ -35,15 +34,11 @@ import type { SummedRange } from "../../storage/record-checksum.ts";
 import { checkRestoredBlock, checkRestoredState } from "../../topics/backup/restore-limits.ts";
 import { captureStable } from "../../topics/backup/stable-state.ts";
 import { outOfRange, refusalError, topicRestoring } from "../../topics/definitions/errors.ts";
-import {
-  type StoredSettingName,
-  TOPIC_SETTING_TABLE,
-  type TopicSettings,
-} from "../../topics/definitions/settings.ts";
+import type { TopicSettings } from "../../topics/definitions/settings.ts";
 import { checkRecordsBelong, partitionOf, withLayout } from "../../topics/records/partitioning.ts";
 import type { Waiting } from "../../topics/records/reads.ts";
 import type { ProposedCommand } from "../../topics/state/commands.ts";
-import { needLevelOfBlock, needLevelOfState } from "../../topics/state/levels.ts";
+import { needLevelOfState } from "../../topics/state/levels.ts";
 import { PartitionState } from "../../topics/state/partition-state.ts";
 import { decodeSizes, encodeSizes, totalBytesOf } from "../../topics/state/record-sizes.ts";
 import {
@@ -53,8 +48,6 @@ import {
   wholeState,
 } from "../../topics/state/restore-point.ts";
 import type {
-  BackupReader,
-  BegunRestore,
   EndedRestore,
   RangeVerdict,
   RecordedRestore,
@@ -106,32 +99,15 @@ export class ClusterBackups implements TopicBackups {
     this.#create = create;
   }
 
-  async capture(
-    topic: string,
-    topicId: number,
-    { caller }: Waiting,
-    reader?: BackupReader,
-  ): Promise<CapturedPartition> {
+  async capture(topic: string, topicId: number, { caller }: Waiting): Promise<CapturedPartition> {
     await this.#node.replicas.find(topic, topicId).raft.readIndex(caller);
     // The topic may have grown meanwhile.
-    const open = this.#node.replicas.find(topic, topicId);
-    if (open.entry.generations !== undefined && reader?.acceptsGenerations === false) {
-      const message = `Cannot back up "${topic}": partitions have been added to the topic. Use proglog backup of version 0.10.0 or later`;
-      throw new ProglogError("FIELD_INVALID", message, {
-        metadata: { field: "accept_generations" },
-      });
-    }
-    return await capturePartition(this.#node, open, reader);
+    return await capturePartition(this.#node, this.#node.replicas.find(topic, topicId));
   }
 
-  read(
-    topic: BlockSource,
-    firstOffset: number,
-    endOffset: number,
-    reader?: BackupReader,
-  ): Promise<ArchivedBlock> {
+  read(topic: BlockSource, firstOffset: number, endOffset: number): Promise<ArchivedBlock> {
     const state = this.#node.replicas.get(topic.info.id)?.machine.state;
-    return readBlock(topic, state, firstOffset, endOffset, reader);
+    return readBlock(topic, state, firstOffset, endOffset);
   }
 
   findDeleted(clusterId: string, topicIds: readonly number[]): readonly number[] {
@@ -159,13 +135,7 @@ export class ClusterBackups implements TopicBackups {
     topicsMade: number,
     { caller }: Waiting,
     source = "",
-  ): Promise<BegunRestore> {
-    const { hasLevel } = this.#node;
-    needLevel(hasLevel, LEVELS.restore, "restore a topic");
-    const abilities = {
-      takesPieces: hasLevel(LEVELS.statePieces),
-      takesCompressed: hasLevel(LEVELS.compression),
-    };
+  ): Promise<number> {
     const archived = readState(state);
     const { settings } = archived;
     checkTopicSource(topic, settings, source);
@@ -175,13 +145,12 @@ export class ClusterBackups implements TopicBackups {
       await this.#node.catalogue.propose({ kind: "skip", topicsBefore }, { topic, caller });
     }
     try {
-      const { id: topicId } = await this.#create(topic, settings, source);
-      return { topicId, ...abilities };
+      return (await this.#create(topic, settings, source)).id;
     } catch (error) {
       const [known] = this.#node.catalogue.state.partitionsOf(topic);
       if (!hasReason(error, "TOPIC_EXISTS") || known === undefined) throw error;
       checkExisting(known, settings, source);
-      return { topicId: partitionOf(known)?.topic.id ?? known.id, ...abilities };
+      return partitionOf(known)?.topic.id ?? known.id;
     }
   }
 
@@ -194,12 +163,10 @@ export class ClusterBackups implements TopicBackups {
   ): Promise<RestoreProgress> {
     const block = reading("block", () => withSingleFrame(archived));
     const decoded = reading("block", () => decodeBlock(block));
-    needLevelOfBlock(this.#node.hasLevel, decoded);
-    const usesRuns = this.#node.hasLevel(LEVELS.sparseCopy);
-    reading("block", () => checkRestoredBlock(decoded, usesRuns));
+    reading("block", () => checkRestoredBlock(decoded));
     const partition = partitionOf(this.#node.replicas.find(topic, topicId).entry);
     if (partition !== undefined) checkRecordsBelong(partition, decoded);
-    const command = { kind: usesRuns ? "restore-sparse" : "restore", source, block } as const;
+    const command = { kind: "restore-sparse", source, block } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     return { nextOffset, isDone };
   }
@@ -211,7 +178,6 @@ export class ClusterBackups implements TopicBackups {
     piece: StatePiece,
     waiting: Waiting,
   ): Promise<number> {
-    needLevel(this.#node.hasLevel, LEVELS.statePieces, "restore a topic's state in pieces");
     if (piece.totalBytes > STATE_BYTES_MAX) {
       const problem = `must be at most ${STATE_BYTES_MAX}, got ${piece.totalBytes}`;
       throw new ProglogError("FIELD_INVALID", `Cannot use total_bytes: ${problem}`, {
@@ -230,13 +196,7 @@ export class ClusterBackups implements TopicBackups {
     waiting: Waiting,
   ): Promise<RangeVerdict> {
     const open = this.#node.replicas.find(topic, topicId);
-    const verdict = await compareRestored(open, source, range, waiting);
-    const { hasLevel } = this.#node;
-    return {
-      ...verdict,
-      hasExactEnd: hasLevel(LEVELS.exactRestore),
-      takesWideBlocks: hasLevel(LEVELS.sparseCopy),
-    };
+    return await compareRestored(open, source, range, waiting);
   }
 
   async end(
@@ -247,8 +207,7 @@ export class ClusterBackups implements TopicBackups {
     waiting: Waiting,
   ): Promise<EndedRestore> {
     const replica = this.#node.replicas.find(topic, topicId);
-    const hasSizes = this.#node.hasLevel(LEVELS.retention);
-    if (hasSizes) await recordRestoredSizes(replica, source, end, waiting);
+    await recordRestoredSizes(replica, source, end, waiting);
     const { restore: point } = replica.machine.state;
     const isInPieces = end.state.length === 0 && point?.isDone === false;
     if (point?.isDone !== true) {
@@ -258,14 +217,15 @@ export class ClusterBackups implements TopicBackups {
     }
     const topicsBefore = this.#node.catalogue.state.topicsBefore(replica.entry.id);
     const stateIndex = isInPieces ? point.partialState?.index : undefined;
-    const fields = { source, topicsBefore, ...end, stateIndex };
-    const { hasLevel } = this.#node;
-    const above = { ...fields, idBase: replica.handle.idBase };
-    let command: RestoringCommand = { kind: "end-restore", ...fields };
-    if (hasLevel(LEVELS.exactRestore)) {
-      const startOffset = Math.min(end.startOffset ?? 0, end.endOffset);
-      command = { kind: "end-restore-exact", ...above, startOffset };
-    } else if (hasLevel(LEVELS.idBase)) command = { kind: "end-restore-above", ...above };
+    const command = {
+      kind: "end-restore-exact",
+      source,
+      topicsBefore,
+      ...end,
+      stateIndex,
+      idBase: replica.handle.idBase,
+      startOffset: Math.min(end.startOffset ?? 0, end.endOffset),
+    } as const;
     const { nextOffset, isDone } = await this.#propose(topic, topicId, command, waiting);
     // Leases may run in its consumer groups.
     replica.handle.leaderChanged();
@@ -279,7 +239,7 @@ export class ClusterBackups implements TopicBackups {
       });
     }
     const countedBytes = totalBytesOf(replica.machine.state.sizes);
-    return { nextOffset, isDone, ...(hasSizes && { countedBytes }) };
+    return { nextOffset, isDone, countedBytes };
   }
 
   async #propose(
@@ -288,7 +248,6 @@ export class ClusterBackups implements TopicBackups {
     command: RestoringCommand,
     { caller }: Waiting,
   ): Promise<RestoredOutcome> {
-    needLevel(this.#node.hasLevel, LEVELS.restore, "restore a topic");
     const { entry, raft } = this.#node.replicas.find(topic, topicId);
     checkStepSource(entry, command.source);
     const bytes = PROPOSAL_BYTES + bytesOf(command);
@@ -334,7 +293,6 @@ export async function readBlock(
   state: PartitionState | undefined,
   firstOffset: number,
   before: number,
-  { acceptsCompression = true }: BackupReader = {},
 ): Promise<ArchivedBlock> {
   const { nextOffset, firstOffset: start } = topic.status();
   if (before > nextOffset) {
@@ -351,7 +309,7 @@ export async function readBlock(
   const endOffset = run.resumeOffset;
   const plain = encodeBlock({ ...run, firstOffset, endOffset });
   run.giveBack?.();
-  const compresses = acceptsCompression && topic.info.effectiveSettings.compression === 1;
+  const compresses = topic.info.effectiveSettings.compression === 1;
   const block = compresses ? compressBlock(plain) : plain;
   const abortedCount = state?.transactions.aborted.countBetween(firstOffset, endOffset) ?? 0;
   const isRemoved = run.count === 0 && abortedCount === 0 && endOffset < before;
@@ -380,16 +338,13 @@ function cleanOffsetOf({ compaction, marks }: BlockSource): number {
 
 /** The state as it is at the call, up to the stable offset. @throws TOPIC_RESTORING */
 export async function capturePartition(
-  { clock, hasLevel, catalogue: { state: catalogue } }: LocalNode,
+  { clock, catalogue: { state: catalogue } }: LocalNode,
   { entry, machine }: LocalReplica,
-  { acceptsCompression = true, acceptsTransactions = true }: BackupReader = {},
 ): Promise<CapturedPartition> {
   const { state, status } = machine;
   if (state.isRestoring) throw topicRestoring(entry.name);
   const { startOffset, lastAppendTimeUs = 0 } = state;
   const nowUs = clock.wallUs();
-  const omitted: StoredSettingName[] = acceptsCompression ? [] : ["compression"];
-  if (!acceptsTransactions) omitted.push("transactions");
   const settings = withLayout(state.settings, entry.generations);
   return {
     clusterId: catalogue.clusterId,
@@ -407,15 +362,10 @@ export async function capturePartition(
     timeUs: nowUs < lastAppendTimeUs ? lastAppendTimeUs + 1 : nowUs,
     startOffset,
     // It is compared with the size of the archive.
-    diskBytes:
-      acceptsCompression && state.settings.compression === 1
-        ? status.diskBytes
-        : status.decodedBytes,
+    diskBytes: state.settings.compression === 1 ? status.diskBytes : status.decodedBytes,
     topicsMade: catalogue.topicsMade,
-    hasPartLists: hasLevel(LEVELS.partLists),
     isGuarded: catalogue.access.isGuarded,
-    hasStateObjects: hasLevel(LEVELS.stateObjects),
-    ...(await captureStable(machine, TOPIC_SETTING_TABLE.change(settings, {}, omitted))),
+    ...(await captureStable(machine, settings)),
     sizes: encodeSizes(await machine.sizes.measure()),
   };
 }

@@ -68,7 +68,7 @@ export class ClusterList {
     const { state, replica } = node.catalogue;
     const store = await this.#session.store();
     const retentionMs = await this.#session.establishRetention();
-    // Another writer, such as a former leader of version 0.7.0, may have put an old list after this server's.
+    // Another writer, such as a former leader, may have put an old list after this server's.
     const isSaved =
       !this.#isChanged &&
       (await lastClusterSequence(store, state.clusterId)) === this.#saved?.sequence;

@@ -206,7 +206,7 @@ export class LastUploads {
     if (node.directory.isUp(nodeId) === false) return [];
     const timeoutMs = Math.ceil(request.timeoutMs);
     const shorter = { ...request, timeoutMs: Math.floor(timeoutMs * PEER_SHARE) };
-    // A server that cannot be reached, or is older than version 0.8.0, has saved nothing.
+    // A server that cannot be reached has saved nothing.
     const flushing = node.peers.flushArchive(nodeId, shorter, { timeoutMs, signal });
     return (await flushing.catch(node.errors.tolerate("attempt"))) ?? [];
   }

@@ -13,9 +13,7 @@ import { partitionSourcePrefix } from "../../topics/state/restore-point.ts";
 export function checkTopicSource(topic: string, archived: TopicSettings, source: string): void {
   if ((archived.partitions ?? 1) > 1 === (source !== "")) return;
   const remedy =
-    source === ""
-      ? "and the request has no source. Use proglog restore of version 0.5.0 or later"
-      : "so the request must not have a source";
+    source === "" ? "so the request must have a source" : "so the request must not have a source";
   throw new ProglogError(
     "FIELD_INVALID",
     `Cannot restore to topic "${topic}": the archived topic has ${layoutOf(archived)}, ${remedy}`,

@@ -27,7 +27,7 @@ export async function compareRestored(
   source: string,
   range: SummedRange,
   { caller }: Waiting,
-): Promise<Omit<RangeVerdict, "hasExactEnd" | "takesWideBlocks">> {
+): Promise<RangeVerdict> {
   const { firstOffset, endOffset } = range;
   const isEmpty = range.checksum === 0 && range.ignored.length === 0;
   const offsetsMax = isEmpty ? EMPTY_BLOCK_OFFSETS_MAX : SUMMED_OFFSETS_MAX;

@@ -30,11 +30,11 @@
 
 import { SILENT_LOGGER } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/catalogue-state.ts";
 import { planTopic } from "../../metadata/placement.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
+import { STORED_LEVELS } from "../../metadata/stored-levels.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";
@@ -89,7 +89,7 @@ export class ControlLoop {
   #previouslyLeaderless = new Set<string>();
   #isLeaderlessLogged = false;
   #isLeaving = false;
-  #savedLevel = LEVELS.initial;
+  #savedLevel: number = STORED_LEVELS.initial;
   /** The highest level of which the log has said that it can be enabled. */
   #loggedLevel = 0;
   /** Time at which the catalogue here last had a known leader, or at which other servers were last asked. */
@@ -384,31 +384,27 @@ export class ControlLoop {
   }
 
   async announceKafkaAddress(): Promise<void> {
-    const { catalogue, hasLevel, server } = this.#node;
+    const { catalogue, server } = this.#node;
     const { nodeId, kafkaAddress: address } = server;
-    if (!hasLevel(LEVELS.kafka) || catalogue.state.kafka.addresses.of(nodeId) === address) return;
+    if (catalogue.state.kafka.addresses.of(nodeId) === address) return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "kafkaAddress", nodeId, address });
   }
 
   async announceExternalAddress(): Promise<void> {
-    const { catalogue, hasLevel, server } = this.#node;
+    const { catalogue, server } = this.#node;
     const { nodeId, externalAddress: address } = server;
     const isKnown = catalogue.state.externalAddressOf(nodeId) === address;
-    if (isKnown || !hasLevel(LEVELS.externalAddress)) return;
+    if (isKnown) return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "externalAddress", nodeId, address });
   }
 
   async announceRetention(): Promise<void> {
-    const { catalogue, hasLevel, server, settings } = this.#node;
+    const { catalogue, server, settings } = this.#node;
     const { retentionAgeMs, retentionBytes } = settings.topicDefaults;
     const own = { nodeId: server.nodeId, retentionAgeMs, retentionBytes };
-    if (
-      !hasLevel(LEVELS.retention) ||
-      isSameRetention(catalogue.state.retentionOf(own.nodeId), own)
-    )
-      return;
+    if (isSameRetention(catalogue.state.retentionOf(own.nodeId), own)) return;
     if (catalogue.replica.raft.leaderReplicaId === undefined) return;
     await catalogue.submit({ kind: "retention", ...own });
   }

@@ -34,7 +34,7 @@ export class LeaderPins {
     else this.#terms.set(pin.partitionId, pin.term);
   }
 
-  /** Calls {@link set} on a member. It never rejects, because servers before version 0.13.0 have no pins. */
+  /** Calls {@link set} on a member. It never rejects, because a pin is only a preference. */
   async setOn(nodeId: string, pin: LeaderPin | undefined): Promise<void> {
     const { server, peers, logger } = this.#node;
     try {

@@ -1,4 +1,3 @@
-import { LEVELS } from "../../base/features.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import { planRepairs } from "../../metadata/misplacement.ts";
 import { type PlaceProposal, planChange } from "../../metadata/placement.ts";
@@ -92,8 +91,8 @@ export class Placer {
 
   /** Begins to move apart a few of the replicas that share a zone or a machine. */
   async repair(): Promise<void> {
-    const { catalogue, clock, hasLevel, logger } = this.#node;
-    if (!catalogue.isLedHere || !hasLevel(LEVELS.pinnedPlacement)) return;
+    const { catalogue, clock, logger } = this.#node;
+    if (!catalogue.isLedHere) return;
     this.#observeMembers();
     if (!this.#mayNeedRepair || clock.monotonicMs() - this.#members.sinceMs < STABLE_MS) return;
     this.#mayNeedRepair = planRepairs(this.#view.layout(), () => true).length > 0;

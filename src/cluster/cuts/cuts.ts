@@ -12,7 +12,6 @@
  * | 7 | `archive/cuts/cut-choice.ts`, `cut-plan.ts` | A restore selects a cut, and the records of each partition. |
  */
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { waitFor } from "../../base/wait.ts";
 import type {
   ClusterCuts,
@@ -83,16 +82,14 @@ export class Cuts implements ClusterCuts {
     }
   }
 
-  /** Step 1. @returns the responses by server; none below feature level 19 */
+  /** Step 1. @returns the responses by server */
   async survey(timeoutMs = HOLD_CALL_MS_MAX): Promise<ReadonlyMap<string, CutSurvey>> {
     return await this.#askAll(this.#participantIds(), "survey", {}, timeoutMs);
   }
 
   #participantIds(): string[] {
-    const { catalogue, directory, hasLevel } = this.#node;
-    const nodeIds = hasLevel(LEVELS.cuts)
-      ? catalogue.state.members().map(({ nodeId }) => nodeId)
-      : [];
+    const { catalogue, directory } = this.#node;
+    const nodeIds = catalogue.state.members().map(({ nodeId }) => nodeId);
     return nodeIds.filter((nodeId) => directory.isUp(nodeId) !== false);
   }
 
@@ -129,8 +126,8 @@ export class Cuts implements ClusterCuts {
   }
 
   async read({ nodeId, ...request }: PieceRequest): Promise<CutPiece | undefined> {
-    const { catalogue, hasLevel } = this.#node;
-    if (!hasLevel(LEVELS.cuts) || catalogue.state.member(nodeId) === undefined) return undefined;
+    const { catalogue } = this.#node;
+    if (catalogue.state.member(nodeId) === undefined) return undefined;
     return await this.#ask(nodeId, "read", request);
   }
 

@@ -112,7 +112,7 @@ export class FitnessMonitor implements NodeFitness {
     return this.of(nodeId) === Fitness.stalled;
   }
 
-  /** Whether a peer has reported that it is stale. Servers before version 0.17.0 report only a stalled disk. */
+  /** Whether a peer has reported that it is stale. */
   isPeerStale(nodeId: string): boolean {
     const vitals = this.#peers.get(nodeId)?.vitals;
     return vitals?.isStale === true || vitals?.fitness === Fitness.stalled;

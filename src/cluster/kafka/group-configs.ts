@@ -1,7 +1,6 @@
 /* The configs of Kafka's share groups in the catalogue. They can be set before the group exists. */
 import { encodeText } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { CONFIGS_PREFIX } from "../../metadata/kafka-groups.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { RequestOf } from "./peer-messages.ts";
@@ -19,12 +18,8 @@ export function readGroupConfigs({ catalogue }: LocalNode, group: string): Map<s
   return new Map(Array.from(parts, ([name, value]) => [name, Buffer.from(value).toString()]));
 }
 
-/** @throws NOT_LEADER, FEATURE_LEVEL_LOW, GROUP_LIMIT, and the errors of any proposal */
-export async function storeGroupConfigs(
-  { catalogue, hasLevel }: LocalNode,
-  request: RequestOf<"configure">,
-) {
-  needLevel(hasLevel, LEVELS.shareGroups, "configure a share group");
+/** @throws NOT_LEADER, GROUP_LIMIT, and the errors of any proposal */
+export async function storeGroupConfigs({ catalogue }: LocalNode, request: RequestOf<"configure">) {
   const group = CONFIGS_PREFIX + request.group;
   const { all } = catalogue.state.kafka.groups;
   const isNew = !all.has(group) && request.configs.some(({ value }) => value !== "");

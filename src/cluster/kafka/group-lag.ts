@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { kafkaLagOf } from "../../topics/groups/kafka-offsets.ts";
 import { partitionOf } from "../../topics/records/partitioning.ts";
@@ -21,7 +20,6 @@ export async function readLags(
   node: LocalNode,
   entries: readonly CatalogueEntry[],
 ): Promise<KafkaGroupLags> {
-  if (!node.hasLevel(LEVELS.kafka)) return { groups: [], unknownPartitions: [] };
   const { covered, missed } = await scanOffsets(node, entries, undefined, 0);
   const withRecords = covered.filter(({ replica }) => replica.nextOffset > replica.startOffset);
   const commits = covered.flatMap(({ replica }) =>

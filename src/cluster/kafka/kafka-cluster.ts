@@ -104,10 +104,6 @@ export interface KafkaCluster {
     readonly topicDefaults: EffectiveSettings;
     readonly topicCountMax: number;
   };
-  /** The feature level lets topics store Kafka's configs. */
-  readonly storesConfigs: boolean;
-  /** The feature level allows the topic setting `compression`. */
-  readonly hasCompression: boolean;
   /** Calls `append` in the same turn. @throws RATE_LIMITED if the producer is new to the partition, which has no room */
   admitProducer<T>(
     partitionId: number,

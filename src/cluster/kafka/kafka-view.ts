@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
@@ -190,14 +189,6 @@ export class KafkaView implements KafkaCluster {
 
   producerState(partitionId: number): ReturnType<KafkaCluster["producerState"]> {
     return this.#node.replicas.get(partitionId)?.machine.state;
-  }
-
-  get storesConfigs(): boolean {
-    return this.#node.hasLevel(LEVELS.kafkaSettings);
-  }
-
-  get hasCompression(): boolean {
-    return this.#node.hasLevel(LEVELS.compression);
   }
 
   reassignments(topic: string): readonly KafkaReassignment[] {

@@ -1,5 +1,4 @@
 import { assert, ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { partitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
@@ -92,7 +91,7 @@ export class PartitionOffsets implements CommittedOffsets {
     partitions: readonly TopicPartition[],
     mustBeStable = false,
   ): Promise<PromiseSettledResult<CommittedOffset | undefined>[]> {
-    const kind = mustBeStable && this.#node.hasLevel(LEVELS.transactions) ? "readStable" : "read";
+    const kind = mustBeStable ? "readStable" : "read";
     const tasks = await this.#atLeaders(partitions, (nodeId, sent) => {
       const partitionIds = sent.map(({ partitionId }) => partitionId);
       return callServer(this.#node, nodeId, kind, { group, partitionIds });
@@ -111,7 +110,6 @@ export class PartitionOffsets implements CommittedOffsets {
   }
 
   async findPending(group?: string, topics?: readonly string[]): Promise<GroupPartition[]> {
-    if (!this.#node.hasLevel(LEVELS.transactions)) return [];
     return (await this.#scanAll(group, topics, "scanPending")).flatMap(({ entry, replica }) =>
       replica.offsets.map((one) => ({ ...topicPartitionOf(entry), group: one.group })),
     );

@@ -1,6 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { MIB } from "../../base/units.ts";
 import { withDeadline } from "../../base/wait.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -62,7 +61,6 @@ type Handlers = {
 
 const HANDLERS: Handlers = {
   async change(node, { changes, ...stamped }) {
-    needLevel(node.hasLevel, LEVELS.kafka, "commit offsets of Kafka's consumer groups");
     return await inLedPartitions(node, changes, async (topic, { committed }, caller) => {
       const { raft } = topic;
       const why =

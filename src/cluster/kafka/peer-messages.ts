@@ -90,11 +90,11 @@ export const KAFKA_CALLS = {
   read: { tag: 2, ...READ },
   /** Reports the replicas on the server in ID order, from `firstId` on, and wakes no quiesced leader. */
   scan: { tag: 3, ...SCAN },
-  /** As `read`, but a partition in which the group has a pending offset is `unstable`. Of feature level 15. */
+  /** As `read`, but a partition in which the group has a pending offset is `unstable`. */
   readStable: { tag: 20, ...READ },
-  /** As `scan`, with the pending offsets of transactions in place of the committed ones. Of feature level 15. */
+  /** As `scan`, with the pending offsets of transactions in place of the committed ones. */
   scanPending: { tag: 21, ...SCAN },
-  /** The recent lag of a group in the partitions of a topic that the server has led, oldest first. Since 0.10.0. */
+  /** The recent lag of a group in the partitions of a topic that the server has led, oldest first. */
   lagSamples: {
     tag: 9,
     request: struct({ topicId: INTEGER, group: TEXT }),
@@ -106,15 +106,15 @@ export const KAFKA_CALLS = {
     request: struct({}),
     response: listOf(struct({ partitionId: INTEGER, term: INTEGER, leaderReplicaId: INTEGER })),
   },
-  /** The partitions whose consumers a leader may send to the server. Since 0.15.0. */
+  /** The partitions whose consumers a leader may send to the server. */
   readable: { tag: 22, request: struct({}), response: PARTITION_IDS },
-  /** Whether a consumer group of these partitions has a limit, according to a leader if the server has one. Since 0.19.0. */
+  /** Whether a consumer group of these partitions has a limit, according to a leader if the server has one. */
   groupLimits: {
     tag: 23,
     request: struct({ partitionIds: PARTITION_IDS }),
     response: struct({ isLeader: FLAG, hasLimit: FLAG }),
   },
-  /** Has the leader of the catalogue change the configs of a share group. An empty value deletes one. Of feature level 14. */
+  /** Has the leader of the catalogue change the configs of a share group. An empty value deletes one. */
   configure: {
     tag: 5,
     request: struct({ group: TEXT, configs: listOf(struct({ name: TEXT, value: TEXT })) }),

@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { LocalNode } from "../local-node.ts";
 import { brokerIdOf } from "./broker-id.ts";
@@ -38,8 +37,7 @@ export class ZoneReplicas implements ReadReplicas {
     const { catalogue } = this.#node;
     for (const { nodeId } of catalogue.state.byId(partitionId)?.replicas ?? []) {
       const member = catalogue.state.member(nodeId);
-      // Version 0.14.0 has this level too. It refuses the call, and so offers nothing.
-      if (member?.zone !== zone || member.featureLevel < LEVELS.queues) continue;
+      if (member?.zone !== zone) continue;
       if (member.state !== "active" || !isBrokerUp(this.#node, nodeId)) continue;
       const offer = this.#offerOf(nodeId);
       await offer.asked;

@@ -51,7 +51,7 @@ export class CatalogueCheck {
     const answers = (await Promise.all(asked)).flat();
     const { index, hash } = this.fingerprint ?? { index: 0, hash: "" };
     const isMajority = (count: number) => count > conf.voters.length / 2;
-    // Servers before version 0.8.0 report no fingerprint.
+    // A server reports no fingerprint until its catalogue is open.
     const agreeing = answers.filter(
       ({ theirs }) => theirs === undefined || (theirs.index === index && theirs.hash === hash),
     );

@@ -28,8 +28,7 @@ interface Check {
 
 /**
  * Compares a replica's last record with that of each leader that it begins to follow (ADR 66). A server that has forgotten
- * its vote lets a term have two leaders, and Raft takes their entries for the same ones. Unlike `OutcomeChecks`, it also
- * works with servers of older versions.
+ * its vote lets a term have two leaders, and Raft takes their entries for the same ones.
  */
 export class HistoryChecks {
   readonly #verdicts: Verdicts;

@@ -1,5 +1,4 @@
 import { COUNTED_TOMBSTONES_MAX } from "../../base/erasure-status.ts";
-import { LEVELS } from "../../base/features.ts";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
@@ -44,7 +43,7 @@ export class KeyErasurePlanner {
    */
   async plan(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
     const { settings } = replica.machine.state;
-    const isOn = settings.eraseDeletedKeys === 1 && this.#node.hasLevel(LEVELS.keyErasure);
+    const isOn = settings.eraseDeletedKeys === 1;
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
     const { endOffset, replicaIds } = this.#knownOf(replica).finished;
     for (const replicaId of this.#unfinishedOthers(replica)) {

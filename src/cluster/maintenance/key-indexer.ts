@@ -11,7 +11,6 @@
  */
 
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { waitFor, withDeadline } from "../../base/wait.ts";
 import type { KeyIndexBuild } from "../cluster-view.ts";
@@ -43,8 +42,7 @@ export class KeyIndexer {
   }
 
   async announce(): Promise<void> {
-    const { errors, hasLevel, replicaIndex } = this.#node;
-    if (!hasLevel(LEVELS.keyIndex)) return;
+    const { errors, replicaIndex } = this.#node;
     const unknown = replicaIndex
       .using("keyIndex")
       .filter(({ machine: { keys } }) => keys.isWanted && !keys.isKept);

@@ -71,7 +71,7 @@ export class OutcomeChecks {
     return isDue || this.#verdicts.casesOf(replica).length > 0 ? { replica, others } : undefined;
   }
 
-  /** @param silentNodes are not asked again in this round. Servers before version 0.19.0 are among them */
+  /** @param silentNodes are not asked again in this round */
   async #ask(
     batch: readonly Question[],
     silentNodes: Set<string>,

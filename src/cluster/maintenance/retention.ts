@@ -20,7 +20,6 @@
  */
 
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
@@ -199,7 +198,7 @@ export class Retention {
 
   /** Sees to it that append times are not much ahead of the clock, as they are after it was. */
   async #keepTime({ entry, machine, raft, handle }: LocalReplica): Promise<void> {
-    const { clock, logger, hasLevel, directory } = this.#node;
+    const { clock, logger, directory } = this.#node;
     if (!raft.isLeaderReady) return;
     const nowUs = clock.wallUs();
     const { lastAppendTimeUs = 0, newestIdTimeUs } = machine.state;
@@ -208,7 +207,7 @@ export class Retention {
     if (aheadUs <= TIME_AHEAD_US_MAX) {
       this.#ahead.delete(entry.id);
       const hasIdsAhead = newestIdTimeUs - nowUs > TIME_AHEAD_US_MAX;
-      if (hasIdsAhead && hasLevel(LEVELS.doubtedClock) && isRight()) await handle.resetIdTimes();
+      if (hasIdsAhead && isRight()) await handle.resetIdTimes();
       return;
     }
     if (!this.#ahead.has(entry.id)) {
@@ -219,7 +218,7 @@ export class Retention {
         fields,
       );
     }
-    if (hasLevel(LEVELS.timeResets) && isRight()) await handle.resetTime();
+    if (isRight()) await handle.resetTime();
   }
 
   // --- Compaction: the leader's part ---
@@ -240,8 +239,7 @@ export class Retention {
       if (replica.raft.isLeaderReady)
         await this.#planKeyErasure(replica, reports).catch((error) => this.#report(replica, error));
       if (effectiveSettings.compaction === 0) continue;
-      if (!this.#node.hasLevel(LEVELS.keys)) this.overdue.advanced("plan", replica.entry.id);
-      else if (replica.raft.isLeaderReady)
+      if (replica.raft.isLeaderReady)
         await this.#planTopic(replica, reports).catch((error) => this.#report(replica, error));
     }
   }
@@ -255,8 +253,7 @@ export class Retention {
     const { machine: replica } = topic;
     const { compaction: point } = replica.state;
     const nowUs = this.#node.clock.wallUs();
-    const mayErase = this.#node.hasLevel(LEVELS.erasure);
-    const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted, mayErase);
+    const dueOffset = await nextEnd(replica, nowUs, this.#node.clockWatch.isTrusted);
     const { offsets: archived } = this.#archiver;
     const isOutOfSpace = await reports.isOutOfSpace(topic);
     // If a record is removed before it is archived, the times at which it was the latest one cannot be restored.
@@ -279,7 +276,7 @@ export class Retention {
       await topic.handle.compact({ endOffset, ...marks });
     }
     const { compactionMaxLagMs } = replica.effectiveSettings;
-    const erasure = mayErase ? nextErasure(replica.state, nowUs, compactionMaxLagMs) : undefined;
+    const erasure = nextErasure(replica.state, nowUs, compactionMaxLagMs);
     if (erasure !== undefined && !replica.copies.holdsPlans)
       await topic.handle.eraseCopies(erasure);
     if (mayAdvance || Math.min(dueOffset, waitingFrom) <= point.endOffset)

@@ -1,5 +1,4 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
-import { LEVELS } from "../../base/features.ts";
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
 import { trimByAge, trimBySize } from "../../topics/cleanup/retention.ts";
 import type { TrimCause } from "../../topics/partition-handle.ts";
@@ -111,7 +110,7 @@ export class Trimmer {
     const wanted = trimBySize(sizes, retentionBytes, countedFrom);
     await this.#remove(replica, reports, wanted, cause);
     const kept = sizesWithin(sizes, state.startOffset, state.nextOffset);
-    const mayRecord = this.#node.hasLevel(LEVELS.retention) && !replica.raft.isDiskFull;
+    const mayRecord = !replica.raft.isDiskFull;
     if (mayRecord && replica.raft.isLeaderReady && differsMuch(recorded, kept, retentionBytes))
       this.#record(replica, kept);
     return wanted;
@@ -127,14 +126,13 @@ export class Trimmer {
 
   /** The topic's own limit, or else the most generous default of all members. */
   #limitOf({ machine }: LocalReplica, name: keyof RetentionLimits): number {
-    const { catalogue, hasLevel, settings } = this.#node;
+    const { catalogue, settings } = this.#node;
     const { effectiveSettings, state } = machine;
     const limit = effectiveSettings[name];
     if (limit === 0 || state.settings[name] !== undefined) return limit;
-    // A server that has just joined does not know the members, or the feature level.
+    // A server that has just joined does not know the members.
     const members = catalogue.state.members();
     if (members.length === 0) return 0;
-    if (!hasLevel(LEVELS.retention)) return limit;
     const others = members.filter(({ nodeId }) => nodeId !== this.#node.server.nodeId);
     const defaults = others.map(({ nodeId }) => catalogue.state.retentionOf(nodeId));
     return longestRetention([settings.topicDefaults, ...defaults])[name];

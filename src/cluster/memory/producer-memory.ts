@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { type HasLevel, LEVELS } from "../../base/features.ts";
 import { FINISHED_PRODUCER_BYTES } from "../../topics/producers/finished-producers.ts";
 import { isTransactional, KAFKA_PRODUCER_BYTES } from "../../topics/producers/kafka-producers.ts";
 import { PRODUCERS_MAX } from "../../topics/producers/producer-slots.ts";
@@ -19,10 +18,6 @@ const PACKED_MAX = 8_192;
 const PACK_COUNT_MIN = 32;
 const PROPOSAL_BYTES = 256;
 
-interface Options extends BudgetOptions {
-  readonly hasLevel: HasLevel;
-}
-
 /**
  * Bounds the memory of Kafka's producers in the partitions of a node (ADR 95). It refuses new idempotent producers, but not
  * transactional ones: the budget for open transactions limits those, and they are packed when their transactions have ended.
@@ -30,7 +25,7 @@ interface Options extends BudgetOptions {
 export class ProducerMemory {
   readonly budget: StateBudget;
   readonly packedBudget: StateBudget;
-  readonly #options: Options;
+  readonly #options: BudgetOptions;
   readonly #inTopics: ProducerArrivals;
   readonly #inPartitions: ProducerArrivals;
   /** The batches that were admitted, and have no result yet. */
@@ -38,7 +33,7 @@ export class ProducerMemory {
   readonly #forgetting = new WeakSet<PartitionCheckpointer>();
   readonly #packing = new WeakSet<PartitionCheckpointer>();
 
-  constructor(options: Options) {
+  constructor(options: BudgetOptions) {
     this.#options = options;
     this.#inTopics = new ProducerArrivals(options.clock);
     this.#inPartitions = new ProducerArrivals(options.clock);
@@ -49,7 +44,7 @@ export class ProducerMemory {
     );
     this.budget = new StateBudget("kafka_producers", options, ({ machine }) => {
       const { unpackedCount, packableCount } = machine.state.kafkaProducers;
-      return (unpackedCount - (this.#mayPack ? packableCount : 0)) * KAFKA_PRODUCER_BYTES;
+      return (unpackedCount - packableCount) * KAFKA_PRODUCER_BYTES;
     });
   }
 
@@ -77,9 +72,9 @@ export class ProducerMemory {
 
   /** If room is short, makes the partitions that this node leads forget their idle producers. The clock must be right. */
   forgetIdle(replicas: readonly CountedReplica[], errors: ErrorPolicy): void {
-    const { clock, hasLevel } = this.#options;
+    const { clock } = this.#options;
     const { bytesMax } = this.budget;
-    if (replicas.length === 0 || !hasLevel(LEVELS.kafkaIdleProducers)) return;
+    if (replicas.length === 0) return;
     const isShort = this.budget.bytes + this.#totals(replicas).packedBytes > SHORT_PART * bytesMax;
     const beforeUs = Math.max(0, clock.wallUs() - PRODUCER_IDLE_MS * 1_000);
     for (const { machine, checkpointer } of replicas) {
@@ -100,7 +95,6 @@ export class ProducerMemory {
 
   /** Makes the partitions that this node leads pack their finished producers. Call it about once a second. */
   packFinished(replicas: readonly CountedReplica[], errors: ErrorPolicy): void {
-    if (!this.#mayPack) return;
     const { bytesMax } = this.budget;
     const { packableBytes, packedBytes, packingCount } = this.#totals(replicas);
     const countMin = packableBytes > SHORT_PART * bytesMax ? 1 : PACK_COUNT_MIN;
@@ -116,10 +110,6 @@ export class ProducerMemory {
     }
   }
 
-  get #mayPack(): boolean {
-    return this.#options.hasLevel(LEVELS.packedProducers);
-  }
-
   #totals(replicas: readonly CountedReplica[]) {
     const totals = { packableBytes: 0, packedBytes: 0, packingCount: 0 };
     for (const { machine } of replicas) {
@@ -133,16 +123,15 @@ export class ProducerMemory {
 
   /** @returns why the producer is not admitted */
   #reserve(replica: CountedReplica, producer: SendingProducer, pendingCount: number) {
-    const { clock, hasLevel } = this.#options;
+    const { clock } = this.#options;
     const { bytesMax } = this.budget;
     const { kafkaProducers, restore, transactions } = replica.machine.state;
     const id =
       restore === undefined
         ? producer.id
         : kafkaProducers.idAfterRestore(producer.id, restore.epochFloor);
-    // Where idle producers cannot be forgotten, a refusal would last for ever.
-    if (kafkaProducers.has(id) || !hasLevel(LEVELS.kafkaIdleProducers)) return undefined;
-    const isExempt = this.#mayPack && isTransactional(id);
+    if (kafkaProducers.has(id)) return undefined;
+    const isExempt = isTransactional(id);
     const [partitionId, topicId] = [replica.entry.id, topicOf(replica).id];
     const slots = isExempt ? 0 : this.#inPartitions.reserveOf(partitionId, producer, PRODUCERS_MAX);
     if (!kafkaProducers.hasRoomFor(id, pendingCount + slots, clock.wallUs(), transactions)) {

@@ -1,6 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { type BudgetUse, type NodeBudgetName, usesOf } from "../../base/budget-table.ts";
-import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { refusalError, refuse } from "../../topics/definitions/errors.ts";
 import { packedBytesOf } from "../../topics/delivery/dead-letter-planner.ts";
 import { ABORTED_RANGES_KEPT } from "../../topics/erasure/aborted-eraser.ts";
@@ -29,10 +28,6 @@ const DEAD_LETTERS_WEIGHT = 7;
 /** Aborted records are erased early when their ranges use more than this part of the budget for transactions. */
 const ABORTED_PART = 1 / 4;
 
-interface Options extends BudgetOptions {
-  readonly hasLevel: HasLevel;
-}
-
 type StateBudgetName = Exclude<NodeBudgetName, "proposals" | "copies" | keyof CoordinatorMemory>;
 
 /**
@@ -43,11 +38,11 @@ type StateBudgetName = Exclude<NodeBudgetName, "proposals" | "copies" | keyof Co
 export class StateMemory {
   readonly transactions: TransactionAdmission;
   readonly producers: ProducerMemory;
-  readonly #options: Options;
+  readonly #options: BudgetOptions;
   readonly #budgets: Readonly<Record<StateBudgetName, StateBudget>>;
   #coordinator: CoordinatorMemory;
 
-  constructor(options: Options) {
+  constructor(options: BudgetOptions) {
     const budget = (name: StateBudgetName, bytesOf: (state: PartitionState) => number) =>
       new StateBudget(name, options, ({ machine }) => bytesOf(machine.state));
     const offsets = budget(
@@ -104,13 +99,11 @@ export class StateMemory {
 
   /** Whether the partition may keep one more change of a job until its consumer group reaches that job. */
   admitJobChange(replica: CountedReplica): boolean {
-    if (!this.#options.hasLevel(LEVELS.budgets)) return true;
     return this.#budgets.job_changes.take(replica, DEFERRED_BYTES, 1, FRESH_COUNT_MS);
   }
 
-  /** @throws FEATURE_LEVEL_LOW, SCHEDULE_LIMIT */
+  /** @throws SCHEDULE_LIMIT */
   admitSchedule(replica: CountedReplica, bytes: number): void {
-    needLevel(this.#options.hasLevel, LEVELS.queues, "store a schedule");
     if (this.#budgets.schedules.take(replica, bytes)) return;
     const why = this.#budgets.schedules.describeLimit("schedules", "delete retired ones");
     throw refusalError(refuse("SCHEDULE_LIMIT", { why }), replica.entry.name);

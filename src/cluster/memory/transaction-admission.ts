@@ -10,7 +10,6 @@
  * The room is the memory that other topics leave, and in one partition also `TransactionTable.usedPart`.
  */
 import { ProglogError } from "../../base/errors.ts";
-import { type HasLevel, LEVELS } from "../../base/features.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { type Refusal, refusalError } from "../../topics/definitions/errors.ts";
 import type { PendingOffset } from "../../topics/groups/kafka-offsets.ts";
@@ -32,10 +31,6 @@ const RESERVE_PART = 15 / 16;
 const RECORDS = "open and aborted transactions";
 const OFFSETS = "the offsets of Kafka's groups";
 
-interface Options extends BudgetOptions {
-  readonly hasLevel: HasLevel;
-}
-
 interface Growth {
   readonly replica: CountedReplica;
   readonly budget: typeof RECORDS | typeof OFFSETS;
@@ -44,7 +39,7 @@ interface Growth {
 
 export class TransactionAdmission {
   readonly budget: StateBudget;
-  readonly #options: Options;
+  readonly #options: BudgetOptions;
   readonly #budgets: Readonly<Record<Growth["budget"], StateBudget>>;
   readonly #queues: ReserveQueues;
   /** The bytes of the transactions whose first batch is being replicated, by their numbers. */
@@ -55,7 +50,7 @@ export class TransactionAdmission {
   #listedMs = Number.NEGATIVE_INFINITY;
 
   /** @param offsets pending offsets count with the committed ones, so that consumers cannot use the memory of producers */
-  constructor(options: Options, offsets: StateBudget) {
+  constructor(options: BudgetOptions, offsets: StateBudget) {
     this.#options = options;
     this.budget = new StateBudget("transactions", options, (replica) => {
       let bytes = tableOf(replica).memoryBytes;
@@ -101,8 +96,8 @@ export class TransactionAdmission {
       if (limit === undefined && this.#take(growth, NEW_PART)) return enlistment;
       if (!this.#hasBegun(replica, key)) throw this.#refuse(growth, limit);
     }
-    const usesReserve = limit !== undefined && this.#options.hasLevel(LEVELS.budgets);
-    const usedPart = usesReserve ? table.usedPart(key) : Number(limit !== undefined);
+    const usesReserve = limit !== undefined;
+    const usedPart = usesReserve ? table.usedPart(key) : 0;
     const fatal = this.#continue(growth, key, usedPart < BEGUN_PART ? undefined : limit, usedPart);
     if (fatal === undefined) return usesReserve ? { ...enlistment, usesReserve } : enlistment;
     // After this code, clients fail the batch and require an abort.

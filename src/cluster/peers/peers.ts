@@ -57,7 +57,7 @@ export interface CopyRequest {
   readonly toReplica: number;
   readonly firstOffset: number;
   readonly endOffset: number;
-  /** The snapshot to which the records belong. Repairs, comparisons and versions before 0.19.0 name none. */
+  /** The snapshot to which the records belong. Repairs and comparisons name none. */
   readonly snapshotIndex?: number | undefined;
 }
 

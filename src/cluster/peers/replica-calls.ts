@@ -1,7 +1,6 @@
 /* The requests of PeerService.CallReplicas: `[tag u8]` and the fields. What a kind of request holds never changes. */
 
 import { type Decoded, FLAG, INTEGER, listOf, optional, struct } from "../../base/codec.ts";
-import { hasReason } from "../../base/errors.ts";
 import { FINGERPRINT } from "../../topics/state/fingerprints.ts";
 import type { PeerCalls } from "./peers.ts";
 import { joinTag, PeerProtocol, type RequestIn, type ResponseIn } from "./protocol.ts";
@@ -32,13 +31,13 @@ const REPLICA_CALLS = {
   checkRecord: { tag: 2, request: struct({ ...REPLICA, offset: INTEGER }), response: FLAG },
   /** Where the files of each of these replicas end, with the records of an unfinished copy; nothing if it is not in service. */
   endOffsets: { tag: 3, request: listOf(struct(REPLICA)), response: listOf(optional(INTEGER)) },
-  /** Whether the replica is a copy, and from which replicas it is known to differ. Since version 0.20.0. */
+  /** Whether the replica is a copy, and from which replicas it is known to differ. */
   standing: { tag: 4, request: struct(REPLICA), response: STANDING },
-  /** Tells the leader of a partition that another replica has been read by key. Since feature level 22. */
+  /** Tells the leader of a partition that another replica has been read by key. */
   readByKey: { tag: 8, request: INTEGER, response: struct({}) },
-  /** Whether the replica of that partition can be read by key without a scan. Since feature level 22. */
+  /** Whether the replica of that partition can be read by key without a scan. */
   hasKeyIndex: { tag: 9, request: INTEGER, response: FLAG },
-  /** The `KeyErasure.endOffset` of the replica of that partition; nothing if it is not in service. Since feature level 24. */
+  /** The `KeyErasure.endOffset` of the replica of that partition; nothing if it is not in service. */
   keyErasure: { tag: 10, request: INTEGER, response: optional(INTEGER) },
 };
 
@@ -67,22 +66,12 @@ export function callReplicas<K extends keyof ReplicaCalls>(
   );
 }
 
-/** A server of an older version records neither copies nor differences. @throws as {@link callReplicas} */
-export async function askStanding(
+/** @throws as {@link callReplicas} */
+export function askStanding(
   peers: PeerCalls,
   partitionId: number,
   { nodeId, replicaId }: { readonly nodeId: string; readonly replicaId: number },
   signal?: AbortSignal,
 ): Promise<Standing> {
-  try {
-    return await callReplicas(peers, { nodeId, signal }, "standing", { partitionId, replicaId });
-  } catch (error) {
-    // Version 0.19.0 does not know the kind of request, and earlier ones do not know the method.
-    const isUnknown =
-      (hasReason(error, "FIELD_INVALID") && error.metadata["field"] === "request") ||
-      hasReason(error, "UNIMPLEMENTED") ||
-      hasReason(error, "PROTOCOL_UNKNOWN");
-    if (!isUnknown) throw error;
-    return { isSetAside: false, copiedIndex: 0, cases: [] };
-  }
+  return callReplicas(peers, { nodeId, signal }, "standing", { partitionId, replicaId });
 }

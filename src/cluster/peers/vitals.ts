@@ -11,15 +11,15 @@ export const Fitness = {
   stalled: 4,
 } as const;
 
-/** What a server tells its peers with every ping. Servers before version 0.13.0 tell nothing. */
+/** What a server tells its peers with every ping. */
 export interface Vitals {
   /** One of {@link Fitness}. */
   readonly fitness: number;
   /** The latest latency of its journal's disk. */
   readonly syncMs: number;
-  /** The part of that latency which does not depend on the load. Absent before version 0.18.0. */
+  /** The part of that latency which does not depend on the load. */
   readonly syncLatencyMs?: number;
-  /** What it has recently written to its journal and to copies of partitions. It is 0 before version 0.17.0. */
+  /** What it has recently written to its journal and to copies of partitions. */
   readonly bytesPerSecond: number;
   /** The members with which it is not in contact. */
   readonly unreached: readonly string[];

@@ -2,13 +2,12 @@ import type { Abortable } from "../../base/abortable.ts";
 import { rethrowBug } from "../../base/bugs.ts";
 import { MalformedBytesError, NewerFormatError } from "../../base/bytes.ts";
 import { assertShared, ProglogError } from "../../base/errors.ts";
-import { FEATURE_LEVEL, LEVELS, levelRefusal } from "../../base/features.ts";
+import { FEATURE_LEVEL, LEVEL_FLOOR, levelRefusal } from "../../base/features.ts";
 import { DAY_MS } from "../../base/units.ts";
 import {
   type CatalogueCommand,
   decodeCatalogueCommand,
   encodeCatalogueCommand,
-  levelOfCatalogueCommand,
   type ProposedCatalogueCommand,
 } from "../../metadata/catalogue-commands.ts";
 import {
@@ -37,6 +36,17 @@ import {
   restoreCommit,
   settlePending,
 } from "./replica-files.ts";
+
+/** Only these may be proposed while old data waits for the floor, because the operator may return to the old executable. */
+const KINDS_OF_ALL_RELEASES: ReadonlySet<ProposedCatalogueCommand["kind"]> = new Set([
+  "found",
+  "addServer",
+  "updateServer",
+  "removeServer",
+  "place",
+  "left",
+  "raise",
+] as const);
 
 const PROPOSAL_BYTES = 1_024;
 const SUBMIT_TIMEOUT_MS = 5_000;
@@ -279,7 +289,7 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
       command !== undefined && commands.length === 1,
       "A catalogue entry has one command",
     );
-    if (command.kind === "access" && this.state.featureLevel >= LEVELS.doubtedClock) {
+    if (command.kind === "access") {
       const earliestUs = Math.min(...this.#clockWatch.otherTimesUs(DAY_MS));
       if (earliestUs < clockUs)
         return encodeCatalogueCommand({ ...command, kind: "accessInDoubt", earliestUs, clockUs });
@@ -287,12 +297,9 @@ class Catalogue implements DurableStateMachine<CatalogueOutcome, ProposedCatalog
     return encodeCatalogueCommand({ ...command, clockUs });
   }
 
-  levelRefusal(command: ProposedCatalogueCommand): ProglogError | undefined {
-    const what =
-      command.kind === "access"
-        ? "change access control"
-        : `replicate the command "${command.kind}"`;
-    return levelRefusal(this.state.featureLevel, levelOfCatalogueCommand(command), what);
+  levelRefusal({ kind }: ProposedCatalogueCommand): ProglogError | undefined {
+    if (KINDS_OF_ALL_RELEASES.has(kind)) return undefined;
+    return levelRefusal(this.state.featureLevel, LEVEL_FLOOR, `replicate the command "${kind}"`);
   }
 
   canShare(): boolean {

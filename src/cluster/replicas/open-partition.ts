@@ -1,11 +1,11 @@
 import { isMalformed } from "../../base/bytes.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { generationOf } from "../../base/generations.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { toOffset } from "../../base/units.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { placeOn, type ReplicaRole } from "../../metadata/members.ts";
+import { STORED_LEVELS } from "../../metadata/stored-levels.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { isOnlyVoter, isSoleMember } from "../../raft/core.ts";
 import { ENTRY_COMMAND, ENTRY_KIND_MAX } from "../../raft/entries.ts";
@@ -100,9 +100,7 @@ export async function createPartition(
   if (isBegun) return await openPartition(context, entry);
   const isEmpty = await clearDirectory(context, entry);
   const state = firstStateOf(entry).encode();
-  // Version 0.1.0 takes a topic whose directory is missing for a damaged one.
-  const isDirectorySynced = !isEmpty || !context.hasLevel(LEVELS.journalRecovery);
-  await addReplica(context, placeOf(entry), beginningOf(entry), state, isDirectorySynced);
+  await addReplica(context, placeOf(entry), beginningOf(entry), state, !isEmpty);
   const found = { ...nothingApplied(entry), isUnsaved: false };
   return await openFound(context, entry, found, { isNew: true, isEmpty });
 }
@@ -321,8 +319,7 @@ async function openFound(
     onCutOff,
     buffers: context.buffers,
     hasLevel: context.hasLevel,
-    otherTimesUs: (lifetimeMs) =>
-      context.hasLevel(LEVELS.doubtedClock) ? context.clockWatch.otherTimesUs(lifetimeMs) : [],
+    otherTimesUs: (lifetimeMs) => context.clockWatch.otherTimesUs(lifetimeMs),
     defaults: settings.topicDefaults,
     splitBytesMin: settings.splitBytesMin,
   });
@@ -423,7 +420,7 @@ async function refuseLostEntries(
   const lastIndex = Math.max(journal.lastIndex(replicaId), appliedIndex);
   const provenIndex = (await provenEntry(fs, { partitionId: id, extent })) ?? 0;
   // Data of level 1 does not note that a copy is under way.
-  const notesCopies = storedLevel() >= LEVELS.journalRecovery;
+  const notesCopies = storedLevel() >= STORED_LEVELS.journalRecovery;
   if (provenIndex <= lastIndex) {
     const needsCommit = provenIndex > appliedIndex && !isOnlyVoter(conf, replicaId) && notesCopies;
     if (needsCommit) await restoreCommit(journal, replicaId, provenIndex);
@@ -521,7 +518,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
     lastAppendTimeUs,
     timeResets,
     // Settings are forgotten: compaction may have removed records that the window seems to have.
-    conflictFloor: context.hasLevel(LEVELS.keys) ? nextOffset : 0,
+    conflictFloor: nextOffset,
     compactedTo: Math.min(rebuilt.compactedEnd, erased?.compactedTo ?? nextOffset),
     ...(erased && {
       // No other part of the state accounts for the gaps that compaction has not left.

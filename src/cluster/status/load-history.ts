@@ -116,7 +116,7 @@ export class LoadHistory {
       return await this.#node.peers.reportHistory(nodeId, topicId, { timeoutMs: ANSWER_MS });
     } catch (error) {
       this.#node.errors.reportBug(error, "attempt");
-      // The server does not respond, or is older than version 0.5.0. Its part is unknown.
+      // The server does not respond, so its part is unknown.
       return [];
     }
   }

@@ -22,15 +22,11 @@ export function catalogueProblemsOf(view: NodeView): Problem[] {
   return [{ kind: "topicsUnderReplicated", nodeId: "", message, blocksRestart: true }];
 }
 
-/** @param isRepaired whether the feature level allows automatic repairs */
-export function misplacementProblemsOf(layout: ClusterLayout, isRepaired: boolean): Problem[] {
-  const remedyOf = ({ isPinned }: PlannedPartition) => {
-    if (isPinned)
-      return "an operator has moved them there; to undo that, run proglog cluster rebalance";
-    return isRepaired
-      ? "they are moved apart automatically while the servers are up and have disk space"
-      : "run proglog cluster rebalance";
-  };
+export function misplacementProblemsOf(layout: ClusterLayout): Problem[] {
+  const remedyOf = ({ isPinned }: PlannedPartition) =>
+    isPinned
+      ? "an operator has moved them there; to undo that, run proglog cluster rebalance"
+      : "they are moved apart automatically while the servers are up and have disk space";
   const messages = Array.from(Map.groupBy(misplacedTopics(layout), remedyOf), ([remedy, all]) => {
     const names = all.slice(0, NAMED_MAX).map(({ name }) => name);
     const more = all.length > NAMED_MAX ? ` and ${all.length - NAMED_MAX} more` : "";

@@ -25,8 +25,8 @@ const RETENTION_FLAGS = [
   ["retentionBytes", "--topic-retention-bytes"],
 ] as const;
 
-/** The report of a member, if there is one. "unable": its version has no such call. */
-export type Answer = ServerReport | "silent" | "unable";
+/** The report of a member, if there is one. */
+export type Answer = ServerReport | "silent";
 
 /**
  * The problems of the cluster, the worst first. Those that block a restart are states in which one server less may leave a
@@ -213,22 +213,17 @@ export function retentionProblemsOf(
   });
 }
 
-/**
- * Names a server without an external address of its own, if another one has one.
- * @param isReplicated the feature level lets servers announce these addresses
- */
+/** Names a server without an external address of its own, if another one has one. */
 export function externalProblemsOf(
   members: readonly MemberInfo[],
   view: Pick<ClusterView, "externalAddressOf">,
-  isReplicated: boolean,
 ): Problem[] {
   const missing = members.filter(({ nodeId }) => view.externalAddressOf(nodeId) === "");
   const [first] = missing;
   if (first === undefined) return sharedAddressProblemsOf(members, view);
   if (missing.length === members.length) return [];
   const more = missing.length > 1 ? ` and ${missing.length - 1} more` : "";
-  const fix = isReplicated ? "set --external-listen on all servers" : "run proglog cluster upgrade";
-  const message = `External clients have no address for ${serverName(first)}${more}: ${fix}`;
+  const message = `External clients have no address for ${serverName(first)}${more}: set --external-listen on all servers`;
   return [{ kind: "externalAddressMissing", nodeId: first.nodeId, message, blocksRestart: false }];
 }
 

@@ -1,6 +1,4 @@
-import { hasReason } from "../../base/errors.ts";
 import type { FailureTolerance } from "../../base/failure-tolerance.ts";
-import { LEVELS } from "../../base/features.ts";
 import { countTopics } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { waitFor } from "../../base/wait.ts";
@@ -275,8 +273,8 @@ export class Survey {
     const problems = [
       ...taken.map(addressTakenProblem),
       ...problemsOf(unexplained, members, answers, nowMs, quarantines, names),
-      ...misplacementProblemsOf(this.#view.layout(), this.#node.hasLevel(LEVELS.pinnedPlacement)),
-      ...externalProblemsOf(members, this.#view, this.#node.hasLevel(LEVELS.externalAddress)),
+      ...misplacementProblemsOf(this.#view.layout()),
+      ...externalProblemsOf(members, this.#view),
       ...retentionProblemsOf(members, this.#node.catalogue.state),
       ...secondClusterWarningsOf(members, reports),
     ];
@@ -293,10 +291,7 @@ export class Survey {
       return await this.#node.peers.report(nodeId, { timeoutMs: ANSWER_MS });
     } catch (error) {
       this.#node.errors.reportBug(error, "attempt");
-      // As a server of version 0.1.0 does.
-      return hasReason(error, "UNIMPLEMENTED") || hasReason(error, "PROTOCOL_UNKNOWN")
-        ? "unable"
-        : "silent";
+      return "silent";
     }
   }
 

@@ -1,7 +1,6 @@
 import { quoted } from "../../access/caller.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { topicNotFound } from "../../topics/definitions/errors.ts";
@@ -34,10 +33,9 @@ export class Administration implements TransactionAdministration {
     limit: number,
     caller: Abortable,
   ): Promise<TransactionList> {
-    const { catalogue, clock, hasLevel } = this.#node;
+    const { catalogue, clock } = this.#node;
     const entries =
       topic === undefined ? catalogue.state.clientEntries() : await this.#entriesOf(topic, caller);
-    if (!hasLevel(LEVELS.transactions)) return { transactions: [], omittedCount: 0, unknown: [] };
     const endMs = clock.monotonicMs() + RETRY_MS_MAX;
     const unknown: string[] = [];
     const ask = async ({ id, name }: CatalogueEntry, share: number) => {

@@ -22,8 +22,6 @@ export interface ClusterTransactions {
   /** The ID of the partition, or of the topic with one partition, that has this name. */
   partitionIdOf(name: string): number | undefined;
   partitionNameOf(partitionId: number): string | undefined;
-  /** @throws FEATURE_LEVEL_LOW if the records of a transaction cannot have IDs or delays yet */
-  needRecordOptions(): void;
   /** See `PartitionCalls.call`. */
   call<K extends CallKind>(
     partitionId: number,
@@ -92,7 +90,7 @@ export interface KafkaTransactions {
   /**
    * Creates the coordinator's partition if there is none.
    * @returns the broker ID of its leader; undefined if none is known
-   * @throws FEATURE_LEVEL_LOW, NO_QUORUM
+   * @throws NO_QUORUM
    */
   find(): Promise<number | undefined>;
   /** The Raft term in which this server coordinates. */

@@ -7,7 +7,6 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { delegationIdOf } from "../../topics/transactions/decisions.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -21,7 +20,6 @@ export class Delegation {
   readonly #node: LocalNode;
   readonly #calls: PartitionCalls;
   readonly #retryClock: RetryClock;
-  readonly #warned = new WeakSet<LocalReplica["checkpointer"]>();
 
   constructor(node: LocalNode, calls: PartitionCalls, retryClock: RetryClock) {
     this.#node = node;
@@ -41,17 +39,13 @@ export class Delegation {
     parts: readonly TransactionPart[],
     caller: Abortable,
   ): Promise<number | undefined> {
-    if (transaction.isDelegated || !this.#node.hasLevel(LEVELS.delegation)) return undefined;
+    if (transaction.isDelegated) return undefined;
     let delegateId = home.entry.id;
     for (const { partitionId, records } of parts) {
       if (records.length > 0 && this.#voterCount(partitionId) > this.#voterCount(delegateId))
         delegateId = partitionId;
     }
     if (delegateId === home.entry.id) return undefined;
-    if (transaction.settlement !== undefined && !this.#node.hasLevel(LEVELS.stagedEffects)) {
-      this.#warnOnce(home, delegateId);
-      return undefined;
-    }
     await this.#calls.awaitLeader(delegateId);
     await this.#record(home, transaction, delegateId, caller);
     return delegateId;
@@ -132,15 +126,6 @@ export class Delegation {
   #voterCount(partitionId: number): number {
     const replicas = this.#node.catalogue.state.byId(partitionId)?.replicas ?? [];
     return replicas.filter(({ role }) => role === "voter").length;
-  }
-
-  #warnOnce({ entry, checkpointer }: LocalReplica, outputId: number): void {
-    if (this.#warned.has(checkpointer)) return;
-    this.#warned.add(checkpointer);
-    this.#node.logger.warn(
-      "The input of a transaction has fewer replicas than its output, whose readers may have to wait while the input is unavailable. Raise the replication factor of the input, or the feature level to 19",
-      { input: entry.name, output: this.#node.catalogue.state.byId(outputId)?.name ?? "" },
-    );
   }
 }
 

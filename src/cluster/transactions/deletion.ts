@@ -1,5 +1,4 @@
 import { hasReason, ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { waitFor } from "../../base/wait.ts";
 import type { Decision } from "../../topics/transactions/decisions.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -19,11 +18,10 @@ export async function decisionsOf({ machine }: LocalReplica): Promise<Decision[]
  * @throws TRANSACTION_PENDING if a participant is unavailable
  */
 export async function completeBeforeDeletion(
-  { catalogue, clock, hasLevel }: LocalNode,
+  { catalogue, clock }: LocalNode,
   calls: PartitionCalls,
   topic: string,
 ): Promise<void> {
-  if (!hasLevel(LEVELS.transactions)) return;
   const ownIds = new Set(catalogue.state.partitionsOf(topic).map(({ id }) => id));
   const found: (Decision & { readonly coordinatorId: number })[] = [];
   const nowMs = clock.monotonicMs();

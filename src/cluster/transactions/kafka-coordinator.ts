@@ -12,7 +12,6 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, hasReason, ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import type { CatalogueEntry } from "../../metadata/catalogue-topics.ts";
 import { planTopic } from "../../metadata/placement.ts";
@@ -79,8 +78,7 @@ export class KafkaCoordinator implements KafkaTransactions {
   }
 
   async find(): Promise<number | undefined> {
-    const { catalogue, hasLevel } = this.#node;
-    needLevel(hasLevel, LEVELS.transactions, "use transactions");
+    const { catalogue } = this.#node;
     if (catalogue.state.get(TRANSACTIONS_TOPIC_NAME) === undefined) {
       this.#creating ??= this.#create().finally(() => {
         this.#creating = undefined;
@@ -239,12 +237,12 @@ export class KafkaCoordinator implements KafkaTransactions {
 
   /** What a command needs from its leader. */
   #supplies() {
-    const { hasLevel, stateMemory, random } = this.#node;
+    const { stateMemory, random } = this.#node;
     return {
       spareProducerId: random.safeInteger(),
       bytesMax: stateMemory.transactionalIdBytesMax,
-      keepsFences: hasLevel(LEVELS.keptFences),
-      packsIds: hasLevel(LEVELS.packedProducers),
+      keepsFences: true,
+      packsIds: true,
     };
   }
 

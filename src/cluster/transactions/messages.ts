@@ -85,13 +85,13 @@ const NOTHING = struct({});
 export const TRANSACTION_CALLS = {
   /** Appends the records of a native transaction, if its conditions hold. It must not be repeated. */
   append: { tag: 1, request: struct(APPEND), response: struct(RANGE) },
-  /** As `append`, with IDs and delays. `duplicates` has the indexes of the records that repeat an ID. Of feature level 19. */
+  /** As `append`, with IDs and delays. `duplicates` has the indexes of the records that repeat an ID. */
   appendWithOptions: {
     tag: 51,
     request: struct({ ...APPEND, options: OPTIONS }),
     response: struct({ ...RANGE, duplicates: listOf(INTEGER) }),
   },
-  /** Keeps delivered records in flight until the transaction ends. Of feature level 19. */
+  /** Keeps delivered records in flight until the transaction ends. */
   hold: {
     tag: 50,
     request: struct({
@@ -124,14 +124,14 @@ export const TRANSACTION_CALLS = {
   decisions: { tag: 13, request: NOTHING, response: listOf(DECISION) },
   /**
    * Runs a native transaction as its delegate. Without `parts`, it only asks for the outcome. The response is absent if an
-   * earlier attempt was committed. Of feature level 17.
+   * earlier attempt was committed.
    */
   commit: {
     tag: 14,
     request: struct({ ...ATTEMPT, parts: optional(listOf(struct(PART))) }),
     response: COMMITTED,
   },
-  /** As `commit`, with IDs, delays and the settlement of the home. Of feature level 19. */
+  /** As `commit`, with IDs, delays and the settlement of the home. */
   commitExtended: {
     tag: 52,
     request: struct({

@@ -17,7 +17,6 @@
 
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { refusalError, refuse } from "../../topics/definitions/errors.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import { findLost } from "../../topics/groups/strict-settlement.ts";
@@ -193,7 +192,6 @@ export class NativeCoordinator {
     caller: Abortable,
   ): Promise<void> {
     if (firstAttemptMs === undefined || (settlement ?? input) !== undefined) return;
-    if (!this.#node.hasLevel(LEVELS.keptCommitIds)) return;
     const number = coordinator.machine.state.decisions.numberOf(id);
     const replacesOldestId = !this.#node.stateMemory.admitCommitId(coordinator);
     await propose(coordinator, { kind: "keep-id", id, number, replacesOldestId }, "done", caller);

@@ -3,7 +3,6 @@ import type { Abortable } from "../../base/abortable.ts";
 import { EMPTY_BYTES, varintSize } from "../../base/bytes.ts";
 import type { Decoded } from "../../base/codec.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { pause } from "../../base/pause.ts";
 import { isReason, REASONS } from "../../base/reasons.ts";
 import { MIB } from "../../base/units.ts";
@@ -216,9 +215,9 @@ export class PartitionCalls {
     kind: K,
     request: RequestOf<K>,
   ): Promise<ResponseOf<K>> {
-    const { clock, hasLevel, replicas } = this.#node;
+    const { clock, replicas } = this.#node;
     const replica = replicas.get(partitionId);
-    if (!replica?.raft.isLeaderReady || !hasLevel(LEVELS.transactions)) throw noLeader();
+    if (!replica?.raft.isLeaderReady) throw noLeader();
     return await withDeadline(clock, { timeoutMs: SERVE_MS_MAX, late: noQuorum }, (caller) =>
       this.#handlers[kind](replica, request, caller),
     );

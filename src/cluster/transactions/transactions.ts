@@ -1,6 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import type { Enlistment } from "../../topics/transactions/commands.ts";
 import { Cuts } from "../cuts/cuts.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -80,10 +79,6 @@ export class Transactions implements ClusterTransactions {
     return this.#node.catalogue.state.byId(partitionId)?.name;
   }
 
-  needRecordOptions(): void {
-    needLevel(this.#node.hasLevel, LEVELS.stagedEffects, "use an ID or a delay in a transaction");
-  }
-
   async enlist<T>(
     partitionId: number,
     claim: Claim,
@@ -100,9 +95,8 @@ export class Transactions implements ClusterTransactions {
     return await this.#native.commit(this.#led(coordinatorId), transaction, caller);
   }
 
-  /** @throws FEATURE_LEVEL_LOW, NOT_LEADER */
+  /** @throws NOT_LEADER */
   #led(partitionId: number): LocalReplica {
-    needLevel(this.#node.hasLevel, LEVELS.transactions, "use transactions");
     const replica = this.#node.replicas.get(partitionId);
     if (replica?.raft.isLeaderReady) return replica;
     const metadata = { topic: replica?.entry.name, outcome: "none" };

@@ -45,14 +45,7 @@ export function settingsOfNewTopic(
   environment: TopicEnvironment,
 ): TopicSettings {
   const { changes } = translate(valuesOf(entries, given, environment), given, environment);
-  // Without the stored config, compaction spares the records in the conflict window, however old they are.
-  const needsWindow = !environment.storesConfigs && Boolean(changes.compactionMaxLagMs);
-  return {
-    ...given,
-    ...compressionFor(environment),
-    ...changes,
-    ...(needsWindow && { conflictWindowRecords: 1 }),
-  };
+  return { ...given, ...compressionFor(), ...changes };
 }
 
 /** @param isComplete the configs that are not among the entries return to their defaults, as with AlterConfigs */
@@ -64,27 +57,15 @@ export function changesOfTopic(
 ): SettingChanges {
   const given = valuesOf(entries, present, environment);
   const defaults = isComplete ? KAFKA_CONFIG_NAMES.map((name) => [name, null] as const) : [];
-  const result = translate(new Map([...defaults, ...given]), present, environment);
-  if (environment.storesConfigs) return result;
-  const settings = effectiveSettings(present, environment.defaults);
-  const { compactionMaxLagMs: lagMs } = result.changes;
-  if (lagMs && lagMs !== settings.compactionMaxLagMs && settings.conflictWindowRecords > 1) {
-    const why = `compaction spares the last ${settings.conflictWindowRecords} records of this topic; ${UPGRADE}`;
-    throw refusal("max.compaction.lag.ms", `${lagMs}`, why);
-  }
-  return result;
+  return translate(new Map([...defaults, ...given]), present, environment);
 }
-
-const UPGRADE = `run "proglog cluster upgrade" first`;
 
 function translate(
   given: Values,
   present: TopicSettings,
   environment: TopicEnvironment,
 ): SettingChanges {
-  if (!environment.hasAppendTime && given.get("message.timestamp.type") === "LogAppendTime")
-    throw refusal("message.timestamp.type", "LogAppendTime", UPGRADE);
-  const values = environment.storesConfigs ? withCleanup(given, present, environment) : given;
+  const values = withCleanup(given, present, environment);
   const numbers: Partial<Record<TopicSettingName, number>> = {};
   const texts: Partial<Record<KafkaConfigName, string>> = {};
   const cleared = new Set<StoredSettingName>();
@@ -92,10 +73,10 @@ function translate(
     const { setting } = CONFIGS[name];
     if (value === null) {
       if (setting !== undefined) cleared.add(setting.name);
-      if (environment.storesConfigs) cleared.add(name);
+      cleared.add(name);
     } else {
       if (setting !== undefined) numbers[setting.name] = setting.convert(value);
-      if (environment.storesConfigs) texts[name] = value;
+      texts[name] = value;
     }
   }
 
@@ -107,15 +88,11 @@ function translate(
     : cleanupPolicyOf(effectiveSettings(present, environment.defaults));
   for (const [name, setting] of RETENTION_LIMITS) {
     if (itemsOf(policy).includes("delete") || !(isPolicyGiven || values.has(name))) continue;
-    if (!environment.storesConfigs && !isPolicyGiven && numbers[setting]) {
-      const why = `the topic's cleanup.policy is compact; set cleanup.policy=compact,delete in the same request, or ${UPGRADE}`;
-      throw refusal(name, values.get(name) ?? "", why);
-    }
     numbers[setting] = 0;
     cleared.delete(setting);
   }
 
-  const compression = changeOfCompression(given.get(COMPRESSION_TYPE), present, environment);
+  const compression = changeOfCompression(given.get(COMPRESSION_TYPE), present);
   const changes = { ...numbers, ...compression, ...texts };
   const changed = TOPIC_SETTING_TABLE.change(present, changes, [...cleared]);
   const scope = { settings: effectiveSettings(changed, environment.defaults), environment };

@@ -98,7 +98,7 @@ function isSuspended(name: KafkaConfigName, { settings }: ConfigScope): boolean 
 
 /** The settings of a topic that a Kafka client creates without configs. */
 function brokerDefaults(environment: TopicEnvironment): EffectiveSettings {
-  return { ...environment.defaults, ...compressionFor(environment) };
+  return { ...environment.defaults, ...compressionFor() };
 }
 
 export function describeTopic(

@@ -23,8 +23,7 @@ export function addPartitions(
     const countBefore = await call
       .run(ADD_PARTITIONS, request, (to) => remoteTopics.grow(to, request))
       .catch((thrown) => {
-        if (!hasReason(thrown, "SETTING_INVALID") && !hasReason(thrown, "FEATURE_LEVEL_LOW"))
-          throw thrown;
+        if (!hasReason(thrown, "SETTING_INVALID")) throw thrown;
         // Spring and MirrorMaker take INVALID_PARTITIONS to mean that the partitions exist already.
         const hasMore = Number(thrown.metadata["partitionCount"]) > count;
         throw new KafkaError(

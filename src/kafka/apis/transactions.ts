@@ -44,7 +44,6 @@ const IDEMPOTENT_CODES: ErrorCodes = {
 };
 
 const LOGGED_REASONS: ReadonlySet<Reason> = new Set([
-  "FEATURE_LEVEL_LOW",
   "FIELD_INVALID",
   "TRANSACTION_LIMIT",
   "TRANSACTION_STATE_INVALID",

@@ -25,7 +25,7 @@ export function withApiVersions(others: readonly Api[]): readonly Api[] {
     SPEC,
     async ({ clientSoftwareName }, call) => {
       call.session.codecs = codecsOfLibrary(clientSoftwareName);
-      return { apiKeys, ...(call.service.kafka.hasTransactions && FEATURES) };
+      return { apiKeys, ...FEATURES };
     },
     { bytesMax: SMALL_REQUEST_BYTES },
   );

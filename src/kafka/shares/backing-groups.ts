@@ -65,8 +65,7 @@ export class BackingGroups {
     const [existing] = outcomes.flatMap((one) => (one.error ? [] : [one.value]));
     if (existing === undefined) requireAllExcept(outcomes, "GROUP_NOT_FOUND");
     if (!outcomes.some(({ error }) => error?.reason === "GROUP_NOT_FOUND")) return;
-    const settings =
-      existing?.settings ?? settingsOfNewGroup(configs, this.#call.service.kafka.hasQueueRules);
+    const settings = existing?.settings ?? settingsOfNewGroup(configs);
     const request = {
       topic,
       group: this.#group,
@@ -84,7 +83,6 @@ export class BackingGroups {
   async update(topic: string, changes: GroupSettings): Promise<void> {
     const dropsLimit =
       changes.continuesPastDeadLetters === 1 &&
-      this.#call.service.kafka.hasQueueRules &&
       (await this.summarize(topic)).some(
         (one) => !one.error && one.value.settings.deadLettersMax === OLD_DEAD_LETTERS_MAX.max,
       );

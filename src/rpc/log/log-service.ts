@@ -36,7 +36,6 @@ import type { Selection } from "../../service/log/selection.ts";
 import type { RecordSlice, ResponseSizes } from "../../service/log/slices.ts";
 import type { SliceSource, TailRequest, TailResult } from "../../service/log/tail.ts";
 import { TAIL } from "../../service/log/tail.ts";
-import type { Service } from "../../service/service.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
@@ -79,9 +78,9 @@ import {
 } from "./responses.ts";
 
 /** `proglog.v1.LogService`, by the local names of its methods. */
-export function logService(limits: RequestLimits, service: Pick<Service, "hasRecordIds">) {
+export function logService(limits: RequestLimits) {
   return {
-    produce: produce(limits, service),
+    produce: produce(limits),
     produceStream: produceStream(limits),
     openProducer: messages(
       LogService.method.openProducer,
@@ -102,7 +101,6 @@ export function logService(limits: RequestLimits, service: Pick<Service, "hasRec
 
 function produce(
   limits: RequestLimits,
-  service: Pick<Service, "hasRecordIds">,
 ): UnaryMethod<AppendRequest & { readonly isRewritten?: true }, Acknowledgement> {
   const scanner = new ProduceScanner(limits);
   return {
@@ -115,7 +113,7 @@ function produce(
       const request = toAppendRequest(scanner.scanRequest(body));
       const key = idOfIdempotencyKey(fieldText(call.headers, "idempotency-key"));
       const isRefused = request.invalid !== undefined || request.oversize !== undefined;
-      if (key === undefined || isRefused || !service.hasRecordIds) return request;
+      if (key === undefined || isRefused) return request;
       return { ...request, options: withIds(request, key), sharedId: key, isRewritten: true };
     },
     toForward: (body, request) => (request.isRewritten ? encodeAppend(request) : body),

@@ -8,7 +8,6 @@ import {
 } from "@bufbuild/protobuf";
 import type { Duration, FieldMask } from "@bufbuild/protobuf/wkt";
 import { assert, hasReason, ProglogError, shortened } from "../../base/errors.ts";
-import type { HasLevel } from "../../base/features.ts";
 import {
   codeOfCharacter,
   GROUP_SETTINGS,
@@ -21,9 +20,6 @@ import { TopicSettingsSchema } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { toDuration, toMilliseconds, toSafeInteger, toSetting } from "../fields.ts";
 import type { Method } from "../method.ts";
-
-/** Releases have reported the settings up to this feature level at every level, so programs may rely on them. */
-const ALWAYS_REPORTED_LEVEL = 23;
 
 type Values<N extends string> = Partial<Record<N, number>>;
 
@@ -64,16 +60,6 @@ class SettingFields<N extends string, D extends DescMessage> {
       if (value !== undefined) message[setting.field.localName] = toField(setting, value);
     }
     return message as MessageInitShape<D>;
-  }
-
-  /** Leaves out the settings above the feature level, because an older server would refuse them if they are sent back. */
-  toEffectiveMessage(values: Readonly<Values<N>>, hasLevel: HasLevel): MessageInitShape<D> {
-    const known: Values<N> = { ...values };
-    for (const { name, definition } of this.#settings) {
-      const { level = 0 } = definition;
-      if (level > ALWAYS_REPORTED_LEVEL && !hasLevel(level)) delete known[name];
-    }
-    return this.toMessage(known);
   }
 
   /**

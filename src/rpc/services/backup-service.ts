@@ -3,12 +3,7 @@ import {
   READ_BLOCK_RESPONSE_BLOCK_NUMBER,
   READ_BLOCK_RESPONSE_BLOCK_TAG,
 } from "../../gen/fields.ts";
-import {
-  BackupService,
-  type CaptureTopicRequest,
-  type ReadBlockRequest,
-  ReadBlockResponseSchema,
-} from "../../gen/proglog/v1/backup_service_pb.ts";
+import { BackupService, ReadBlockResponseSchema } from "../../gen/proglog/v1/backup_service_pb.ts";
 import {
   BEGIN_RESTORE,
   CAPTURE_TOPIC,
@@ -39,18 +34,6 @@ const DECODED_RECORD_BYTES = 24;
 /** The memory of a block beside its request, while it is checked and while it is applied. */
 function decodingBytesOf(block: Uint8Array): number {
   return 2 * (decompressedBytesOf(block) + DECODED_RECORD_BYTES * blockRecordCount(block));
-}
-
-function toBackupRequest(message: CaptureTopicRequest | ReadBlockRequest) {
-  return { ...toTopicRequest(message), acceptsCompression: message.acceptCompression };
-}
-
-function toCaptureRequest(message: CaptureTopicRequest) {
-  return {
-    ...toBackupRequest(message),
-    acceptsGenerations: message.acceptGenerations,
-    acceptsTransactions: message.acceptTransactions,
-  };
 }
 
 function fromTransactions({ openSinceUs, heldSinceUs, ...captured }: CapturedTransactions) {
@@ -88,7 +71,7 @@ function encodeReadBlock(read: ArchivedBlock): Encoded {
 export function backupService(): Readonly<Record<string, Method>> {
   const { method } = BackupService;
   return {
-    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toCaptureRequest, (captured) => ({
+    captureTopic: messages(method.captureTopic, CAPTURE_TOPIC, toTopicRequest, (captured) => ({
       clusterId: captured.clusterId,
       topicId: BigInt(captured.topicId),
       captureTimeUnixUs: BigInt(captured.timeUs),
@@ -99,9 +82,10 @@ export function backupService(): Readonly<Record<string, Method>> {
       state: captured.state,
       ...(captured.sizes && { sizes: captured.sizes }),
       ...(captured.transactions && { transactions: fromTransactions(captured.transactions) }),
-      partLists: captured.hasPartLists,
+      // The CLI of the previous release reads these and the other constant fields.
+      partLists: true,
+      stateObjects: true,
       guarded: captured.isGuarded,
-      stateObjects: captured.hasStateObjects === true,
       createTimeUnixUs: BigInt(captured.createTimeUs ?? 0),
       partitionCount: captured.partitionCount ?? 0,
       generations: (captured.generations ?? []).map(({ id, partitionCount, createTimeUs }) => ({
@@ -116,7 +100,7 @@ export function backupService(): Readonly<Record<string, Method>> {
         method.readBlock,
         READ_BLOCK,
         (message) => ({
-          ...toBackupRequest(message),
+          ...toTopicRequest(message),
           firstOffset: Number(message.firstOffset),
           endOffset: Number(message.endOffset),
         }),
@@ -169,11 +153,7 @@ export function backupService(): Readonly<Record<string, Method>> {
         source,
         topicsMade: Number(topicsMade),
       }),
-      ({ topicId, takesPieces, takesCompressed }) => ({
-        topicId: BigInt(topicId),
-        statePieces: takesPieces,
-        compressedBlocks: takesCompressed,
-      }),
+      (topicId) => ({ topicId: BigInt(topicId), statePieces: true, compressedBlocks: true }),
     ),
 
     restoreBlock: {
@@ -215,13 +195,13 @@ export function backupService(): Readonly<Record<string, Method>> {
           part: { firstOffset, endOffset, checksum, ignored },
         };
       },
-      ({ isDone, isEqual, recordCount, startOffset, hasExactEnd, takesWideBlocks }) => ({
+      ({ isDone, isEqual, recordCount, startOffset }) => ({
         isDone,
         isEqual,
         recordCount,
         firstOffset: BigInt(startOffset),
-        exactEnd: hasExactEnd,
-        wideBlocks: takesWideBlocks,
+        exactEnd: true,
+        wideBlocks: true,
       }),
     ),
 
@@ -242,8 +222,7 @@ export function backupService(): Readonly<Record<string, Method>> {
           },
         };
       },
-      ({ countedBytes }) =>
-        countedBytes === undefined ? {} : { countedBytes: BigInt(countedBytes) },
+      ({ countedBytes }) => ({ countedBytes: BigInt(countedBytes) }),
     ),
   };
 }

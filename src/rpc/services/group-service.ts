@@ -1,5 +1,4 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { HasLevel } from "../../base/features.ts";
 import { RECEIVE_RESPONSE_RECORDS_NUMBER } from "../../gen/fields.ts";
 import {
   type GroupSchema,
@@ -63,13 +62,10 @@ import { SCHEDULE_METHODS } from "./schedules.ts";
 import { WAITING_RECORD_METHODS } from "./waiting-records.ts";
 
 /** `proglog.v1.GroupService`, by the local names of its methods. */
-export function groupService(
-  forwarding: ForwardingClient,
-  hasLevel: HasLevel,
-): Readonly<Record<string, Method>> {
+export function groupService(forwarding: ForwardingClient): Readonly<Record<string, Method>> {
   const { method } = GroupService;
   const toResponse = (info: GroupInfo, { topic }: TopicRequest) => ({
-    group: toMessage(topic, info, hasLevel),
+    group: toMessage(topic, info),
   });
   return {
     createGroup: GROUP_FIELDS.withFieldNames(
@@ -120,7 +116,7 @@ export function groupService(
         }),
         ({ found, limit, hasKafkaGroups }, { list, topic }) => {
           const { items, nextPageToken } = pageOf(found, { limit, list }, ({ name }) => name);
-          const groups = items.map((info) => toMessage(topic, info, hasLevel));
+          const groups = items.map((info) => toMessage(topic, info));
           return { groups, nextPageToken, ...(hasKafkaGroups && { mayHaveKafkaGroups: true }) };
         },
       ),
@@ -252,11 +248,7 @@ const REACHED_LIMITS = {
   rateMax: ReachedLimit.RATE,
 } as const satisfies Record<Halt | QuotaLimit, ReachedLimit>;
 
-export function toMessage(
-  topic: string,
-  info: GroupInfo,
-  hasLevel: HasLevel,
-): MessageInitShape<typeof GroupSchema> {
+export function toMessage(topic: string, info: GroupInfo): MessageInitShape<typeof GroupSchema> {
   const { name, createTimeUs, settings, effectiveSettings, status } = info;
   const { halt, blockedRecords, blockingOffset, oldestOpenTimeUs } = status;
   const limit = halt ?? status.reachedQuota;
@@ -266,7 +258,7 @@ export function toMessage(
     createTime: toTimestamp(createTimeUs),
     ...(info.activity && { activity: toActivityMessage(info.activity) }),
     settings: GROUP_FIELDS.toMessage(settings),
-    effectiveSettings: GROUP_FIELDS.toEffectiveMessage(effectiveSettings, hasLevel),
+    effectiveSettings: GROUP_FIELDS.toMessage(effectiveSettings),
     status: {
       position: BigInt(status.position),
       lagRecords: BigInt(status.lagRecords),

@@ -1,4 +1,3 @@
-import type { HasLevel } from "../../base/features.ts";
 import type {
   ArchiveStatus,
   KeyErasureStatus,
@@ -50,12 +49,9 @@ export interface ServerSelf {
  * `proglog.v1.TopicService`, by the local names of its methods.
  * @param self returns undefined until it is known
  */
-export function topicService(
-  self: () => ServerSelf | undefined,
-  hasLevel: HasLevel,
-): Readonly<Record<string, Method>> {
+export function topicService(self: () => ServerSelf | undefined): Readonly<Record<string, Method>> {
   const { method } = TopicService;
-  const toResponse = (info: TopicInfo) => ({ topic: toTopicMessage(info, hasLevel) });
+  const toResponse = (info: TopicInfo) => ({ topic: toTopicMessage(info) });
   return {
     createTopic: TOPIC_FIELDS.withFieldNames(
       messages(
@@ -92,7 +88,7 @@ export function topicService(
           const { firstOffset, nextOffset, diskBytes, lastAppendTimeUs } = status;
           const leader = leaderOf(route, self());
           return {
-            topic: toTopicMessage(info, hasLevel),
+            topic: toTopicMessage(info),
             status: {
               firstOffset: BigInt(firstOffset),
               nextOffset: BigInt(nextOffset),
@@ -129,7 +125,7 @@ export function topicService(
       (message) => ({ ...readPage(message, message.namePrefix), prefix: message.namePrefix }),
       (found, page) => {
         const { items, nextPageToken } = pageOf(found, page, ({ name }) => name);
-        return { topics: items.map((info) => toTopicMessage(info, hasLevel)), nextPageToken };
+        return { topics: items.map((info) => toTopicMessage(info)), nextPageToken };
       },
     ),
 
@@ -222,13 +218,13 @@ function leaderOf(route: PartitionRoute, self: ServerSelf | undefined) {
   return { ...self, term: BigInt(route.term ?? 0) };
 }
 
-function toTopicMessage(info: TopicInfo, hasLevel: HasLevel) {
+function toTopicMessage(info: TopicInfo) {
   return {
     name: info.name,
     id: BigInt(info.id),
     createTime: toTimestamp(info.createTimeUs),
     settings: TOPIC_FIELDS.toMessage(info.settings),
-    effectiveSettings: TOPIC_FIELDS.toEffectiveMessage(info.effectiveSettings, hasLevel),
+    effectiveSettings: TOPIC_FIELDS.toMessage(info.effectiveSettings),
     kafkaConfigs: toKafkaConfigsField(info.settings),
   };
 }

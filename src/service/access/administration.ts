@@ -8,14 +8,13 @@ import type {
 import { AccessState, isPast, newSecret } from "../../access/access-state.ts";
 import { ANONYMOUS, quoted } from "../../access/caller.ts";
 import type { Grant } from "../../access/grants.ts";
-import { describeGrant, grantProblem, hasExtendedPattern, isNarrow } from "../../access/grants.ts";
+import { describeGrant, grantProblem } from "../../access/grants.ts";
 import { findSharedKeys, issuerIn } from "../../access/issuer-names.ts";
 import { hasPlaceholder } from "../../access/key-patterns.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import type { Clock, Random } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
 import { refusalError } from "../../topics/definitions/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/definitions/names.ts";
@@ -76,7 +75,6 @@ export function accessOperations(
         "Cannot change permissions: the servers of this cluster do not authenticate each other, so any client could pose as a server and gain full access; set --cluster-secret-file on all servers first",
       );
     }
-    if ("grants" in command) await needLevelFor(command.grants, node, caller);
     const outcome = await view.changeAccess(command, { caller });
     if (outcome.kind === kind) return outcome as Extract<AccessOutcome, { readonly kind: K }>;
     throw new ProglogError(
@@ -122,12 +120,6 @@ export function accessOperations(
   const keyGrants = new Serial();
   const grant = async (command: GrantCommand, node: NodeSource, caller: Abortable) => {
     const { view } = node;
-    if (issuerIn(command.name) !== undefined) {
-      // An older server would give the grants to a certificate or JWT that spells the name.
-      await view.confirmCatalogue({ caller });
-      const what = "grant permissions to the callers of a named issuer";
-      needLevel(view.access.featureLevel, LEVELS.namedIssuers, what);
-    }
     const store = async () => (await change(command, "named", node, caller)).named;
     if (!command.grants.some(({ key }) => hasPlaceholder(key))) return await store();
     return await keyGrants.run(async () => {
@@ -216,8 +208,6 @@ export function accessOperations(
         const present = await stateOf(node, caller);
         const tokens = archived.tokens().filter(({ name }) => present.token(name) === undefined);
         const names = archived.named().filter(({ name }) => present.grantsOf(name) === undefined);
-        const restored = [...tokens, ...names].flatMap(({ grants }) => grants);
-        await needLevelFor(restored, node, caller);
         for (const token of tokens) {
           const commands = commandsFor(token, clock.wallUs());
           for (const command of commands) await change(command, "token", node, caller);
@@ -242,24 +232,6 @@ function pageByName<Item extends NamedRequest>(
   { after = "", limit }: PageRequest,
 ): Item[] {
   return all.filter(({ name }) => name > after).slice(0, limit);
-}
-
-/** Older servers could not read a command with these grants. @throws FEATURE_LEVEL_LOW */
-async function needLevelFor(
-  grants: readonly Grant[],
-  { view }: NodeSource,
-  caller: Abortable,
-): Promise<void> {
-  if (view.access.featureLevel >= LEVELS.narrowGrants) return;
-  const extended = grants.find(hasExtendedPattern);
-  if (extended === undefined && !grants.some(isNarrow)) return;
-  // A new leader may not have applied the last upgrade yet.
-  await view.confirmCatalogue({ caller });
-  const what =
-    extended === undefined
-      ? "use the permissions read, append and work"
-      : `use "${extended.topic}" in a grant, which is not a valid topic pattern before version 0.5.0`;
-  needLevel(view.access.featureLevel, LEVELS.narrowGrants, what);
 }
 
 /** @throws FIELD_INVALID */

@@ -3,7 +3,6 @@ import { TICKET_CHARACTERS_MAX } from "../../access/tickets.ts";
 import { encodeText } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { HOUR_MS } from "../../base/units.ts";
 import { ANYWHERE, operation, type Rule } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
@@ -37,7 +36,6 @@ export function createTicket(control: AccessControl, clock: Clock) {
     }
     await node.get(context);
     const { view } = node;
-    needLevel(view.access.featureLevel, LEVELS.tickets, "create a ticket");
     const { caller } = context.access;
     const signer = control.ticketSigner;
     if (caller === undefined || signer === undefined) {

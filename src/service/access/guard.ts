@@ -18,7 +18,6 @@ import type { NarrowAction } from "../../access/grants.ts";
 import { type Abortable, AbortSource } from "../../base/abortable.ts";
 import type { Clock, Logger } from "../../base/environment.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { topicOfName } from "../../base/partitions.ts";
 import type { Reason } from "../../base/reasons.ts";
 import { checkTopicName, PARTITION_NAME_LENGTH } from "../../topics/definitions/names.ts";
@@ -179,7 +178,6 @@ export class AccessGuard implements Guard {
       const use = narrow && resource.use?.(context.server.limits);
       const refusal = refusalFor(caller, needs, resource, use);
       if (refusal !== undefined) this.#refuse(context, refusal);
-      if (use !== undefined) this.#needNarrowLevel();
       const producerOwner = narrow === "append" ? ownerFor(writerOf(caller)) : undefined;
       const grantedBytes =
         use?.prefix === undefined
@@ -211,17 +209,6 @@ export class AccessGuard implements Guard {
         ? undecided(context.method)
         : refusalFor(caller, needs, resource, use);
     if (refusal !== undefined) this.#refuse(context, refusal);
-  }
-
-  /**
-   * A JWT can have narrow actions at any feature level. But an older leader would not keep the producers of callers
-   * apart, and one of version 0.1.0 would ignore the key of a read.
-   * @throws FEATURE_LEVEL_LOW
-   */
-  #needNarrowLevel(): void {
-    const { access } = this.#node.view;
-    const what = "use the permissions read, append and work";
-    needLevel(access.featureLevel, LEVELS.narrowGrants, what);
   }
 
   refused(context: RequestContext, error: ProglogError): void {

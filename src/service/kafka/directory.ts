@@ -1,5 +1,4 @@
 import type { Abortable } from "../../base/abortable.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import type { Freshness } from "../../base/freshness.ts";
 import { partitionName } from "../../base/partitions.ts";
 import type { KafkaBroker, KafkaTopic } from "../../cluster/kafka/kafka-cluster.ts";
@@ -28,15 +27,6 @@ export class KafkaDirectory {
   /** The freshness of this server. @throws STARTING */
   get freshness(): Freshness {
     return this.#node.view.freshness;
-  }
-
-  /** @throws STARTING */
-  get hasTransactions(): boolean {
-    return this.#node.view.access.featureLevel >= LEVELS.transactions;
-  }
-
-  get hasQueueRules(): boolean {
-    return this.#node.view.access.featureLevel >= LEVELS.queues;
   }
 
   /** Looks up a topic by its name or ID, so that the front end can address its partitions. */
@@ -96,10 +86,8 @@ export class KafkaDirectory {
     );
   }
 
-  /** Waits for a server that is starting. @throws STARTING, FEATURE_LEVEL_LOW; the caller's reason */
+  /** Waits for a server that is starting. @throws STARTING; the caller's reason */
   async whenServed(caller: Abortable): Promise<void> {
     await this.#node.get(caller);
-    const { access } = this.#node.view;
-    needLevel(access.featureLevel, LEVELS.kafka, "serve Kafka's protocol");
   }
 }

@@ -1,5 +1,4 @@
 import { mayKnow } from "../../access/caller.ts";
-import { LEVELS } from "../../base/features.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
 import { voterCountOf } from "../../metadata/placement.ts";
 import { refusalError } from "../../topics/definitions/errors.ts";
@@ -24,12 +23,6 @@ import { GET_TOPIC, TRIM_TOPIC } from "../topics.ts";
 /** What the settings of a topic depend on in this cluster. */
 export interface TopicEnvironment {
   readonly defaults: EffectiveSettings;
-  /** The cluster's feature level lets topics store Kafka's configs as they were given. */
-  readonly storesConfigs: boolean;
-  /** The cluster's feature level allows the setting `compression`. */
-  readonly hasCompression: boolean;
-  /** The cluster's feature level allows `LogAppendTime`. */
-  readonly hasAppendTime: boolean;
   /** The voters that a partition with this replication factor gets now, and once there are enough servers. */
   voterCounts(replicationFactor: number): readonly [now: number, eventually: number];
 }
@@ -40,9 +33,6 @@ function environmentOf({ view }: NodeSource): TopicEnvironment {
   const serverCount = Math.max(1, view.members().filter(({ state }) => state === "active").length);
   return {
     defaults: view.kafka.topicSettings.topicDefaults,
-    storesConfigs: view.kafka.storesConfigs,
-    hasCompression: view.kafka.hasCompression,
-    hasAppendTime: view.access.featureLevel >= LEVELS.appendTime,
     voterCounts: (factor) => [voterCountOf(factor, serverCount), voterCountOf(factor, factor)],
   };
 }

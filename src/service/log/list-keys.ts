@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { useOfPrefix } from "../access/topic-use.ts";
 import { PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, toCount } from "../limits.ts";
@@ -38,7 +37,6 @@ export interface ListKeysResult extends ListPosition {
 /** Lists the latest record of each key under a prefix, newest first and without deleted keys (ADR 105). */
 export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
   ...withUse(FROM_REPLICA, ({ prefix }: ListKeysRequest) => useOfPrefix(prefix)),
-  levelOf: () => [LEVELS.prefixes, "list keys"],
   targetOf({ topic, position, consistency }) {
     const need = position === undefined ? (consistency ?? "leader") : "replica";
     return { topic, need, isByKey: true };

@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
 import type {
   KeyedRecords,
@@ -55,7 +54,6 @@ export const BY_SELECTION: Rule<Selection> = {
   ...withUse(FROM_REPLICA, ({ key, isPrefix }: Selection) =>
     isPrefix ? useOfPrefix(key) : useOfKeys([key]),
   ),
-  levelOf: ({ isPrefix }) => (isPrefix ? [LEVELS.prefixes, "read by a key prefix"] : undefined),
   partitionOf: ({ key, isPrefix }, topic) => (isPrefix ? undefined : partitionOfKeys([key], topic)),
   targetOf({ topic, start, isNewestFirst, consistency, key }) {
     const isFromEnd = start === undefined ? isNewestFirst : start.at === "last";

@@ -8,7 +8,6 @@ import { sha256 } from "../../platform/sha256.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import type { TopicClaim } from "../access/rules.ts";
 import { TO_SETTLE } from "../groups.ts";
-import { needTransactions } from "../kafka/transactions/coordination.ts";
 import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import { type AppendRequest, checkAppend, checkBatchSize } from "../log/append.ts";
 import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
@@ -73,8 +72,6 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
   async serve(node, request, context) {
     checkRecords(request, context.server.limits);
     checkConditions(request);
-    if (request.appends.some(({ options }) => options !== undefined))
-      node.view.transactions.needRecordOptions();
     const plan = new CommitPlan(node.view, request);
     if (request.appends.length === 0 && request.settlement === undefined) {
       await validateReads(node.view, plan, context);
@@ -108,7 +105,6 @@ async function validateReads(
   plan: CommitPlan,
   caller: Abortable,
 ): Promise<void> {
-  needTransactions(view);
   const validate = ({ partitionId, conditions }: TransactionPart) =>
     view.transactions.call(partitionId, "validate", { conditions });
   try {

@@ -34,13 +34,10 @@ function checkRange(what: string, value: number, max = COUNTER_MAX): void {
   throw new MalformedBytesError(`Its ${what} must be between 0 and ${max}, got ${value}`);
 }
 
-/**
- * @param usesRuns false if each offset gets a frame, even one without a record
- * @throws MalformedBytesError
- */
-export function checkRestoredBlock(block: RecordBlock, usesRuns = false): void {
+/** @throws MalformedBytesError */
+export function checkRestoredBlock(block: RecordBlock): void {
   const { firstOffset, endOffset, appendTimesUs, count } = block;
-  const offsetsMax = usesRuns && count === 0 ? EMPTY_BLOCK_OFFSETS_MAX : BLOCK_OFFSETS_MAX;
+  const offsetsMax = count === 0 ? EMPTY_BLOCK_OFFSETS_MAX : BLOCK_OFFSETS_MAX;
   checkRange("number of offsets", endOffset - firstOffset, offsetsMax);
   checkRange("end offset", endOffset);
   for (let at = 0; at < count; at += 1)

@@ -511,13 +511,11 @@ interface CompactedReplica {
  * with the topic, or when the oldest new record has waited long enough.
  *
  * @param isClockTrusted false: ages say nothing now
- * @param mayErase copies of delayed records can be erased, also if they are the last records of the topic
  */
 export async function nextEnd(
   replica: CompactedReplica,
   nowUs: number,
   isClockTrusted: boolean,
-  mayErase = false,
 ): Promise<number> {
   const { state, effectiveSettings: settings, reader } = replica;
   const { endOffset: last } = state.compaction;
@@ -526,7 +524,7 @@ export async function nextEnd(
   // Conditions over keys look back on the last records, which all replicas must have. Where Kafka's schedule includes
   // those, the window begins after the compaction.
   // No condition looks at a copy.
-  const pastCopies = (offset: number) => (mayErase ? state.delays.copies.skip(offset) : offset);
+  const pastCopies = (offset: number) => state.delays.copies.skip(offset);
   const windowStart = pastCopies(state.nextOffset - Math.max(1, conflictWindowRecords));
   const isScheduled = hasKafkaSchedule(settings);
   const reach = isScheduled ? pastCopies(state.nextOffset - 1) : windowStart;

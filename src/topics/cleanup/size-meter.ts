@@ -21,7 +21,7 @@ import {
 
 export class SizeMeter {
   readonly #topic: StoredPartition;
-  /** Takes the place of the recorded sizes until there are some. Below feature level 16 there never are. */
+  /** Takes the place of the recorded sizes until there are some. */
   #initial: RecordSizes | undefined;
 
   constructor(topic: StoredPartition) {

@@ -31,11 +31,6 @@ export const GROUP_NAME = {
   form: "1 to 128 characters from [A-Za-z0-9._-], beginning and ending with a letter or digit",
 };
 
-/** Whether servers below feature level 14 refuse this valid name of a group. */
-export function isWideGroupName(name: string): boolean {
-  return name.length > 64 || /[A-Z]/.test(name);
-}
-
 /** What a fencing token can protect, other than the topic. Empty: the topic. */
 export const FENCING_SCOPE = {
   min: 0,

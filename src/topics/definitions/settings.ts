@@ -1,6 +1,5 @@
 import { type ByteReader, type ByteWriter, NewerFormatError } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
-import { type HasLevel, LEVELS } from "../../base/features.ts";
 import {
   GROUP_SETTINGS,
   type SettingDefinition,
@@ -8,7 +7,6 @@ import {
 } from "../../base/setting-definitions.ts";
 import { HOUR_MS, printSetting } from "../../base/units.ts";
 import {
-  isKafkaConfigName,
   KAFKA_CONFIG_NAMES,
   type KafkaConfigName,
   type KafkaConfigs,
@@ -25,12 +23,6 @@ interface TextRule {
 type Values<N extends string, T extends string = never> = Readonly<
   Partial<Record<N, number>> & Partial<Record<T, string>>
 >;
-
-interface Update<N extends string, T extends string> {
-  readonly changes: Values<N, T>;
-  /** These get their defaults back. */
-  readonly cleared: readonly (N | T)[];
-}
 
 /** The settings of topics, or those of groups: how they are checked, changed and stored. */
 class SettingTable<N extends string, T extends string = never> {
@@ -77,28 +69,6 @@ class SettingTable<N extends string, T extends string = never> {
       result[name] = value;
     }
     return result as Values<N, T>;
-  }
-
-  /**
-   * Returns an update without the settings above the feature level that it leaves at their defaults, so that a caller can
-   * send back what it has read. Older servers could not read them.
-   * @param present a setting that is stored stays in the update, because `hasLevel` may lag behind the cluster
-   */
-  withoutUnknownDefaults(
-    hasLevel: HasLevel,
-    { changes, cleared }: Update<N, T>,
-    present: Values<N, T>,
-    defaults: Readonly<Record<N, number>> = this.fallbacks,
-  ): Update<N, T> {
-    const omitted = (Object.keys(this.fallbacks) as N[]).filter((name) => {
-      const { level = LEVELS.initial } = this.#rules[name] as SettingDefinition;
-      const isDefault = (changes[name] ?? defaults[name]) === defaults[name];
-      return isDefault && present[name] === undefined && level > LEVELS.initial && !hasLevel(level);
-    });
-    return {
-      changes: this.change(changes, {} as Values<N, T>, omitted),
-      cleared: cleared.filter((name) => !omitted.some((one) => one === name)),
-    };
   }
 
   /** Bytes: `[count varint]` then per setting, by rising tag, `[tag varint][value: varint or text]`. */
@@ -184,7 +154,7 @@ export type TopicSettingName = keyof typeof TOPIC_SETTINGS;
  * Present, with an empty value, if the topic has grown from one partition. Partition 0 then keeps the topic's name in its
  * idempotency keys. No request can set it. It is a setting so that it survives a restore, which generations do not.
  */
-const GROWN_FROM_ONE = { tag: 999, lengthMax: 0, level: LEVELS.growth } as const;
+const GROWN_FROM_ONE = { tag: 999, lengthMax: 0 } as const;
 
 type TextSettingName = KafkaConfigName | "grownFromOne";
 
@@ -197,8 +167,8 @@ export type TopicSettings = Values<TopicSettingName, TextSettingName>;
 /** Settings with all defaults filled in. */
 export type EffectiveSettings = Readonly<Record<TopicSettingName, number>> & KafkaConfigs;
 
-/** The tag of the first of {@link KAFKA_CONFIG_NAMES}, and the feature level that all of them need. */
-const KAFKA_CONFIGS = { firstTag: 1_000, level: LEVELS.kafkaSettings } as const;
+/** The tag of the first of {@link KAFKA_CONFIG_NAMES}. */
+const FIRST_KAFKA_TAG = 1_000;
 
 export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName, TextSettingName>(
   TOPIC_SETTINGS,
@@ -208,7 +178,7 @@ export const TOPIC_SETTING_TABLE = new SettingTable<TopicSettingName, TextSettin
     ...(Object.fromEntries(
       KAFKA_CONFIG_NAMES.map((name, index) => [
         name,
-        { tag: KAFKA_CONFIGS.firstTag + index, lengthMax: kafkaConfigLengthMax(name) },
+        { tag: FIRST_KAFKA_TAG + index, lengthMax: kafkaConfigLengthMax(name) },
       ]),
     ) as Record<KafkaConfigName, TextRule>),
   },
@@ -223,25 +193,6 @@ export function effectiveSettings(
   defaults: EffectiveSettings,
 ): EffectiveSettings {
   return { ...defaults, ...settings };
-}
-
-/** The feature level without which the setting cannot be set. */
-export function levelOfSetting(name: StoredSettingName): number {
-  if (isKafkaConfigName(name)) return KAFKA_CONFIGS.level;
-  if (name === "grownFromOne") return GROWN_FROM_ONE.level;
-  const rule: SettingDefinition = TOPIC_SETTINGS[name];
-  return rule.level ?? LEVELS.initial;
-}
-
-/** The feature level of a command that sets and clears these settings. */
-export function levelOfSettings(
-  settings: TopicSettings,
-  cleared: readonly StoredSettingName[] = [],
-): number {
-  const given = (Object.keys(settings) as StoredSettingName[]).filter(
-    (name) => settings[name] !== undefined,
-  );
-  return Math.max(LEVELS.initial, ...[...given, ...cleared].map(levelOfSetting));
 }
 
 /** Records with the same key in order; all records in order; no order. */
@@ -270,30 +221,10 @@ export function effectiveGroupSettings(settings: GroupSettings): EffectiveGroupS
 /** The setting `deadLettersMax` below feature level 18. From that level on, `SharedLimits` replaces this default. */
 export const OLD_DEAD_LETTERS_MAX = { fallback: 1_000, max: 10_000 } as const;
 
-export function levelOfGroupSetting(name: GroupSettingName): number {
-  const rule: SettingDefinition = GROUP_SETTINGS[name];
-  return rule.level ?? LEVELS.keys;
-}
-
-/** The feature level of a command or a state with these settings of a group. */
-export function levelOfGroupSettings(
-  settings: GroupSettings,
-  cleared: readonly GroupSettingName[] = [],
-): number {
-  const given = GROUP_SETTING_TABLE.names.filter((name) => settings[name] !== undefined);
-  const level = hasLongRatePeriod(settings) ? LEVELS.longRatePeriod : LEVELS.keys;
-  return Math.max(level, ...[...given, ...cleared].map(levelOfGroupSetting));
-}
-
-/** Such a period needs `GroupState.lastRunUs`, which older versions do not keep. */
+/** Such a period needs `GroupState.lastRunUs`. */
 export function hasLongRatePeriod({ ratePeriodMs = 0 }: GroupSettings): boolean {
   return ratePeriodMs > HOUR_MS;
 }
-
-/** The settings of a group that need feature level 18 or higher. */
-export const QUEUE_SETTING_NAMES = GROUP_SETTING_TABLE.names.filter(
-  (name) => "level" in GROUP_SETTINGS[name],
-);
 
 /** Whether a consumer group has a concurrency or rate limit. */
 export function hasQuota({ concurrencyMax = 0, rateMax = 0 }: GroupSettings): boolean {

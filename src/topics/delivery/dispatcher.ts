@@ -26,7 +26,6 @@
 import { rethrowBug } from "../../base/bugs.ts";
 import type { RecordSpans } from "../../base/bytes.ts";
 import { InvariantError, type ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { pause } from "../../base/pause.ts";
 import { hasQuota, isSerial, ORDER_PER_KEY } from "../definitions/settings.ts";
@@ -357,7 +356,7 @@ export class Dispatcher implements WaitingReader {
     const { halt } = state;
     this.#roundMs = this.#groups.nowMs;
     this.#respondToRetries(state);
-    if (halt !== undefined && !state.hasQueueRules && this.#groups.hasLevel(LEVELS.queues)) {
+    if (halt !== undefined && !state.hasQueueRules) {
       // The limit may not apply under the new rules, which any command brings into force.
       await this.#groups.propose({ kind: "tick" }, "ticked");
       return true;
@@ -534,7 +533,7 @@ export class Dispatcher implements WaitingReader {
     const countMin = state.settings.openMax * STRANDED_PART_MAX;
     if (Math.min(state.lanes.stalledCount, state.openCount - state.inFlight) < countMin)
       return false;
-    return this.#groups.hasLevel(LEVELS.leaveBehind) && state.strandedCount >= countMin;
+    return state.strandedCount >= countMin;
   }
 
   #refuseExcessMembers(state: GroupState): void {

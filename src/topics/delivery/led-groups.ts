@@ -1,7 +1,7 @@
 import { type RecordSpans, spansOf } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
 import { type ErrorMetadata, type InvariantError, ProglogError } from "../../base/errors.ts";
-import { type HasLevel, LEVELS } from "../../base/features.ts";
+import type { HasLevel } from "../../base/features.ts";
 import type { Generations } from "../../base/generations.ts";
 import type { Reason } from "../../base/reasons.ts";
 import type { Replica } from "../../raft/replica.ts";
@@ -99,14 +99,6 @@ export class LedGroups {
     return () => this.#deliveryWatchers.delete(watcher);
   }
 
-  /** Yields the commands of one consumer group that are proposed and not applied yet. */
-  *commandsInFlight(name: string): Generator<GroupCommand, void, void> {
-    for (const proposed of this.#raft.unapplied) {
-      const command = proposed.kind === "group" ? proposed.command : undefined;
-      if (command !== undefined && command.kind !== "tick" && command.group === name) yield command;
-    }
-  }
-
   /** Whether a command that is proposed now reaches `state`, and not a later consumer group with the same name. */
   isCurrent(name: string, state: GroupState): boolean {
     for (const proposed of this.#raft.unapplied) {
@@ -191,9 +183,9 @@ export class LedGroups {
   ): Promise<OutcomeOf<K>> {
     const command = {
       ...change,
-      storesFailures: this.hasLevel(LEVELS.jobs),
-      hasQueueRules: this.hasLevel(LEVELS.queues),
-      renewsBatches: this.hasLevel(LEVELS.batchRenewal),
+      storesFailures: true,
+      hasQueueRules: true,
+      renewsBatches: true,
       partitionCount: this.replica.state.settings.partitions,
     };
     if (change.kind === "deliver") for (const watcher of this.#deliveryWatchers) watcher(change);

@@ -1,6 +1,5 @@
 import type { Clock } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
-import { type HasLevel, LEVELS, needLevel } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
@@ -67,7 +66,6 @@ export class Releaser implements PartitionDelays {
   readonly #raft: Replica<CommandOutcome, ProposedCommand>;
   readonly #clock: Clock;
   readonly #host: DelayHost;
-  readonly #hasLevel: HasLevel;
   /** A release is ignored if another one overtakes it, so releases and cancellations take turns. */
   readonly #turns = new Serial();
   #stopTimer = () => {};
@@ -88,13 +86,11 @@ export class Releaser implements PartitionDelays {
     raft: Replica<CommandOutcome, ProposedCommand>,
     clock: Clock,
     host: DelayHost,
-    hasLevel: HasLevel,
   ) {
     this.#replica = replica;
     this.#raft = raft;
     this.#clock = clock;
     this.#host = host;
-    this.#hasLevel = hasLevel;
   }
 
   list(fromOffset: number, limit: number): readonly Waiting[] {
@@ -108,7 +104,6 @@ export class Releaser implements PartitionDelays {
   }
 
   cancel(offsets: readonly number[]): Promise<number> {
-    needLevel(this.#hasLevel, LEVELS.jobs, "cancel a delayed record");
     return this.#turns.run(async () => {
       // A release whose outcome was unknown can still be applied first.
       for (;;) {
@@ -326,6 +321,6 @@ export interface PartitionDelays {
   list(fromOffset: number, limit: number): readonly DelayedRecord[];
   /** @returns undefined if the record was removed or is corrupt */
   readRecord(offset: number): Promise<StoredRecord | undefined>;
-  /** @returns how many of them were still waiting. @throws FEATURE_LEVEL_LOW, and what {@link Partition.trim} throws */
+  /** @returns how many of them were still waiting. @throws what {@link Partition.trim} throws */
   cancel(offsets: readonly number[]): Promise<number>;
 }

@@ -13,12 +13,10 @@ import {
   writeVarint,
 } from "../../base/bytes.ts";
 import { type Decoded, FLAG, INTEGER, listOf, struct, TEXT } from "../../base/codec.ts";
-import { LEVELS } from "../../base/features.ts";
 import {
   GROUP_SETTING_TABLE,
   type GroupSettingName,
   type GroupSettings,
-  levelOfGroupSettings,
 } from "../definitions/settings.ts";
 import type { PackedBytes } from "./dead-letters/packed-letters.ts";
 import { JOB_CHANGE, type JobChange } from "./jobs/commands.ts";
@@ -59,7 +57,7 @@ export const OUTCOME_DEAD_LETTER = 4;
 export const OUTCOME_RENEWED = 5;
 /** Not in the API: the leader logs a release with a long delay like this. See `GroupState.openCount`. */
 export const OUTCOME_POSTPONED = 6;
-/** Not in the API: from feature level 20, the leader logs SET_ASIDE like this, so that it counts as a failed attempt. */
+/** Not in the API: the leader logs SET_ASIDE like this, so that it counts as a failed attempt. */
 export const OUTCOME_FAILED_PERMANENTLY = 7;
 
 /** A member's report of the outcome of some records of one delivery. The manual calls it an acknowledgement. */
@@ -220,65 +218,6 @@ const KINDS = [
   "unpack-dead-letters",
   "rewind-group",
 ] as const satisfies readonly GroupCommand["kind"][];
-
-const LEVELS_OF_KINDS: Readonly<Record<GroupCommand["kind"], number>> = {
-  tick: LEVELS.keys,
-  "create-group": LEVELS.keys,
-  "update-group": LEVELS.keys,
-  "delete-group": LEVELS.keys,
-  settle: LEVELS.keys,
-  deliver: LEVELS.keys,
-  "move-group": LEVELS.keys,
-  "retry-dead-letters": LEVELS.keys,
-  "skip-dead-letters": LEVELS.keys,
-  "leave-behind": LEVELS.leaveBehind,
-  "retry-failed": LEVELS.jobs,
-  "skip-failed": LEVELS.jobs,
-  "pack-dead-letters": LEVELS.queues,
-  "unpack-dead-letters": LEVELS.queues,
-  "change-job": LEVELS.queues,
-  "rewind-group": LEVELS.keptJobs,
-};
-
-export function levelOfGroupCommand(command: GroupCommand): number {
-  return Math.max(
-    LEVELS_OF_KINDS[command.kind],
-    levelOfFields(command),
-    command.storesFailures ? LEVELS.jobs : 0,
-    command.hasQueueRules ? LEVELS.queues : 0,
-    command.renewsBatches ? LEVELS.batchRenewal : 0,
-  );
-}
-
-/** The level of the fields that are newer than the command's kind, or 0 if it uses none. */
-function levelOfFields(change: GroupChange): number {
-  switch (change.kind) {
-    case "create-group":
-      return Math.max(
-        levelOfGroupSettings(change.settings),
-        change.mayOversubscribe ? LEVELS.manyGroups : 0,
-        change.idBase === undefined ? 0 : LEVELS.idBase,
-      );
-    case "update-group":
-      return Math.max(
-        levelOfGroupSettings(change.changes, change.cleared),
-        change.mayOversubscribe ? LEVELS.manyGroups : 0,
-      );
-    case "settle":
-      if (change.settlements.some(({ outcome }) => outcome === OUTCOME_FAILED_PERMANENTLY))
-        return LEVELS.permanentFailures;
-      return change.settlements.some(({ outcome }) => outcome === OUTCOME_POSTPONED)
-        ? LEVELS.recordOptions
-        : 0;
-    case "deliver":
-      return change.recipients.some(({ countsExpiry }) => countsExpiry) ? LEVELS.queues : 0;
-    case "change-job":
-      if (change.includesRunning) return LEVELS.runningCancellation;
-      return change.isMemoryFull ? LEVELS.budgets : 0;
-    default:
-      return 0;
-  }
-}
 
 /**
  * Writes a command:

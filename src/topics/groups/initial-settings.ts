@@ -2,7 +2,6 @@
  * The defaults that a consumer group stores when it is created. Replicas derive an unset setting from its `fallback`, which
  * therefore cannot change. A stored value gives new groups a better default, and leaves existing and restored ones as they are.
  */
-import { LEVELS } from "../../base/features.ts";
 import { attemptsFor, RETRY_FOR_MS } from "../../base/retries.ts";
 import { GROUP_SETTINGS, type SettingDefinition } from "../../base/setting-definitions.ts";
 import {
@@ -22,9 +21,7 @@ const INITIAL: GroupSettings = Object.fromEntries(
   ),
 );
 
-function defaultsFor(settings: GroupSettings, featureLevel: number): GroupSettings {
-  if (featureLevel < LEVELS.queues)
-    return { holdsRetention: GROUP_SETTINGS.holdsRetention.initial };
+function defaultsFor(settings: GroupSettings): GroupSettings {
   const { retryDelayMs = GROUP_SETTINGS.retryDelayMs.fallback } = settings;
   // Without a delay, no number of attempts lasts a day, and many would only keep the workers busy.
   const attemptsMax =
@@ -33,17 +30,13 @@ function defaultsFor(settings: GroupSettings, featureLevel: number): GroupSettin
 }
 
 /** Returns the settings that a new consumer group stores. @throws SETTING_INVALID */
-export function withInitialSettings(given: GroupSettings, featureLevel: number): GroupSettings {
-  return { ...defaultsFor(given, featureLevel), ...GROUP_SETTING_TABLE.check(given) };
+export function withInitialSettings(given: GroupSettings): GroupSettings {
+  return { ...defaultsFor(given), ...GROUP_SETTING_TABLE.check(given) };
 }
 
 /** Returns an update in which a cleared setting gets the value of a new consumer group, and not its fallback. */
-export function clearingToInitial(
-  { changes, cleared }: Update,
-  present: GroupSettings,
-  featureLevel: number,
-): Update {
-  const defaults = defaultsFor(GROUP_SETTING_TABLE.change(present, changes, cleared), featureLevel);
+export function clearingToInitial({ changes, cleared }: Update, present: GroupSettings): Update {
+  const defaults = defaultsFor(GROUP_SETTING_TABLE.change(present, changes, cleared));
   const restored = cleared.filter((name) => name in defaults);
   return {
     changes: { ...changes, ...Object.fromEntries(restored.map((name) => [name, defaults[name]])) },

@@ -62,7 +62,7 @@ export class Leases {
     const delivery = this.#deliveries.get(id);
     if (delivery === undefined) return;
     delivery.endsMs = endsMs;
-    // The group's lease may have been shortened since the delivery. `delivery/renewals.ts` ties this to its feature level.
+    // The group's lease may have been shortened since the delivery.
     if (endsMs < this.#soonestEndMs) this.#soonestEndMs = endsMs;
   }
 

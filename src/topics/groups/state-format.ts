@@ -91,15 +91,12 @@ export function writeGroupState(
   for (const { lane, next } of state.behind) writer.u48(lane).varint(next);
 }
 
-/** Omits the reasons of waiting records, which versions before 0.10.0 cannot read. The next failure replaces them anyway. */
-export function forBackup(state: SavedState, keepsJobs: boolean): SavedState {
-  const records = state.records.map((one) =>
-    one.status === WAITING ? { ...one, reason: "" } : one,
-  );
-  // A restored consumer group finds its suspects again.
-  const sections = { ...state.sections, suspects: undefined, countedLeases: undefined };
-  // Without its ledger, which older versions cannot read, a group reports its finished jobs as not recorded.
-  return { ...state, records, sections: keepsJobs ? sections : { ...sections, jobs: undefined } };
+/** A restored consumer group finds its suspects again. */
+export function forBackup(state: SavedState): SavedState {
+  return {
+    ...state,
+    sections: { ...state.sections, suspects: undefined, countedLeases: undefined },
+  };
 }
 
 function writeRecords(

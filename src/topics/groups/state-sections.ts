@@ -4,7 +4,6 @@
  *     [count] per section, by rising tag  [tag][length][bytes]
  */
 import { type ByteReader, type ByteWriter, concat, NewerFormatError } from "../../base/bytes.ts";
-import { LEVELS } from "../../base/features.ts";
 import { writeParts } from "../../base/parts-writer.ts";
 
 /** The index is the section's tag. Tags are never changed or reused. */
@@ -21,16 +20,6 @@ const NAMES = [
 /** A section with nothing to store is undefined. */
 export type Sections = { [Name in (typeof NAMES)[number]]?: Section | undefined };
 
-const SECTION_LEVELS: Readonly<Record<keyof Sections, number>> = {
-  suspects: LEVELS.queues,
-  deadLetters: LEVELS.queues,
-  countedLeases: LEVELS.queues,
-  jobs: LEVELS.queues,
-  lastRun: LEVELS.longRatePeriod,
-  cancelRequests: LEVELS.runningCancellation,
-  rewind: LEVELS.keptJobs,
-};
-
 /** A large section is saved in parts, which are not copied. */
 type Section = Uint8Array | readonly Uint8Array[];
 
@@ -38,15 +27,8 @@ export function bytesOf(section: Section): Uint8Array {
   return section instanceof Uint8Array ? section : concat(section);
 }
 
-export function countSections(sections: Sections = {}): number {
+function countSections(sections: Sections = {}): number {
   return NAMES.filter((name) => sections[name] !== undefined).length;
-}
-
-/** Returns 0 if there is no section. */
-export function levelOfSections(sections: Sections = {}): number {
-  return Math.max(
-    ...NAMES.map((name) => (sections[name] === undefined ? 0 : SECTION_LEVELS[name])),
-  );
 }
 
 export function writeSections(writer: ByteWriter, sections: Sections = {}): void {

@@ -23,7 +23,7 @@ import { cancel, postpone, release, requestCancel } from "./state/interventions.
 import { moveIfIdle, trim } from "./state/positions.ts";
 import { endLeases } from "./state/returns.ts";
 import { restore, save } from "./state/saving.ts";
-import { canRenew, type Settled, settle } from "./state/settlements.ts";
+import { type Settled, settle } from "./state/settlements.ts";
 import { leaveBehind, strandedRuns } from "./state/stranded.ts";
 import { truncated } from "./state/truncation.ts";
 import type { SavedState } from "./state-format.ts";
@@ -280,10 +280,6 @@ export class GroupState {
 
   leaseOf(deliveryId: number): { readonly member: string; readonly endsMs: number } | undefined {
     return this.#data.leases.get(deliveryId);
-  }
-
-  canRenew(offset: number, deliveryId: number): boolean {
-    return canRenew(this.#data, offset, deliveryId);
   }
 
   /** Whether the record is among the {@link keptRecords}. */

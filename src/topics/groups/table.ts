@@ -7,7 +7,6 @@ import {
   GROUP_SETTING_TABLE,
   type GroupSettings,
   hasQuota,
-  QUEUE_SETTING_NAMES,
 } from "../definitions/settings.ts";
 import type {
   CreateGroupCommand,
@@ -21,7 +20,7 @@ import { oldestOpenOf } from "./lag.ts";
 import { exceededBy, GROUPS_MAX, RESERVED_MAX, SharedLimits } from "./shared-limits.ts";
 import { type Delivered, type GroupCounters, GroupState, type Settled } from "./state.ts";
 import { forBackup, readGroupState, writeGroupState } from "./state-format.ts";
-import { countSections, readSections, writeSections } from "./state-sections.ts";
+import { readSections, writeSections } from "./state-sections.ts";
 import { planSettlement } from "./strict-settlement.ts";
 
 /** A topic issues fewer fencing tokens between its last backup and its loss. */
@@ -387,18 +386,13 @@ export class GroupTable {
    * group, by name, `[name: text][create time us][settings: see GROUP_SETTING_TABLE.write][state: see writeGroupState]`.
    *
    * Version 2 stands for `GroupCounters.hasQueueRules`, and each state is followed by its sections (`state-sections.ts`).
-   * A backup without sections has version 1, so that older versions can restore it.
    */
   encode(writer: ByteWriter, isBackup = false): void {
     const { nowMs, lastDeliveryId, lastFencingToken } = this.#counters;
     const saved = Array.from(this.#groups.values(), ({ state, ...group }) => {
-      const keepsJobs =
-        state.jobs.wasChanged || QUEUE_SETTING_NAMES.some((name) => name in group.settings);
-      return { ...group, state: isBackup ? forBackup(state.save(), keepsJobs) : state.save() };
+      return { ...group, state: isBackup ? forBackup(state.save()) : state.save() };
     });
-    const hasSections = isBackup
-      ? saved.some(({ state }) => countSections(state.sections) > 0)
-      : this.#counters.hasQueueRules;
+    const hasSections = this.#counters.hasQueueRules;
     writer
       .u8(hasSections ? 2 : 1)
       .varint(nowMs)

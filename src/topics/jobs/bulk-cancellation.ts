@@ -4,7 +4,6 @@
  * canceled earlier, so a repeated call completes an interrupted one.
  */
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { appendedOffsetOf, hasCancellation } from "../delivery/job-locator.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
 import type { Releaser } from "../delivery/releaser.ts";
@@ -64,13 +63,13 @@ export async function cancelDelayedJobs(
 
 /** @param find returns the offset of the record whose ID must be freed for this job, if there is one */
 async function freeIds(
-  { hasLevel, replica }: LedGroups,
+  { replica }: LedGroups,
   delays: Releaser,
   offsets: readonly number[],
   caller: JobCaller,
   find: (offset: number) => Promise<number | undefined>,
 ): Promise<void> {
-  if (!hasLevel(LEVELS.queues) || replica.state.newestIdTimeUs === 0) return;
+  if (replica.state.newestIdTimeUs === 0) return;
   try {
     for (let at = 0; at < offsets.length; at += IDS_AT_ONCE) {
       const found: number[] = [];

@@ -84,7 +84,7 @@ export function checkNotGrown(topic: PartitionedTopic | undefined, topicId: numb
   throw new ProglogError(
     "PARTITION_REQUIRED",
     `Cannot continue with topic "${topic.name}": it has grown from ${earlier.partitionCount} to ${topic.partitionCount} partitions. ` +
-      `Start again, or use a client of version 0.10.0 or later. In the API, set topic_id to ${topic.id}, and include the new partitions`,
+      `Start again. In the API, set topic_id to ${topic.id}, and include the new partitions`,
     { metadata: { ...metadataOf(topic), grownFrom: topicId } },
   );
 }
@@ -123,13 +123,11 @@ export function checkRecordsBelong(partition: PartitionOfTopic, records: RecordS
   }
 }
 
-const OLD_CLIENTS = "A command line or library must be of version 0.5.0 or later";
-
 /** The error for a request that needs one partition. @param why continues "and" */
 export function partitionRequired(
   topic: PartitionedTopic,
   why = "this request applies to only one",
-  advice = `Name a partition, ${rangeOf(topic)}. ${OLD_CLIENTS}`,
+  advice = `Name a partition, ${rangeOf(topic)}`,
 ): ProglogError {
   const { name, partitionCount } = topic;
   return new ProglogError(
@@ -149,7 +147,7 @@ export function offsetNeedsPartition(
 
 /** The error for a request that would get a response about all partitions, but does not say that it understands one. */
 export function partitionsNotAccepted(topic: PartitionedTopic): ProglogError {
-  const advice = `Set include_partitions to true. ${OLD_CLIENTS}`;
+  const advice = `Set include_partitions to true`;
   return partitionRequired(topic, "the request does not accept that", advice);
 }
 

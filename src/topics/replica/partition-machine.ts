@@ -62,7 +62,7 @@ import {
 import { EntryDecoder } from "../state/entry-decoder.ts";
 import { Fingerprints } from "../state/fingerprints.ts";
 import { refusalOfCommand } from "../state/levels.ts";
-import { decodeNextOffset, decodePartitionData } from "../state/partition-data.ts";
+import { decodePartitionData } from "../state/partition-data.ts";
 import { type CommandOutcome, PartitionState } from "../state/partition-state.ts";
 import { restoredMarksBefore } from "../state/restore-point.ts";
 import { CutHooks } from "../transactions/cut-hooks.ts";
@@ -261,7 +261,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   }
 
   levelRefusal(command: ProposedCommand): ProglogError | undefined {
-    return refusalOfCommand(this.#options.hasLevel, this.state, command);
+    return refusalOfCommand(this.#options.hasLevel, command);
   }
 
   canShare(command: ProposedCommand): boolean {
@@ -573,9 +573,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     }
   }
 
-  snapshotSent(toReplica: number, index: number, head: Uint8Array): void {
-    // A state that could not be attached has no next offset, and its receiver copies nothing.
-    if (head.length > 0) this.copies.offered(toReplica, index, decodeNextOffset(head));
+  snapshotSent(index: number): void {
+    this.copies.offered(index);
   }
 
   /** Tries to have the damaged record at `offset` repaired. @returns true when it is to be read again */

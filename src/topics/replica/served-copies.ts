@@ -78,8 +78,6 @@ class Hold {
 export class ServedCopies {
   readonly #log: ServedLog;
   readonly #clock: Clock;
-  /** The last snapshot that each replica was sent, until it requests the records. Older versions name only its end. */
-  readonly #offers = new Map<number, { readonly index: number; readonly nextOffset: number }>();
   readonly #open = new Set<OpenCopy>();
   /** No entry after this one has planned a removal. It is unknown until a snapshot is sent or a removal is planned. */
   #plannedIndex: number | undefined;
@@ -103,10 +101,9 @@ export class ServedCopies {
     return this.#trims.isActive;
   }
 
-  /** A snapshot of the entries up to `index` was sent to that replica. */
-  offered(replicaId: number, index: number, nextOffset: number): void {
+  /** A snapshot of the entries up to `index` was sent. */
+  offered(index: number): void {
     this.#plannedIndex ??= index;
-    this.#offers.set(replicaId, { index, nextOffset });
   }
 
   /** The entry at `index` allows more records to be removed. */
@@ -164,18 +161,13 @@ export class ServedCopies {
     }
   }
 
-  #admit({ fromReplica, firstOffset, endOffset, snapshotIndex }: RangeRequest): void {
-    const offer = this.#offers.get(fromReplica);
-    const isOffered = offer?.nextOffset === endOffset;
-    // A repair or a comparison that is mistaken for a copy is refused at most once.
-    if (isOffered) this.#offers.delete(fromReplica);
-    const index = snapshotIndex ?? (isOffered ? offer.index : undefined);
-    if (index === undefined) return;
-    if (index < (this.#plannedIndex ?? Number.POSITIVE_INFINITY)) {
+  #admit({ fromReplica, firstOffset, snapshotIndex }: RangeRequest): void {
+    if (snapshotIndex === undefined) return;
+    if (snapshotIndex < (this.#plannedIndex ?? Number.POSITIVE_INFINITY)) {
       this.#plans.add(fromReplica);
       throw needsNewerSnapshot("a compaction was planned after its snapshot");
     }
-    if (snapshotIndex !== undefined && firstOffset < this.#log.firstOffset) {
+    if (firstOffset < this.#log.firstOffset) {
       this.#trims.add(fromReplica);
       throw needsNewerSnapshot("its first records were trimmed after its snapshot");
     }

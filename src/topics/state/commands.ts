@@ -11,6 +11,8 @@ import {
 import {
   BYTES,
   type Codec,
+  type CommandFormat,
+  type CommandFormats,
   type Decoded,
   FLAG,
   INTEGER,
@@ -20,30 +22,16 @@ import {
   struct,
   TEXT,
 } from "../../base/codec.ts";
-import { type CommandFormat, type CommandFormats, LEVELS } from "../../base/features.ts";
 import type { AllocatePayload } from "../../raft/payloads.ts";
 import { decodeBlock, type RecordBlock } from "../../storage/record-block.ts";
-import {
-  levelOfSettings,
-  type StoredSettingName,
-  TOPIC_SETTING_TABLE,
-} from "../definitions/settings.ts";
+import { type StoredSettingName, TOPIC_SETTING_TABLE } from "../definitions/settings.ts";
 import { ERASURE_RANGE } from "../delays/erasure.ts";
-import {
-  type GroupCommand,
-  levelOfGroupCommand,
-  readGroupCommand,
-  writeGroupCommand,
-} from "../groups/commands.ts";
+import { type GroupCommand, readGroupCommand, writeGroupCommand } from "../groups/commands.ts";
 import { JOB_EFFECTS } from "../groups/jobs/commands.ts";
 import { KAFKA_OFFSET_CHANGE } from "../groups/kafka-offsets.ts";
 import { NO_RECORDS } from "../records/runs.ts";
 import { SCHEDULE_REGISTRATION } from "../schedules/table.ts";
-import {
-  levelOfTransactionCommand,
-  TRANSACTION_COMMAND,
-  type TransactionCommand,
-} from "../transactions/commands.ts";
+import { TRANSACTION_COMMAND, type TransactionCommand } from "../transactions/commands.ts";
 import {
   type AppendBatch,
   type AppendCommand,
@@ -117,17 +105,6 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_TRANSACTIONAL_APPENDS]: CONDITIONS_ALL,
 };
 
-const LEVELS_OF_APPENDS = {
-  [KIND_APPENDS]: LEVELS.initial,
-  [KIND_CONDITIONAL_APPENDS]: LEVELS.keys,
-  [KIND_ANNOTATED_APPENDS]: LEVELS.recordOptions,
-  [KIND_KAFKA_APPENDS]: LEVELS.kafka,
-  [KIND_STORED_APPENDS]: LEVELS.compression,
-  [KIND_TRANSACTIONAL_APPENDS]: LEVELS.transactions,
-};
-
-type AppendKind = keyof typeof LEVELS_OF_APPENDS;
-
 const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
   write: (writer, names) => TOPIC_SETTING_TABLE.writeNames(writer, names),
   read: (reader) => TOPIC_SETTING_TABLE.readNames(reader),
@@ -179,24 +156,20 @@ const END_RESTORE_EXACT: Codec<
 
 /** Commands that have an entry of their own. */
 const SINGLE_COMMANDS = {
-  open: [2, struct({ producerId: TEXT }), LEVELS.initial],
-  trim: [3, struct({ beforeOffset: INTEGER }), LEVELS.initial],
-  settings: [4, struct({ changes: TOPIC_SETTING_TABLE, cleared: SETTING_NAMES }), LEVELS.initial],
+  open: [2, struct({ producerId: TEXT })],
+  trim: [3, struct({ beforeOffset: INTEGER })],
+  settings: [4, struct({ changes: TOPIC_SETTING_TABLE, cleared: SETTING_NAMES })],
   /** Append times go on from the leader's clock, also when the last one is later. */
-  clock: [6, struct({}), LEVELS.timeResets],
+  clock: [6, struct({})],
   /** Raises the topic's `CompactionPoint`, or some of it. */
-  compact: [
-    9,
-    struct({ endOffset: INTEGER, cleanOffset: INTEGER, marksBefore: INTEGER }),
-    LEVELS.keys,
-  ],
+  compact: [9, struct({ endOffset: INTEGER, cleanOffset: INTEGER, marksBefore: INTEGER })],
   /**
    * Appends a block of records (see `storage/record-block.ts`) with their offsets and append times. `source` names the
    * archived topic, as in the next two.
    */
-  restore: [10, struct({ source: TEXT, block: REST }), LEVELS.restore],
+  restore: [10, struct({ source: TEXT, block: REST })],
   /** Ends the restore: the topic takes over the rest of an archived state, and can be used. */
-  "end-restore": [11, END_RESTORE, LEVELS.restore],
+  "end-restore": [11, END_RESTORE],
   /**
    * Brings a part of an archived state that is too large for one request. `stateId` names the state, so that two are not
    * mixed; `totalBytes` is that of all pieces, and `position` how much is before this one.
@@ -204,59 +177,52 @@ const SINGLE_COMMANDS = {
   "restore-state": [
     12,
     struct({ source: TEXT, stateId: TEXT, totalBytes: INTEGER, position: INTEGER, piece: REST }),
-    LEVELS.statePieces,
   ],
   /** As `open`, with an epoch above `idBase`: see `definitions/id-base.ts`. */
-  "open-above": [13, struct({ producerId: TEXT, idBase: INTEGER }), LEVELS.idBase],
+  "open-above": [13, struct({ producerId: TEXT, idBase: INTEGER })],
   /** As `end-restore`; epochs and delivery ids continue above `idBase`. */
-  "end-restore-above": [14, END_RESTORE_ABOVE, LEVELS.idBase],
+  "end-restore-above": [14, END_RESTORE_ABOVE],
   /**
    * Appends the copies of delayed records that are due (`delays/copies.ts`). `lost` has the offsets of those that are no
    * longer in the log. The command is ignored if a copy was appended at or after `seenOffset`.
    */
-  release: [
-    16,
-    struct({ seenOffset: INTEGER, lost: listOf(INTEGER), copies: listOf(BYTES) }),
-    LEVELS.recordOptions,
-  ],
+  release: [16, struct({ seenOffset: INTEGER, lost: listOf(INTEGER), copies: listOf(BYTES) })],
   /** Commits or deletes the offset of a consumer group of Kafka's protocol. */
-  "kafka-offset": [18, KAFKA_OFFSET_CHANGE, LEVELS.kafka],
+  "kafka-offset": [18, KAFKA_OFFSET_CHANGE],
   /** Forgets the producers of Kafka's protocol that appended their last batch before that time. */
-  "forget-kafka-producers": [19, struct({ beforeUs: INTEGER }), LEVELS.kafkaIdleProducers],
+  "forget-kafka-producers": [19, struct({ beforeUs: INTEGER })],
   /**
    * As `end-restore-above`. The topic is trimmed to `startOffset`, and gaps in its records do not raise its compaction
    * point.
    */
-  "end-restore-exact": [20, END_RESTORE_EXACT, LEVELS.exactRestore],
+  "end-restore-exact": [20, END_RESTORE_EXACT],
   /** Lowers the times of record IDs that are ahead of the leader's clock. */
-  "reset-id-times": [25, struct({}), LEVELS.doubtedClock],
+  "reset-id-times": [25, struct({})],
   /** Sets the topic's `ArchivedPoint`. */
-  archived: [22, struct({ generation: INTEGER, endOffset: INTEGER }), LEVELS.archiveState],
+  archived: [22, struct({ generation: INTEGER, endOffset: INTEGER })],
   /** Erases copies of delayed records (`delays/erasure.ts`). */
-  "erase-copies": [26, ERASURE_RANGE, LEVELS.erasure],
+  "erase-copies": [26, ERASURE_RANGE],
   /** Stores the definition of a schedule, or its next times. */
-  "register-schedule": [40, SCHEDULE_REGISTRATION, LEVELS.queues],
-  "delete-schedule": [41, struct({ name: TEXT }), LEVELS.queues],
+  "register-schedule": [40, SCHEDULE_REGISTRATION],
+  "delete-schedule": [41, struct({ name: TEXT })],
   /** Replaces the sizes that retention uses. */
-  sizes: [29, struct({ sizes: RECORD_SIZES }), LEVELS.retention],
+  sizes: [29, struct({ sizes: RECORD_SIZES })],
   /** As `restore`. Consecutive offsets without a record share one frame. */
-  "restore-sparse": [30, struct({ source: TEXT, block: REST }), LEVELS.sparseCopy],
+  "restore-sparse": [30, struct({ source: TEXT, block: REST })],
   /** As `release`, for a cancellation or a new time. The effects apply unless copies are ignored. */
   "change-delayed": [
     31,
     struct({ seenOffset: INTEGER, copies: listOf(BYTES), effects: JOB_EFFECTS }),
-    LEVELS.queues,
   ],
   /** Notes that the topic is read by key, so that every replica keeps its key index. */
-  "index-keys": [32, struct({}), LEVELS.keyIndex],
+  "index-keys": [32, struct({})],
   /** As `trim`, with the leader's count of the records that consumer groups lose (`delivery/loss-count.ts`). */
   "trim-counted": [
     33,
     struct({ beforeOffset: INTEGER, losses: listOf(struct({ group: TEXT, total: INTEGER })) }),
-    LEVELS.lossCounts,
   ],
   /** Makes the tombstones below `endOffset` erase the earlier records of their keys (`erasure-point.ts`). */
-  "erase-keys": [34, struct({ endOffset: INTEGER }), LEVELS.keyErasure],
+  "erase-keys": [34, struct({ endOffset: INTEGER })],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;
@@ -487,30 +453,13 @@ function kindOfAppends(batches: readonly ProposedAppend[]): number {
   return kind;
 }
 
-function kindOfAppend(batch: ProposedAppend): AppendKind {
+function kindOfAppend(batch: ProposedAppend): number {
   if (batch.transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
   if (batch.stored !== undefined) return KIND_STORED_APPENDS;
   if (batch.kafkaProducer !== undefined) return KIND_KAFKA_APPENDS;
   if (batch.annotations !== undefined) return KIND_ANNOTATED_APPENDS;
   const usesKeys = batch.fencingScope !== undefined || batch.unchanged !== undefined;
   return usesKeys ? KIND_CONDITIONAL_APPENDS : KIND_APPENDS;
-}
-
-/** The feature level from which every replica understands the command. */
-export function levelOfCommand(command: ProposedCommand): number {
-  switch (command.kind) {
-    case "append":
-      if (command.transaction?.usesReserve) return LEVELS.budgets;
-      return LEVELS_OF_APPENDS[kindOfAppend(command)];
-    case "group":
-      return levelOfGroupCommand(command.command);
-    case "transaction":
-      return levelOfTransactionCommand(command.command);
-    case "settings":
-      return levelOfSettings(command.changes, command.cleared);
-    default:
-      return SINGLE_COMMANDS[command.kind][2];
-  }
 }
 
 /** True for entries whose outcome may depend on the keys of earlier records: see `UnchangedKeys`. */

@@ -16,14 +16,12 @@ import {
   listOf,
   struct,
 } from "../../base/codec.ts";
-import { LEVELS } from "../../base/features.ts";
 import { PartsWriter, writeParts } from "../../base/parts-writer.ts";
 import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "../definitions/settings.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "../delays/erasure.ts";
 import { DelayTable } from "../delays/table.ts";
 import { RecentRequests } from "../groups/jobs/commands.ts";
 import { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
-import { levelOfGroups } from "../groups/levels.ts";
 import { GroupTable } from "../groups/table.ts";
 import { ScopedTokens } from "../producers/fencing.ts";
 import { KafkaProducerTable } from "../producers/kafka-producers.ts";
@@ -177,14 +175,8 @@ export function removableEndOf({ nextOffset, transactions }: PartitionData): num
 interface Section<T> {
   /** A tag is never changed or reused. */
   readonly tag: number;
-  /** The feature level that has introduced the section. */
-  readonly level: number;
-  /** The level that a value needs if later levels have extended the section, or else 0. */
-  readonly levelOfContent?: (value: NonNullable<T>) => number;
-  /** Completes "a topic with" in an error message. */
-  readonly what: string;
   readonly codec: Codec<NonNullable<T>>;
-  /** An unused feature has no section, so that versions that do not know it can read the state. */
+  /** An unused feature has no section. */
   readonly isUsed: (value: NonNullable<T>) => boolean;
   /** The section grows with the use of the topic. */
   readonly isLarge?: true;
@@ -207,24 +199,17 @@ const OF_TRANSACTIONS = {
 const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } = {
   conflictFloor: {
     tag: 1,
-    level: LEVELS.keys,
-    what: "conditional appends",
     codec: INTEGER,
     isUsed: (floor) => floor > 0,
   },
   scopedTokens: {
     tag: 2,
-    level: LEVELS.keys,
-    what: "scoped fencing tokens",
     codec: codecOf(ScopedTokens),
     isUsed: (tokens) => !tokens.isEmpty,
     isLarge: true,
   },
   groups: {
     tag: 3,
-    level: LEVELS.keys,
-    levelOfContent: levelOfGroups,
-    what: "these consumer groups",
     codec: codecOf(GroupTable),
     keepsNoView: true,
     writeBackup: (writer, table) => table.encode(writer, true),
@@ -233,39 +218,28 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   },
   compaction: {
     tag: 4,
-    level: LEVELS.keys,
-    what: "compaction",
     codec: COMPACTION_POINT,
     isUsed: (point) => point !== NOT_COMPACTED,
   },
   restore: {
     tag: 5,
-    level: LEVELS.restore,
-    what: "restored records",
     codec: RESTORE_POINT,
     isUsed: () => true,
   },
   ids: {
     tag: 6,
-    level: LEVELS.recordOptions,
-    what: "record IDs",
     codec: codecOf(RecordIdTable),
     isUsed: (table) => !table.isUnused,
     isLarge: true,
   },
   delays: {
     tag: 7,
-    level: LEVELS.recordOptions,
-    levelOfContent: ({ hasNewTimes }) => (hasNewTimes ? LEVELS.queues : 0),
-    what: "these delayed records",
     codec: codecOf(DelayTable),
     isUsed: (table) => !table.isUnused,
     isLarge: true,
   },
   kafkaProducers: {
     tag: 8,
-    level: LEVELS.kafka,
-    what: "Kafka's producers",
     codec: codecOf(KafkaProducerTable),
     writeBackup: (writer, table) => table.encodeUnpacked(writer),
     isUsed: (table) => !table.isEmpty,
@@ -273,91 +247,67 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
   },
   kafkaOffsets: {
     tag: 9,
-    level: LEVELS.kafka,
-    what: "Kafka's committed offsets",
     codec: codecOf(KafkaOffsetTable),
     isUsed: (table) => !table.isUnused,
     isLarge: true,
   },
   archived: {
     tag: 10,
-    level: LEVELS.archiveState,
-    what: "an archived offset",
     codec: ARCHIVED_POINT,
     isUsed: (point) => point !== NOT_ARCHIVED,
     isOmittedFromBackups: true,
   },
   erasure: {
     tag: 11,
-    level: LEVELS.erasure,
-    what: "erased delayed records",
     codec: ERASURE,
     isUsed: ({ id }) => id > 0,
   },
   transactions: {
     tag: 12,
-    level: LEVELS.transactions,
-    what: "transactions",
     codec: codecOf(TransactionTable),
     ...OF_TRANSACTIONS,
   },
   decisions: {
     tag: 13,
-    level: LEVELS.transactions,
-    what: "decisions of transactions",
     codec: codecOf(DecisionTable),
     ...OF_TRANSACTIONS,
   },
   transactionalIds: {
     tag: 14,
-    level: LEVELS.transactions,
-    what: "transactional IDs",
     codec: codecOf(TransactionalIdTable),
     ...OF_TRANSACTIONS,
   },
-  // A backup has the sizes beside the state, where older versions ignore them.
+  // A backup has the sizes beside the state.
   sizes: {
     tag: 15,
-    level: LEVELS.retention,
-    what: "replicated sizes",
     codec: RECORD_SIZES,
     isUsed: ({ length }) => length > 0,
     isOmittedFromBackups: true,
   },
   jobRequests: {
     tag: 16,
-    level: LEVELS.queues,
-    what: "changed jobs",
     codec: codecOf(RecentRequests),
     isUsed: ({ isEmpty }) => !isEmpty,
     isOmittedFromBackups: true,
   },
   schedules: {
     tag: 20,
-    level: LEVELS.queues,
-    what: "schedules",
     codec: codecOf(ScheduleTable),
     isUsed: ({ isUsed }) => isUsed,
     isLarge: true,
   },
   staged: {
     tag: 25,
-    level: LEVELS.stagedEffects,
-    what: "staged effects of transactions",
     codec: codecOf(StagedEffects),
     ...OF_TRANSACTIONS,
   },
   isReadByKey: {
     tag: 26,
-    level: LEVELS.keyIndex,
-    what: "a key index",
     codec: FLAG,
     isUsed: (isRead) => isRead,
   },
   keyErasure: {
     tag: 27,
-    level: LEVELS.keyErasure,
-    what: "erased keys",
     codec: KEY_ERASURE,
     isUsed: ({ endOffset }) => endOffset > 0,
   },
@@ -367,23 +317,6 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
 const SECTION_NAMES = (Object.keys(SECTIONS) as SectionName[]).sort(
   (left, right) => SECTIONS[left].tag - SECTIONS[right].tag,
 );
-
-export interface UsedSection {
-  readonly what: string;
-  /** The feature level that has introduced the section. */
-  readonly level: number;
-  /** The level that its present content needs. This may visit all of it. */
-  neededLevel(): number;
-}
-
-export function usedSectionsOf(data: SectionData): UsedSection[] {
-  return SECTION_NAMES.flatMap(<Name extends SectionName>(name: Name) => {
-    const { what, level, levelOfContent, isUsed } = SECTIONS[name];
-    const value = data[name];
-    if (value === undefined || !isUsed(value)) return [];
-    return { what, level, neededLevel: () => Math.max(level, levelOfContent?.(value) ?? 0) };
-  });
-}
 
 const VERSION_PLAIN = 1;
 /** The version of states with time resets, which exist since feature level 2. */
@@ -450,13 +383,6 @@ function encodeSection<Name extends SectionName>(
   if (purpose === "backup" && writeBackup) writeBackup(writer, value);
   else codec.write(writer, value);
   return { tag, parts: writer.parts };
-}
-
-/** Reads only the next offset, from the first bytes that {@link encodePartitionData} wrote. */
-export function decodeNextOffset(head: Uint8Array): number {
-  const reader = new ByteReader(head.subarray(2));
-  reader.varint();
-  return reader.varint();
 }
 
 /** Reads what {@link encodePartitionData} wrote. @throws MalformedBytesError; NewerFormatError for an unknown version or section */

@@ -41,8 +41,6 @@ import {
   type PartitionExtent,
   raiseStartOffset,
   removableEndOf,
-  type UsedSection,
-  usedSectionsOf,
 } from "./partition-data.ts";
 import type { RecordSizes } from "./record-sizes.ts";
 import { endRestore, restoreBlock, restoreStatePiece } from "./restore-commands.ts";
@@ -329,10 +327,6 @@ export class PartitionState {
     return this.#data.kafkaOffsets;
   }
 
-  usedSections(): UsedSection[] {
-    return usedSectionsOf(this.#data);
-  }
-
   /** True if it has taken part in a transaction, or coordinated one. One that it has refused does not count. */
   get usesTransactions(): boolean {
     const { transactions, decisions, transactionalIds } = this.#data;
@@ -470,7 +464,6 @@ export class PartitionState {
       case "change-delayed": {
         const outcome = this.#release({ ...command, kind: "release", lost: [] });
         if (outcome.copies.length === command.copies.length) this.#jobChanged(command.effects);
-        // The change applies to every group, so backups keep all ledgers.
         for (const { state } of data.groups.all()) state.jobs.wasChanged ||= state.jobs.isStarted;
         return outcome;
       }

@@ -2,6 +2,8 @@
 import { NewerFormatError } from "../../base/bytes.ts";
 import {
   type Codec,
+  type CommandFormat,
+  type CommandFormats,
   type Decoded,
   FLAG,
   INTEGER,
@@ -12,7 +14,6 @@ import {
   struct,
   TEXT,
 } from "../../base/codec.ts";
-import { type CommandFormat, type CommandFormats, LEVELS } from "../../base/features.ts";
 import { TRANSACTION_SETTLEMENT } from "../groups/commands.ts";
 import { PENDING_OFFSET } from "../groups/kafka-offsets.ts";
 
@@ -75,23 +76,15 @@ const NUMBERS = listOf(INTEGER);
 
 const COMMANDS = {
   // The commands of a participant.
-  end: [1, struct({ key: TRANSACTION_KEY, isCommitted: FLAG }), LEVELS.transactions],
-  "stage-offset": [
-    2,
-    struct({ enlistment: ENLISTMENT, pending: PENDING_OFFSET }),
-    LEVELS.transactions,
-  ],
+  end: [1, struct({ key: TRANSACTION_KEY, isCommitted: FLAG })],
+  "stage-offset": [2, struct({ enlistment: ENLISTMENT, pending: PENDING_OFFSET })],
   /** See `erasure/aborted-eraser.ts`. */
-  "erase-aborted": [3, struct({ endOffset: INTEGER }), LEVELS.transactions],
-  "forget-aborted": [4, struct({ endOffset: INTEGER }), LEVELS.transactions],
+  "erase-aborted": [3, struct({ endOffset: INTEGER })],
+  "forget-aborted": [4, struct({ endOffset: INTEGER })],
   /** See `state/transaction-effects.ts`. */
-  hold: [
-    50,
-    struct({ enlistment: ENLISTMENT, settlement: TRANSACTION_SETTLEMENT }),
-    LEVELS.stagedEffects,
-  ],
+  hold: [50, struct({ enlistment: ENLISTMENT, settlement: TRANSACTION_SETTLEMENT })],
   /** See `KafkaProducerTable.pack`. */
-  "pack-producers": [40, struct({ countMax: INTEGER }), LEVELS.packedProducers],
+  "pack-producers": [40, struct({ countMax: INTEGER })],
 
   // The commands of a coordinator.
   /**
@@ -108,20 +101,15 @@ const COMMANDS = {
       partitionIds: NUMBERS,
       settlement: optional(TRANSACTION_SETTLEMENT),
     }),
-    LEVELS.transactions,
   ],
   /** All participants have applied a decision. */
-  complete: [11, struct({ number: INTEGER }), LEVELS.transactions],
+  complete: [11, struct({ number: INTEGER })],
   /** Changes nothing. When it has been applied, no earlier proposal can take effect any more. */
-  barrier: [12, struct({}), LEVELS.transactions],
+  barrier: [12, struct({})],
   /** Forgets the IDs of native transactions, or the transactional IDs, that were last used before that time. */
-  "expire-ids": [13, struct({ beforeUs: INTEGER }), LEVELS.transactions],
+  "expire-ids": [13, struct({ beforeUs: INTEGER })],
   /** See `DecisionTable.keep`. */
-  "keep-id": [
-    14,
-    struct({ id: TEXT, number: optional(INTEGER), replacesOldestId: FLAG }),
-    LEVELS.keptCommitIds,
-  ],
+  "keep-id": [14, struct({ id: TEXT, number: optional(INTEGER), replacesOldestId: FLAG })],
 
   // The commands of the coordinator of Kafka's transactions. `revision` is that of the state by which the caller was
   // authorized, `spareProducerId` is used if a new producer ID is needed, and `bytesMax` limits the memory of all IDs.
@@ -137,7 +125,6 @@ const COMMANDS = {
       spareProducerId: INTEGER,
       bytesMax: INTEGER,
     }),
-    LEVELS.transactions,
   ],
   "add-partitions": [
     21,
@@ -149,7 +136,6 @@ const COMMANDS = {
       topics: listOf(USED_TOPIC),
       bytesMax: INTEGER,
     }),
-    LEVELS.transactions,
   ],
   /** `number` is that of the transaction that was open when the request arrived, or 0. */
   decide: [
@@ -162,15 +148,10 @@ const COMMANDS = {
       revision: INTEGER,
       spareProducerId: INTEGER,
     }),
-    LEVELS.transactions,
   ],
   /** Aborts a transaction after its timeout or for an operator, and fences its producer. */
-  "force-abort": [
-    23,
-    struct({ name: TEXT, number: INTEGER, spareProducerId: INTEGER }),
-    LEVELS.transactions,
-  ],
-  "delete-id": [24, struct({ name: TEXT }), LEVELS.transactions],
+  "force-abort": [23, struct({ name: TEXT, number: INTEGER, spareProducerId: INTEGER })],
+  "delete-id": [24, struct({ name: TEXT })],
 } as const satisfies CommandFormats;
 
 export type TransactionCommand<Kind extends keyof typeof COMMANDS = keyof typeof COMMANDS> = OfKind<
@@ -182,15 +163,6 @@ export type TransactionCommand<Kind extends keyof typeof COMMANDS = keyof typeof
   /** Transactional IDs are counted and evicted by the rules of ADR 95. */
   readonly packsIds?: boolean;
 };
-
-export function levelOfTransactionCommand(command: TransactionCommand): number {
-  return Math.max(
-    COMMANDS[command.kind][2],
-    command.keepsFences ? LEVELS.keptFences : 0,
-    command.packsIds ? LEVELS.packedProducers : 0,
-    "enlistment" in command && command.enlistment.usesReserve ? LEVELS.budgets : 0,
-  );
-}
 
 /** They are added to the tag of a command with `keepsFences` and with `packsIds`. */
 const KEEPS_FENCES = 128;

@@ -79,7 +79,7 @@ export interface PieceRequest {
 }
 
 export interface ClusterCuts {
-  /** @returns undefined if no transaction has used a visible partition, or if the cluster is below feature level 19 */
+  /** @returns undefined if no transaction has used a visible partition */
   take(request?: CutRequest): Promise<TakenCut | undefined>;
   /** The last piece frees the state. @returns undefined if the server no longer has it, or cannot be reached */
   read(request: PieceRequest): Promise<CutPiece | undefined>;

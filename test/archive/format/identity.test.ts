@@ -39,8 +39,10 @@ test("a store that loses the ID at once is refused", async () => {
 test("a visit is found, missing or unreadable, also in the form of older servers", async () => {
   const { store } = await start();
   const lastKey = () => [...store.objects.keys()].at(-1) ?? "";
-  await writeVisit(store, "c", "node", 2, true);
-  await store.delete(lastKey());
+  await writeVisit(store, "c", "node", 2);
+  const numbered = lastKey();
+  await store.putIfAbsent(numbered.replace(/-\d{16}$/, ""), Buffer.from("2\n"));
+  await store.delete(numbered);
   assert.equal(await findVisit(store, "c", "node", 2), "found");
   assert.equal(await findVisit(store, "c", "node", 3), "missing");
   store.failReads(lastKey());

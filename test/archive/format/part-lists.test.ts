@@ -24,8 +24,8 @@ function headOf(parts: readonly ArchivedPart[]): ArchiveHead {
   return { ...place, parts, marksBefore: 0, life: 0, state: undefined, renewal: undefined };
 }
 
-function openToWrite(store: MemoryStore, hasLists = true) {
-  return PartitionArchive.openToWrite(store, "c", 1, hasLists);
+function openToWrite(store: MemoryStore) {
+  return PartitionArchive.openToWrite(store, "c", 1);
 }
 
 /** Bytes that were written since the last call. */
@@ -57,29 +57,6 @@ test("a head of a topic of 1 TB costs what is new, and has all parts", async () 
   }
   assert.ok(all > 2 * MIB && sum / 20 < all / 50, `${all} bytes, then ${sum / 20} each`);
   assert.deepEqual((await PartitionArchive.open(store, "c", 1)).head?.parts, parts);
-});
-
-test("short archives, and those of clusters with older servers, stay as older versions read them", async () => {
-  const lines: string[] = [];
-  for (const [count, hasLists] of [
-    [200, true],
-    [1_000, false],
-    [1_000, true],
-  ] as const) {
-    const store = new MemoryStore();
-    const parts = partsUpTo(count);
-    await (await openToWrite(store, hasLists)).commit(headOf(parts));
-    const newest = store.objects.get("c/topics/1/heads/0000000000000001");
-    const [line = "", json = ""] = new TextDecoder().decode(newest).split("\n");
-    lines.push(line.slice(0, 18));
-    assert.equal(JSON.parse(json).parts.length === count, line.startsWith("proglog-archive 1 "));
-    // Others that know lists have begun with them.
-    const next = await openToWrite(store, false);
-    assert.deepEqual(next.head?.parts, parts);
-    await next.commit(headOf(parts));
-    assert.equal((await openToWrite(store)).head?.parts.length, count);
-  }
-  assert.deepEqual(lines, ["proglog-archive 1 ", "proglog-archive 1 ", "proglog-archive 2 "]);
 });
 
 test("lists that are used stay, others go after a day", async () => {

@@ -7,23 +7,6 @@ import { EMPTY_BYTES, encodeText } from "../../../src/base/bytes.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import { rangesOf, type ScriptedTopic, savedTopic } from "../scripted-topic.ts";
 
-test("a head has the oldest format that can express it", async () => {
-  const topic = await savedTopic(2);
-  const steps = [
-    [1, () => {}],
-    [3, () => topic.amend({ partitionCount: 2 })],
-    [4, () => topic.moveStateToObject()],
-    [5, () => topic.amend({ compressed: true })],
-    [6, () => topic.amend({ generations: [] })],
-  ] as const;
-  for (const [format, change] of steps) {
-    await change();
-    await (await topic.open()).commit(await topic.head());
-    const text = new TextDecoder().decode(await topic.store.get(topic.keys("heads").at(-1) ?? ""));
-    assert.equal(text.split(" ")[1], `${format}`);
-  }
-});
-
 test("a lost list fails a reader, and stands for its parts in a restore and for a writer", async () => {
   const topic = await savedTopic(2, 4);
   await topic.store.delete(await topic.moveToList());

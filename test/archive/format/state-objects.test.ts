@@ -31,7 +31,7 @@ function batchOf(first: number, count: number) {
 }
 
 /** A topic whose IDs take about 150 KiB, and its first backup. */
-async function backedUp(hasStateObjects = true) {
+async function backedUp() {
   const journal = {
     journalFileBytes: 4 * MIB,
     checkpointBytes: 4 * MIB,
@@ -45,7 +45,7 @@ async function backedUp(hasStateObjects = true) {
   await topic.groups.create("g", 0, {});
   const store = new MemoryStore();
   const source = sourceOf(node, "t");
-  const capture = async () => ({ ...(await source.capture()), hasStateObjects });
+  const capture = () => source.capture();
   const backUp = () => backUpTopic(store, { ...source, capture }, DAY_MS);
   await backUp();
   const [archived = assert.fail("no topic")] = await topicsIn(store);
@@ -74,15 +74,6 @@ test("an upload of one record does not repeat the IDs, and a restore has them al
   assert.equal(copy.groups.list(undefined, 10).length, 1);
   for (const first of [0, ID_COUNT - 995]) {
     assert.equal((await copy.produce(batchOf(first, 1_000))).duplicate, true);
-  }
-  await node.close();
-});
-
-test("below feature level 12, a head contains the complete state", async () => {
-  const { node, store, stateKeys } = await backedUp(false);
-  assert.deepEqual(stateKeys(), []);
-  for (const [key, bytes] of store.objects) {
-    if (key.includes("/heads/")) assert.match(`${Buffer.from(bytes)}`, /^proglog-archive 1 /);
   }
   await node.close();
 });
@@ -127,7 +118,7 @@ test("a state object stays while any head names it, and goes with the last one o
   store.nowMs = 3 * DAY_MS;
   await backUp();
   const tidy = async () => {
-    const archive = await PartitionArchive.openToWrite(store, clusterId, topicId, true);
+    const archive = await PartitionArchive.openToWrite(store, clusterId, topicId);
     await archive.tidy(store.nowMs, 0);
   };
   await tidy();

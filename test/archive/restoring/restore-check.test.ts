@@ -211,7 +211,7 @@ for (const changes of [
   });
 }
 
-test("a lost part does not make a topic compact its young records", async (t) => {
+test(`a lost part does not make a topic compact its young records unnoticed`, async (t) => {
   const world = await start(t, { compaction: 1, compactionMinLagMs: HOUR_MS });
   const { node, append, backUp, restore, compact, offsetsOf, damage, keysOf } = world;
   for (const keys of ["aa", "bb", "c"]) {
@@ -336,7 +336,7 @@ test("a damaged list of parts loses only the offsets that it lists", async (t) =
   await append("a".repeat(600));
   await backUp();
   const [{ clusterId, topicId } = assert.fail()] = await topicsIn(store);
-  const archive = await PartitionArchive.openToWrite(store, clusterId, topicId, true);
+  const archive = await PartitionArchive.openToWrite(store, clusterId, topicId);
   const parts = [];
   for (let first = 0; first < 600; first += 1) {
     const { block } = await sourceOf(node, "t").read(first, first + 1);

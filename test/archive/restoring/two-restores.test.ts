@@ -16,7 +16,7 @@ test("a restore does not end with the state of another one", async () => {
 
   const { node: other } = await startNode({ seed: 2 });
   const { backups } = other.topics;
-  const { topicId } = await backups.begin("t", state, 0, {});
+  const topicId = await backups.begin("t", state, 0, {});
   await backups.restore("t", topicId, "s", emptyBlock(0), {});
   const send = (stateId: string, piece: Uint8Array) => {
     const part = { stateId, totalBytes: piece.length, position: 0, piece };

@@ -225,7 +225,7 @@ test("the catalogue confirms only the deletion of topics that it has created", a
   const ids = [kept.id - 2, kept.id, gone.id, gone.id + 1];
   assert.deepEqual(backups.findDeleted(clusterId, ids), [gone.id]);
   assert.deepEqual(backups.findDeleted("another", ids), []);
-  const { topicId } = await backups.begin("restored", state, 10, {});
+  const topicId = await backups.begin("restored", state, 10, {});
   await node.topics.delete("restored");
   assert.deepEqual(backups.findDeleted(clusterId, [...ids, topicId]), [gone.id, topicId]);
   const catalogue = node.work.catalogue.state;

@@ -2,9 +2,7 @@
 
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { ProglogError } from "../../../src/base/errors.ts";
 import { OutcomeChecks } from "../../../src/cluster/maintenance/outcome-checks.ts";
-import { malformedMessage } from "../../../src/cluster/peers/protocol.ts";
 import { DIFFERENCES_NAME, topicDir } from "../../../src/storage/layout.ts";
 import type { Several } from "../../support/simulated/cluster.ts";
 import { readAll } from "../../support/simulated/node.ts";
@@ -255,23 +253,6 @@ test("a case that finds no disk space is reported, and saved later", async (t) =
   await cluster.clock.advance(ROUND_MS);
   assert.equal(await cluster.run(fs.exists(fileOf(cluster))), true);
 });
-
-for (const error of [
-  malformedMessage("request", "Its kind is unknown"),
-  new ProglogError("PROTOCOL_UNKNOWN", "The method is unknown"),
-]) {
-  test(`a snapshot is taken from an older version, which responds with ${error.reason}`, async (t) => {
-    const cluster = await withoutThird(t);
-    // Without records to copy, the source is asked whether it is in doubt.
-    await appendAt(cluster, 0, "refused");
-    const { appliedIndex } = cluster.node("a").work.replicas.find("t").raft;
-    for (const name of ["a", "b"]) await dropEntries(cluster, name);
-    const { peers, replicas } = (await cluster.start("c")).work;
-    t.mock.method(peers, "callReplicas", () => Promise.reject(error));
-    await cluster.until(() => replicas.find("t").raft.appliedIndex >= appliedIndex);
-    assert.match(cluster.server("c").lines.join("\n"), /installing a snapshot {"topic":"t"/);
-  });
-}
 
 test("a deleted topic leaves no case", async (t) => {
   const cluster = await undecided(t);

@@ -59,7 +59,6 @@ function kindsOf(changes: {
 test("each thing that is wrong is a problem, and blocks a restart when a majority may be lost by it", () => {
   const disk = { freeBytes: 1, totalBytes: 2, isFull: true };
   assert.deepEqual(kindsOf({}), []);
-  assert.deepEqual(kindsOf({ answer: "unable" }), [], "version 0.1.0 has no such call");
   assert.deepEqual(kindsOf({ answer: "silent" }), ["serverNotReady!"]);
   assert.deepEqual(kindsOf({ member: { isUp: false } }), ["serverDown!"]);
   assert.deepEqual(kindsOf({ member: { isUp: undefined } }), ["serverNotReady!"]);

@@ -84,15 +84,8 @@ test("a topic that forbids transactions lets only those continue that have recor
   await assert.rejects(several.run(late.append("default")), { reason: "TRANSACTIONS_DISABLED" });
   for (const producer of [early, late]) await several.run(producer.commit());
 
-  for (const acceptsTransactions of [true, false]) {
-    const { state } = await several.run(
-      node.topics.backups.capture("default", id, {}, { acceptsTransactions }),
-    );
-    assert.deepEqual(
-      PartitionState.decode(state).settings,
-      acceptsTransactions ? { transactions: 0 } : {},
-    );
-  }
+  const { state } = await several.run(node.topics.backups.capture("default", id, {}));
+  assert.deepEqual(PartitionState.decode(state).settings, { transactions: 0 });
 });
 
 test("a list covers all servers within its limit, and names the partitions that it cannot reach", async (t) => {

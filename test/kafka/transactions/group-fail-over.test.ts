@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../src/base/environment.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import { notCoordinator } from "../../../src/cluster/kafka/coordinator-term.ts";
 import { createCoordinatorMemory } from "../../../src/cluster/memory/coordinator-memory.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
@@ -25,7 +24,6 @@ test("an offset on its way holds up reads, and is not acknowledged by a coordina
   };
   const node = {
     view: {
-      access: { featureLevel: LEVELS.transactions },
       kafka: {
         offsets: { findPending: async () => [] },
         beginCoordinating: () => term,

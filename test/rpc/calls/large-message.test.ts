@@ -73,7 +73,7 @@ function setUp(limits: Partial<RequestLimits> = {}) {
     return new Uint8Array();
   };
   const server = new MethodServer(new Service(node), { unary } as ForwardingClient);
-  const methods = server.all(logService(REQUEST_LIMITS, { hasRecordIds: true }));
+  const methods = server.all(logService(REQUEST_LIMITS));
   const contexts: RequestContext[] = [];
   const calls = new CallServer([{ desc: LogService, endsWithDrain: true, methods }], {
     clock,

@@ -143,7 +143,7 @@ export class Bench {
     const server = new MethodServer(service, new ForwardingClient(new HttpClient(clock), service));
     const allLimits = { ...REQUEST_LIMITS, ...limits };
     this.call = new HotCall(clock, this.state.draining, allLimits);
-    const methods = logService(allLimits, { hasRecordIds: true });
+    const methods = logService(allLimits);
     this.#methods = server.all(methods);
   }
 

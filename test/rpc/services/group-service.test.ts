@@ -329,14 +329,3 @@ test("dead letters come with their records in pages of bounded size, and members
     [["m1", 1]],
   );
 });
-
-test("a name that older servers refuse needs feature level 14", async (t) => {
-  const { cluster, port } = await startNodeApi(t);
-  const groups = createClient(GroupService, GRPC.open(port));
-  const create = (group: string) => groups.createGroup({ topic: "default", group });
-  await create("X".repeat(128));
-  Object.defineProperty(cluster.access, "featureLevel", { value: 13 });
-  await create("x".repeat(64));
-  for (const name of ["Billing", "x".repeat(65)])
-    await failsWith(create(name), "FEATURE_LEVEL_LOW");
-});

@@ -35,7 +35,7 @@ class Bench {
     };
     const topic = { produce: (batch: ProduceBatch) => this.#submit(batch) };
     const node = { topicOf: () => topic } as unknown as NodeSource;
-    const method = logService(limits, { hasRecordIds: true }).produceStream;
+    const method = logService(limits).produceStream;
     this.call = new FakeCall(new SimClock(), this.draining.signal, limits);
     const call = this.call as unknown as Call;
     this.#open = (input) => {

@@ -7,7 +7,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { extract } from "tar";
-import { LEVEL_FLOOR, LEVELS } from "../../../src/base/features.ts";
+import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { WireProducer } from "../../kafka/support/transactions.ts";
 import { WireClient } from "../../kafka/support/wire-client.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
@@ -15,6 +15,9 @@ import type { ClusterNode } from "../../support/child-process/cluster-node.ts";
 import { makeDirectory, removeDirectory, runCommand } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
 import { RELEASES, type Release } from "../released/releases.ts";
+
+/** The levels from which a stored cluster has a consumer group, and an open transaction. */
+const [GROUPS_LEVEL, TRANSACTIONS_LEVEL] = [4, 15];
 
 /*
  * Goal: a cluster of an old release opens whole when all its servers are replaced. Each `cluster.tar.gz` has the data
@@ -106,12 +109,12 @@ async function checkWhole(t: TestContext, cluster: ClusterProcesses, release: Re
   }
   assert.deepEqual(await lines(last, "consume", "orders"), values("orders", 0, 1_000));
   assert.deepEqual(await lines(last, "consume", "late"), values("late", 0, 50));
-  if (release.featureLevel >= LEVELS.keys) {
+  if (release.featureLevel >= GROUPS_LEVEL) {
     const rest = await lines(last, "consume", "orders", "--group", "billing");
     assert.deepEqual(rest, values("orders", 500, 1_000));
   }
 
-  const hasTransactions = release.featureLevel >= LEVELS.transactions;
+  const hasTransactions = release.featureLevel >= TRANSACTIONS_LEVEL;
   if (hasTransactions) await fenceOpenTransaction(t, nodes);
   await lines(last, "produce", "ledger", "-m", "next");
   await eventually("the ledger", async () => `${await lines(last, "consume", "ledger")}`, {

@@ -82,7 +82,7 @@ test("a cluster and an archive in which 0.2.0 has skipped 2^40 topics work", asy
       );
     },
   );
-  const { topicId } = await life.node.topics.backups.begin("mine", EMPTY_STATE, 0, {});
+  const topicId = await life.node.topics.backups.begin("mine", EMPTY_STATE, 0, {});
   skipping.mock.restore();
   assert.ok(topicId > 2 ** 40);
   const first = await useNewTopic(life, "first");
@@ -99,7 +99,7 @@ test("a cluster and an archive in which 0.2.0 has skipped 2^40 topics work", asy
 test("a block with too many offsets, or with numbers that could overflow, is refused", async () => {
   const life = await startNode();
   const { backups } = life.node.topics;
-  const { topicId } = await backups.begin("mine", EMPTY_STATE, 0, {});
+  const topicId = await backups.begin("mine", EMPTY_STATE, 0, {});
   const restore = (block: Uint8Array) => backups.restore("mine", topicId, "s", block, {});
   const gap = (endOffset: number) => encodeBlock({ ...decodeBlock(emptyBlock(0)), endOffset });
   const places = { starts: new Uint32Array(2), ends: new Uint32Array(2) };
@@ -172,7 +172,7 @@ test("no number in a restored state stops the server", async (t) => {
   const counts = { refused: 0, restored: 0 };
   for (const bytes of [0, MAX].flatMap((value) => variantsOf(t, state, value))) {
     const name = `t${counts.refused + counts.restored}`;
-    const { topicId } = await topics.backups.begin(name, EMPTY_STATE, 0, {});
+    const topicId = await topics.backups.begin(name, EMPTY_STATE, 0, {});
     await topics.backups.restore(name, topicId, "s", block, {});
     try {
       const end = { endOffset: 5, keepsRecords: false, state: bytes };
@@ -213,7 +213,7 @@ async function restoreLanes(t: TestContext, life: Life, lanes: Partial<SavedStat
   const saved = { ...group.save(), deliveries: [], records: [], behind: [], ...lanes };
   t.mock.method(group, "save", () => saved);
   const { backups } = life.node.topics;
-  const { topicId } = await backups.begin("t", EMPTY_STATE, 0, {});
+  const topicId = await backups.begin("t", EMPTY_STATE, 0, {});
   await backups.restore("t", topicId, "s", block, {});
   const end = { endOffset: 5, keepsRecords: false, state: state.encode() };
   await backups.end("t", topicId, "s", end, {});

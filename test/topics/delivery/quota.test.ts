@@ -4,11 +4,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteReader, ByteWriter } from "../../../src/base/bytes.ts";
-import { LEVELS } from "../../../src/base/features.ts";
 import { DAY_MS, HOUR_MS } from "../../../src/base/units.ts";
 import { checkDivisible } from "../../../src/topics/delivery/quota.ts";
 import { OUTCOME_DONE, OUTCOME_RELEASED } from "../../../src/topics/groups/commands.ts";
-import { levelOfGroups } from "../../../src/topics/groups/levels.ts";
 import { GroupTable, NO_CLOCK } from "../../../src/topics/groups/table.ts";
 import { type Queue, restartQueue, startQueue } from "./leader-queue.ts";
 
@@ -89,19 +87,19 @@ test("a limit is not reported as reached while all jobs wait for their keys", as
   }
 });
 
-test("a restored group counts its period from the restore, and needs feature level 21", () => {
+test("a restored group counts its period from the restore", () => {
   const table = new GroupTable();
   const create = { group: "g", topicsBefore: 0, offset: 0, settings: DAILY, hasQueueRules: true };
   table.apply({ kind: "create-group", ...create }, NO_CLOCK, 5);
   const writer = new ByteWriter();
   table.encode(writer, true);
   const copy = GroupTable.decode(new ByteReader(writer.finish()));
-  assert.deepEqual([copy.get("g")?.state.lastRunUs, levelOfGroups(copy)], [5, 21]);
+  assert.equal(copy.get("g")?.state.lastRunUs, 5);
   copy.restored(0, 0, 0, 9);
   assert.equal(copy.get("g")?.state.lastRunUs, 9);
   const changes = { ratePeriodMs: HOUR_MS };
   copy.apply({ kind: "update-group", group: "g", changes, cleared: [] }, NO_CLOCK, 10);
-  assert.equal(levelOfGroups(copy), LEVELS.groupQuotas);
+  assert.equal(copy.get("g")?.state.lastRunUs, undefined);
 });
 
 test("a longer period is suggested only if there is one", () => {

@@ -42,7 +42,7 @@ function savedFailures(table: GroupTable, isBackup = false) {
   return (records ?? []).map(({ reason }) => parseFailure(reason));
 }
 
-test("a failure has its time and member from feature level 14, and a backup has those of dead letters", () => {
+test("a failure has its time and member from feature level 14, also in a backup", () => {
   for (const storesFailures of [true, false]) {
     const { table, apply, settle } = delivered(2, storesFailures);
     settle(OUTCOME_DEAD_LETTER, [0], "Invalid");
@@ -55,7 +55,7 @@ test("a failure has its time and member from feature level 14, and a backup has 
     };
     const expired = storesFailures ? { ...letter, reason: "The lease ended" } : none;
     assert.deepEqual(savedFailures(table), [letter, expired]);
-    assert.deepEqual(savedFailures(table, true), [letter, none]);
+    assert.deepEqual(savedFailures(table, true), [letter, expired]);
   }
 });
 

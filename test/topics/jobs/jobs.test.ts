@@ -288,7 +288,7 @@ test("a job cannot be postponed beyond retention, max_delay or the room of its g
   await queue.stop();
 });
 
-test("a restore with an older state keeps a new time, and does not guess how jobs ended", async () => {
+test("a restore with an older state keeps a new time, and how jobs ended", async () => {
   const queue = await Queue.start();
   await queue.append("k", "skipped");
   await settle(queue.topic, "g", await queue.receive(), DEAD);
@@ -301,7 +301,7 @@ test("a restore with an older state keeps a new time, and does not guess how job
   assert.deepEqual(await queue.drain(), []);
   await queue.clock.advance(5_000);
   assert.deepEqual(await queue.drain(), ["later"]);
-  assert.deepEqual(await queue.states(0, 1), ["not-recorded", "done"]);
+  assert.deepEqual(await queue.states(0, 1), ["canceled", "done"]);
   assert.deepEqual(await readValues(queue.topic), ["skipped", "later"]);
   await queue.stop();
 });

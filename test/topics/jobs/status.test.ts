@@ -233,10 +233,7 @@ class History {
     const cluster = this.#cluster;
     const info = await cluster.run(groups.get("g"));
     const activity = await cluster.run(groups.activity("g"));
-    const queue = create(
-      GroupSchema,
-      toMessage("default", { ...info, activity }, () => true),
-    );
+    const queue = create(GroupSchema, toMessage("default", { ...info, activity }));
     const nowMs = this.#nowMs;
     const { blockers, ...counts } = model.counts(nowMs);
     const startable = model.startable(nowMs);

@@ -23,7 +23,7 @@ function open() {
 /** An idle topic has sent a snapshot of entry 10, and then planned a compaction. */
 function openOutdated() {
   const opened = open();
-  opened.copies.offered(REPLICA, 10, END);
+  opened.copies.offered(10);
   opened.copies.removalPlanned(11);
   return opened;
 }
@@ -32,7 +32,7 @@ test("a snapshot from before a plan is always refused, and a newer one with the 
   const { clock, copies, request } = openOutdated();
   await assert.rejects(request(10), REFUSED);
   assert.equal(copies.holdsPlans, true);
-  copies.offered(REPLICA, 12, END);
+  copies.offered(12);
   await request(12);
   assert.equal(copies.holdsPlans, false);
   await clock.advance(COPY_WAIT_MS_MAX);
@@ -42,7 +42,7 @@ test("a snapshot from before a plan is always refused, and a newer one with the 
 test("a snapshot from before a start or an installed snapshot is refused", async () => {
   const { copies, request } = open();
   await assert.rejects(request(10), REFUSED);
-  copies.offered(REPLICA, 12, END);
+  copies.offered(12);
   await assert.rejects(request(10), REFUSED);
   copies.stateReplaced();
   await assert.rejects(request(12), REFUSED);
@@ -63,15 +63,9 @@ test("a plan that was in flight does not end the hold, and refusals do not exten
 
 test("a copy whose first records were trimmed holds trims, but no plans", async () => {
   const { copies, request } = open();
-  copies.offered(REPLICA, 10, END);
+  copies.offered(10);
   await assert.rejects(request(10, 5), REFUSED);
   assert.deepEqual([copies.holdsTrims, copies.holdsPlans], [true, false]);
   await request(12);
   assert.equal(copies.holdsTrims, false);
-});
-
-test("a request that names no snapshot is refused once if it fits an outdated one", async () => {
-  const { request } = openOutdated();
-  await assert.rejects(request(undefined), REFUSED);
-  await request(undefined);
 });

@@ -4,7 +4,6 @@
  * and the change itself, which is the operation of Kafka's OffsetCommit or OffsetDelete.
  */
 import { hasReason, ProglogError } from "../../../base/errors.ts";
-import { LEVELS, needLevel } from "../../../base/features.ts";
 import { forEachOf } from "../../../base/for-each.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import {
@@ -176,11 +175,6 @@ function inTopic<Own extends Request, Result>(
       checkGroupId(group);
       await node.get(context);
       const { view } = node;
-      needLevel(
-        (level) => view.access.featureLevel >= level,
-        LEVELS.kafka,
-        "use Kafka's consumer groups",
-      );
       let found = locate(node, request.topic);
       if (found === undefined || topicId > found.id || isWrite) {
         // A change must reach all partitions, including those that this server does not know yet.

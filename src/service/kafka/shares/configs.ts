@@ -3,11 +3,7 @@
 import { shortened } from "../../../base/errors.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
 import { GROUP_SETTINGS } from "../../../base/setting-definitions.ts";
-import {
-  type GroupSettingName,
-  type GroupSettings,
-  OLD_DEAD_LETTERS_MAX,
-} from "../../../topics/definitions/settings.ts";
+import type { GroupSettingName, GroupSettings } from "../../../topics/definitions/settings.ts";
 import type { Start } from "../../log/selection.ts";
 
 /** The configs that were set, by name. */
@@ -120,10 +116,8 @@ export function settingsOf(configs: ShareConfigs, names: Iterable<string>): Grou
   return settings;
 }
 
-/** Kafka has no limit on rejected records. Below feature level 18 every consumer group has one, so it is the highest. */
-export function settingsOfNewGroup(configs: ShareConfigs, hasQueueRules: boolean): GroupSettings {
-  const settings = settingsOf(configs, SHARE_CONFIGS.keys());
-  return hasQueueRules ? settings : { ...settings, deadLettersMax: OLD_DEAD_LETTERS_MAX.max };
+export function settingsOfNewGroup(configs: ShareConfigs): GroupSettings {
+  return settingsOf(configs, SHARE_CONFIGS.keys());
 }
 
 /**

@@ -1,8 +1,4 @@
 /* The operations on the membership, the topics and the configs of a share group. */
-import { ProglogError } from "../../../base/errors.ts";
-import { LEVELS, needLevel } from "../../../base/features.ts";
-import { KafkaError } from "../../../base/kafka-errors.ts";
-import type { ClusterView } from "../../../cluster/cluster-view.ts";
 import type { KafkaTopic } from "../../../cluster/kafka/kafka-cluster.ts";
 import { GROUP_NAME } from "../../../topics/definitions/names.ts";
 import { ANYWHERE, operation } from "../../operation.ts";
@@ -24,20 +20,9 @@ export function checkShareGroupId(group: string): void {
     throw invalid(`The ID of a share group must be ${GROUP_NAME.form}`, "INVALID_GROUP_ID");
 }
 
-/** @throws UNSUPPORTED_VERSION, which clients show with its message and do not retry */
-function needShareGroups({ access }: ClusterView): void {
-  try {
-    needLevel(access.featureLevel, LEVELS.shareGroups, "use share groups");
-  } catch (thrown) {
-    if (!(thrown instanceof ProglogError)) throw thrown;
-    throw new KafkaError("UNSUPPORTED_VERSION", thrown.reason, thrown.message);
-  }
-}
-
 /** A share group must not take the ID of a consumer group whose members have only stopped. */
 async function checkMayCreate(id: string, { coordinator, view }: GroupCall): Promise<void> {
   checkShareGroupId(id);
-  needShareGroups(view);
   if (coordinator.group(id) !== undefined) return;
   const found = await view.kafka.offsets.find(id).catch(notLoaded);
   if (found.length > 0)
@@ -145,7 +130,6 @@ export const GET_SHARE_CONFIGS = operation(
 export const SET_SHARE_CONFIGS = operation(
   { ...ABOUT_CONFIGS, isWrite: true },
   async ({ view }, { changes, group }: GroupRequest & { readonly changes: ShareConfigs }) => {
-    needShareGroups(view);
     await view.kafka.configureGroup(group, changes);
   },
 );

@@ -1,8 +1,6 @@
 /* The requests of a transactional producer to its coordinator (ADR 75). */
 import { hasReason, ProglogError } from "../../../base/errors.ts";
-import { LEVELS, needLevel } from "../../../base/features.ts";
 import { KafkaError } from "../../../base/kafka-errors.ts";
-import type { ClusterView } from "../../../cluster/cluster-view.ts";
 import type { TopicPartition } from "../../../cluster/kafka/committed-offsets.ts";
 import type { TransactionalProducer } from "../../../topics/transactions/commands.ts";
 import { TRANSACTION_TIMEOUT_MS_MAX } from "../../../topics/transactions/transactional-ids.ts";
@@ -49,7 +47,6 @@ export const INIT_TRANSACTIONS = operation(
     const { connection, order, producer, timeoutMs } = request;
     const access = new IdAccess(view, context);
     access.needSomeTopic();
-    needTransactions(view);
     checkInit(request);
     const { kafka } = view.transactions;
     const { term } = kafka;
@@ -77,7 +74,6 @@ export const ADD_TO_TRANSACTION = operation(
     const valid = located.filter((one): one is TopicPartition => !(one instanceof ProglogError));
     if (valid.length < located.length)
       return located.map((one) => (one instanceof ProglogError ? one : undefined));
-    needTransactions(view);
     checkProducer(producer);
     const { kafka } = view.transactions;
     const owner = ownerOf(context);
@@ -95,7 +91,6 @@ export const END_TRANSACTION = operation(
   ANYWHERE,
   async ({ view }, request: EndRequest, context) => {
     const { connection, isCommitted, order, producer, raisesEpoch } = request;
-    needTransactions(view);
     checkProducer(producer);
     const { kafka } = view.transactions;
     // `end` selects the transaction in the same turn, so it cannot reach one that begins after this check.
@@ -108,11 +103,6 @@ export const END_TRANSACTION = operation(
     );
   },
 );
-
-/** @throws FEATURE_LEVEL_LOW */
-export function needTransactions({ access }: ClusterView): void {
-  needLevel(access.featureLevel, LEVELS.transactions, "use transactions");
-}
 
 function checkInit({ producer, timeoutMs }: InitRequest): void {
   checkTransactionalId(producer.name);

@@ -7,7 +7,6 @@ import { fenced, invalid, unknownMember } from "../groups/errors.ts";
 import { type GroupCall, groupOperation } from "../groups/group-operation.ts";
 import { auditReset, type CommitRequest, checkedChanges, forValid } from "../groups/offsets.ts";
 import { idOfPartition } from "../named-partitions.ts";
-import { needTransactions } from "./coordination.ts";
 import { ownerOf } from "./id-access.ts";
 import { checkProducer } from "./names.ts";
 
@@ -28,9 +27,8 @@ export const STAGE_OFFSETS = groupOperation((request: StageRequest, call) =>
 );
 
 async function stage(request: StageRequest, call: GroupCall): Promise<unknown[]> {
-  const { coordinator, view } = call;
+  const { coordinator } = call;
   await coordinator.confirm();
-  needTransactions(view);
   checkProducer(request.producer);
   // The member is checked and its offsets are stamped in one turn.
   const changes = checkedChanges(request, call, (keys) => checkMember(request, keys, call));

@@ -34,7 +34,7 @@ export class JobLedger {
   #rescheduledCount = 0;
   /** It is built on demand, and dropped by each change. */
   #rescheduledByLane: Map<Lane, number[]> | undefined;
-  /** A job has been canceled or rescheduled at some time. */
+  /** A job has been canceled or rescheduled at some time. Nothing depends on it, but replicas of the previous release store it too. */
   wasChanged = false;
 
   get isStarted(): boolean {

@@ -117,7 +117,7 @@ function remember(data: GroupData, name: string, isReceive: boolean, settled: Se
 }
 
 /** Whether a renewal of this record is in time, and is not refused. */
-export function canRenew(data: GroupData, offset: number, deliveryId: number): boolean {
+function canRenew(data: GroupData, offset: number, deliveryId: number): boolean {
   if (data.singleAt(offset, deliveryId) >= 0) return true;
   const record = data.kept.get(offset) ?? data.leases.recordAt(offset, deliveryId);
   if (record?.deliveryId !== deliveryId || record.status !== IN_FLIGHT) return false;

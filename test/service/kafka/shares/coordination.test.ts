@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../../src/base/abortable.ts";
 import { SILENT_LOGGER } from "../../../../src/base/environment.ts";
-import { LEVELS } from "../../../../src/base/features.ts";
 import { createCoordinatorMemory } from "../../../../src/cluster/memory/coordinator-memory.ts";
 import type { RequestContext } from "../../../../src/service/context.ts";
 import {
@@ -15,7 +14,7 @@ import { beatRequest, FakeOffsets } from "../../../kafka/groups/fake-cluster.ts"
 type Arguments = Parameters<typeof SHARE_HEARTBEAT.serve>;
 
 /** A coordinator in whose cluster every topic exists. */
-function start(featureLevel = LEVELS.shareGroups) {
+function start() {
   const clock = new SimClock();
   const term = {
     term: 1,
@@ -31,7 +30,7 @@ function start(featureLevel = LEVELS.shareGroups) {
     groupConfigs: () => new Map(),
     topic: (name: string) => ({ name, id: name.charCodeAt(0), partitionCount: 1 }),
   };
-  const node = { view: { access: { featureLevel }, kafka } } as unknown as Arguments[0];
+  const node = { view: { kafka } } as unknown as Arguments[0];
   const server = { clock, draining: new AbortController().signal, logger: SILENT_LOGGER };
   const context = { server, access: {} } as unknown as RequestContext;
   const beat = async (fields: Partial<Arguments[1]> = {}) => {
@@ -95,13 +94,6 @@ for (const [what, fields, code] of REFUSED)
     await beat();
     await assert.rejects(beat(fields), { code });
   });
-
-test("share groups are refused below their feature level", async () => {
-  await assert.rejects(start(LEVELS.shareGroups - 1).beat(), {
-    code: "UNSUPPORTED_VERSION",
-    reason: "FEATURE_LEVEL_LOW",
-  });
-});
 
 test("a member joins an existing group although committed offsets cannot be read", async () => {
   const { beat, offsets } = start();

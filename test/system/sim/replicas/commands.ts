@@ -44,11 +44,8 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   "trim-counted": [1, trimPassed],
   settings: [
     2,
-    ({ draw, leader, featureLevel }) =>
-      leader.handle.update(
-        drawTopicChanges(draw, featureLevel),
-        draw.some(["segment.ms"] as const, 0.2),
-      ),
+    ({ draw, leader }) =>
+      leader.handle.update(drawTopicChanges(draw), draw.some(["segment.ms"] as const, 0.2)),
   ],
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
@@ -87,18 +84,13 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
 
   "group create-group": [
     3,
-    (turn) =>
-      turn.groups.create(
-        turn.name("g"),
-        turn.offset(),
-        drawGroupSettings(turn.draw, turn.featureLevel, true),
-      ),
+    (turn) => turn.groups.create(turn.name("g"), turn.offset(), drawGroupSettings(turn.draw, true)),
   ],
   "group update-group": [
     2,
     (turn) => {
       if (turn.draw.chance(0.5)) return shortenLease(turn);
-      const changes = drawGroupSettings(turn.draw, turn.featureLevel, false);
+      const changes = drawGroupSettings(turn.draw, false);
       return turn.groups.update(turn.group(), changes, []);
     },
   ],
@@ -268,7 +260,7 @@ async function shortenLease(turn: Turn): Promise<void> {
 /** As the leader plans it, but without waiting for the records to age. */
 export async function compact({ leader: { machine, handle }, state }: Turn): Promise<void> {
   if (machine.copies.holdsPlans || state.isRestoring || state.settings.compaction !== 1) return;
-  const dueOffset = await nextEnd(machine, Number.MAX_SAFE_INTEGER, true, true);
+  const dueOffset = await nextEnd(machine, Number.MAX_SAFE_INTEGER, true);
   const endOffset = Math.min(dueOffset, state.delays.waiting.oldestOffset);
   if (endOffset > state.compaction.endOffset)
     await handle.compact({ ...state.compaction, endOffset });

@@ -1,17 +1,11 @@
-import { LEVELS } from "../../../../src/base/features.ts";
 import { KIB } from "../../../../src/base/units.ts";
-import {
-  type GroupSettings,
-  levelOfGroupSettings,
-  levelOfSettings,
-  type TopicSettings,
-} from "../../../../src/topics/definitions/settings.ts";
+import type { GroupSettings, TopicSettings } from "../../../../src/topics/definitions/settings.ts";
 import type { Draw } from "../draw.ts";
 
 /** Segments are tiny, so that a copy or a compaction has many steps, and times are short, so that maintenance has work. */
-export function drawTopicSettings(draw: Draw, level: number): TopicSettings {
-  const erasesKeys = draw.chance(0.4) && level >= LEVELS.keyErasure;
-  const settings: TopicSettings = {
+export function drawTopicSettings(draw: Draw): TopicSettings {
+  const erasesKeys = draw.chance(0.4);
+  return {
     maxSegmentBytes: draw.scaled(KIB, 32 * KIB),
     maxSegmentRecords: draw.scaled(6, 100),
     // Compaction removes most of the records that an erasure would.
@@ -31,14 +25,13 @@ export function drawTopicSettings(draw: Draw, level: number): TopicSettings {
     prefixDelimiter: draw.one(["\0", "\0", "/", "/", ":"]).charCodeAt(0),
     eraseDeletedKeys: Number(erasesKeys),
   };
-  return upToLevel(settings, level, levelOfSettings);
 }
 
-export function drawTopicChanges(draw: Draw, level: number): TopicSettings {
-  return Object.fromEntries(draw.some(Object.entries(drawTopicSettings(draw, level)), 0.15));
+export function drawTopicChanges(draw: Draw): TopicSettings {
+  return Object.fromEntries(draw.some(Object.entries(drawTopicSettings(draw)), 0.15));
 }
 
-export function drawGroupSettings(draw: Draw, level: number, isNew: boolean): GroupSettings {
+export function drawGroupSettings(draw: Draw, isNew: boolean): GroupSettings {
   const settings: GroupSettings = {
     ...(isNew && { order: draw.integer(0, 2) }),
     attemptsMax: draw.integer(1, 3),
@@ -51,11 +44,5 @@ export function drawGroupSettings(draw: Draw, level: number, isNew: boolean): Gr
     paused: Number(draw.chance(0.1)),
   };
   const drawn = Object.fromEntries(draw.some(Object.entries(settings)));
-  return upToLevel({ leaseMs: 1_000, ...drawn }, level, levelOfGroupSettings);
-}
-
-/** One setting above the cluster's feature level would get the whole command refused. */
-function upToLevel<S extends object>(settings: S, level: number, levelOf: (one: S) => number): S {
-  const isAllowed = ([name, value]: [string, unknown]) => levelOf({ [name]: value } as S) <= level;
-  return Object.fromEntries(Object.entries(settings).filter(isAllowed)) as S;
+  return { leaseMs: 1_000, ...drawn };
 }

@@ -51,10 +51,6 @@ export class Turn {
     return this.leader.handle.groups;
   }
 
-  get featureLevel(): number {
-    return this.leader.node.work.catalogue.state.featureLevel;
-  }
-
   uses(feature: AppendFeature): boolean {
     return this.draw.chance(this.clients.mix[feature]);
   }

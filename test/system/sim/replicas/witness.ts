@@ -1,4 +1,3 @@
-import { FEATURE_LEVEL } from "../../../../src/base/features.ts";
 import { Checkpointer } from "../../../../src/cluster/replicas/checkpointer.ts";
 import { type LocalReplica, Reconciler } from "../../../../src/cluster/replicas/reconciler.ts";
 import { crc32 } from "../../../../src/platform/crc32.ts";
@@ -52,11 +51,6 @@ export class Witness {
   constructor(cluster: Cluster, released?: ReleasedReplica) {
     this.#cluster = cluster;
     this.#released = released;
-  }
-
-  /** The level at which the cluster runs. */
-  get featureLevel(): number {
-    return this.#released?.featureLevel ?? FEATURE_LEVEL;
   }
 
   /**

@@ -1,0 +1,19 @@
+/**
+ * The feature levels below the floor that are still needed to read stored data. The catalogue's snapshot and the outcomes of its
+ * commands depend on the level that was in force, and both are replayed before the level is raised.
+ */
+export const STORED_LEVELS = {
+  initial: 1,
+  versionGuard: 2,
+  journalRecovery: 2,
+  access: 3,
+  skippedIds: 8,
+  tickets: 9,
+  kafka: 10,
+  archiveState: 12,
+  growth: 14,
+  retention: 16,
+  pinnedPlacement: 17,
+  externalAddress: 19,
+  repeatedReplacement: 22,
+} as const;
