@@ -89,7 +89,7 @@ func maskOf(settings proto.Message, reset []string) *fieldmaskpb.FieldMask {
 func (t *Topic) Create(ctx context.Context, settings TopicSettings) (TopicInfo, error) {
 	var response pb.CreateTopicResponse
 	encoded, err := settings.encode()
-	request := &pb.CreateTopicRequest{Topic: t.name, Settings: encoded}
+	request := &pb.CreateTopicRequest{Topic: t.name, Settings: encoded, IncludePartitions: true}
 	c := newCall("TopicService/CreateTopic", request, &response)
 	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), c); err != nil {
 		return TopicInfo{}, err
@@ -235,17 +235,11 @@ func pagesOf[Item, Info any](
 	}
 }
 
-// change makes a call that changes a group. include is the request's field include_partitions, which servers before
-// 0.5.0 reject, so it is set only for a topic that needs it.
-func (g *Group) change(ctx context.Context, r *retrier, c *call, include *bool) *Error {
+// change makes a call that changes a group.
+func (g *Group) change(ctx context.Context, r *retrier, c *call) *Error {
 	ctx, done := until(ctx, r.client.life)
 	defer done()
-	err := r.do(ctx, c)
-	if layoutOf(err) != nil {
-		*include = true
-		return r.do(ctx, c)
-	}
-	return err
+	return r.do(ctx, c)
 }
 
 // Create creates the consumer group at a position, which cannot be a cursor. It fails with [ReasonGroupExists] if the
@@ -272,7 +266,7 @@ func (g *Group) create(ctx context.Context, r *retrier, from Position, settings 
 	}
 	var response pb.CreateGroupResponse
 	if err = cmp.Or(g.check(), from.err, err); err == nil {
-		err = g.change(ctx, r, newCall("GroupService/CreateGroup", request, &response), &request.IncludePartitions)
+		err = g.change(ctx, r, newCall("GroupService/CreateGroup", request, &response))
 	}
 	if err != nil {
 		return GroupInfo{}, err
@@ -314,10 +308,11 @@ func (g *Group) Update(ctx context.Context, settings GroupSettings, reset ...str
 	encoded, err := settings.encode()
 	request := &pb.UpdateGroupRequest{
 		Topic: g.topic.name, Group: g.name, Settings: encoded, UpdateMask: maskOf(encoded, reset),
+		IncludePartitions: true,
 	}
 	if err = cmp.Or(g.check(), err); err == nil {
 		c := newCall("GroupService/UpdateGroup", request, &response)
-		err = g.change(ctx, g.topic.client.retrier(false), c, &request.IncludePartitions)
+		err = g.change(ctx, g.topic.client.retrier(false), c)
 	}
 	if err != nil {
 		return GroupInfo{}, err
@@ -381,7 +376,7 @@ func (g *Group) move(ctx context.Context, t *Topic, to Position, skips bool, res
 	if err := cmp.Or(g.check(), t.err, to.err); err != nil {
 		return err
 	}
-	request := &pb.MoveGroupRequest{Group: g.name, SkipUnfinished: skips}
+	request := &pb.MoveGroupRequest{Group: g.name, SkipUnfinished: skips, IncludePartitions: true}
 	c := newCall("GroupService/MoveGroup", request, response)
 	switch {
 	case to.cursor != nil:
@@ -396,7 +391,7 @@ func (g *Group) move(ctx context.Context, t *Topic, to Position, skips bool, res
 	}
 	return t.inChosenPartition(func(name string) *Error {
 		request.Topic = name
-		return g.change(ctx, t.client.retrier(false), c, &request.IncludePartitions)
+		return g.change(ctx, t.client.retrier(false), c)
 	}).orNil()
 }
 

@@ -38,7 +38,7 @@ const ReasonTopicNotFound Reason = "TOPIC_NOT_FOUND"
 // ReasonTopicReplaced: The topic's ID does not match the `topic_id` in the request, for example because the topic was deleted and created again.
 const ReasonTopicReplaced Reason = "TOPIC_REPLACED"
 
-// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. Clients that do not support partitions get this error when they open a producer, join a consumer group or read a whole topic. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.
+// ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.
 const ReasonPartitionRequired Reason = "PARTITION_REQUIRED"
 
 // ReasonPrefixNotIndexed: The caller may read only some keys, and a read or a list by this prefix would have to search the records of others. The topic has no `prefix-delimiter`, its `key-index` is off, or the caller's grant does not end with the delimiter.
@@ -104,7 +104,7 @@ const ReasonJobChangesFull Reason = "JOB_CHANGES_FULL"
 // ReasonScheduleLimit: The partition has 1,000 schedules, or the topic has used its share of the server's memory for schedules. The libraries run such a schedule without storing it.
 const ReasonScheduleLimit Reason = "SCHEDULE_LIMIT"
 
-// ReasonGroupLimit: The topic would have more than 1,000 consumer groups, or exceed a lower limit that applies until an upgrade is finalized.
+// ReasonGroupLimit: The topic would have more than 1,000 consumer groups.
 const ReasonGroupLimit Reason = "GROUP_LIMIT"
 
 // ReasonGroupAsideFull: The consumer group has reached its limit of dead letters (records set aside), or the memory for them, and has stopped delivering. Acknowledgements in the same call were still applied.
@@ -326,7 +326,7 @@ const ReasonGrantNotFound Reason = "GRANT_NOT_FOUND"
 // ReasonAccessLimit: The limit on the number of tokens, named callers or grants has been reached.
 const ReasonAccessLimit Reason = "ACCESS_LIMIT"
 
-// ReasonFeatureLevelLow: The cluster was created by an older version, and its feature level is too low for this request.
+// ReasonFeatureLevelLow: The request needs a feature of this version, and the cluster's upgrade is not finalized.
 const ReasonFeatureLevelLow Reason = "FEATURE_LEVEL_LOW"
 
 // ReasonDeadlineExceeded: The call timed out. For a write, the `outcome` metadata says whether it may have been applied.

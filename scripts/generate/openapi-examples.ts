@@ -9,7 +9,6 @@ const topic = "example";
 const key = btoa(KEY);
 const records = [{ key, value: btoa("hello") }];
 const inGroup = { topic, group: "workers" };
-const whole = { includePartitions: true };
 
 /** A request that works for every topic, or one for each kind of topic. */
 type Example = { readonly any: object } | { readonly plain: object; readonly partitioned: object };
@@ -30,7 +29,7 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
     partitioned: { topic, settings: { partitions: PARTITION_COUNT } },
   },
   "LogService/Produce": { any: { topic, records, recordOptions: [{ index: 0, id: "payment-1" }] } },
-  "GroupService/CreateGroup": { any: { ...inGroup, ...whole } },
+  "GroupService/CreateGroup": { any: inGroup },
 
   "LogService/Consume": { any: { topic, key, offset: "0", wait: "3s" } },
   "LogService/GetLatest": { any: { topic, keys: [key] } },
@@ -40,16 +39,16 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "TransactionService/ListTransactions": { any: { topic } },
   "TransactionService/ListClusterTransactions": { any: {} },
 
-  "TopicService/GetTopic": { any: { topic, ...whole } },
+  "TopicService/GetTopic": { any: { topic } },
   "TopicService/ListTopics": { any: {} },
   "TopicService/FindOffset": inOnePartition({ topic, lastRecords: "1" }),
   "TopicService/UpdateTopic": {
     any: { topic, settings: { retentionAge: "86400s" }, updateMask: "retentionAge,compaction" },
   },
 
-  "GroupService/GetGroup": { any: { ...inGroup, ...whole } },
-  "GroupService/ListGroups": { any: { topic, ...whole } },
-  "GroupService/UpdateGroup": { any: { ...inGroup, settings: { lease: "60s" }, ...whole } },
+  "GroupService/GetGroup": { any: inGroup },
+  "GroupService/ListGroups": { any: { topic } },
+  "GroupService/UpdateGroup": { any: { ...inGroup, settings: { lease: "60s" } } },
   "GroupService/FindReadyPartitions": { any: { ...inGroup, wait: "3s" } },
   "GroupService/RescheduleJob": inOnePartition({ ...inGroup, offset: "0", delay: "0s" }),
   "GroupService/Receive": inOnePartition({ ...inGroup, member: "worker-1", maxRecords: 1 }),
@@ -58,14 +57,14 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "GroupService/ListRunning": { any: inGroup },
   "GroupService/ListRetrying": { any: inGroup },
   "GroupService/ListBlocking": { any: inGroup },
-  "GroupService/ListAside": { any: { ...inGroup, ...whole } },
+  "GroupService/ListAside": { any: inGroup },
   "GroupService/RetryAside": { any: inGroup },
   "GroupService/SkipAside": inOnePartition({ ...inGroup, offsets: ["0"] }),
   "GroupService/ListDelayed": { any: { topic } },
   "GroupService/CancelDelayed": inOnePartition({ topic, offsets: ["0"] }),
   "GroupService/ListSchedules": { any: { topic } },
   "GroupService/ListKafkaGroups": { any: { topic } },
-  "GroupService/MoveGroup": { any: { ...inGroup, lastRecords: "0", ...whole } },
+  "GroupService/MoveGroup": { any: { ...inGroup, lastRecords: "0" } },
 
   "AccessService/WhoAmI": { any: {} },
   "AccessService/ListTokens": { any: {} },

@@ -17,6 +17,7 @@ export const LEVEL_FLOOR = 24;
 /** The level of each feature above the floor, and its description in `docs/operations/upgrades.md`. */
 export const FEATURES = {
   keptJobs: [25, "Moving a consumer group back keeps its unfinished jobs."],
+  wholeTopics: [25, "`GetTopic` accepts a partitioned topic without `include_partitions`."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

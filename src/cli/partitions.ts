@@ -10,7 +10,11 @@ import { integer } from "../base/setting-types.ts";
 import { layoutOf, type PartitionLayout } from "../client-core/partitioned-reader.ts";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
-import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
+import {
+  type GetTopicResponse,
+  Partitioning,
+  type Topic,
+} from "../gen/proglog/v1/topic_service_pb.ts";
 import { failureOf } from "./client/failure.ts";
 import type { CommandInput } from "./command.ts";
 import { itemsOf, type ServerConnection } from "./server-connection.ts";
@@ -28,6 +32,11 @@ export const CALLS_AT_ONCE = 32;
 /** A topic with several partitions. */
 export interface Layout extends PartitionLayout {
   readonly topic: string;
+}
+
+interface TopicRequest {
+  readonly topic: string;
+  readonly consistency?: ReadConsistency;
 }
 
 /** What the error PARTITION_REQUIRED says about its topic. @throws any other error */
@@ -63,15 +72,56 @@ export function checkPartition(
   });
 }
 
+function layoutOfTopic({ id, name, settings }: Topic): Layout | undefined {
+  const { partitions: partitionCount = 1, partitioning } = settings ?? {};
+  if (partitionCount === 1 || parsePartitionName(name) !== undefined) return undefined;
+  return {
+    topic: name,
+    topicId: Number(id),
+    partitionCount,
+    isByKey: partitioning !== Partitioning.CLIENT,
+  };
+}
+
+/** Unlike GetTopic, ListTopics waits for no partition. @returns undefined unless it shows the topic as partitioned */
+async function findListedLayout(
+  { topics, callOptions }: ServerConnection,
+  topic: string,
+  timeoutMs = callOptions.timeoutMs,
+): Promise<Layout | undefined> {
+  if (parsePartitionName(topic) !== undefined) return undefined;
+  const listed = await topics
+    .listTopics({ namePrefix: topic, pageSize: 1 }, { ...callOptions, timeoutMs })
+    .catch((thrown: unknown) => {
+      if (failureOf(thrown).isRetryable) throw thrown;
+      // GetTopic explains the same refusal with the topic's name.
+      return undefined;
+    });
+  const [first] = listed?.topics ?? [];
+  return first?.name === topic ? layoutOfTopic(first) : undefined;
+}
+
+/** The layout of a partitioned topic, or the settings and the status of another one. */
+export async function findTopic(
+  server: ServerConnection,
+  request: TopicRequest,
+): Promise<GetTopicResponse | Layout> {
+  const listed = await findListedLayout(server, request.topic);
+  if (listed !== undefined) return listed;
+  const found = await server.topics.getTopic({ ...request, includePartitions: true });
+  return (found.topic && layoutOfTopic(found.topic)) ?? found;
+}
+
 /** The name by which requests address a partition, which for a topic with one partition is its own. */
 export async function addressOf(
-  { topics }: ServerConnection,
+  server: ServerConnection,
   topic: string,
   partition: number | undefined,
 ): Promise<string> {
   if (partition === undefined) return topic;
   const request = { topic, consistency: ReadConsistency.COMMITTED };
-  const layout = await topics.getTopic(request).then(() => undefined, layoutIn);
+  const found = await findTopic(server, request);
+  const layout = "partitionCount" in found ? found : undefined;
   checkPartition(topic, layout, partition);
   return layout === undefined ? topic : partitionName(topic, partition);
 }
@@ -79,17 +129,14 @@ export async function addressOf(
 /** GetTopic for a topic with any number of partitions. Only the call for a partitioned one has a shorter deadline. */
 export async function getTopic(
   server: ServerConnection,
-  request: { readonly topic: string; readonly consistency?: ReadConsistency },
+  request: TopicRequest,
   timeoutMs = server.callOptions.timeoutMs,
 ): Promise<GetTopicResponse> {
-  const { topics, callOptions } = server;
-  try {
-    return await topics.getTopic(request, { ...callOptions, timeoutMs });
-  } catch (thrown) {
-    layoutIn(thrown);
-    const options = partitionsOptions(server, timeoutMs);
-    return await topics.getTopic({ ...request, includePartitions: true }, options);
-  }
+  const isPartitioned = (await findListedLayout(server, request.topic, timeoutMs)) !== undefined;
+  const options = isPartitioned
+    ? partitionsOptions(server, timeoutMs)
+    : { ...server.callOptions, timeoutMs };
+  return await server.topics.getTopic({ ...request, includePartitions: true }, options);
 }
 
 /** The consumer groups of a topic with any number of partitions. */

@@ -21,17 +21,17 @@ export function NewGroupDialog(props: {
   readonly isPartitioned: boolean;
   readonly onClose: () => void;
 }) {
-  const { topic, isPartitioned: includePartitions, onClose } = props;
-  const orders = [...ORDERS].filter(([order]) => !includePartitions || order !== GroupOrder.TOTAL);
+  const { topic, isPartitioned, onClose } = props;
+  const orders = [...ORDERS].filter(([order]) => !isPartitioned || order !== GroupOrder.TOTAL);
   const send = async (fields: FormData) => {
     const group = `${fields.get("name")}`.trim();
-    const start = startOf(parseStart(`${fields.get("place")}`, !includePartitions));
+    const start = startOf(parseStart(`${fields.get("place")}`, !isPartitioned));
     const settings = {
       order: Number(fields.get("order")) as GroupOrder,
       ...(fields.get("dead") === "continue" && { continuePastAside: true }),
       ...RETRY_CHOICES.get(`${fields.get("retries")}`),
     };
-    await groups.createGroup({ topic, group, start, settings, includePartitions });
+    await groups.createGroup({ topic, group, start, settings, includePartitions: true });
     location.hash = placeOf("topics", topic, "groups", group);
   };
   return (
@@ -43,7 +43,7 @@ export function NewGroupDialog(props: {
         </label>
         <div class="fields">
           <label>
-            Position: start, end{includePartitions ? "" : ", an offset"} or a time
+            Position: start, end{isPartitioned ? "" : ", an offset"} or a time
             <input name="place" required defaultValue="start" autocomplete="off" />
           </label>
           <label>

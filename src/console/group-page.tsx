@@ -340,11 +340,10 @@ function SettingsPart(props: { readonly found: Group; readonly onChange: () => v
       <SettingsForm
         all={settingsOf(GroupSettingsSchema, settings, effectiveSettings)}
         onSave={async (edits) => {
-          const includePartitions = isPartitioned(props.found);
           await groups.updateGroup({
             topic,
             group,
-            includePartitions,
+            includePartitions: true,
             ...updateOf(GroupSettingsSchema, edits),
           });
           props.onChange();

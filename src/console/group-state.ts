@@ -23,7 +23,6 @@ export interface Progress {
   readonly incomplete?: boolean;
 }
 
-/** Requests that change a group set `include_partitions` only then, because servers before 0.5.0 reject it. */
 export function isPartitioned({ partitions }: Group): boolean {
   return partitions.length > 0;
 }

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
-import { isPartitioned, isPaused, mayDiffer } from "./group-state.ts";
+import { isPaused, mayDiffer } from "./group-state.ts";
 import { Confirmation } from "./parts.tsx";
 import { groups } from "./session.ts";
 
@@ -23,7 +23,7 @@ export function PauseButtons(props: { readonly found: Group; readonly onChange: 
       .updateGroup({
         topic: found.topic,
         group: found.name,
-        includePartitions: isPartitioned(found),
+        includePartitions: true,
         settings: asked === "Pause" ? { paused: true } : {},
         updateMask: { paths: ["paused"] },
       })

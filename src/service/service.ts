@@ -1,5 +1,6 @@
 import { unknownAccess } from "../access/access-control.ts";
 import { InvariantError } from "../base/errors.ts";
+import type { HasLevel } from "../base/features.ts";
 import { partitionIdOf, partitionName } from "../base/partitions.ts";
 import { KIB } from "../base/units.ts";
 import { topicNotFound } from "../topics/definitions/errors.ts";
@@ -139,6 +140,9 @@ export class Service {
   get nodeId(): string | undefined {
     return this.#node.cluster?.nodeId;
   }
+
+  /** Whether that feature level is in force. While the server is starting, it is false. */
+  readonly hasLevel: HasLevel = (level) => (this.#node.cluster?.access.featureLevel ?? 0) >= level;
 
   /** When a topic or partition was created; 0 if this server does not know it. This authorizes nothing. */
   createTimeUsOf(topicId: number): number {

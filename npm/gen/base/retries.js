@@ -7,8 +7,6 @@ export const RETRY_FOR_MS = DAY_MS;
 export const RETRY_DELAY_MS_MAX = 600_000;
 /** The highest `max_attempts` of a consumer group. */
 export const ATTEMPTS_MAX = 10_000;
-/** The same below feature level 14. Older versions refuse to restore a consumer group with more. */
-export const OLD_ATTEMPTS_MAX = 100;
 /** Returns how long a record waits after its failed attempt number `attempt`, which starts at 1. */
 export function retryDelayMs(firstDelayMs, attempt) {
     return Math.min(firstDelayMs * 2 ** Math.min(attempt - 1, 20), RETRY_DELAY_MS_MAX);

@@ -119,6 +119,7 @@ function topicMethods(calls, log) {
         },
     };
 }
+/** Servers of the previous release need it. */
 const ALL_PARTITIONS = { includePartitions: true };
 /** The name by which requests address a topic, or one of its partitions. The only partition of a topic has the topic's own name. */
 async function addressOf(calls, name, partition) {
@@ -127,23 +128,15 @@ async function addressOf(calls, name, partition) {
     const named = partitionName(topicOf(name).topic, toCount(partition, "partition"));
     if (partition > 0)
         return named;
-    return await calls.repeatable("TopicService/GetTopic", topicOf(name)).then(() => name, (thrown) => (thrown.reason === "PARTITION_REQUIRED" ? named : Promise.reject(thrown)));
-}
-/** Makes a change whose request must say that it accepts a partitioned topic. Servers before 0.5.0 refuse that field. */
-function changeGroup(request, call) {
-    return call(request).catch((thrown) => {
-        if (thrown.reason !== "PARTITION_REQUIRED")
-            throw thrown;
-        return call({ ...request, ...ALL_PARTITIONS });
-    });
+    return await calls.repeatable("TopicService/GetTopic", { topic: named }).then(() => named, (thrown) => (thrown.reason === "TOPIC_NOT_FOUND" ? name : Promise.reject(thrown)));
 }
 function groupMethods(calls) {
     const get = (topic, group) => calls.repeatable("GroupService/GetGroup", { ...groupOf(topic, group), ...ALL_PARTITIONS });
     const updateGroup = async (topic, name, changes) => {
         const change = encodeChanges(GROUP_FIELDS, changes);
-        const request = { ...groupOf(topic, name), ...change };
+        const request = { ...groupOf(topic, name), ...change, ...ALL_PARTITIONS };
         const { group } = await (change
-            ? changeGroup(request, (sent) => calls.repeatable("GroupService/UpdateGroup", sent))
+            ? calls.repeatable("GroupService/UpdateGroup", request)
             : get(topic, name));
         return decodeGroup(group);
     };
@@ -151,8 +144,13 @@ function groupMethods(calls) {
         async createGroup(topic, group, options = {}) {
             const encoded = encodeFields(GROUP_FIELDS, options, { from: 1, ifExists: 1 });
             const { from = "start", ifExists, order, ...settings } = options;
-            const request = { ...groupOf(topic, group), ...startOf(from), settings: encoded };
-            const created = await changeGroup(request, (sent) => calls.create("GroupService/CreateGroup", sent, ifExists));
+            const request = {
+                ...groupOf(topic, group),
+                ...startOf(from),
+                settings: encoded,
+                ...ALL_PARTITIONS,
+            };
+            const created = await calls.create("GroupService/CreateGroup", request, ifExists);
             if (created !== undefined)
                 return decodeGroup(created["group"]);
             const existing = await updateGroup(topic, group, {});
@@ -190,18 +188,12 @@ function groupMethods(calls) {
             const isResolved = Boolean(start.lastRecords);
             const request = { ...names, ...(isResolved ? await resolve(calls, topic, to) : start) };
             // A retry would skip the records that were appended in the meantime.
-            const send = (fields) => calls[start.lastRecords === 0 ? "once" : "repeatable"]("GroupService/MoveGroup", fields);
-            const skippedIn = ({ skippedRecords }) => skippedRecords === undefined ? undefined : countOf(skippedRecords);
-            try {
-                const moved = await send(request);
-                return { offset: countOf(moved["offset"]), skippedRecords: skippedIn(moved) };
-            }
-            catch (thrown) {
-                if (thrown.reason !== "PARTITION_REQUIRED")
-                    throw thrown;
-                const moved = await send({ ...request, ...ALL_PARTITIONS });
-                return { offset: undefined, skippedRecords: skippedIn(moved) };
-            }
+            const send = start.lastRecords === 0 ? "once" : "repeatable";
+            const { offset, partitions = [], skippedRecords, } = await calls[send]("GroupService/MoveGroup", { ...request, ...ALL_PARTITIONS });
+            return {
+                offset: partitions.length === 0 ? countOf(offset) : undefined,
+                skippedRecords: skippedRecords === undefined ? undefined : countOf(skippedRecords),
+            };
         },
     };
 }

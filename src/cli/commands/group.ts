@@ -423,11 +423,7 @@ export async function updateGroup(
     if (loss !== undefined) await context.confirm(what, false);
   }
   const request = { topic, group, settings, updateMask: { paths } };
-  const answer = await groups.updateGroup(request).catch((thrown: unknown) => {
-    layoutIn(thrown);
-    // Servers before 0.5.0 refuse this field.
-    return groups.updateGroup({ ...request, includePartitions: true });
-  });
+  const answer = await groups.updateGroup({ ...request, includePartitions: true });
   context.say(
     `Updated consumer group ${group} of topic ${topic}: ${changed.map(titleOf).join(", ")}`,
   );

@@ -1,8 +1,6 @@
 import type { Clock } from "../../base/environment.ts";
 import { printJobId } from "../../base/job-identity.ts";
-import { partitionName } from "../../base/partitions.ts";
 import { GroupOrder, type GroupSettings } from "../../gen/proglog/v1/group_service_pb.ts";
-import { failureOf } from "../client/failure.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { printCommand } from "../shell-command.ts";
 import type { Job } from "./handler.ts";
@@ -22,13 +20,12 @@ export function settingsReader(
 ): (name: string) => Promise<Settings> {
   const cached = new Map<string, { untilMs: number; settings: Promise<Settings> }>();
   const read = (topic: string): Promise<Settings> =>
-    groups.getGroup({ topic, group }, { signal, timeoutMs: TIMEOUT_MS }).then(
-      (response) => response.group?.effectiveSettings,
-      (thrown) =>
-        failureOf(thrown).reason === "PARTITION_REQUIRED"
-          ? read(partitionName(topic, 0))
-          : undefined,
-    );
+    groups
+      .getGroup({ topic, group, includePartitions: true }, { signal, timeoutMs: TIMEOUT_MS })
+      .then(
+        (response) => response.group?.effectiveSettings,
+        () => undefined,
+      );
   return (topic) => {
     const last = cached.get(topic);
     if (last !== undefined && clock.monotonicMs() < last.untilMs) return last.settings;

@@ -6,7 +6,7 @@ import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
 import { exitCodeOf, withFix } from "../errors.ts";
-import { CALLS_AT_ONCE, checkPartition, layoutIn } from "../partitions.ts";
+import { CALLS_AT_ONCE, checkPartition, findTopic } from "../partitions.ts";
 import { type RecordFormat, showMessage } from "../record-formats.ts";
 import { plural, progressOf } from "../results.ts";
 import type { ServerConnection } from "../server-connection.ts";
@@ -34,9 +34,7 @@ export async function printKeyList(
 ): Promise<void> {
   const { topic, keyPrefix, countMax, format, omitValues, decoding } = wanted;
   const { stdout } = context;
-  const found = await server.topics
-    .getTopic({ topic, consistency: ReadConsistency.COMMITTED })
-    .catch(layoutIn);
+  const found = await findTopic(server, { topic, consistency: ReadConsistency.COMMITTED });
   const layout = "partitionCount" in found ? found : undefined;
   checkPartition(topic, layout, wanted.partition);
   if (countMax === 0) return;

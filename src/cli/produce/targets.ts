@@ -13,7 +13,7 @@ import type { WriteTarget } from "../client/pipelined-writer.ts";
 import { newProducerId, openProducer } from "../client/producers.ts";
 import { printKey } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
-import { checkPartition, type Layout, layoutIn } from "../partitions.ts";
+import { checkPartition, findTopic, type Layout } from "../partitions.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
 import { describeAppended } from "./reports.ts";
 import { type BatchLimits, TopicWriter } from "./topic-writer.ts";
@@ -68,7 +68,7 @@ export async function openTarget(
   onFailed: () => void,
 ): Promise<Target> {
   const { topic, limits, unchanged } = flags;
-  const found = await findTopic(server, topic);
+  const found = await findTopic(server, { topic });
   const isPartitioned = "partitionCount" in found;
   checkPartition(topic, isPartitioned ? found : undefined, flags.partition);
   let layout = layoutOfFound(found);
@@ -114,7 +114,7 @@ export async function openTarget(
       ...(!isOptional && { producer: await openOwn() }),
     });
     const reopen = async () => {
-      const next = layoutOfFound(await findTopic(server, topic));
+      const next = layoutOfFound(await findTopic(server, { topic }));
       // The records that wait for this partition would belong to others.
       if (next.partitionCount !== layout.partitionCount) return;
       if (next.topicId !== layout.topicId) {
@@ -182,7 +182,7 @@ async function refreshed(
   { topic, followsReplacement }: TargetFlags,
   before: PartitionLayout,
 ): Promise<number> {
-  const found = await findTopic(server, topic);
+  const found = await findTopic(server, { topic });
   const now = layoutOfFound(found);
   const isAlike = now.partitionCount === before.partitionCount && now.isByKey === before.isByKey;
   if (now.topicId !== before.topicId && !(isAlike && followsReplacement)) {
@@ -196,13 +196,6 @@ async function refreshed(
 function layoutOfFound(found: GetTopicResponse | Layout): PartitionLayout {
   if ("partitionCount" in found) return found;
   return { topicId: Number(found.topic?.id ?? 0n), partitionCount: 1, isByKey: true };
-}
-
-function findTopic(
-  { topics }: ServerConnection,
-  topic: string,
-): Promise<GetTopicResponse | Layout> {
-  return topics.getTopic({ topic }).catch(layoutIn);
 }
 
 /** The partition that the flags select for all records, if any. @throws {CommandError} if they contradict each other */

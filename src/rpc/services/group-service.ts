@@ -110,7 +110,6 @@ export function groupService(forwarding: ForwardingClient): Readonly<Record<stri
         LIST_GROUPS,
         (message) => ({
           topic: message.topic,
-          includesPartitions: message.includePartitions,
           includesActivity: message.includeActivity,
           ...readPage(message, `groups ${message.topic}`),
         }),

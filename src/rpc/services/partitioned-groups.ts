@@ -17,7 +17,6 @@ import type { SpanningRequest } from "../../service/service.ts";
 import {
   offsetNeedsPartition,
   type PartitionedTopic,
-  partitionsNotAccepted,
   rangeOf,
 } from "../../topics/records/partitioning.ts";
 import { type Page, toTopicRequest, writePageToken } from "../fields.ts";
@@ -25,24 +24,15 @@ import { sumGroup, sumHistory, sumMembers } from "./group-sums.ts";
 
 /* The responses of GroupService for a partitioned topic, made from those of its partitions (ADR 27). */
 
-export interface AcceptsPartitions {
-  readonly includesPartitions: boolean;
-}
-
 export function toGroupRequest(message: {
   readonly topic: string;
   readonly topicId?: bigint;
   readonly group: string;
-  readonly includePartitions?: boolean;
-}): GroupRequest & AcceptsPartitions {
-  const { group, includePartitions: includesPartitions = false } = message;
-  return { ...toTopicRequest(message), group, includesPartitions };
+}): GroupRequest {
+  return { ...toTopicRequest(message), group: message.group };
 }
 
-type Spanning<Request, Response> = SpanningRequest<
-  GroupRequest & AcceptsPartitions & Request,
-  Response
->;
+type Spanning<Request, Response> = SpanningRequest<GroupRequest & Request, Response>;
 
 export async function createInPartitions(call: Spanning<StartRequest, CreateGroupResponse>) {
   // A consumer group cannot be created in one partition.
@@ -50,12 +40,10 @@ export async function createInPartitions(call: Spanning<StartRequest, CreateGrou
     call,
     `Omit offset and last_records, and then move the consumer group in each partition, ${rangeOf(call.topic)}`,
   );
-  checkAccepted(call);
   return { group: groupOf(call.topic, await changeAll(call, "GROUP_EXISTS")) };
 }
 
 export async function updateInPartitions(call: Spanning<unknown, UpdateGroupResponse>) {
-  checkAccepted(call);
   return { group: groupOf(call.topic, await changeAll(call, "GROUP_NOT_FOUND")) };
 }
 
@@ -66,7 +54,6 @@ export async function deleteInPartitions(call: Spanning<unknown, unknown>) {
 
 export async function moveInPartitions(call: Spanning<StartRequest, MoveGroupResponse>) {
   checkStart(call);
-  checkAccepted(call);
   const moved = (await changeAll(call, "GROUP_NOT_FOUND")).flatMap((outcome) =>
     outcome.error ? [] : [{ partition: outcome.partition, ...outcome.value }],
   );
@@ -90,7 +77,6 @@ export async function retryInPartitions(
 
 /** A partition that cannot be reached is reported as unknown. The call fails only if none has the consumer group. */
 export async function getFromPartitions(call: Spanning<unknown, GetGroupResponse>) {
-  checkAccepted(call);
   const outcomes = await call.serveAll();
   const group = groupOf(call.topic, outcomes);
   if (group === undefined) {
@@ -104,10 +90,7 @@ export async function getFromPartitions(call: Spanning<unknown, GetGroupResponse
 }
 
 /** Lists the consumer groups that any partition has. */
-export async function listFromPartitions(
-  call: SpanningRequest<AcceptsPartitions & Page, ListGroupsResponse>,
-) {
-  checkAccepted(call);
+export async function listFromPartitions(call: SpanningRequest<Page, ListGroupsResponse>) {
   const { topic, request } = call;
   const outcomes = await call.serveAll();
   const pages = valuesOf(outcomes);
@@ -153,14 +136,6 @@ async function changeAll<Response>(
   if (others.length === 0) throw refusalOf(call, reason);
   requireAll(others);
   return outcomes;
-}
-
-/** A client that knows nothing of partitions would show the missing offsets as 0. */
-export function checkAccepted({
-  topic,
-  request,
-}: SpanningRequest<AcceptsPartitions, unknown>): void {
-  if (!request.includesPartitions) throw partitionsNotAccepted(topic);
 }
 
 /** Only the start, the end and a time mean the same in all partitions. */

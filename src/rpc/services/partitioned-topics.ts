@@ -9,7 +9,7 @@ import {
 } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { requireAll } from "../../service/routing/all-partitions.ts";
 import type { SpanningRequest } from "../../service/service.ts";
-import { type PartitionedTopic, partitionsNotAccepted } from "../../topics/records/partitioning.ts";
+import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
 
 /* The responses of TopicService for a partitioned topic, made from those of its partitions. */
 
@@ -21,8 +21,12 @@ export async function getPartitionedTopic({
 }: SpanningRequest<{ readonly includesPartitions: boolean }, GetTopicResponse>): Promise<
   MessageInitShape<typeof GetTopicResponseSchema>
 > {
-  // A client that knows nothing of partitions would show the missing status as an empty topic.
-  if (!request.includesPartitions) throw partitionsNotAccepted(topic);
+  if (!request.includesPartitions)
+    throw partitionRequired(
+      topic,
+      "the cluster's upgrade is not finalized",
+      "Set include_partitions to true",
+    );
   const outcomes = await serveAll();
   const [first] = outcomes.flatMap((outcome) => (outcome.error ? [] : (outcome.value.topic ?? [])));
   if (first === undefined) throw outcomes[0]?.error;

@@ -1,3 +1,4 @@
+import { type HasLevel, LEVELS } from "../../base/features.ts";
 import type {
   ArchiveStatus,
   KeyErasureStatus,
@@ -49,7 +50,10 @@ export interface ServerSelf {
  * `proglog.v1.TopicService`, by the local names of its methods.
  * @param self returns undefined until it is known
  */
-export function topicService(self: () => ServerSelf | undefined): Readonly<Record<string, Method>> {
+export function topicService(
+  self: () => ServerSelf | undefined,
+  hasLevel: HasLevel,
+): Readonly<Record<string, Method>> {
   const { method } = TopicService;
   const toResponse = (info: TopicInfo) => ({ topic: toTopicMessage(info) });
   return {
@@ -72,7 +76,8 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
         ({ topic, consistency, includePartitions }) => ({
           topic,
           consistency: toConsistency(consistency),
-          includesPartitions: includePartitions,
+          // The previous release's CLI learns from the refusal that a topic is partitioned.
+          includesPartitions: includePartitions || hasLevel(LEVELS.wholeTopics),
         }),
         ({
           info,

@@ -37,7 +37,7 @@ import {
 import { messages } from "../message-method.ts";
 import type { Method } from "../method.ts";
 import { spanning } from "../spanning.ts";
-import { checkAccepted, retryInPartitions, toGroupRequest } from "./partitioned-groups.ts";
+import { retryInPartitions, toGroupRequest } from "./partitioned-groups.ts";
 
 /** The partitions that are listed at the same time. Each may return a whole page. */
 const LISTED_AT_ONCE = 16;
@@ -61,10 +61,7 @@ export const WAITING_RECORD_METHODS: Readonly<Record<string, Method>> = {
         })),
     ),
     method.listAside.output,
-    async (call) => {
-      checkAccepted(call);
-      return await listPartitions(call);
-    },
+    listPartitions,
   ),
 
   listRetrying: spanning(

@@ -355,14 +355,9 @@ export async function createGroup(
     const value = start[name as keyof typeof START];
     if (value !== undefined) request.u8(tag).varint(value);
   }
-  const create = (body: Uint8Array) => calls.call("GroupService/CreateGroup", body);
-  const plain = request.finish();
+  request.u8(CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG).u8(1);
   try {
-    await create(plain).catch((thrown) => {
-      if (calls.failureOf(thrown).reason !== "PARTITION_REQUIRED") throw thrown;
-      // Older servers refuse this field.
-      return create(Uint8Array.of(...plain, CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG, 1));
-    });
+    await calls.call("GroupService/CreateGroup", request.finish());
   } catch (thrown) {
     if (calls.failureOf(thrown).reason !== "GROUP_EXISTS") throw thrown;
   }

@@ -145,12 +145,6 @@ export function offsetNeedsPartition(
   return partitionRequired(topic, "each has its own offsets", advice);
 }
 
-/** The error for a request that would get a response about all partitions, but does not say that it understands one. */
-export function partitionsNotAccepted(topic: PartitionedTopic): ProglogError {
-  const advice = `Set include_partitions to true`;
-  return partitionRequired(topic, "the request does not accept that", advice);
-}
-
 /** The names of a topic's partitions, for a message. */
 export function rangeOf({ name, partitionCount }: PartitionedTopic): string {
   return `from "${partitionName(name, 0)}" to "${partitionName(name, partitionCount - 1)}"`;

@@ -90,7 +90,7 @@ const keysIn = (partition: number) =>
 const keyIn = (partition: number) => keysIn(partition)[0] ?? "";
 
 async function sizesOf(topic: string): Promise<number[]> {
-  const { partitions } = await call("TopicService/GetTopic", { topic, includePartitions: true });
+  const { partitions } = await call("TopicService/GetTopic", { topic });
   return partitions.map(({ status }: Json) => Number(status.nextOffset));
 }
 
@@ -134,7 +134,6 @@ test("requests that select no partition, or several, are refused and append noth
   const unselected = [
     call("LogService/Consume", { topic }),
     call("LogService/OpenProducer", { topic, producerId: "p" }),
-    call("TopicService/GetTopic", { topic }),
     call("TopicService/FindOffset", { topic }),
     call("TopicService/TrimTopic", { topic }),
     call("BackupService/CaptureTopic", { topic }),
@@ -343,16 +342,11 @@ test("while a partition has no leader the others work, and errors name it", asyn
   // It will have more partitions without a leader than a server asks at the same time.
   await createTopic("many", { partitions: 240 });
   const countKnown = async (headers = {}) => {
-    const { partitions = [] } = await call(
-      "TopicService/GetTopic",
-      { topic: "many", includePartitions: true },
-      headers,
-    );
+    const { partitions = [] } = await call("TopicService/GetTopic", { topic: "many" }, headers);
     return partitions.filter(({ status }: Json) => status !== undefined).length;
   };
   await eventually("all partitions to have leaders", async () => (await countKnown()) === 240);
-  const get = (headers = {}) =>
-    call("TopicService/GetTopic", { topic, includePartitions: true }, headers);
+  const get = (headers = {}) => call("TopicService/GetTopic", { topic }, headers);
   const lost = (await get()).partitions.flatMap(({ partition, status }: Json) =>
     status.leader.address === addresses[2] ? [partition] : [],
   );

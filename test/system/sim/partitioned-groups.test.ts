@@ -13,30 +13,22 @@ import { COUNT, failsWith, keyIn, keysIn, NAMES, simulated } from "./partitioned
 // Goal: a consumer group treats a partitioned topic as one. Method: three whole servers in simulated time, with the
 // client library as the workers, and the generated client for everything that the library would hide.
 
-const ALL = { ...NAMES, includePartitions: true };
-
 test("a request is refused where its response or its effect would be wrong", () =>
   simulated(1, 3, async ({ rpc: { groups } }) => {
-    const total = { ...ALL, settings: { order: GroupOrder.TOTAL } };
+    const total = { ...NAMES, settings: { order: GroupOrder.TOTAL } };
     await failsWith(groups.createGroup(total), "SETTING_INVALID", /total order.*6 partitions/);
-    await failsWith(groups.createGroup(NAMES), "PARTITION_REQUIRED");
-    await failsWith(groups.createGroup({ ...ALL, topic: "events~1" }), "FIELD_INVALID");
-    await failsWith(groups.getGroup(ALL), "GROUP_NOT_FOUND", /topic "events":/);
+    await failsWith(groups.createGroup({ ...NAMES, topic: "events~1" }), "FIELD_INVALID");
+    await failsWith(groups.getGroup(NAMES), "GROUP_NOT_FOUND", /topic "events":/);
     await failsWith(
       groups.findReadyPartitions({ ...NAMES, wait: { seconds: 60n } }),
       "GROUP_NOT_FOUND",
     );
-    await groups.createGroup(ALL);
-    await failsWith(groups.createGroup(ALL), "GROUP_EXISTS", /topic "events":/);
+    await groups.createGroup(NAMES);
+    await failsWith(groups.createGroup(NAMES), "GROUP_EXISTS", /topic "events":/);
     for (const call of [
-      () => groups.getGroup(NAMES),
-      () => groups.listGroups(NAMES),
-      () => groups.listAside(NAMES),
-      () => groups.updateGroup(NAMES),
-      () => groups.moveGroup(NAMES),
       () => groups.receive({ ...NAMES, member: "m" }),
-      () => groups.moveGroup({ ...ALL, start: { case: "offset", value: 0n } }),
-      () => groups.moveGroup({ ...ALL, start: { case: "lastRecords", value: 1n } }),
+      () => groups.moveGroup({ ...NAMES, start: { case: "offset", value: 0n } }),
+      () => groups.moveGroup({ ...NAMES, start: { case: "lastRecords", value: 1n } }),
       () => groups.retryAside({ ...NAMES, offsets: [0n] }),
       () => groups.skipAside({ ...NAMES, offsets: [0n] }),
     ])
@@ -50,7 +42,7 @@ test("a request is refused where its response or its effect would be wrong", () 
 test("a partition is ready after each event that frees records, and not after an empty Receive", () =>
   simulated(2, 3, async (world) => {
     const { groups, topics, cluster, log } = world.rpc;
-    await groups.createGroup({ ...ALL, settings: { lease: { seconds: 5n } } });
+    await groups.createGroup({ ...NAMES, settings: { lease: { seconds: 5n } } });
     for (const partition of [0, 1]) {
       const names = { ...NAMES, topic: `events~${partition}`, member: "m" };
       const receive = () => groups.receive({ ...names, maxRecords: 1 });
@@ -192,8 +184,8 @@ test("a partition without a leader is named, holds up no other, and is completed
       [group.lag, group.isIncomplete, group.blockedRecords],
       [others.length, true, undefined],
     );
-    await failsWith(rpc.groups.listAside(ALL), "NO_QUORUM", /events~0/);
-    const late = { ...ALL, group: "late" };
+    await failsWith(rpc.groups.listAside(NAMES), "NO_QUORUM", /events~0/);
+    const late = { ...NAMES, group: "late" };
     await failsWith(rpc.groups.createGroup(late), "NO_QUORUM", /except partitions? 0/);
 
     const handled: (number | undefined)[] = [];
@@ -273,7 +265,7 @@ test("lag, seeking and dead letters are available for the topic and for each par
     };
     assert.deepEqual(await lags(), [9, 0, 3, 3, 0, 0, 3]);
     await world.sleep(6_000);
-    const { lagHistory } = await rpc.groups.getGroup({ ...ALL, includeLagHistory: true });
+    const { lagHistory } = await rpc.groups.getGroup({ ...NAMES, includeLagHistory: true });
     assert.equal(lagHistory?.samples.at(-1)?.lagRecords, 9n);
     assert.deepEqual(await admin.seekGroup("events", "h", "end"), {
       offset: undefined,
@@ -285,8 +277,8 @@ test("lag, seeking and dead letters are available for the topic and for each par
     assert.deepEqual(await lags(), [9, 0, 3, 3, 0, 0, 3]);
     await admin.updateGroup("events", "h", { maxAttempts: 7 });
     assert.equal((await admin.getGroup("events~4", "h")).settings.maxAttempts, 7);
-    const first = await rpc.groups.listGroups({ ...ALL, pageSize: 2 });
-    const rest = await rpc.groups.listGroups({ ...ALL, pageToken: first.nextPageToken });
+    const first = await rpc.groups.listGroups({ ...NAMES, pageSize: 2 });
+    const rest = await rpc.groups.listGroups({ ...NAMES, pageToken: first.nextPageToken });
     assert.deepEqual(
       [first, rest].map(({ groups }) => groups.map(({ name }) => name)),
       [["g", "h"], ["i"]],
@@ -299,7 +291,11 @@ test("lag, seeking and dead letters are available for the topic and for each par
     await world.stopWorkers();
     const paged: string[] = [];
     for (let pageToken: string | undefined; pageToken !== ""; ) {
-      const page = await rpc.groups.listAside({ ...ALL, pageSize: 2, pageToken: pageToken ?? "" });
+      const page = await rpc.groups.listAside({
+        ...NAMES,
+        pageSize: 2,
+        pageToken: pageToken ?? "",
+      });
       paged.push(page.records.map(({ partition, offset }) => `${partition}:${offset}`).join(" "));
       pageToken = page.nextPageToken;
     }

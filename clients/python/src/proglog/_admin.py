@@ -411,20 +411,14 @@ class GroupAdmin:
         is_repeatable: bool,
         deadline: float | None,
     ) -> object:
-        """Servers before 0.5.0 refuse `include_partitions`, so it is set only when needed."""
-        try:
-            return await self._transport.call(
-                f"GroupService/{method}",
-                request,
-                getattr(groups, f"{method}Response"),
-                is_repeatable=is_repeatable,
-                deadline=deadline,
-            )
-        except LogError as error:
-            if error.reason != "PARTITION_REQUIRED" or request.include_partitions:
-                raise
-            request.include_partitions = True
-            return await self._change(method, request, is_repeatable, deadline)
+        request.include_partitions = True  # Servers of the previous release need it.
+        return await self._transport.call(
+            f"GroupService/{method}",
+            request,
+            getattr(groups, f"{method}Response"),
+            is_repeatable=is_repeatable,
+            deadline=deadline,
+        )
 
 
 def _erasure_of(status: topics.TopicStatus) -> KeyErasure | None:

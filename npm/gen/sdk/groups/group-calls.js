@@ -243,15 +243,9 @@ export async function createGroup(calls, topic, group, start) {
         if (value !== undefined)
             request.u8(tag).varint(value);
     }
-    const create = (body) => calls.call("GroupService/CreateGroup", body);
-    const plain = request.finish();
+    request.u8(/* CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG */ 0x40).u8(1);
     try {
-        await create(plain).catch((thrown) => {
-            if (calls.failureOf(thrown).reason !== "PARTITION_REQUIRED")
-                throw thrown;
-            // Older servers refuse this field.
-            return create(Uint8Array.of(...plain, /* CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG */ 0x40, 1));
-        });
+        await calls.call("GroupService/CreateGroup", request.finish());
     }
     catch (thrown) {
         if (calls.failureOf(thrown).reason !== "GROUP_EXISTS")

@@ -1001,9 +1001,6 @@ export const AccessService: GenService<{
    * stops working when the caller's credentials expire or are revoked, or when the caller
    * loses access to the stream. Requires the READ permission on the key.
    *
-   * Errors:
-   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW)
-   *
    * @generated from rpc proglog.v1.AccessService.CreateTicket
    */
   createTicket: {

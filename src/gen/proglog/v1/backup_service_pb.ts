@@ -33,23 +33,21 @@ export type CaptureTopicRequest = Message<"proglog.v1.CaptureTopicRequest"> & {
   topicId: bigint;
 
   /**
-   * True if the caller can read a state with the setting `compression`. Otherwise the state
-   * omits that setting.
+   * Ignored. Set it to true for servers of the previous release.
    *
    * @generated from field: bool accept_compression = 3;
    */
   acceptCompression: boolean;
 
   /**
-   * True if the caller stores `generations`. Otherwise a topic that has grown is refused.
+   * Ignored. Set it to true for servers of the previous release.
    *
    * @generated from field: bool accept_generations = 4;
    */
   acceptGenerations: boolean;
 
   /**
-   * True if the caller can read a state with the setting `transactions`. Otherwise the state
-   * omits that setting.
+   * Ignored. Set it to true for servers of the previous release.
    *
    * @generated from field: bool accept_transactions = 5;
    */
@@ -128,8 +126,7 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   diskBytes: bigint;
 
   /**
-   * True if every server in the cluster can read archives that store the list of a topic's
-   * parts in objects of its own.
+   * Always true.
    *
    * @generated from field: bool part_lists = 9;
    */
@@ -150,8 +147,7 @@ export type CaptureTopicResponse = Message<"proglog.v1.CaptureTopicResponse"> & 
   partitionCount: number;
 
   /**
-   * True if every server in the cluster can read archives that store a topic's large state in
-   * objects of its own.
+   * Always true.
    *
    * @generated from field: bool state_objects = 12;
    */
@@ -323,8 +319,7 @@ export type ReadBlockRequest = Message<"proglog.v1.ReadBlockRequest"> & {
   endOffset: bigint;
 
   /**
-   * True if the caller can read compressed blocks. Only a topic with the setting `compression`
-   * returns them.
+   * Ignored. Set it to true for servers of the previous release.
    *
    * @generated from field: bool accept_compression = 5;
    */
@@ -682,14 +677,14 @@ export type BeginRestoreResponse = Message<"proglog.v1.BeginRestoreResponse"> & 
   topicId: bigint;
 
   /**
-   * True if every server in the cluster accepts a state in pieces (RestoreState).
+   * Always true.
    *
    * @generated from field: bool state_pieces = 2;
    */
   statePieces: boolean;
 
   /**
-   * True if every server in the cluster accepts compressed blocks (RestoreBlock).
+   * Always true.
    *
    * @generated from field: bool compressed_blocks = 3;
    */
@@ -964,16 +959,14 @@ export type CheckRestoreResponse = Message<"proglog.v1.CheckRestoreResponse"> & 
   firstOffset: bigint;
 
   /**
-   * True if the cluster's feature level supports an exact end. Otherwise EndRestore ignores
-   * `first_offset`, and the topic is compacted up to the end of the last block that lacks a
-   * record.
+   * Always true.
    *
    * @generated from field: bool exact_end = 5;
    */
   exactEnd: boolean;
 
   /**
-   * True if RestoreBlock accepts a block without records that has up to 16,777,216 offsets.
+   * Always true.
    *
    * @generated from field: bool wide_blocks = 6;
    */
@@ -1198,8 +1191,6 @@ export const BackupService: GenService<{
    * - FAILED_PRECONDITION (TOPIC_NOT_EMPTY): the topic has been used, or was restored from
    *   a different archive, or `source` does not name this partition.
    * - INVALID_ARGUMENT (WRONG_PARTITION): a key belongs to another partition.
-   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster does not accept a compressed
-   *   block. See BeginRestoreResponse.compressed_blocks.
    *
    * @generated from rpc proglog.v1.BackupService.RestoreBlock
    */
@@ -1215,8 +1206,6 @@ export const BackupService: GenService<{
    *
    * Errors:
    * - FAILED_PRECONDITION (TOPIC_NOT_EMPTY): as for RestoreBlock.
-   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster does not accept a state in
-   *   pieces. See BeginRestoreResponse.state_pieces.
    *
    * @generated from rpc proglog.v1.BackupService.RestoreState
    */

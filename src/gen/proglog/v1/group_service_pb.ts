@@ -166,8 +166,7 @@ export type GroupActivity = Message<"proglog.v1.GroupActivity"> & {
   overdueSchedules: number;
 
   /**
-   * Number of attempts that members have released with a delay, which is not a failure. Not set
-   * by older servers.
+   * Number of attempts that members have released with a delay, which is not a failure.
    *
    * @generated from field: optional uint64 postponed_attempts = 9;
    */
@@ -639,7 +638,7 @@ export type CreateGroupRequest = Message<"proglog.v1.CreateGroupRequest"> & {
   settings?: GroupSettings | undefined;
 
   /**
-   * Accepts a partitioned topic. See GroupService.
+   * Ignored. Servers of the previous release need it for a partitioned topic.
    *
    * @generated from field: bool include_partitions = 8;
    */
@@ -702,7 +701,7 @@ export type GetGroupRequest = Message<"proglog.v1.GetGroupRequest"> & {
   includeLagHistory: boolean;
 
   /**
-   * Accepts a partitioned topic. See GroupService.
+   * Ignored. Servers of the previous release need it for a partitioned topic.
    *
    * @generated from field: bool include_partitions = 4;
    */
@@ -868,7 +867,7 @@ export type ListGroupsRequest = Message<"proglog.v1.ListGroupsRequest"> & {
   pageToken: string;
 
   /**
-   * Accepts a partitioned topic. See GroupService.
+   * Ignored. Servers of the previous release need it for a partitioned topic.
    *
    * @generated from field: bool include_partitions = 4;
    */
@@ -1534,7 +1533,7 @@ export type UpdateGroupRequest = Message<"proglog.v1.UpdateGroupRequest"> & {
   topicId: bigint;
 
   /**
-   * Accepts a partitioned topic. See GroupService.
+   * Ignored. Servers of the previous release need it for a partitioned topic.
    *
    * @generated from field: bool include_partitions = 8;
    */
@@ -2232,7 +2231,7 @@ export type MoveGroupRequest = Message<"proglog.v1.MoveGroupRequest"> & {
   topicId: bigint;
 
   /**
-   * Accepts a partitioned topic. See GroupService.
+   * Ignored. Servers of the previous release need it for a partitioned topic.
    *
    * @generated from field: bool include_partitions = 8;
    */
@@ -2463,7 +2462,7 @@ export type ListAsideRequest = Message<"proglog.v1.ListAsideRequest"> & {
   includeRecords: boolean;
 
   /**
-   * Accepts a partitioned topic. See GroupService.
+   * Ignored. Servers of the previous release need it for a partitioned topic.
    *
    * @generated from field: bool include_partitions = 6;
    */
@@ -4245,12 +4244,9 @@ export const UnknownCauseSchema: GenEnum<UnknownCause> = /*@__PURE__*/
  *   reached, the others are changed, and the error names it; repeat the call.
  * - The other methods accept either name. A request with an offset, or with `last_records`
  *   other than 0, must name a partition, so CreateGroup cannot have these.
- * - A request that names the topic and has the field `include_partitions` must set it.
- *   Otherwise it fails with FAILED_PRECONDITION (PARTITION_REQUIRED), without any effect.
  *
  * Every method can also fail with:
  * - NOT_FOUND (GROUP_NOT_FOUND)
- * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW)
  *
  * @generated from service proglog.v1.GroupService
  */

@@ -1159,8 +1159,6 @@ export const LogService: GenService<{
    * - ABORTED (KEY_CHANGED): the metadata reports the key's zero-based index as `keyNumber`,
    *   and the record's `offset`.
    * - ABORTED (CONDITION_EXPIRED)
-   * - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster's feature level is too low for
-   *   `unchanged_keys`, `unchanged_since`, `fencing_scope` or `record_options`.
    * - ABORTED (PRODUCER_FENCED)
    *
    * @generated from rpc proglog.v1.LogService.Produce
@@ -1216,7 +1214,7 @@ export const LogService: GenService<{
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
    *   returns this error, so a failover never causes it.
    * - OUT_OF_RANGE (DELETIONS_MISSED)
-   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW): only with `key_is_prefix`.
+   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED): only with `key_is_prefix`.
    *
    * @generated from rpc proglog.v1.LogService.Consume
    */
@@ -1276,7 +1274,7 @@ export const LogService: GenService<{
    * Errors:
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): compaction has passed `read_offset`. Start again
    *   with the first page.
-   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW)
+   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED)
    *
    * @generated from rpc proglog.v1.LogService.ListKeys
    */

@@ -54,8 +54,7 @@ export type Topic = Message<"proglog.v1.Topic"> & {
   settings?: TopicSettings | undefined;
 
   /**
-   * Settings in effect, including defaults. Every field is set, except for those that need
-   * a higher feature level than the cluster has.
+   * Settings in effect, including defaults. Every field is set.
    *
    * @generated from field: proglog.v1.TopicSettings effective_settings = 5;
    */
@@ -754,7 +753,7 @@ export type GetTopicRequest = Message<"proglog.v1.GetTopicRequest"> & {
   consistency: ReadConsistency;
 
   /**
-   * Accepts a partitioned topic, whose response has `partitions` instead of `status`.
+   * Needed for a partitioned topic only until an upgrade from the previous release is finalized.
    *
    * @generated from field: bool include_partitions = 3;
    */
@@ -1495,7 +1494,7 @@ export const TopicService: GenService<{
   },
   /**
    * GetTopic returns a topic's settings, offsets, size and leader. For a partitioned topic,
-   * set `include_partitions` or name one partition.
+   * the response has `partitions` instead of `status`.
    *
    * @generated from rpc proglog.v1.TopicService.GetTopic
    */

@@ -265,7 +265,7 @@ export type ControlRequest = Message<"proglog.internal.v1.ControlRequest"> & {
   clockUnixUs: bigint;
 
   /**
-   * State of the sender, in the same messages. Not set before version 0.13.0.
+   * State of the sender, in the same messages.
    *
    * @generated from field: proglog.internal.v1.Vitals vitals = 4;
    */
@@ -485,8 +485,7 @@ export type CopyRangeRequest = Message<"proglog.internal.v1.CopyRangeRequest"> &
 
   /**
    * The index of the snapshot to which the records belong. The call fails with DRAINING if a
-   * later entry may have removed some of them. 0 for repairs and comparisons, and before
-   * version 0.19.0.
+   * later entry may have removed some of them. 0 for repairs and comparisons.
    *
    * @generated from field: uint64 snapshot_index = 5;
    */
@@ -515,7 +514,7 @@ export type CopyRangeResponse = Message<"proglog.internal.v1.CopyRangeResponse">
 
   /**
    * Frames without their length: envelope and record, as docs/internals/formats.md has
-   * them. Batches are sent whole, and from feature level 16 on so are runs of removed records.
+   * them. Batches are sent whole, and so are runs of removed records.
    * The receiver verifies every checksum.
    *
    * @generated from field: repeated bytes frames = 2;
@@ -770,7 +769,7 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
   certificateExpireMs: bigint;
 
   /**
-   * A sentence for each CA in use that expires soon or has expired. Empty before version 0.20.0.
+   * A sentence for each CA in use that expires soon or has expired.
    *
    * @generated from field: repeated string expiring_authorities = 41;
    */
@@ -778,7 +777,7 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
 
   /**
    * The address and the error for each peer that it cannot connect to with its new
-   * certificate. Empty before version 0.21.0.
+   * certificate.
    *
    * @generated from field: repeated string renewal_problems = 42;
    */
@@ -851,7 +850,7 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
 
   /**
    * Groups of the topics that it leads that have stopped after a failed internal check. They
-   * are not in `stopped_groups`, which version 0.3.0 attributes to dead letters.
+   * are not in `stopped_groups`.
    *
    * @generated from field: repeated proglog.internal.v1.StoppedGroup failed_groups = 13;
    */
@@ -887,7 +886,7 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
   catalogueIndex: bigint;
 
   /**
-   * A hash of the topics, servers, tokens and grants after that entry. Empty before version 0.8.0.
+   * A hash of the topics, servers, tokens and grants after that entry.
    *
    * @generated from field: string catalogue_hash = 18;
    */
@@ -936,21 +935,21 @@ export type ReportResponse = Message<"proglog.internal.v1.ReportResponse"> & {
   isAddressClaimed: boolean;
 
   /**
-   * The ends of sentences about the server, on maintenance that makes no progress. Empty before version 0.18.0.
+   * The ends of sentences about the server, on maintenance that makes no progress.
    *
    * @generated from field: repeated string overdue_maintenance = 30;
    */
   overdueMaintenance: string[];
 
   /**
-   * Topics whose replica there differs from another one. Empty before version 0.19.0.
+   * Topics whose replica there differs from another one.
    *
    * @generated from field: repeated proglog.internal.v1.Disagreement disagreements = 31;
    */
   disagreements: Disagreement[];
 
   /**
-   * The largest key indexes that it is building, without `server_id`. Empty before version 0.19.0.
+   * The largest key indexes that it is building, without `server_id`.
    *
    * @generated from field: repeated proglog.v1.KeyIndexBuild key_index_builds = 36;
    */
@@ -1638,14 +1637,14 @@ export type Behind = Message<"proglog.internal.v1.Behind"> & {
   entries: bigint;
 
   /**
-   * IDs of the topics of these replicas, up to 1,000. Version 0.3.0 sends none.
+   * IDs of the topics of these replicas, up to 1,000.
    *
    * @generated from field: repeated uint64 topic_ids = 4;
    */
   topicIds: bigint[];
 
   /**
-   * About how many bytes of records they lack together. Not set if that is unknown, and before version 0.19.0.
+   * About how many bytes of records they lack together. Not set if that is unknown.
    *
    * @generated from field: optional uint64 bytes = 5;
    */
@@ -1891,7 +1890,7 @@ export const PeerService: GenService<{
     output: typeof ProposeResponseSchema;
   },
   /**
-   * Report asks a member how it is. Members of version 0.1.0 answer UNIMPLEMENTED.
+   * Report asks a member how it is.
    *
    * Errors:
    * - FAILED_PRECONDITION (CLUSTER_FOREIGN, PEER_UNKNOWN, PROTOCOL_UNKNOWN),
@@ -1905,8 +1904,7 @@ export const PeerService: GenService<{
     output: typeof ReportResponseSchema;
   },
   /**
-   * ReportHistory returns the load on this server in the last minutes. Servers before
-   * version 0.5.0 do not have it.
+   * ReportHistory returns the load on this server in the last minutes.
    *
    * Errors: as of Report.
    *
@@ -1919,8 +1917,7 @@ export const PeerService: GenService<{
   },
   /**
    * CallKafka serves the coordinator of Kafka's consumer groups, and Kafka's Metadata:
-   * it changes and reads committed offsets, and names the leaders of partitions. It is
-   * used from feature level 10 on.
+   * it changes and reads committed offsets, and names the leaders of partitions.
    *
    * Errors: as of Report, and
    * - INVALID_ARGUMENT (FIELD_INVALID): the request cannot be read.
@@ -1934,7 +1931,7 @@ export const PeerService: GenService<{
   },
   /**
    * CallTransactions carries requests between the coordinators and the participants of
-   * transactions. It is used from feature level 15 on.
+   * transactions.
    *
    * Errors: as of CallKafka.
    *
@@ -1946,8 +1943,7 @@ export const PeerService: GenService<{
     output: typeof CallTransactionsResponseSchema;
   },
   /**
-   * CallCuts carries the steps of a consistent cut for a backup. It is used from feature
-   * level 19 on.
+   * CallCuts carries the steps of a consistent cut for a backup.
    *
    * Errors: as of CallKafka.
    *
@@ -1959,8 +1955,7 @@ export const PeerService: GenService<{
     output: typeof CallCutsResponseSchema;
   },
   /**
-   * CallReplicas carries the comparisons of replicas. Servers before version 0.19.0 do not
-   * have it.
+   * CallReplicas carries the comparisons of replicas.
    *
    * Errors: as of CallKafka.
    *
@@ -1973,7 +1968,7 @@ export const PeerService: GenService<{
   },
   /**
    * FlushArchive uploads topics that this server leads to the continuous archive, before
-   * a server stops or a topic is deleted. Servers before version 0.8.0 do not have it.
+   * a server stops or a topic is deleted.
    *
    * Errors: as of Report.
    *
@@ -1986,7 +1981,7 @@ export const PeerService: GenService<{
   },
   /**
    * ConfirmArchived looks for records in the cluster's archive, for a leader that cannot
-   * reach it and is about to remove them. It is used from feature level 12 on.
+   * reach it and is about to remove them.
    *
    * Errors: as of Report, and those of the archive.
    *
@@ -1999,7 +1994,7 @@ export const PeerService: GenService<{
   },
   /**
    * PinLeader tells a server that an operator has chosen it as a leader, so that its
-   * balancer keeps the leadership. Servers before version 0.13.0 do not have it.
+   * balancer keeps the leadership.
    *
    * Errors: as of Report.
    *
