@@ -51,6 +51,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/service/node-source.ts": 1,
     "src/storage/open-segments.ts": 2,
     "src/storage/segment-file.ts": 2,
+    "src/storage/sorted-runs/sorted-run.ts": 1,
     "src/streams/late-reservation.ts": 1,
     "src/topics/groups-handle.ts": 2,
     "src/topics/keys/keyed-records.ts": 1,
@@ -63,7 +64,8 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/streams/writer.ts": 1,
     "src/topics/state/commands.ts": 1,
     "src/topics/keys/key-files.ts": 7,
-    "src/topics/keys/key-index.ts": 4,
+    "src/topics/keys/key-index.ts": 3,
+    "src/topics/keys/key-search.ts": 2,
   },
   "It only cleans up, or looks for the cause of an error that is reported": {
     "src/archive/stores/directory-store.ts": 1,

@@ -83,8 +83,7 @@ func WithKey(key []byte) ReadOption {
 	})
 }
 
-// WithKeyPrefix selects the keys that begin with a prefix of 1 to 1,024 bytes. [TopicSettings.PrefixDelimiter] makes
-// that fast.
+// WithKeyPrefix selects the keys that begin with a prefix of 1 to 1,024 bytes.
 func WithKeyPrefix(prefix []byte) ReadOption {
 	prefix = bytes.Clone(prefix)
 	return readOption(func(r *reading) *Error { return r.selectKeys(prefix, true) })

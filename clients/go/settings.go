@@ -83,7 +83,7 @@ type TopicSettings struct {
 	Partitioning Partitioning
 	// KeyIndex is KeyIndexAuto by default. Set it as in KeyIndex: new(KeyIndexOn).
 	KeyIndex *KeyIndexMode
-	// PrefixDelimiter is one character, such as "/". Key prefixes of up to three parts that end with it are indexed.
+	// PrefixDelimiter is one character, such as "/". It turns the key index on. Reads by prefix do not need it.
 	// It is empty by default.
 	PrefixDelimiter *string
 	// EraseDeletedKeys makes a tombstone remove the earlier records of its key within CompactionMaxLag, and no others.

@@ -10,7 +10,6 @@ const admin = createAdmin(log);
 const erasing = { eraseDeletedKeys: true, compactionMaxLag: "1h" };
 await admin.createTopic("chats", {
   ...erasing,
-  prefixDelimiter: "/",
   retentionAge: "7d",
   ifExists: "update",
 });

@@ -53,7 +53,7 @@ import {
   SHARED_MAX,
 } from "../../src/topics/groups/shared-limits.ts";
 import { POSTPONED_MAX, SHARED_POSTPONED_MAX } from "../../src/topics/groups/state/data.ts";
-import { PREFIX_DEPTH_MAX } from "../../src/topics/keys/indexed-hashes.ts";
+import { INDEXED_KEY_BYTES_MAX } from "../../src/topics/keys/key-format.ts";
 import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/partition-handle.ts";
 import { FENCING_SCOPES_MAX } from "../../src/topics/producers/fencing.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
@@ -150,7 +150,7 @@ cluster should be within a few milliseconds of each other. See [Run a cluster](.
 | Size of the records in a \`Consume\` response | ${bytes(calls.CONSUME_BYTES_MAX)}, or less with JSON. A single larger record is still returned. |
 | Time that \`Consume\` waits for a record | ${time(calls.CONSUME_WAIT_MS_MAX)} |
 | Keys in a \`GetLatest\` request | ${field("GetLatestRequest", "keys", "list").max} |
-| Delimiters in an indexed key prefix | ${PREFIX_DEPTH_MAX} |
+| Bytes of a key prefix that the key index compares | ${INDEXED_KEY_BYTES_MAX}. A longer prefix costs as much as that part of it. |
 | Subscriptions on one \`Follow\` stream | ${calls.SUBSCRIPTIONS_MAX} |
 | Subscriptions on one server | ${calls.SUBSCRIPTIONS_PER_STREAM_MAX} times \`--streams-max\` |
 | Items in one page of a list | ${calls.PAGE_SIZE_DEFAULT} by default, at most ${calls.PAGE_SIZE_MAX} |

@@ -107,12 +107,6 @@ const TABLE = {
     fix: "Name a partition in place of the topic, such as `events~3`. After a growth, keep your offsets, use the new `topicId`, and read the new partitions from their start.",
     metadata: ["topic", "topicId", "partitionCount", "partitioning"],
   },
-  PREFIX_NOT_INDEXED: {
-    code: "failed_precondition",
-    when: "The caller may read only some keys, and a read or a list by this prefix would have to search the records of others. The topic has no `prefix-delimiter`, its `key-index` is off, or the caller's grant does not end with the delimiter.",
-    fix: "Set `prefix-delimiter` on the topic, and grant prefixes that end with it, such as `{sub}/*`.",
-    metadata: ["topic", "setting"],
-  },
   KEYS_SPAN_PARTITIONS: {
     code: "invalid_argument",
     when: "The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.",

@@ -292,8 +292,8 @@ export const TOPIC_SETTINGS = {
     ...CHARACTER,
     fallback: 0,
     zeroText: "none",
-    help: "Character that separates the parts of keys, such as `/`. Prefixes of up to three parts that end with it are indexed.",
-    hint: "Character that separates the parts of keys, such as /. Prefixes that end with it are indexed.",
+    help: "Any character turns the key index on, unless `key-index` is off. Reads by prefix do not need it.",
+    hint: "Any character turns the key index on. Reads by prefix do not need it.",
   },
 } as const satisfies SettingDefinitions;
 

@@ -223,8 +223,6 @@ const FIXES: Readonly<Partial<Record<Reason, string>>> = {
     "Read from --offset start or --offset end. To see the available offsets, run proglog topic get TOPIC.",
   DELETIONS_MISSED:
     "If you build state from these records, discard it and read again from --offset start. If you only want to view records, add --anew.",
-  PREFIX_NOT_INDEXED:
-    "Ask an administrator to index the prefixes that you are granted, for example: proglog topic update TOPIC --prefix-delimiter /",
   PARTITION_REQUIRED:
     "Select a partition with --partition N, or name it as TOPIC~N. To list the partitions, run proglog topic get TOPIC.",
   KEYS_SPAN_PARTITIONS:

@@ -145,8 +145,8 @@ export class NodeView implements ClusterView {
       return state.members().length > 1 && !state.partitioned(name) ? MISSING : HERE;
     const partition = replicas.get(entry.id)?.checkpointer;
     if (partition !== undefined) {
-      const { erased, indexes } = partition.machine;
-      return this.#routeReplica(partition, need, (isByKey || erased.isActive) && indexes.isBehind);
+      const { erased, keys } = partition.machine;
+      return this.#routeReplica(partition, need, (isByKey || erased.isActive) && keys.isBehind);
     }
     // What is wrong with it is told here, unless others have it too.
     if (replicas.damage(entry.id) !== undefined && entry.replicas.length < 2) return HERE;

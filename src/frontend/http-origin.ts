@@ -26,9 +26,6 @@ export const WRITER_HEADER = "proglog-writer";
 /** Marks a forwarded call whose writer owns its producers. */
 export const OWNER_HEADER = "proglog-owns-producers";
 
-/** `RequestAccess.grantedBytes` of a forwarded read by prefix. */
-export const GRANTED_BYTES_HEADER = "proglog-granted-bytes";
-
 /** The ID of the partition for which a call is forwarded, if the call names only its topic. */
 export const PARTITION_HEADER = "proglog-partition-id";
 
@@ -138,11 +135,6 @@ export class HttpOrigin implements Origin {
 
   get isForOwner(): boolean {
     return this.headers[OWNER_HEADER] !== undefined;
-  }
-
-  get forwardedGrantedBytes(): number | undefined {
-    const text = fieldText(this.headers, GRANTED_BYTES_HEADER);
-    return text === undefined ? undefined : Number(text);
   }
 
   get requestId(): string | undefined {

@@ -33,8 +33,6 @@ export interface Origin {
   readonly forwardedWriter: string | undefined;
   /** The forwarding server claims that this writer has `append` but not `produce`, and so owns its producers. */
   readonly isForOwner: boolean;
-  /** What the forwarding server claims as `RequestAccess.grantedBytes`. */
-  readonly forwardedGrantedBytes?: number | undefined;
   /** An ID that the client or a proxy chose, for the audit log. */
   readonly requestId: string | undefined;
   /** The W3C trace context that the client sent. */

@@ -11,8 +11,7 @@ import type { Offset } from "../base/units.ts";
  *     topics/17/                 the log of topic 17
  *       00000000000000000000.log   store of the segment that begins at offset 0
  *       00000000000000000000.idx   its index
- *       00000000000000000000-0.keys  which of 65,536 records have which keys; higher levels cover more
- *       00000000000000000000-0.prefix-47-1.keys  the same for another index: see `topics/keys/partition-indexes.ts`
+ *       00000000000000000000-0.keys  which of 32,768 records have which keys; higher levels cover more
  *       00000000000000000000.2.log a later generation of the same segment: see `storeName`
  *       00000000000000000000.log.quarantined-5-8  empty; see `quarantine.ts`
  *       checkpoint                 what of the topic is synced
@@ -79,17 +78,21 @@ export function parseSegmentFileName(name: string): SegmentFileName | undefined 
   return { kind, base: Number(base), generation: Number(generation) };
 }
 
-/** Name of the key file that begins at `first`. The level says how many records it covers, and the variant which index it belongs to. */
-export function keyFileName(first: number, level: number, variant = ""): string {
-  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${level}${variant && `.${variant}`}${KEYS_SUFFIX}`;
+/** Name of the key file that begins at `first`. The level says how many records it covers. */
+export function keyFileName(first: number, level: number): string {
+  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${level}${KEYS_SUFFIX}`;
 }
 
 export function parseKeyFileName(
   name: string,
-): { readonly first: number; readonly level: number; readonly variant: string } | undefined {
-  const found = /^(\d{20})-(\d)(?:\.([a-z\d-]+))?\.keys$/.exec(name);
-  if (found === null) return undefined;
-  return { first: Number(found[1]), level: Number(found[2]), variant: found[3] ?? "" };
+): { readonly first: number; readonly level: number } | undefined {
+  const found = /^(\d{20})-(\d)\.keys$/.exec(name);
+  return found === null ? undefined : { first: Number(found[1]), level: Number(found[2]) };
+}
+
+/** Also true for unfinished key files, and for the further indexes of 0.21.0. */
+export function isOfKeyIndex(name: string): boolean {
+  return /^\d{20}-\d(\.[a-z\d-]+)?\.keys(\.tmp)?$/.test(name);
 }
 
 export function topicDir(partitionId: number): string {

@@ -616,7 +616,7 @@ export class PartitionHandle implements Partition {
   }
 
   #searched(reader: PartitionReader): SearchedPartition {
-    return { name: this.#entry.name, reader, indexes: this.#replica.indexes, clock: this.#clock };
+    return { reader, index: this.#replica.keys, clock: this.#clock };
   }
 
   get erasedKeysOffset(): number {
@@ -686,7 +686,7 @@ export class PartitionHandle implements Partition {
     this.#replica.reader.waiting.close(this.#gone);
     this.#replica.withKafkaOpen.waiting.close(this.#gone);
     this.#replica.uncommitted.waiting.close(this.#gone);
-    this.#replica.indexes.failWaiters(this.#gone);
+    this.#replica.keys.waiters.close(this.#gone);
   }
 
   /**

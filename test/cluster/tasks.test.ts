@@ -57,8 +57,8 @@ const PARTITION_WORK: Record<string, (replica: LocalReplica) => void> = {
     Object.defineProperties(machine.keyEraser, { isDue: { value: true }, run });
     void handle.update({ eraseDeletedKeys: 1 }, []);
   },
-  "the indexing of prefixes": ({ handle, machine }) => {
-    machine.indexes.catchUp = () => Promise.reject(ASSERTION);
+  "the indexing of keys": ({ handle, machine }) => {
+    machine.keys.catchUp = () => Promise.reject(ASSERTION);
     void handle.update({ prefixDelimiter: "/".charCodeAt(0) }, []);
   },
   "the sweep of transactions": ({ machine }) => {

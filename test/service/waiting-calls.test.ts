@@ -199,9 +199,9 @@ test("a later page of ListKeys holds no memory while it waits for the key index"
   const scene = await start(t);
   const { nextPageToken: pageToken } = await scene.log.listKeys({ topic, pageSize: 1 });
   const offsets = await besideOthers(scene, holdIndexing(t), () =>
-    firstOffsets(repeated(() => scene.log.listKeys({ topic, pageSize: 1, pageToken }))),
+    firstOffsets(repeated(() => scene.log.listKeys({ topic, pageSize: 20, pageToken }))),
   );
-  assert.deepEqual(offsets, [47n]);
+  assert.deepEqual([offsets.length, offsets[0]], [20, 47n]);
 });
 
 test("a read by key holds no memory while it waits for the index of tombstones", async (t) => {

@@ -6,6 +6,7 @@ import { Recovery } from "../../journal/recovery.ts";
 import type { JournalRecovery, ReplicaRecord } from "../../journal/types.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
+import { NO_BLOCK_CACHE } from "../../storage/block-cache.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
 import { checkFrame } from "../../storage/frame.ts";
 import {
@@ -36,13 +37,9 @@ import {
 import { Segment } from "../../storage/segment.ts";
 import { listSegmentFiles } from "../../storage/segment-index.ts";
 import { EMPTY, sizeOfExtent } from "../../storage/segment-size.ts";
-import { KeyFile } from "../../topics/keys/key-file.ts";
-import {
-  DamagedKeyFileError,
-  ForeignKeyFileError,
-  stampIdOf,
-} from "../../topics/keys/key-format.ts";
-import { KeyMemory } from "../../topics/keys/memory.ts";
+import { DamagedRunError, ObsoleteRunError } from "../../storage/sorted-runs/run-format.ts";
+import { SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
+import { labelOf } from "../../topics/keys/key-format.ts";
 import { plural } from "../results.ts";
 import { type DataDirectory, topicIds } from "./data-directory.ts";
 import { type Finding, type Fix, STOPS, type VerifyCounts } from "./findings.ts";
@@ -482,10 +479,9 @@ export async function* verifyKeyFiles(
   topicId: number,
 ): AsyncGenerator<Finding> {
   for (const name of await fs.list(dir)) {
-    const found = parseKeyFileName(name);
-    if (found === undefined) continue;
+    if (parseKeyFileName(name) === undefined) continue;
     const path = joinPath(dir, name);
-    const what = await faultOf(fs, path, stampIdOf(topicId, found.variant));
+    const what = await faultOf(fs, path, topicId);
     if (what === undefined) continue;
     yield {
       severity: "note",
@@ -495,21 +491,18 @@ export async function* verifyKeyFiles(
   }
 }
 
-async function faultOf(fs: FileSystem, path: string, stampId: number): Promise<string | undefined> {
+async function faultOf(fs: FileSystem, path: string, topicId: number): Promise<string | undefined> {
   try {
-    const file = await KeyFile.open(
-      await fs.open(path, { mode: "read" }),
-      stampId,
-      new KeyMemory(0),
-    );
+    const file = await SortedRun.open(await fs.open(path, { mode: "read" }), NO_BLOCK_CACHE);
     try {
+      labelOf(file, topicId);
       await file.check();
     } finally {
       await file.close();
     }
   } catch (error) {
-    if (error instanceof ForeignKeyFileError) return undefined;
-    if (error instanceof DamagedKeyFileError) return error.message;
+    if (error instanceof ObsoleteRunError) return undefined;
+    if (error instanceof DamagedRunError) return error.message;
     // A running server merges and removes them at any time.
     if (platformCode(error) !== "ENOENT") throw error;
   }

@@ -90,7 +90,7 @@ export class LeaderMover {
   async leaveUnindexed(): Promise<void> {
     const { clock, errors, pins, replicaIndex, shareDeliveries } = this.#node;
     for (const { entry, machine, raft, checkpointer } of replicaIndex.using("keyIndex")) {
-      if (!raft.isLeaderReady || !machine.indexes.isFarBehind) continue;
+      if (!raft.isLeaderReady || !machine.keys.isKept || !machine.keys.isFarBehind) continue;
       if (this.#isStopping() || pins.has(entry.id, raft.term)) continue;
       const target = await this.#indexedVoter(checkpointer).catch(errors.tolerate(entry.id));
       if (target === undefined) continue;

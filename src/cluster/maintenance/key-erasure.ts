@@ -5,7 +5,7 @@ import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { ErasedJobs } from "../../topics/jobs/erased-jobs.ts";
-import { UNKNOWN, type WaitForIndex } from "../../topics/keys/tombstones.ts";
+import { UNKNOWN, type WaitForIndex } from "../../topics/keys/key-query.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
 import type { KeyErasureStatus } from "../cluster-view.ts";

@@ -45,7 +45,7 @@ export class KeyIndexer {
     const { errors, replicaIndex } = this.#node;
     const unknown = replicaIndex
       .using("keyIndex")
-      .filter(({ machine: { keys } }) => keys.isWanted && !keys.isKept);
+      .filter(({ machine: { keys } }) => keys.hasUnannouncedRead);
     await forEachOf(unknown, ANNOUNCED_AT_ONCE, async (replica) => {
       if (!this.#stopping.aborted)
         await this.#announce(replica).catch(errors.tolerate(replica.entry.id));
@@ -89,9 +89,7 @@ export class KeyIndexer {
       if (!this.#stopping.aborted && isReadable(replica)) return;
       throw new ProglogError("DRAINING", "Indexing stopped: the replica is closed or being copied");
     };
-    const result = await machine.indexes
-      .catchUp(machine.status.decodedBytes, pace)
-      .catch(errors.tolerate(entry.id));
+    const result = await machine.keys.catchUp(pace).catch(errors.tolerate(entry.id));
     if (result === "current") return false;
     await this.#pause();
     if (result === "advanced") return true;
@@ -117,7 +115,7 @@ function isReadable({ machine, checkpointer }: LocalReplica): boolean {
 export function keyIndexBuildsOf({ replicaIndex }: LocalNode): KeyIndexBuild[] {
   const builds: KeyIndexBuild[] = [];
   for (const { entry, machine } of replicaIndex.using("keyIndex")) {
-    const remainingRecords = machine.indexes.missingCount;
+    const remainingRecords = machine.keys.isBehind && machine.keys.missingCount;
     if (remainingRecords) builds.push({ topic: entry.name, remainingRecords });
   }
   return builds.sort((one, other) => other.remainingRecords - one.remainingRecords);
@@ -144,7 +142,6 @@ export function keyIndexHandlers(
       if (raft?.isLeaderReady) void handle?.indexKeys().catch(node.errors.tolerate(partitionId));
       return {};
     },
-    hasKeyIndex: (partitionId) =>
-      node.replicas.get(partitionId)?.machine.indexes.isBehind === false,
+    hasKeyIndex: (partitionId) => node.replicas.get(partitionId)?.machine.keys.isBehind === false,
   };
 }

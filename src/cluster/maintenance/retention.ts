@@ -376,9 +376,9 @@ export class Retention {
       if (raft.isLeaderReady)
         await handle.delays.cancel(offsets).catch(this.#node.errors.tolerate(entry.id));
     };
-    machine.indexes.followState();
+    machine.keys.followState();
     await machine.keyEraser.run(this.#hostOf(replica), cancel);
-    machine.indexes.followState();
+    machine.keys.followState();
   }
 
   /**

@@ -20,7 +20,7 @@ const USES = {
     state.transactions.erasedEnd > 0 ||
     !state.transactions.isUnused ||
     state.erasure.id > 0,
-  keyIndex: ({ indexes }) => indexes.isWanted,
+  keyIndex: ({ keys }) => keys.isWanted,
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

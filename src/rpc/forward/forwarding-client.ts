@@ -6,7 +6,6 @@ import {
   ANONYMOUS_HEADER,
   END_USER_HEADER,
   FORWARDED_HEADER,
-  GRANTED_BYTES_HEADER,
   OWNER_HEADER,
   PAGE_HEADER,
   PARTITION_HEADER,
@@ -136,8 +135,6 @@ export class ForwardingClient {
     const { writer } = context;
     if (writer !== undefined) fields[WRITER_HEADER] = encodeURIComponent(writer.toWellFormed());
     if (context.access.producerOwner !== undefined) fields[OWNER_HEADER] = "true";
-    const { grantedBytes } = context.access;
-    if (grantedBytes) fields[GRANTED_BYTES_HEADER] = `${grantedBytes}`;
     if (context.needsEarlyHeartbeats) fields[PAGE_HEADER] = "true";
     if (context.span !== undefined) fields["traceparent"] = context.span.traceparent;
     const leftMs = context.giveUpMs - context.server.clock.monotonicMs();

@@ -43,7 +43,7 @@ import {
   type TopicClaim,
   type TopicResource,
 } from "./rules.ts";
-import { grantedBytesOf, refusalOfUse, type TopicUse, WHOLE_TOPIC } from "./topic-use.ts";
+import { refusalOfUse, type TopicUse, WHOLE_TOPIC } from "./topic-use.ts";
 
 /** Why the wait for a starting server can end. These reasons say nothing about the caller's access. */
 const NO_REFUSALS: ReadonlySet<string> = new Set<Reason>([
@@ -179,11 +179,7 @@ export class AccessGuard implements Guard {
       const refusal = refusalFor(caller, needs, resource, use);
       if (refusal !== undefined) this.#refuse(context, refusal);
       const producerOwner = narrow === "append" ? ownerFor(writerOf(caller)) : undefined;
-      const grantedBytes =
-        use?.prefix === undefined
-          ? undefined
-          : grantedBytesOf(caller.grants.patternsOf("read", topic), use.prefix);
-      context.access = { ...context.access, resource, narrowUse: use, producerOwner, grantedBytes };
+      context.access = { ...context.access, resource, narrowUse: use, producerOwner };
     }
     if (change === undefined || !isAudited(needs)) return;
     this.#audit.changes(context, change);
@@ -242,7 +238,6 @@ export class AccessGuard implements Guard {
       isAnonymous: !entrance.isPeer && origin.isForAnonymous,
       endUser: origin.isForEndUser ? origin.forwardedWriter : undefined,
       producerOwner: origin.isForOwner ? ownerFor(context.writer ?? "") : undefined,
-      grantedBytes: origin.forwardedGrantedBytes,
     };
     this.#ofPeers.add(context.origin.connection);
   }

@@ -21,8 +21,6 @@ export interface RequestAccess {
   readonly narrowUse: TopicUse | undefined;
   /** Set if the caller, or that of a forwarded request, has `append` but not `produce`: see `topics/producers/producer-owners.ts`. */
   readonly producerOwner: string | undefined;
-  /** See `KeySelector.grantedBytes`. It is set if the caller, or that of a forwarded request, reads a prefix with `read`. */
-  readonly grantedBytes: number | undefined;
 }
 
 /** The access of a request before the guard has decided, and of every request to a server without a guard. */
@@ -34,5 +32,4 @@ export const UNDECIDED: RequestAccess = {
   resource: undefined,
   narrowUse: undefined,
   producerOwner: undefined,
-  grantedBytes: undefined,
 };

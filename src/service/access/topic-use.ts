@@ -38,10 +38,9 @@ export function useOfPrefix(prefix: Uint8Array): TopicUse {
   return prefix.length === 0 ? WHOLE_TOPIC : { names: [], prefix: nameOfKey(prefix) };
 }
 
-/** The length of the shortest granted prefix that covers every key with `prefix`; undefined if there is none. */
-export function grantedBytesOf(patterns: readonly string[], prefix: string): number | undefined {
-  const covering = patterns.filter((pattern) => pattern.endsWith("*") && matches(pattern, prefix));
-  return covering.length === 0 ? undefined : Math.min(...covering.map(({ length }) => length - 1));
+/** Whether a pattern covers every key with `prefix`. */
+function coversPrefix(patterns: readonly string[], prefix: string): boolean {
+  return patterns.some((pattern) => pattern.endsWith("*") && matches(pattern, prefix));
 }
 
 export function asksForDelay({ delayMs, notBeforeUs }: Omit<RecordOptions, "index">): boolean {
@@ -89,7 +88,7 @@ export function refusalOfUse(
     return refuse(ofAll, `has the "${action}" permission only on some ${parts}`, action);
   }
   if (foreign !== undefined) return refuse(`${ofOne} ${shown(foreign)}`, lacks(action), action);
-  if (prefix !== undefined && grantedBytesOf(patterns, prefix) === undefined) {
+  if (prefix !== undefined && !coversPrefix(patterns, prefix)) {
     const why = `does not have the "${action}" permission on every key that begins with it`;
     return refuse(`read prefix ${shown(prefix)}`, why, action);
   }

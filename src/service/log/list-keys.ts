@@ -5,8 +5,8 @@ import { PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, toCount } from "../limits.ts";
 import type { ConsistentRead, Operation } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
-import { KeyPage, type PageOptions } from "./key-page.ts";
-import { keyedRecordsOf, resolveStart } from "./selection.ts";
+import { type PageOptions, readKeyPage } from "./key-page.ts";
+import { resolveStart } from "./selection.ts";
 import type { RecordSlice, ResponseSizes } from "./slices.ts";
 
 /** Where a list continues. */
@@ -46,7 +46,6 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
     const topic = node.topicOf(request);
     const partition = topic.partition?.index;
     const { prefix, position, omitsValues } = request;
-    const records = keyedRecordsOf(topic, { key: prefix, isPrefix: true }, context);
     const start = position && ({ at: "offset", offset: position.readOffset } as const);
     const end = await resolveStart(
       topic,
@@ -55,14 +54,15 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
       need,
     );
     const { readOffset = end, before = end } = position ?? {};
-    const page = new KeyPage(topic, records, context, {
+    const page = {
+      prefix,
       readOffset,
       before,
       omitsValues,
       keysMax: toCount(request.pageSize, { fallback: PAGE_SIZE_DEFAULT, max: PAGE_SIZE_MAX }),
       measure: request.sizes.measure,
-    });
-    const slice = await context.reserving(() => page.read());
+    };
+    const slice = await context.reserving(() => readKeyPage(topic, context, page));
     checkNotCompacted(topic, readOffset);
     topic.usage.read(slice.recordCount, slice.byteLength);
     traceDelivery(context, slice);

@@ -32,7 +32,7 @@ function backSlice(run: RecordRun, limits: SliceLimits, highWatermark: number): 
   return { runs, recordCount: runs.length, byteLength, resumeOffset, highWatermark };
 }
 
-function singleRun(run: RecordRun, at: number): RecordRun {
+export function singleRun(run: RecordRun, at: number): RecordRun {
   return {
     count: 1,
     bytes: run.bytes,

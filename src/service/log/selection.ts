@@ -1,11 +1,6 @@
 import { ProglogError } from "../../base/errors.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type {
-  KeyedRecords,
-  KeySelector,
-  RecordSource,
-  StartPlace,
-} from "../../topics/records/reads.ts";
+import type { RecordSource, StartPlace } from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
@@ -63,22 +58,8 @@ export const BY_SELECTION: Rule<Selection> = {
 };
 
 /** @throws as `Partition.select` */
-export function keyedRecordsOf(
-  topic: Partition,
-  { key, isPrefix }: KeySelector,
-  { access: { grantedBytes } }: RequestContext,
-): KeyedRecords {
-  return topic.select({ key, isPrefix, grantedBytes });
-}
-
-/** @throws as `Partition.select` */
-export function sourceOf(
-  topic: Partition,
-  { key, isPrefix }: Partial<Selection>,
-  context: RequestContext,
-): RecordSource {
-  if (key === undefined || key.length === 0) return topic;
-  return keyedRecordsOf(topic, { key, isPrefix }, context);
+export function sourceOf(topic: Partition, { key, isPrefix }: Partial<Selection>): RecordSource {
+  return key === undefined || key.length === 0 ? topic : topic.select({ key, isPrefix });
 }
 
 /**
@@ -96,7 +77,7 @@ export async function resolveStart(
   mustSeeAll = false,
 ): Promise<number> {
   const { consistency, endOffset, isNewestFirst = false, isPrefix, key, start } = request;
-  const source = sourceOf(topic, request, context);
+  const source = sourceOf(topic, request);
   const keys = isPrefix ? undefined : key && [key];
   const isOfKey = keys !== undefined && key?.length !== 0;
   // A tail or a page must not return a history whose deletion was acknowledged before.

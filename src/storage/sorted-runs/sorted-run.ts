@@ -213,10 +213,8 @@ export class SortedRun implements SortedKeys {
         }),
       );
       // No read may outlast the call.
-      await Promise.all(some).catch(async (error: unknown) => {
-        await Promise.allSettled(some);
-        throw error;
-      });
+      for (const read of await Promise.allSettled(some))
+        if (read.status === "rejected") throw read.reason;
     }
     for (const [section, count] of vain)
       for (let miss = 0; miss < Math.min(count, MISSES_PER_FILTER); miss += 1)

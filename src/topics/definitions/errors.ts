@@ -165,17 +165,3 @@ export function inTopic(error: unknown, topic: string): unknown {
     cause: error.cause,
   });
 }
-
-/** @param delimiter that of the topic's indexed prefixes; 0 if there are none */
-export function prefixNotIndexed(topic: string, delimiter: number): ProglogError {
-  const shown = JSON.stringify(String.fromCharCode(delimiter));
-  const remedy =
-    delimiter === 0
-      ? "set prefix-delimiter on the topic, and leave its key-index enabled"
-      : `use a prefix that ends with the topic's prefix-delimiter, which is ${shown}`;
-  return new ProglogError(
-    "PREFIX_NOT_INDEXED",
-    `Cannot read topic "${topic}" by this prefix: no index covers it, and the caller may not search the records of other keys; ${remedy}`,
-    { metadata: { topic, setting: "prefix_delimiter" } },
-  );
-}

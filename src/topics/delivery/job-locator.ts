@@ -4,14 +4,15 @@ import { rethrowBug } from "../../base/bugs.ts";
 import { elementAt, hasReason, ProglogError } from "../../base/errors.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { KIB } from "../../base/units.ts";
+import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { outOfRange } from "../definitions/errors.ts";
 import { ORDER_TOTAL } from "../definitions/settings.ts";
 import { type FoundCopy, findCopy, notBeforeOf } from "../delays/copies.ts";
 import type { JobAddress, JobCaller } from "../groups/jobs/job.ts";
 import type { Lane } from "../groups/lane.ts";
-import { hashOfOriginal } from "../keys/indexed-hashes.ts";
-import type { KeyQuery } from "../keys/key-file.ts";
-import { findKey, hashOfKey, type KeyHash } from "../records/key-hash.ts";
+import { copiesOf, recordsOfKey } from "../keys/key-format.ts";
+import type { KeyQuery } from "../keys/key-query.ts";
+import { findKey } from "../records/key-hash.ts";
 import type { RecordRun, StoredRecord } from "../records/reads.ts";
 import { select } from "../records/runs.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
@@ -42,7 +43,7 @@ export interface JobPlace {
 interface Found {
   readonly offset: number;
   readonly appendTimeUs: number | undefined;
-  readonly keyHash: KeyHash | undefined;
+  readonly keyRange: KeyRange | undefined;
   /** Its lane in a consumer group with the order that was asked for. */
   readonly lane: Lane;
   /** It is set for copies, cancellations and new times. */
@@ -147,7 +148,7 @@ function describe(run: RecordRun, order: number) {
   return {
     offset: elementAt(run.offsets, 0),
     appendTimeUs: run.appendTimesUs[0],
-    keyHash: hasKey ? hashOfKey(run.bytes.subarray(key.start, key.end)) : undefined,
+    keyRange: hasKey ? recordsOfKey(run.bytes.subarray(key.start, key.end)) : undefined,
     lane: laneReader(order, 1)(run, 0),
   };
 }
@@ -155,12 +156,13 @@ function describe(run: RecordRun, order: number) {
 /** As `KeyIndex.find`. If that finds nothing before records that are being indexed, this waits for them. */
 async function search(
   { keys }: PartitionMachine,
-  hash: KeyHash,
+  range: KeyRange,
   query: KeyQuery,
   caller: JobCaller,
 ) {
   if (caller.reason !== undefined) throw caller.reason;
-  const matches = await keys.find(hash, query);
+  keys.noteRead();
+  const matches = await keys.find(range, query);
   if (matches.offsets.length === 0 && matches.indexing) await caller.unreserved(matches.indexing);
   return matches;
 }
@@ -178,12 +180,7 @@ async function findCopyOf(
   const nextFrom = (offset: number) => copies.nextFrom(Math.max(offset, state.startOffset));
   for (let from = nextFrom(original + 1); from < before; ) {
     const query = { from, before, newestFirst: false, max: MATCHES_MAX };
-    const { offsets, resumeOffset } = await search(
-      replica,
-      hashOfOriginal(original),
-      query,
-      caller,
-    );
+    const { offsets, resumeOffset } = await search(replica, copiesOf(original), query, caller);
     let failure: unknown;
     for (const offset of offsets.toReversed()) {
       // The index lists every corrupt record, which matters only if the copy is not found.
@@ -216,17 +213,17 @@ async function placeOf(replica: PartitionMachine, found: Found, caller: JobCalle
 /** Whether a compaction that this replica has not finished is going to remove the record. */
 async function isSuperseded(
   replica: PartitionMachine,
-  { keyHash, offset }: Found,
+  { keyRange, offset }: Found,
   caller: JobCaller,
 ) {
   const { state, compactor } = replica;
   const { endOffset: before } = state.compaction;
   let from = Math.max(offset + 1, compactor.done.cleanOffset);
-  if (keyHash === undefined) return false;
+  if (keyRange === undefined) return false;
   while (from < before && from >= state.startOffset) {
     const found = await search(
       replica,
-      keyHash,
+      keyRange,
       { from, before, newestFirst: false, max: 1 },
       caller,
     );

@@ -1,7 +1,8 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { Log } from "../../storage/log.ts";
-import { ALWAYS_WAIT, NEVER_WAIT, type Tombstones, type WaitForIndex } from "../keys/tombstones.ts";
+import { ALWAYS_WAIT, NEVER_WAIT, type WaitForIndex } from "../keys/key-query.ts";
+import type { Tombstones } from "../keys/tombstones.ts";
 import type { ErasedRecords } from "../reading/reader.ts";
 import type { RecordKey } from "../records/key-hash.ts";
 import type { ReadLimits, RecordRun } from "../records/reads.ts";
@@ -10,7 +11,7 @@ import { findErasable, NOT_ERASABLE } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 
 /** A filtered read has at most so many records, because each costs a search that may need no I/O. */
-const RECORDS_MAX = 1_000;
+const RECORDS_MAX = 8_192;
 
 /** Finds the erased records among those that were read, by a search for a tombstone of each key. */
 export class ErasedFilter implements ErasedRecords {
@@ -70,29 +71,28 @@ export class ErasedFilter implements ErasedRecords {
   async #apply(run: RecordRun, from: number): Promise<RecordRun> {
     const { bytes, starts, ends, offsets, count } = run;
     const { endOffset: before, recordsEnd } = this.#state.keyErasure;
-    const tombstones = this.#tombstones();
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    const erased = new Set<number>();
-    const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-    /** By key: the last tombstone after an offset, or -1. */
-    const searched = new Map<string, { readonly after: number; readonly last: number }>();
+    const keys = { bytes, starts: [] as number[], ends: [] as number[], count: 0 };
+    const [afters, erasable] = [[] as number[], [] as number[]];
+    let lowest = before;
     for (let at = 0; at < count && offsets[at]! < recordsEnd; at += 1) {
       const after = findErasable(bytes, starts[at]!, ends[at]!, offsets[at]!, key);
       if (after === NOT_ERASABLE) continue;
-      const name = text.toString("latin1", key.start, key.end);
-      let known = searched.get(name);
-      if (known === undefined || known.after > after) {
-        const range = { from: Math.max(from, after + 1), before };
-        const last = await tombstones.lastOf(bytes.subarray(key.start, key.end), range);
-        known = { after, last: typeof last === "number" ? last : -1 };
-        searched.set(name, known);
-      }
-      if (known.last > after) erased.add(offsets[at]!);
+      keys.starts.push(key.start);
+      keys.count = keys.ends.push(key.end);
+      afters.push(after);
+      erasable.push(offsets[at]!);
+      lowest = Math.min(lowest, after);
     }
-    if (erased.size === 0) return run;
-    const view = select(run, (_bytes, start, _end, offset) =>
-      erased.has(offset) ? HIDDEN : start,
-    );
+    const range = { from: Math.max(from, lowest + 1), before };
+    const isErased = await this.#tombstones().follow(keys, afters, range);
+    if (!isErased.includes(true)) return run;
+    let next = 0;
+    const view = select(run, (_bytes, start, _end, offset) => {
+      if (offset !== erasable[next]) return start;
+      next += 1;
+      return isErased[next - 1] ? HIDDEN : start;
+    });
     // Budgets count only the visible records, so the run must hold no others.
     const copy = { ...packed(view), isOwn: false, giveBack: undefined };
     run.giveBack?.();

@@ -4,13 +4,15 @@ import { hasReason } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { NOT_COMPACTED, type SegmentInfo } from "../../storage/log-types.ts";
+import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { type CompactionHost, hasGap, readPiece, repairing } from "../cleanup/compactor.ts";
 import { LatestOffsets } from "../cleanup/latest-offsets.ts";
-import { hashOfOriginal } from "../keys/indexed-hashes.ts";
+import { copiesOf, recordsOfKey } from "../keys/key-format.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
-import { ALWAYS_WAIT, type Tombstones, UNKNOWN } from "../keys/tombstones.ts";
+import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
+import type { Tombstones } from "../keys/tombstones.ts";
 import type { StoredPartition } from "../reading/reader.ts";
-import { hashOfKey, type KeyHash, type RecordKey } from "../records/key-hash.ts";
+import type { RecordKey } from "../records/key-hash.ts";
 import { findErasable } from "../state/erasure-point.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
 
@@ -125,10 +127,10 @@ export class KeyEraser {
     // The index cannot lead to the copy of a delayed record whose original was trimmed.
     const mayMissCopies = state.startOffset > 0 && state.delays.copies.end > state.startOffset;
     if (!keys.isKept || keys.isBehind || mayMissCopies) return undefined;
-    const searches: { hash: KeyHash; from: number; before: number; isOfKey: boolean }[] = [];
+    const searches: { range: KeyRange; from: number; before: number; isOfKey: boolean }[] = [];
     deleted.forEach((bytes, { start, end }, before) => {
       searches.push({
-        hash: hashOfKey(bytes.subarray(start, end)),
+        range: recordsOfKey(bytes.subarray(start, end)),
         from: 0,
         before,
         isOfKey: true,
@@ -136,17 +138,21 @@ export class KeyEraser {
     });
     const countMax = Math.min(CANDIDATES_MAX, log.diskBytes / SEARCH_BYTES);
     const found: number[] = [];
-    for (const { hash, from, before, isOfKey } of searches) {
+    // The index leaves aborted records out.
+    for (const [first, end] of state.transactions.aborted.between(state.startOffset))
+      for (let offset = first; offset < end; offset += 1)
+        if (found.push(offset) > countMax) return undefined;
+    for (const { range, from, before, isOfKey } of searches) {
       for (let at = Math.max(from, state.startOffset); at < before; ) {
         const query = { from: at, before, newestFirst: false, max: LISTED_MAX };
-        const { offsets, resumeOffset, indexing } = await keys.find(hash, query);
+        const { offsets, resumeOffset, indexing } = await keys.find(range, query);
         if (found.push(...offsets) > countMax) return undefined;
         // The index lists the copy of a delayed record under the offset of its original.
         const { end } = state.delays.copies;
         for (const offset of isOfKey ? offsets : [])
           if (offset < end)
             searches.push({
-              hash: hashOfOriginal(offset),
+              range: copiesOf(offset),
               from: offset,
               before: end,
               isOfKey: false,

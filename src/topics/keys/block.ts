@@ -2,7 +2,7 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import { spread } from "../records/hash-slots.ts";
-import { type hashRecordKeys, KEYLESS } from "../records/key-hash.ts";
+import { hashRecordKeys, KEYLESS } from "../records/key-hash.ts";
 
 /** Most records of a block: their places fit into 16 bits, and the table into a processor's second cache. */
 export const BLOCK_RECORDS = 2 ** 15;
@@ -40,11 +40,11 @@ export class KeyBlock {
   }
 
   /** Adds the records from number `first` on, as long as there is room. Hot. @returns number of the next one */
-  add(records: RecordSpans, first: number, hash: typeof hashRecordKeys): number {
+  add(records: RecordSpans, first: number): number {
     const end = Math.min(records.count, first + BLOCK_RECORDS - this.count);
     const count = this.count + end - first;
     while (2 * count > this.#hashes.length) this.#grow();
-    hash(records, first, end, this.#hashes, 2 * this.count);
+    hashRecordKeys(records, first, end, this.#hashes, 2 * this.count);
     this.count = count;
     return end;
   }

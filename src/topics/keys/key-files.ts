@@ -3,24 +3,24 @@ import type { Logger } from "../../base/environment.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { MIB, toPosition } from "../../base/units.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
-import { joinPath, keyFileName, parseKeyFileName } from "../../storage/layout.ts";
-import { bytesInMemory, KeyFile, type KeyQuery } from "./key-file.ts";
+import { isOfKeyIndex, joinPath, keyFileName, parseKeyFileName } from "../../storage/layout.ts";
+import { mergeRuns } from "../../storage/sorted-runs/merge-runs.ts";
 import {
-  DamagedKeyFileError,
-  ForeignKeyFileError,
-  NO_STAMP,
-  STORED_BLOCK_BYTES,
-  stampIdOf,
-} from "./key-format.ts";
+  DamagedRunError,
+  type KeyRange,
+  ObsoleteRunError,
+} from "../../storage/sorted-runs/run-format.ts";
+import { bytesInMemory, SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
+import { type KeyLabel, labelOf, writerOf } from "./key-format.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
-import { mergeKeyFiles, UnsortedKeyFileError } from "./merge.ts";
+import type { Removals } from "./removals.ts";
 
 /** Records that a file of level 0 covers. */
-const FILE_RECORDS = 2 ** 16;
+const FILE_RECORDS = 2 ** 15;
 
 /**
  * The files of level 0 that a file of each level covers. Filters make small files cheap to search, so many of them are merged
- * at once. A large file costs every look-up a read, so a level has at most three. The largest covers 2^32 records.
+ * at once. A large file costs every look-up a read, so a level has at most three. The largest covers 2^31 records.
  */
 const LEVEL_SIZES = [1, 16, 64, 256, 1_024, 4_096, 16_384, 65_536];
 
@@ -43,8 +43,18 @@ export interface KeyFilesOptions {
   readonly fileRecords?: number | undefined;
   /** Disk space that key files leave free for appends. */
   readonly spareBytes?: number;
-  /** Distinguishes the files of another index from those of the key index, for which it is absent. */
-  readonly variant?: string;
+}
+
+/** What is known of a file without opening it. */
+export interface KeyFileFacts extends KeyLabel {
+  /** The number of its entries. */
+  readonly listedCount: number;
+  /** The lowest offset that it lists. */
+  readonly lowestOffset: number;
+}
+
+export function factsOf(run: SortedRun, label: KeyLabel): KeyFileFacts {
+  return { ...label, listedCount: run.footer.valueCount, lowestOffset: run.lowest };
 }
 
 /** A key file, which is opened when it is needed. */
@@ -53,8 +63,10 @@ export class StoredKeyFile implements Evictable {
   readonly end: number;
   readonly level: number;
   readonly #files: KeyFiles;
-  /** The number of records that it lists. Undefined until the file has been compared with the log, unless it is new. */
-  listedCount: number | undefined;
+  /** Undefined until the file has been compared with the log, unless it is new. */
+  facts: KeyFileFacts | undefined;
+  /** When the index has first seen it, or last tried to write it again. */
+  seenMs: number | undefined;
   /** False when records in its range are damaged: it is never written to the disk. */
   isWhole = true;
   /** It serves readers only until it has been made again. */
@@ -63,9 +75,9 @@ export class StoredKeyFile implements Evictable {
   missedCount = 0;
   /** Its bytes, if they are not on the disk. */
   unsaved: Uint8Array | undefined;
-  #opened: Promise<KeyFile> | undefined;
+  #opened: Promise<SortedRun> | undefined;
   /** The result of `#opened`, once it has been used, unless the file is unsaved. */
-  #open: KeyFile | undefined;
+  #open: SortedRun | undefined;
   /** See {@link whileClosed}. */
   #keptClosed: Promise<unknown> | undefined;
 
@@ -78,9 +90,9 @@ export class StoredKeyFile implements Evictable {
 
   /**
    * Opens the file, and keeps it open until `release` is called.
-   * @throws DamagedKeyFileError also when it is gone, or does not fit the topic
+   * @throws DamagedRunError also when it is gone, or does not fit the topic
    */
-  async use(): Promise<KeyFile> {
+  async use(): Promise<SortedRun> {
     for (;;) {
       if (this.#keptClosed !== undefined) await this.#keptClosed;
       this.#opened ??= this.#files.open(this);
@@ -102,22 +114,17 @@ export class StoredKeyFile implements Evictable {
     }
   }
 
-  /** @throws as {@link use} */
-  async find(hash: number, query: KeyQuery): Promise<number[]> {
-    const file = await this.use();
-    try {
-      return await file.find(hash, query);
-    } finally {
-      await file.release();
-    }
+  /** As {@link use}, if the file is open. */
+  tryUse(): SortedRun | undefined {
+    const file = this.#open;
+    if (!file?.use()) return undefined;
+    this.#files.memory.usedFile(this, file.memoryBytes);
+    return file;
   }
 
-  /** See `KeyFile.tryRuleOut`. Most files lack a given key, and this costs far less than {@link find}. */
-  tryRuleOut(hash: number): boolean {
-    const file = this.#open;
-    if (file === undefined || this.listedCount === undefined) return false;
-    this.#files.memory.usedFile(this, file.memoryBytes);
-    return file.tryRuleOut(hash);
+  /** Most files lack a given key, and this costs far less than a search. */
+  rulesOut(range: KeyRange): boolean {
+    return this.facts !== undefined && this.#open?.mayHave(range) === false;
   }
 
   evict(): void {
@@ -145,22 +152,10 @@ export class StoredKeyFile implements Evictable {
   }
 }
 
-function withoutTemporarySuffix(name: string): string {
-  return name.endsWith(TEMPORARY_SUFFIX) ? name.slice(0, -TEMPORARY_SUFFIX.length) : name;
-}
-
-function isMergeable({ listedCount, isWhole, isOutdated }: StoredKeyFile): boolean {
-  return listedCount !== undefined && isWhole && !isOutdated;
-}
-
-/** A file that was made of records. */
-interface NewFile {
-  readonly first: number;
-  readonly level: number;
-  readonly parts: readonly Uint8Array[];
-  readonly listedCount: number;
-  /** See `StoredKeyFile`. */
-  readonly isWhole: boolean;
+/** The transactions of a merged file have ended, so it lists no record that is aborted later. */
+function isMergeable({ facts, isWhole, isOutdated }: StoredKeyFile, removals: Removals): boolean {
+  if (facts === undefined || !isWhole || isOutdated) return false;
+  return facts.end <= removals.stableOffset && !removals.listsForgotten(facts);
 }
 
 /**
@@ -191,30 +186,8 @@ export class KeyFiles {
     this.#fileRecords = options.fileRecords ?? FILE_RECORDS;
   }
 
-  get variant(): string {
-    return this.#options.variant ?? "";
-  }
-
-  /** See `stampIdOf`. */
-  get stampId(): number {
-    return stampIdOf(this.#options.topic.id, this.variant);
-  }
-
-  /** The files of another index of the same topic. */
-  ofVariant(variant: string): KeyFiles {
-    return new KeyFiles({ ...this.#options, variant });
-  }
-
-  /** Deletes the files of the topic's indexes that are not used. */
-  async removeVariants(isUsed: (variant: string) => boolean): Promise<void> {
-    for (const name of await this.#options.fs.list(this.#options.dir)) {
-      const found = parseKeyFileName(withoutTemporarySuffix(name));
-      if (found !== undefined && !isUsed(found.variant)) await this.#remove(name);
-    }
-  }
-
-  #nameOf(first: number, level: number): string {
-    return keyFileName(first, level, this.variant);
+  get topicId(): number {
+    return this.#options.topic.id;
   }
 
   /** How many records a file covers. */
@@ -258,11 +231,9 @@ export class KeyFiles {
   async #load(): Promise<void> {
     const { fs, dir } = this.#options;
     for (const name of await fs.list(dir)) {
-      const found = parseKeyFileName(withoutTemporarySuffix(name));
-      if (found?.variant !== this.variant) continue;
-      const { first, level } = found;
-      const isAligned = level < this.levelCount && first === this.firstOf(first, level);
-      if (isAligned && !name.endsWith(TEMPORARY_SUFFIX))
+      if (!isOfKeyIndex(name)) continue;
+      const { first = 0, level = this.levelCount } = parseKeyFileName(name) ?? {};
+      if (level < this.levelCount && first === this.firstOf(first, level))
         this.#filesOf(level).set(first, new StoredKeyFile(this, first, level));
       else await this.#remove(name);
     }
@@ -271,34 +242,45 @@ export class KeyFiles {
     this.isLoaded = true;
   }
 
-  /** @throws DamagedKeyFileError */
-  async open(file: StoredKeyFile): Promise<KeyFile> {
+  /** @throws DamagedRunError */
+  async open(file: StoredKeyFile): Promise<SortedRun> {
     const { first, end, level, unsaved } = file;
     const { fs, dir } = this.#options;
     if (this.#isClosed) throw new ProglogError("DRAINING", "Cannot read a key file: it was closed");
-    if (!this.#has(file)) throw new DamagedKeyFileError("it was removed");
-    const path = joinPath(dir, this.#nameOf(first, level));
+    if (!this.#has(file)) throw new DamagedRunError("it was removed");
+    const path = joinPath(dir, keyFileName(first, level));
     try {
       const isSaved = unsaved === undefined;
       const bytes = isSaved ? await fs.open(path, { mode: "read" }) : bytesInMemory(unsaved);
-      const opened = await KeyFile.open(bytes, this.stampId, this.memory);
-      if (opened.footer.first === first && opened.footer.end === end) return opened;
-      await opened.close();
-      throw new DamagedKeyFileError("it indexes different records");
+      const opened = await SortedRun.open(bytes, this.memory.blocks);
+      try {
+        const label = labelOf(opened, this.topicId);
+        if (label.first === first && label.end === end) return opened;
+        throw new DamagedRunError("it indexes different records");
+      } catch (error) {
+        await opened.close();
+        throw error;
+      }
     } catch (cause) {
-      if (cause instanceof DamagedKeyFileError) throw cause;
-      throw new DamagedKeyFileError("it cannot be read", { cause });
+      if (cause instanceof DamagedRunError) throw cause;
+      throw new DamagedRunError("it cannot be read", { cause });
     }
   }
 
   /**
    * Adds a file, in place of those that it covers. If it is not written, it stays in memory as long as there is room.
+   * @param isWhole see `StoredKeyFile`
    * @returns false if there was no place for it, or the disk has refused it
    */
-  async add({ first, level, parts, listedCount, isWhole }: NewFile): Promise<boolean> {
-    const generation = this.#generation;
+  async add(
+    facts: KeyFileFacts,
+    level: number,
+    parts: readonly Uint8Array[],
+    isWhole: boolean,
+  ): Promise<boolean> {
+    const [generation, { first }] = [this.#generation, facts];
     const file = new StoredKeyFile(this, first, level);
-    file.listedCount = listedCount;
+    file.facts = facts;
     file.isWhole = isWhole;
     const sizeBytes = parts.reduce((sum, part) => sum + part.length, 0);
     if (isWhole && (await this.#save(file, sizeBytes, [parts]))) return true;
@@ -310,102 +292,116 @@ export class KeyFiles {
     return !isWhole;
   }
 
-  /**
-   * Starts every merge whose parts are there, and those that become possible by them.
-   * @param startOffset of the topic: older files are not needed
-   */
-  merge(startOffset: number): void {
+  /** Starts every merge whose parts are there, and those that become possible by them. */
+  merge(removals: Removals): void {
     for (const last of this.all()) {
       const level = last.level + 1;
       if (level === this.levelCount || last.end !== this.firstOf(last.end, level)) continue;
       const first = this.firstOf(last.first, level);
-      const name = this.#nameOf(first, level);
-      if (this.#merges.has(name) || !this.#partsOf(first, level, startOffset)) continue;
-      const merging = this.memory
-        .merge(level, () => this.#mergeTo(first, level, startOffset))
-        .catch((error: unknown) => {
-          if (!this.#isClosed) this.#options.logger.warn("Failed to merge key files", {}, error);
-        })
-        .then((isMerged) => {
-          this.#merges.delete(name);
-          if (isMerged) this.merge(startOffset);
-        });
-      this.#merges.set(name, merging);
+      this.#startJoin(first, level, removals, () => this.#partsOf(first, level, removals));
     }
+  }
+
+  /** Starts to write a file again, without the records that were trimmed. */
+  renew(file: StoredKeyFile, removals: Removals): void {
+    const isFit = () => this.#has(file) && isMergeable(file, removals);
+    this.#startJoin(file.first, file.level, removals, () => (isFit() ? [file] : undefined));
+  }
+
+  /** @param partsOf called again when the turn has come */
+  #startJoin(
+    first: number,
+    level: number,
+    removals: Removals,
+    partsOf: () => StoredKeyFile[] | undefined,
+  ): void {
+    const name = keyFileName(first, level);
+    if (this.#isClosed || this.#merges.has(name) || partsOf() === undefined) return;
+    const merging = this.memory
+      .merge(level, async () => {
+        const parts = this.#isClosed ? undefined : partsOf();
+        return parts !== undefined && (await this.#join(parts, first, level, removals));
+      })
+      .catch((error: unknown) => {
+        if (!this.#isClosed) this.#options.logger.warn("Failed to merge key files", {}, error);
+      })
+      .then((isMerged) => {
+        this.#merges.delete(name);
+        if (isMerged) this.merge(removals);
+      });
+    this.#merges.set(name, merging);
   }
 
   /** The files to be merged into one of that level. Undefined if one of them is missing or not fit. */
-  #partsOf(first: number, level: number, startOffset: number): StoredKeyFile[] | undefined {
+  #partsOf(first: number, level: number, removals: Removals): StoredKeyFile[] | undefined {
     const [end, step] = [first + this.recordsOf(level), this.recordsOf(level - 1)];
     const parts: StoredKeyFile[] = [];
-    for (let at = Math.max(first, this.firstOf(startOffset, level - 1)); at < end; at += step) {
+    const start = Math.max(first, this.firstOf(removals.startOffset, level - 1));
+    for (let at = start; at < end; at += step) {
       const part = this.#levels[level - 1]?.get(at);
-      if (part === undefined || !isMergeable(part)) return undefined;
+      if (part === undefined || !isMergeable(part, removals)) return undefined;
       parts.push(part);
     }
-    return parts.length === 0 || this.#isClosed ? undefined : parts;
+    return parts.length === 0 ? undefined : parts;
   }
 
-  /** @returns false when there is nothing to merge, or it has failed */
-  async #mergeTo(first: number, level: number, startOffset: number): Promise<boolean> {
-    const parts = this.#partsOf(first, level, startOffset);
-    return parts !== undefined && (await this.#join(parts, first, level, startOffset));
-  }
-
-  /** Writes the lists of `parts` to one file, which replaces them. @returns false when that has failed */
+  /** Writes the entries of `parts` to one file, which replaces them. @returns false when that has failed */
   async #join(
     parts: readonly StoredKeyFile[],
     first: number,
     level: number,
-    startOffset: number,
+    removals: Removals,
   ): Promise<boolean> {
-    const { stampId } = this;
     const generation = this.#generation;
-    const files: KeyFile[] = [];
+    const merged = new StoredKeyFile(this, first, level);
+    const all = parts.flatMap(({ facts }) => facts ?? []);
+    const { keeps, basis } = removals.filterOf(all);
+    const lastTimeUs = all.findLast((facts) => facts.lastTimeUs > 0)?.lastTimeUs ?? 0;
+    const label = { topicId: this.topicId, first, end: merged.end, lastTimeUs, ...basis };
+    const runs: SortedRun[] = [];
     const release = async () => {
-      for (const file of files.splice(0)) await file.release();
+      for (const run of runs.splice(0)) await run.release();
     };
     try {
-      for (const part of parts) files.push(await part.use());
+      for (const part of parts) runs.push(await part.use());
       if (generation !== this.#generation) return false;
-      const merged = new StoredKeyFile(this, first, level);
-      // Without the trimmed records, it may list fewer.
-      merged.listedCount = files.reduce((sum, { footer }) => sum + footer.records, 0);
-      const lastTimeUs = files.findLast(({ footer }) => footer.lastTimeUs > 0)?.footer.lastTimeUs;
-      const range = { first, end: merged.end, lastTimeUs: lastTimeUs ?? 0 };
-      const blocks = files.reduce((sum, { footer }) => sum + footer.blocks, 0);
       const content = async function* () {
-        yield* mergeKeyFiles(files, stampId, range, startOffset);
+        const writer = writerOf(label);
+        yield* mergeRuns(runs, writer, keeps);
+        merged.facts = { ...label, listedCount: writer.valueCount, lowestOffset: writer.lowest };
         // The result may take the name of its part.
         await release();
       };
-      return await this.#save(merged, blocks * STORED_BLOCK_BYTES, content());
+      const sizeBytes = runs.reduce((sum, { footer }) => sum + footer.sectionsBytes, 0);
+      return await this.#save(merged, sizeBytes, content());
     } catch (error) {
-      if (!(error instanceof DamagedKeyFileError)) throw error;
-      if (error instanceof UnsortedKeyFileError)
-        await this.dropDamaged(elementAt(parts, files.indexOf(error.file)), error);
-      else for (const part of parts) await this.inspect(part, (file) => file.check());
+      if (!(error instanceof DamagedRunError)) throw error;
+      for (const part of parts) await this.inspect(part, (run) => run.check());
       return false;
     } finally {
       await release();
     }
   }
 
-  /** Calls `check` with the open file. If either fails with DamagedKeyFileError, it drops the file and returns false. */
-  async inspect(file: StoredKeyFile, check: (opened: KeyFile) => Promise<void>): Promise<boolean> {
+  /** Calls `work` with the open file. If either fails with DamagedRunError, it drops the file and returns false. */
+  async inspect(file: StoredKeyFile, work: (run: SortedRun) => unknown): Promise<boolean> {
     try {
-      const opened = await file.use();
-      await check(opened).finally(() => opened.release());
+      const run = file.tryUse() ?? (await file.use());
+      try {
+        await work(run);
+      } finally {
+        await run.release();
+      }
       return true;
     } catch (error) {
-      if (!(error instanceof DamagedKeyFileError)) throw error;
+      if (!(error instanceof DamagedRunError)) throw error;
       await this.dropDamaged(file, error);
       return false;
     }
   }
 
   /**
-   * Reads all files from the disk, and drops the damaged ones. A file without a stamp is written again with one.
+   * Reads all files from the disk, and drops the damaged ones.
    * @param pace called with the bytes of each read. It may pause, or end the work by throwing
    * @returns false if a file was dropped
    */
@@ -423,32 +419,30 @@ export class KeyFiles {
   async #scrub(file: StoredKeyFile, pace: (bytes: number) => Promise<void>): Promise<boolean> {
     // An open file would not read its footer and directory again.
     await file.close();
-    let [isDone, isStamped] = [false, false];
-    for (let number = 0; !isDone; number += 1) {
+    for (let section = 0, isDone = false; !isDone; section += 1) {
       let bytes = 0;
-      const isThere = await this.inspect(file, async (opened) => {
-        if (number < opened.sectionCount) bytes = await opened.checkSection(number);
+      const isThere = await this.inspect(file, async (run) => {
         // Opening has read the directory and the footer.
-        if (number === 0) bytes += opened.memoryBytes;
-        isDone = number + 1 >= opened.sectionCount;
-        isStamped = opened.footer.stamp !== NO_STAMP;
+        if (section === 0) bytes = run.memoryBytes;
+        isDone = section + 1 >= run.sectionCount;
+        if (section >= run.sectionCount) return;
+        await run.checkSection(section);
+        bytes += run.sectionBytes(section);
       });
       if (!isThere) return false;
       await pace(bytes);
     }
-    if (!isStamped && isMergeable(file))
-      await this.memory.merge(file.level, () => this.#join([file], file.first, file.level, 0));
     return true;
   }
 
   /** Removes a file that cannot be used. It is made again like any missing one. */
-  async dropDamaged(file: StoredKeyFile, damage: DamagedKeyFileError): Promise<void> {
+  async dropDamaged(file: StoredKeyFile, damage: DamagedRunError): Promise<void> {
     const { dir, logger, topic } = this.#options;
-    // A file that was merged or trimmed meanwhile, or is of another version, is not damaged.
-    if (this.#has(file) && !(damage instanceof ForeignKeyFileError)) {
+    // A file that was merged or trimmed meanwhile, or is obsolete, is not damaged.
+    if (this.#has(file) && !(damage instanceof ObsoleteRunError)) {
       const fields = {
         topic: topic.name,
-        file: joinPath(dir, this.#nameOf(file.first, file.level)),
+        file: joinPath(dir, keyFileName(file.first, file.level)),
       };
       logger.warn("Dropped an unusable key file; it will be rebuilt", fields, damage);
     }
@@ -460,7 +454,7 @@ export class KeyFiles {
     // Otherwise its name may belong to a newer file.
     const isListed = this.#has(file);
     this.forget(file);
-    const name = this.#nameOf(file.first, file.level);
+    const name = keyFileName(file.first, file.level);
     await Promise.all([file.close(), isListed && this.#remove(name)]);
   }
 
@@ -529,7 +523,7 @@ export class KeyFiles {
    * @returns false when that failed. The topic does not need the file, so the server continues
    */
   async #save(file: StoredKeyFile, sizeBytes: number, content: Content): Promise<boolean> {
-    const name = this.#nameOf(file.first, file.level);
+    const name = keyFileName(file.first, file.level);
     if (this.#isClosed || this.#writes.has(name)) return false;
     const generation = this.#generation;
     const save = async () => {
@@ -537,7 +531,7 @@ export class KeyFiles {
         await this.#write(file, sizeBytes, content);
       } catch (error) {
         await this.#remove(name + TEMPORARY_SUFFIX);
-        if (error instanceof DamagedKeyFileError) throw error;
+        if (error instanceof DamagedRunError) throw error;
         if (generation === this.#generation) this.#warn(name, error);
         return false;
       }
@@ -559,7 +553,7 @@ export class KeyFiles {
 
   async #write({ first, level }: StoredKeyFile, sizeBytes: number, content: Content) {
     const { fs, dir, spareBytes = 0 } = this.#options;
-    const name = this.#nameOf(first, level);
+    const name = keyFileName(first, level);
     // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
     const isSynced = level > 0;
     const generation = this.#generation;

@@ -1,69 +1,60 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
+import type { Clock } from "../../base/environment.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
+import type { Log } from "../../storage/log.ts";
+import {
+  DamagedRunError,
+  type KeyRange,
+  ObsoleteRunError,
+} from "../../storage/sorted-runs/run-format.ts";
+import { Selection, type SortedKeys } from "../../storage/sorted-runs/selection.ts";
+import { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
+import { KEY_INDEX_OFF } from "../definitions/settings.ts";
 import { KeyWaiters } from "../reading/key-waiters.ts";
 import type { PartitionReader } from "../reading/reader.ts";
-import { HASHED_RECORDS, type HashRecords, KEYLESS, type KeyHash } from "../records/key-hash.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import { KeyEntries } from "./key-entries.ts";
-import type { KeyQuery } from "./key-file.ts";
-import type { KeyFiles, StoredKeyFile } from "./key-files.ts";
-import { DamagedKeyFileError, toFileHash } from "./key-format.ts";
+import { factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
+import { addRecord, labelOf, writerOf } from "./key-format.ts";
+import type { KeyMatches, KeyQuery, OffsetRange, UNKNOWN, WaitForIndex } from "./key-query.ts";
+import { KeySearch, type Part, type Parts } from "./key-search.ts";
 import { fitsLog, lastTimeIn, type Source } from "./last-record.ts";
 import type { Evictable } from "./memory.ts";
-import { RecentKeys } from "./recent-keys.ts";
+import { KeyBuffer, NewestKeys } from "./newest-keys.ts";
+import { Removals } from "./removals.ts";
 import { UnindexedOffsets } from "./unindexed-offsets.ts";
-
-/** Key files that one look-up reads at the same time. */
-const READS_MAX = 8;
 
 /** The limits of one read while a key file is built. */
 const READ_BYTES = MIB;
 
 /** See {@link KeyIndex.isFarBehind}. */
-const FAR_FILES = 4;
+const FAR_FILES = 8;
 
-/** If files are written more slowly than records arrive, the keys in memory are dropped at this number: 4 to 7 MB. */
+/** If files are written more slowly than records arrive, the keys in memory are dropped at one of these sizes. */
 const RECENT_RECORDS_MAX = 2 ** 19;
+const RECENT_BYTES_MAX = 24 * MIB;
 
-/** The memory of a record's key, with its place in a table. */
-const RECENT_RECORD_BYTES = 14;
+/** The typical memory of a record's key. */
+const RECENT_RECORD_BYTES = 40;
 
-/**
- * The files are made again if the topic has fewer bytes than this for each record that they list. No record is smaller than
- * twice this size, so at least half of them have been removed.
- */
-const LISTED_RECORD_BYTES_MIN = 14;
+/** A file that lists removed records is kept for a second for every so many entries, which bounds the work of replacing it. */
+const ENTRIES_PER_KEPT_SECOND = 20_000;
 
 /** About so many records can be indexed in the time that it takes to read a single one. */
 const SCANNED_PER_SEARCHED = 100;
 
-/** Shared by all calls, which are synchronous. */
-const hashes = new Int32Array(2 * HASHED_RECORDS);
-
-/** Offsets of records that may have a key. */
-export interface KeyMatches {
-  readonly offsets: readonly number[];
-  /** Where to continue: none is missing between the start and here. */
-  readonly resumeOffset: number;
-  /** Set if the search has stopped at records that are being indexed. It can continue when this has resolved. */
-  readonly indexing?: Promise<void> | undefined;
-}
-
-/** Whether the topic has every replica keep an index, leaves that to a replica's first search, or has turned the index off. */
-export type IndexUse = "kept" | "on-demand" | "off";
-
 export interface KeyIndexOptions extends Source {
   readonly files: KeyFiles;
-  /** See `indexed-hashes.ts`. */
-  readonly hash: HashRecords;
-  readonly use: () => IndexUse;
-  /** Called at the first search. */
+  readonly log: Pick<Log, "compacted">;
+  readonly clock: Clock;
+  /** Whether the replica's files may have records that the topic has erased. */
+  readonly hasErasedRecords: () => boolean;
+  /** Called at the first read by key. */
   readonly onFirstRead?: (() => void) | undefined;
 }
 
@@ -71,8 +62,8 @@ export interface KeyIndexOptions extends Source {
 export type Pace = () => Promise<void>;
 
 /**
- * Finds the records of a key in one topic. It may name records that are gone, open or aborted, or that have another key,
- * so readers compare the keys in the records. It never misses one.
+ * Finds the records of a key or prefix in one topic, and its tombstones. It may name records that are gone, open, aborted or
+ * corrupt, so readers compare the keys in the records. It misses none but aborted ones.
  *
  * The keys of the newest records are in memory, and become a key file when there are enough. Other files are made of the
  * log: by {@link catchUp}, or by a reader that needs one earlier. A topic that is not read by key has neither.
@@ -80,14 +71,17 @@ export type Pace = () => Promise<void>;
  * If the topic has turned its index off, searches work in the same way. But what they collect is only a cache in memory: it
  * is never saved, and no files are made of new records.
  */
-export class KeyIndex implements Evictable {
+export class KeyIndex implements Evictable, Parts {
   readonly waiters = new KeyWaiters();
+  readonly removals: Removals;
+  readonly unindexed = new UnindexedOffsets();
+  readonly #search: KeySearch;
   readonly #options: KeyIndexOptions;
   readonly #files: KeyFiles;
   readonly #reader: PartitionReader;
   readonly #state: PartitionState;
   /** All records from its first offset to the end of the topic; undefined until it is needed, and after an eviction. */
-  #recent: RecentKeys | undefined;
+  #recent: NewestKeys | undefined;
   #loadingRecent: Promise<void> | undefined;
   /** Files that are being made, or will be when other topics' are done, by first offset. False: it was not saved. */
   readonly #builds = new Map<number, Promise<boolean>>();
@@ -101,10 +95,9 @@ export class KeyIndex implements Evictable {
   #generation = 0;
   #hasCaughtUp = false;
   #isClosed = false;
-  readonly #unindexed = new UnindexedOffsets();
   /** Offset of the first record that was passed to the last {@link appended}. */
   appendedFrom = 0;
-  /** Whether this replica has been searched since it was opened, or since the index was last off. */
+  /** Whether this replica has been read by key since it was opened, or since the index was last off. */
   #wasRead = false;
   /** The topic's use of the index, as of the last {@link followState}. */
   #isOff = false;
@@ -116,17 +109,20 @@ export class KeyIndex implements Evictable {
     this.#files = options.files;
     this.#reader = options.reader;
     this.#state = options.state;
+    this.removals = new Removals(options.state, options.log);
+    this.#search = new KeySearch(this, options.state, options.files.memory, options.clock);
     // A crash may have left files of an index that is off.
     this.followState();
   }
 
   /**
    * Deletes the index if the topic has turned it off, and the cache of its searches when that ends. It must be called after
-   * every change of its use.
+   * every change of the settings, of the flag `isReadByKey`, or of the result of `hasErasedRecords`.
    * @returns whether the deletion has begun
    */
   followState(): boolean {
-    const [isOff, { isKept }] = [this.#options.use() === "off", this];
+    const { isKept } = this;
+    const isOff = !isKept && this.#state.settings.keyIndex === KEY_INDEX_OFF;
     // A replica that gets a snapshot may have missed the whole time in which the index was off.
     const mustFree = isOff !== this.#isOff || (this.#isKept && !isKept);
     [this.#isOff, this.#isKept] = [isOff, isKept];
@@ -136,14 +132,16 @@ export class KeyIndex implements Evictable {
     return true;
   }
 
-  /** See `KeyFilesOptions.variant`. */
-  get variant(): string {
-    return this.#files.variant;
+  /** Whether every replica keeps the index. An erasure needs it for its tombstones. */
+  get isKept(): boolean {
+    const { settings, isReadByKey } = this.#state;
+    return isReadByKey || settings.eraseDeletedKeys === 1 || this.#options.hasErasedRecords();
   }
 
-  /** Whether every replica keeps the index. */
-  get isKept(): boolean {
-    return this.#options.use() === "kept";
+  /** Whether only this replica knows that the topic is read by key. */
+  get hasUnannouncedRead(): boolean {
+    const { settings, isReadByKey } = this.#state;
+    return this.#wasRead && !isReadByKey && settings.keyIndex !== KEY_INDEX_OFF;
   }
 
   /** Whether the index is to be kept current. */
@@ -185,22 +183,21 @@ export class KeyIndex implements Evictable {
   appended(records: RecordSpans, firstOffset: number): void {
     this.appendedFrom = firstOffset;
     const recent = this.#recent;
-    if (recent === undefined) {
-      if (!this.waiters.isEmpty) this.waiters.allAppended(records, this.#options.hash);
-      return;
+    if (recent !== undefined) {
+      const isTooFar = firstOffset + records.count - recent.firstOffset > RECENT_RECORDS_MAX;
+      if (recent.nextOffset !== firstOffset || isTooFar || recent.bytes > RECENT_BYTES_MAX)
+        this.evict();
+      else {
+        recent.add(records);
+        this.#files.memory.resized(this, recent.bytes);
+        this.#saveRecent(recent);
+      }
     }
-    recent.add(records, this.waiters.isEmpty ? undefined : this.waiters);
-    const hasMissed = recent.nextOffset !== firstOffset + records.count;
-    if (hasMissed || recent.nextOffset - recent.firstOffset > RECENT_RECORDS_MAX) {
-      this.evict();
-      return;
-    }
-    this.#files.memory.resized(this, recent.bytes);
-    this.#saveRecent(recent);
+    this.waiters.appended(records);
   }
 
   /** Makes files of the keys in memory, as far as they fill one. */
-  #saveRecent(recent: RecentKeys): void {
+  #saveRecent(recent: NewestKeys): void {
     const records = this.#files.recordsOf(0);
     while (this.#recent === recent && this.#nextFirst + records <= recent.nextOffset) {
       if (this.#isOff) {
@@ -222,16 +219,13 @@ export class KeyIndex implements Evictable {
 
   /**
    * Takes one step toward an index that needs no scan: it checks a file, loads the newest keys, or makes a file.
-   * @param topicBytes the decoded size of the topic
    * @returns "stuck" if a file could not be saved
    */
-  async catchUp(topicBytes: number, pace: Pace): Promise<"current" | "advanced" | "stuck"> {
+  async catchUp(pace: Pace): Promise<"current" | "advanced" | "stuck"> {
     const [files, state] = [this.#files, this.#state];
     await files.load();
     // After a restart, the log may not have reached the end of a file again.
-    const unchecked = files
-      .all()
-      .find(({ listedCount, end }) => listedCount === undefined && end <= state.nextOffset);
+    const unchecked = files.all().find(({ facts, end }) => !facts && end <= state.nextOffset);
     if (unchecked !== undefined) {
       await this.#check(unchecked);
       return "advanced";
@@ -239,7 +233,7 @@ export class KeyIndex implements Evictable {
     const recentBytes = (state.nextOffset - this.#filesEnd + 1) * RECENT_RECORD_BYTES;
     if (this.#recent === undefined && files.memory.canSpare(recentBytes))
       await this.#loadRecent(pace);
-    this.#outdateIfMostlyGone(topicBytes);
+    this.#followRemovals();
     const first = this.#firstMissing();
     this.#hasCaughtUp ||= first === undefined || this.missingCount === 0;
     if (first === undefined) return await this.#saveRefused();
@@ -249,35 +243,38 @@ export class KeyIndex implements Evictable {
   /** Writes a file that is only in memory because the disk has refused it. */
   async #saveRefused(): Promise<"current" | "advanced" | "stuck"> {
     const file = this.#files.visible().find(({ unsaved, isWhole }) => unsaved && isWhole);
-    if (file?.unsaved === undefined) return "current";
-    const { first, level, unsaved, listedCount = 0 } = file;
-    const isSaved = await this.#files.add({
-      first,
-      level,
-      parts: [unsaved],
-      listedCount,
-      isWhole: true,
-    });
-    if (isSaved) this.#files.merge(this.#state.startOffset);
-    return isSaved ? "advanced" : "stuck";
+    if (file?.unsaved === undefined || file.facts === undefined) return "current";
+    return (await this.#files.add(file.facts, file.level, [file.unsaved], true))
+      ? "advanced"
+      : "stuck";
   }
 
-  /** Files keep listing the records that compaction removes, so they would outgrow a topic with few keys. */
-  #outdateIfMostlyGone(topicBytes: number): void {
-    const all = this.#files.all().filter(({ end }) => end > this.#state.startOffset);
-    if (all.some(({ isOutdated }) => isOutdated)) return;
-    const listedCount = all.reduce((sum, file) => sum + (file.listedCount ?? 0), 0);
-    if (listedCount <= topicBytes / LISTED_RECORD_BYTES_MIN + this.#files.recordsOf(1)) return;
-    for (const file of all) file.isOutdated = true;
+  /** Has the files replaced that list removed records, and starts the merges that have waited for transactions. */
+  #followRemovals(): void {
+    const [files, { removals }] = [this.#files, this];
+    const nowMs = this.#options.clock.monotonicMs();
+    files.merge(removals);
+    for (const file of files.visible()) {
+      const { facts } = file;
+      if (facts === undefined) continue;
+      file.seenMs ??= nowMs;
+      file.isOutdated ||= removals.listsForgotten(facts);
+      const keptMs = 1_000 * Math.floor(facts.listedCount / ENTRIES_PER_KEPT_SECOND);
+      if (nowMs < file.seenMs + keptMs) continue;
+      file.isOutdated ||= removals.listsCompacted(facts);
+      if (facts.lowestOffset >= removals.startOffset) continue;
+      file.seenMs = nowMs;
+      files.renew(file, removals);
+    }
   }
 
   /** A reader has found none of these records. A file is made again when such searches have cost as much as that does. */
   noteRemoved(offsets: readonly number[]): void {
     for (const offset of offsets) {
       const file = this.#files.at(offset);
-      if (file?.listedCount === undefined) continue;
+      if (file?.facts === undefined) continue;
       file.missedCount += 1;
-      if (file.missedCount * SCANNED_PER_SEARCHED > file.listedCount) file.isOutdated = true;
+      if (file.missedCount * SCANNED_PER_SEARCHED > file.facts.listedCount) file.isOutdated = true;
     }
   }
 
@@ -288,101 +285,96 @@ export class KeyIndex implements Evictable {
     for (let first = files.firstOf(this.#state.startOffset); first < filesEnd; ) {
       const end = first + files.recordsOf(0);
       const file = files.at(first, "skip");
-      const isPassed = end <= this.#state.startOffset || this.#unindexed.hasAnyBetween(first, end);
+      const isPassed = end <= this.#state.startOffset || this.unindexed.hasAnyBetween(first, end);
       if (file === undefined && !isPassed) return first;
       first = file?.end ?? end;
     }
     return undefined;
   }
 
-  /** False when no record at or after `offset` has this hash. True also when that is not known at once. */
-  mayHaveFrom(hash: KeyHash, offset: number): boolean {
-    if (offset >= this.#state.nextOffset) return false;
-    if (this.#unindexed.hasAnyBetween(offset, this.#state.nextOffset)) return true;
-    const recent = this.#recent;
-    const isKnown = recent !== undefined && offset >= recent.firstOffset;
-    return !isKnown || recent.latest(hash, offset) !== undefined;
+  /** False when no record at or after `offset` is in the range. True also when that is not known at once. */
+  mayHaveFrom(range: KeyRange, offset: number): boolean {
+    const [recent, { nextOffset }] = [this.#recent, this.#state];
+    if (offset >= nextOffset) return false;
+    if (recent === undefined || offset < recent.firstOffset) return true;
+    if (this.unindexed.hasAnyBetween(offset, nextOffset)) return true;
+    const selection = new Selection(offset, nextOffset, 1, false);
+    for (let at = offset; at < selection.before; at = recent.at(at).end)
+      recent.at(at).keys.select(range, selection);
+    return selection.finish().length > 0;
+  }
+
+  /** A reader wants records by their key, so the index is kept from now on. Searches for an erasure do not count. */
+  noteRead(): void {
+    if (this.#wasRead || this.#state.settings.keyIndex === KEY_INDEX_OFF) return;
+    this.#wasRead = true;
+    this.#options.onFirstRead?.();
   }
 
   /**
-   * Offsets of records whose key has this hash. It does not wait for records to be indexed, so it may have to be
+   * The offsets that are listed in a range of `key-format.ts`. It does not wait for records to be indexed, so it may have to be
    * called again from `resumeOffset`. It stops at an offset that has been trimmed meanwhile, which the caller must check.
    *
    * @param query within the topic
    * @throws DRAINING
    */
-  async find(wanted: KeyHash, query: KeyQuery): Promise<KeyMatches> {
-    return this.#withDamaged(await this.#find(wanted, query), query);
+  async find(range: KeyRange, query: KeyQuery): Promise<KeyMatches> {
+    if (!this.#files.isLoaded) await this.#files.load();
+    return await this.#search.find(range, query);
   }
 
-  /** Readers that come to a damaged record report it, if it was not repaired meanwhile. */
-  #withDamaged(matches: KeyMatches, query: KeyQuery): KeyMatches {
-    const { offsets, resumeOffset } = matches;
-    const { newestFirst, max } = query;
-    const [from, before] = newestFirst ? [resumeOffset, query.before] : [query.from, resumeOffset];
-    if (!this.#unindexed.hasAnyBetween(from, before)) return matches;
-    const all = [...new Set([...offsets, ...this.#unindexed.find({ ...query, from, before })])];
-    all.sort((one, other) => (newestFirst ? other - one : one - other));
-    const last = all[max - 1];
-    if (last === undefined) return { offsets: all, resumeOffset };
-    return { offsets: all.slice(0, max), resumeOffset: newestFirst ? last : last + 1 };
+  /**
+   * For each of these single keys, the last committed offset that is listed within `offsets`, or -1. It reads no record, and
+   * ignores {@link unindexed}.
+   * @throws DRAINING
+   */
+  async findLast(
+    keys: readonly KeyRange[],
+    offsets: OffsetRange,
+    wait: WaitForIndex,
+  ): Promise<number[] | typeof UNKNOWN> {
+    if (!this.#files.isLoaded) await this.#files.load();
+    return await this.#search.findLast(keys, offsets, wait);
   }
 
-  async #find(wanted: KeyHash, query: KeyQuery): Promise<KeyMatches> {
-    if (!this.#wasRead && !this.#isOff) {
-      this.#wasRead = true;
-      this.#options.onFirstRead?.();
+  partAt(offset: number): Part | undefined {
+    this.#refuseClosed();
+    const recent = this.#recent;
+    if (recent === undefined || offset < recent.firstOffset) return this.#files.at(offset);
+    this.#files.memory.used(this, recent.bytes);
+    return recent.at(offset);
+  }
+
+  index(offset: number): Promise<void> {
+    const first = this.#files.firstOf(offset);
+    const isRecent = first + this.#files.recordsOf(0) > this.#state.nextOffset;
+    if (!isRecent) this.#files.memory.scanWaitCount += 1;
+    return this.#waitFor(isRecent ? this.#loadRecent() : this.#make(first));
+  }
+
+  async use(part: Part, isExact: boolean, work: (keys: SortedKeys) => unknown): Promise<boolean> {
+    const [files, { removals }] = [this.#files, this];
+    if (part instanceof KeyBuffer) {
+      await work(part.keys);
+      if (!isExact || !removals.listsForgotten(part.facts)) return true;
+      this.evict();
+      return false;
     }
-    await this.#files.load();
-    const offsets: number[] = [];
-    const { newestFirst, from, before, max } = query;
-    let at = newestFirst ? before : from;
-    while (offsets.length < max && (newestFirst ? at > from : at < before)) {
-      this.#refuseClosed();
-      // The record to be searched next.
-      const next = newestFirst ? at - 1 : at;
-      if (next < this.#state.startOffset) break;
-      const recent = this.#recent;
-      const isInMemory = recent !== undefined && next >= recent.firstOffset;
-      const nearest = isInMemory ? undefined : this.#files.at(next);
-      if (nearest?.tryRuleOut(toFileHash(wanted))) {
-        at = newestFirst ? Math.max(from, nearest.first) : Math.min(before, nearest.end);
-        continue;
-      }
-      const rest = {
-        newestFirst,
-        max: max - offsets.length,
-        ...(newestFirst ? { from, before: at } : { from: at, before }),
-      };
-      if (isInMemory) {
-        const since = Math.max(rest.from, recent.firstOffset);
-        const found = newestFirst
-          ? recent.newestFirst(wanted, since, rest.before, rest.max)
-          : recent.oldestFirst(wanted, since, rest.before, rest.max);
-        offsets.push(...found);
-        at = newestFirst ? since : before;
-        this.#files.memory.used(this, recent.bytes);
-        continue;
-      }
-      const files = this.#filesFrom(next, rest);
-      if (files.length > 0) {
-        const found = await this.#findIn(files, toFileHash(wanted), rest);
-        if (found === undefined) continue; // one was damaged
-        offsets.push(...found);
-        const last = files.at(-1);
-        at = newestFirst ? Math.max(from, last?.first ?? 0) : Math.min(before, last?.end ?? 0);
-        continue;
-      }
-      const first = this.#files.firstOf(next);
-      const isRecent = first + this.#files.recordsOf(0) > this.#state.nextOffset;
-      if (!isRecent) this.#files.memory.scanWaitCount += 1;
-      const indexing = this.#waitFor(isRecent ? this.#loadRecent() : this.#make(first));
-      indexing.catch(() => {}); // a search that waits for it gets the error
-      return { offsets, resumeOffset: at, indexing };
+    if (!((part.facts || (await this.#check(part))) && (await files.inspect(part, work)))) {
+      // A file that a merge has replaced meanwhile is no loss.
+      if (files.at(part.first) === undefined) this.#hasCaughtUp = false;
+      return false;
     }
-    const last = offsets.at(-1);
-    if (offsets.length < max || last === undefined) return { offsets, resumeOffset: at };
-    return { offsets, resumeOffset: newestFirst ? last : last + 1 };
+    if (!isExact || !removals.listsForgotten(part.facts!)) return true;
+    await files.dropDamaged(part, new ObsoleteRunError("it may list aborted records"));
+    return false;
+  }
+
+  async indexAgain(offset: number): Promise<void> {
+    await this.#reader.readKept(offset, { recordsMax: 1, bytesMax: 1, endOffset: offset + 1 });
+    this.#forget();
+    this.unindexed.clear();
+    for (const file of this.#files.all()) if (!file.isWhole) file.evict();
   }
 
   async #waitFor(work: Promise<unknown>): Promise<void> {
@@ -396,10 +388,16 @@ export class KeyIndex implements Evictable {
 
   /** Another server's snapshot has replaced the state. */
   reset(): void {
-    this.#generation += 1;
+    this.#forget();
     this.#hasCaughtUp = false;
-    this.evict();
     this.waiters.wakeAll();
+  }
+
+  /** Drops what is in memory, and what is being read. */
+  #forget(): void {
+    this.#generation += 1;
+    this.#search.prefixes.clear();
+    this.evict();
   }
 
   /** The records in memory are read again when they are needed. */
@@ -416,7 +414,7 @@ export class KeyIndex implements Evictable {
 
   /** All records below `offset` are gone. */
   async freeBefore(offset: number): Promise<void> {
-    this.#unindexed.dropBefore(offset);
+    this.unindexed.dropBefore(offset);
     await this.#files.dropBefore(offset);
   }
 
@@ -434,6 +432,7 @@ export class KeyIndex implements Evictable {
   /** Ends what is being made. Does not wait for other topics. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.#search.prefixes.clear();
     this.evict();
     await Promise.allSettled([this.#freeing, this.#loadingRecent, ...this.#running]);
     await this.#files.close();
@@ -444,54 +443,14 @@ export class KeyIndex implements Evictable {
       throw new ProglogError("DRAINING", "Cannot read by key: the topic is closed");
   }
 
-  /** Files to be searched, in their order, up to the first that is missing or that memory covers. */
-  #filesFrom(next: number, { from, before, newestFirst, max }: KeyQuery): StoredKeyFile[] {
-    const files: StoredKeyFile[] = [];
-    const recentFirst = this.#recent?.firstOffset ?? Number.POSITIVE_INFINITY;
-    const countMax = Math.min(READS_MAX, max);
-    let offset = next;
-    while (offset >= from && offset < before && offset < recentFirst && files.length < countMax) {
-      const file = this.#files.at(offset);
-      if (file === undefined) break;
-      files.push(file);
-      offset = newestFirst ? file.first - 1 : file.end;
-    }
-    return files;
-  }
-
-  /** @returns undefined when a file was damaged, and is dropped */
-  async #findIn(
-    files: readonly StoredKeyFile[],
-    fileHash: number,
-    query: KeyQuery,
-  ): Promise<number[] | undefined> {
-    const search = async (file: StoredKeyFile): Promise<number[] | undefined> => {
-      if (file.listedCount === undefined && !(await this.#check(file))) return undefined;
-      try {
-        return await file.find(fileHash, query);
-      } catch (error) {
-        if (!(error instanceof DamagedKeyFileError)) throw error;
-        // A file that a merge has replaced meanwhile is no loss.
-        if (this.#files.at(file.first) === file) this.#hasCaughtUp = false;
-        await this.#files.dropDamaged(file, error);
-        return undefined;
-      }
-    };
-    const found: number[] = [];
-    for (const part of await Promise.all(files.map(search))) {
-      if (part === undefined) return undefined;
-      for (const offset of part) if (found.length < query.max) found.push(offset);
-    }
-    return found;
-  }
-
   /** Compares a file that was found on the disk with the log. @returns false if it was dropped */
   #check(file: StoredKeyFile): Promise<boolean> {
-    return this.#files.inspect(file, async (opened) => {
-      if (!(await ifSound(fitsLog(this.#options, opened))))
-        throw new DamagedKeyFileError("it indexes different records");
-      file.listedCount = opened.footer.records;
-      this.#files.merge(this.#state.startOffset);
+    return this.#files.inspect(file, async (run) => {
+      const label = labelOf(run, this.#files.topicId);
+      if (!(await ifSound(fitsLog(this.#options, label))))
+        throw new DamagedRunError("it indexes different records");
+      file.facts = factsOf(run, label);
+      this.#files.merge(this.removals);
     });
   }
 
@@ -506,8 +465,12 @@ export class KeyIndex implements Evictable {
   /** Loads nothing if some of the records are trimmed or replaced meanwhile. */
   async #readRecent(pace: Pace | undefined): Promise<void> {
     const [files, state, generation] = [this.#files, this.#state, this.#generation];
-    const recent = new RecentKeys(files.firstOf(state.nextOffset), this.#options.hash);
-    recent.skipTo(state.startOffset);
+    const recent = new NewestKeys(
+      files.firstOf(state.nextOffset),
+      files.recordsOf(0),
+      this.removals,
+    );
+    recent.nextOffset = Math.max(recent.firstOffset, state.startOffset);
     // With pauses, it might never catch up with appends.
     const pacedEnd = state.nextOffset;
     while (recent.nextOffset < state.nextOffset) {
@@ -549,25 +512,29 @@ export class KeyIndex implements Evictable {
     const [files, state, generation] = [this.#files, this.#state, this.#generation];
     this.#refuseClosed();
     if (files.at(first, "skip") !== undefined) return true;
-    const entries = new KeyEntries(files.recordsOf(0));
+    const { removals } = this;
     const recent = this.#recent;
-    let level = 0;
-    if (recent !== undefined && first >= recent.firstOffset) {
-      const add = (high: number, low: number, offset: number) =>
-        entries.add(high, low, offset - first);
-      recent.visit(first, first + files.recordsOf(0), add);
-    } else level = await this.#gather(entries, first, pace);
+    const buffer = recent && first >= recent.firstOffset ? recent.at(first) : undefined;
+    const known = buffer && !removals.listsForgotten(buffer.facts) ? buffer : undefined;
+    const [keys, source] = [known?.keys ?? new SortedBuffer(first), known?.facts ?? removals.basis];
+    const level = known ? 0 : await this.#gather(keys, first, pace);
     const end = first + files.recordsOf(level);
     const lastTimeUs = await ifSound(lastTimeIn(this.#options, first, end));
     this.#refuseClosed();
-    if (generation !== this.#generation || end <= state.startOffset) return true;
+    const range = { ...source, first, end };
+    const isOvertaken = generation !== this.#generation || removals.listsForgotten(range);
+    if (isOvertaken || end <= state.startOffset) return true;
     // Only a whole file is saved.
     const isWhole =
-      !this.#isOff && lastTimeUs !== undefined && !this.#unindexed.hasAnyBetween(first, end);
-    const listedCount = entries.count;
-    const parts = entries.toFile(files.stampId, { first, end, lastTimeUs: lastTimeUs ?? 0 });
-    const isSaved = await files.add({ first, level, parts, listedCount, isWhole });
-    if (isSaved) files.merge(state.startOffset);
+      !this.#isOff && lastTimeUs !== undefined && !this.unindexed.hasAnyBetween(first, end);
+    const { keeps, basis } = removals.filterOf([range]);
+    const label = { topicId: files.topicId, first, end, lastTimeUs: lastTimeUs ?? 0, ...basis };
+    const writer = writerOf(label);
+    keys.writeTo(writer, keeps);
+    const parts = writer.finish();
+    const facts = { ...label, listedCount: writer.valueCount, lowestOffset: writer.lowest };
+    const isSaved = await files.add(facts, level, parts, isWhole);
+    if (isSaved) files.merge(removals);
     return isSaved;
   }
 
@@ -576,7 +543,7 @@ export class KeyIndex implements Evictable {
    * higher level, so that the work depends on the number of records and not of offsets.
    * @returns the level of the file that they make
    */
-  async #gather(entries: KeyEntries, first: number, pace: Pace | undefined): Promise<number> {
+  async #gather(entries: SortedBuffer, first: number, pace: Pace | undefined): Promise<number> {
     const [files, state] = [this.#files, this.#state];
     const capacity = files.recordsOf(0);
     let [next, recordCount] = [first, 0];
@@ -587,8 +554,8 @@ export class KeyIndex implements Evictable {
         const run = await this.#read(next, end);
         next = run?.resumeOffset ?? Math.min(end, state.startOffset);
         recordCount += run?.count ?? 0;
-        if (run !== undefined && recordCount <= capacity)
-          addKeys(entries, run, first, this.#options.hash);
+        for (let at = 0; run !== undefined && at < run.count && recordCount <= capacity; at += 1)
+          addRecord(entries, run.bytes, run.starts[at]!, run.ends[at]!, run.offsets[at]!);
         run?.giveBack?.();
         if (recordCount > capacity) {
           entries.truncate(countBefore);
@@ -600,7 +567,7 @@ export class KeyIndex implements Evictable {
       const records = files.recordsOf(level + 1);
       const mayFit = (recordCount * records) / (end - first) <= capacity;
       const isAligned = first % records === 0 && first + records <= state.gapEnd;
-      if (!mayFit || !isAligned || this.#unindexed.hasAnyBetween(first, end)) return level;
+      if (!mayFit || !isAligned || this.unindexed.hasAnyBetween(first, end)) return level;
     }
   }
 
@@ -612,19 +579,7 @@ export class KeyIndex implements Evictable {
       return await this.#reader.readKept(offset, { ...limits, givesBack: true });
     } catch (error) {
       if (!hasReason(error, "STORE_CORRUPT")) throw error;
-      return emptyRun(this.#unindexed.add(offset, await this.#reader.frameEnd(offset), endOffset));
-    }
-  }
-}
-
-/** @param first the offset from which places are counted */
-function addKeys(entries: KeyEntries, run: RecordRun, first: number, hash: HashRecords): void {
-  for (let from = 0; from < run.count; from += HASHED_RECORDS) {
-    const to = Math.min(run.count, from + HASHED_RECORDS);
-    hash(run, from, to, hashes);
-    for (let record = from, at = 0; record < to; record += 1, at += 2) {
-      const high = hashes[at] ?? KEYLESS;
-      if (high !== KEYLESS) entries.add(high, hashes[at + 1]!, run.offsets[record]! - first);
+      return emptyRun(this.unindexed.add(offset, await this.#reader.frameEnd(offset), endOffset));
     }
   }
 }

@@ -4,12 +4,12 @@
  * | step | file | what happens |
  * | --- | --- | --- |
  * | 1 | `service/log/selection.ts` | The service reads from `Partition.select` instead of the whole topic. |
- * | 2 | this file | The reader asks the index for the offsets of records with the hash of the key, or of the longest indexed prefix. Without one, it takes every offset. |
- * | 3 | `key-index.ts` | `find` searches recent offsets in memory (`recent-keys.ts`), and older ones in key files. |
- * | 4 | `key-index.ts` | If a range has no key file yet, `#make` reads its records and sorts their hashes. `cluster/maintenance/key-indexer.ts` normally does that earlier. |
- * | 5 | `key-files.ts` | The new key file is written, and merged with its neighbours (`merge.ts`). |
- * | 6 | `key-file.ts` | A key file returns the offsets of a hash from one of its blocks. |
- * | 7 | this file | The reader fetches those records and keeps the ones with the key, since hashes can collide. |
+ * | 2 | this file | The reader asks the index for the offsets of the key or prefix. For a list, it asks for the latest of each key. |
+ * | 3 | `key-search.ts` | `find` goes through the parts of the index: the newest keys in memory (`newest-keys.ts`), and key files. |
+ * | 4 | `key-index.ts` | If a range has no key file yet, `#make` reads its records and sorts their keys. `cluster/maintenance/key-indexer.ts` normally does that earlier. |
+ * | 5 | `key-files.ts` | The new key file is written, and merged with its neighbours. |
+ * | 6 | `storage/sorted-runs/sorted-run.ts` | A key file returns the offsets from its leaves. A long search continues in the background (`prefix-searches.ts`). |
+ * | 7 | this file | The reader fetches those records, and compares their keys. |
  */
 
 import type { Clock } from "../../base/environment.ts";
@@ -17,7 +17,7 @@ import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
-import { prefixNotIndexed } from "../definitions/errors.ts";
+import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import type {
   KeyedRecords,
@@ -34,11 +34,11 @@ import type {
 import { emptyRun } from "../records/runs.ts";
 import type { PartitionUsage } from "../records/usage.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import type { KeyQuery } from "./key-file.ts";
-import type { KeyMatches } from "./key-index.ts";
+import { INDEXED_KEY_BYTES_MAX, recordsOfKey, recordsOfPrefix } from "./key-format.ts";
+import type { KeyIndex } from "./key-index.ts";
+import { type KeyMatches, type KeyQuery, UNKNOWN } from "./key-query.ts";
 import { KeyedRun } from "./keyed-run.ts";
-import type { Listing, PartitionIndexes } from "./partition-indexes.ts";
-import { type Tombstones, UNKNOWN } from "./tombstones.ts";
+import type { Tombstones } from "./tombstones.ts";
 
 /** How long one read may search records whose keys are not known yet. */
 export const SEARCH_MS_MAX = 1_000;
@@ -52,7 +52,7 @@ const RECORDS_MAX = 1_000;
  */
 const TURN_RECORDS = 256;
 
-/** If at least this many listed records lack the key, they were removed. Fewer may be of another key with the same hash. */
+/** If at least this many listed records lack the key, a new key file may cost less than reading them again. */
 const REMOVED_RECORDS_MIN = 256;
 
 /** Records that lie closer together are read together. */
@@ -64,9 +64,8 @@ const READ_BYTES = MIB;
 
 /** The parts of a replica that a read by key uses. */
 export interface SearchedPartition {
-  readonly name: string;
   readonly reader: PartitionReader;
-  readonly indexes: PartitionIndexes;
+  readonly index: KeyIndex;
   readonly clock: Clock;
   /** If it is set, the records of a key begin with its last tombstone while the topic erases deleted keys. */
   readonly history?: { readonly state: PartitionState; readonly tombstones: Tombstones };
@@ -79,39 +78,23 @@ export class PartitionKeyedRecords implements KeyedRecords {
   readonly #partition: SearchedPartition;
   readonly #clock: Clock;
   readonly #selector: KeySelector;
-  #known: Listing | undefined;
-  /** The `prefixVersion` of the indexes for which {@link #known} was found. */
-  #indexVersion: number;
+  readonly #index: KeyIndex;
+  /** Undefined if all records are read. */
+  readonly #range: KeyRange | undefined;
   /** The reader has waited from one of these offsets to the other: no record between them has the key. */
   #waited = { from: 0, to: 0 };
 
-  /** @param topic all records @throws PREFIX_NOT_INDEXED, as the reads do if the settings change */
+  /** @param topic all records */
   constructor(topic: RecordSource, partition: SearchedPartition, selector: KeySelector) {
     this.#topic = topic;
     this.#partition = partition;
     this.#reader = partition.reader;
     this.#clock = partition.clock;
     this.#selector = selector;
-    this.#known = partition.indexes.listingOf(selector);
-    this.#indexVersion = partition.indexes.prefixVersion;
-    this.#checkGranted();
-  }
-
-  /** Undefined if all records are read. */
-  get #listing(): Listing | undefined {
-    const { indexes } = this.#partition;
-    if (this.#indexVersion !== indexes.prefixVersion) {
-      this.#known = indexes.listingOf(this.#selector);
-      this.#indexVersion = indexes.prefixVersion;
-    }
-    return this.#known;
-  }
-
-  #checkGranted(): void {
-    const { grantedBytes = 0, isPrefix } = this.#selector;
-    const listing = this.#listing;
-    if (!isPrefix || listing?.isDeepest || (listing?.keyBytes ?? 0) >= grantedBytes) return;
-    throw prefixNotIndexed(this.#partition.name, this.#partition.indexes.delimiter);
+    this.#index = partition.index;
+    const { key, isPrefix, latestBefore } = selector;
+    if (key.length > 0 || latestBefore !== undefined)
+      this.#range = isPrefix ? recordsOfPrefix(key) : recordsOfKey(key);
   }
 
   get usage(): PartitionUsage {
@@ -192,20 +175,18 @@ export class PartitionKeyedRecords implements KeyedRecords {
 
   mayHaveFrom(offset: number): boolean {
     if (!this.#topic.mayHaveFrom(offset)) return false;
-    const listing = this.#listing;
-    return listing === undefined || listing.index.mayHaveFrom(listing.hash, offset);
+    return this.#range === undefined || this.#index.mayHaveFrom(this.#range, offset);
   }
 
   whenAppended(offset: number, reader: WaitingReader, endOffset?: number): () => void {
     // Records of other keys can bring the topic to the end, too.
-    const listing = endOffset === undefined ? this.#listing : undefined;
+    const [index, range] = [this.#index, endOffset === undefined ? this.#range : undefined];
     // The index wakes its waiters at the append. If that record is not readable yet, they wait for the stable offset here.
-    if (listing === undefined || listing.index.mayHaveFrom(listing.hash, offset))
+    if (range === undefined || index.mayHaveFrom(range, offset))
       return this.#topic.whenAppended(offset, reader);
-    const { index, hash } = listing;
     const waited = { from: offset, to: Number.POSITIVE_INFINITY };
     this.#waited = waited;
-    const stop = index.waiters.wait(hash, {
+    const stop = index.waiters.wait(this.#selector, {
       wake() {
         waited.to = index.appendedFrom;
         reader.wake();
@@ -226,7 +207,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const { dueMs = this.#clock.monotonicMs() + SEARCH_MS_MAX } = limits;
     const max = Math.min(limits.recordsMax, RECORDS_MAX);
     let at = newestFirst ? before : from;
-    // A read that stopped at a record of another key with the same hash would reveal that record's offset.
+    // A read that stopped at a record of another key would reveal that record's offset.
     let hasMissed = false;
     // The index lists aborted and removed records too. Each one widens the next search, so that many of them need few searches.
     let missedCount = 0;
@@ -244,27 +225,26 @@ export class PartitionKeyedRecords implements KeyedRecords {
         const wanted = Math.min(max + missedCount, RECORDS_MAX) - count;
         // Records that have been read would be in no budget during a wait.
         const waiter = count > 0 ? "none" : limits.waiter;
-        const listing = this.#listing;
         const matches = await this.#search({ ...rest, newestFirst, max: wanted }, waiter, dueMs);
         if (matches === undefined) break;
         const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
         missedCount += matches.offsets.length - offsets.length;
-        await this.#collect(offsets, newestFirst, result);
+        // A list must not get the records in between.
+        const gapMax = this.#selector.latestBefore === undefined ? GAP_MAX : 1;
+        await this.#collect(offsets, newestFirst, result, gapMax);
         const isShort = result.count - count < matches.offsets.length && result.count < max;
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
-        if ((listing?.keyBytes ?? 0) < this.#selector.key.length) {
+        if (this.#range?.isPrefix && this.#selector.key.length > INDEXED_KEY_BYTES_MAX) {
           // Most of these records may have other prefixes, and those in memory need no I/O.
           missedCount += offsets.length - (result.count - count);
           if (offsets.length >= TURN_RECORDS) await pause(this.#clock, 0);
           if (this.#clock.monotonicMs() >= dueMs) break;
-          const isGap = !newestFirst && offsets.length > 0 && result.count === 0 && at < before;
-          if (isGap) at = Math.min(before, await this.#reader.firstKeptFrom(at));
           continue;
         }
         // Key files still list what compaction has removed, which may be millions of records in a row.
         if (matches.offsets.length === 0 || result.count > 0) continue;
-        if (offsets.length >= REMOVED_RECORDS_MIN) listing?.index.noteRemoved(offsets);
+        if (offsets.length >= REMOVED_RECORDS_MIN && this.#range) this.#index.noteRemoved(offsets);
         if (newestFirst) missedCount += offsets.length;
         else if (at < before) at = Math.min(before, await this.#reader.firstKeptFrom(at));
       }
@@ -314,11 +294,11 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const query = newestFirst
       ? { ...range, before: Math.max(from, this.#reader.visibleEnd(before)) }
       : { ...range, from: Math.min(before, this.#reader.skipAborted(from)) };
-    this.#checkGranted();
-    const listing = this.#listing;
-    if (listing === undefined) return everyOffset(query);
-    const leftMs = Math.max(0, dueMs - this.#clock.monotonicMs());
-    return await waitFor(this.#clock, leftMs, listing.index.find(listing.hash, query));
+    if (this.#range === undefined) return everyOffset(query);
+    this.#index.noteRead();
+    const { latestBefore } = this.#selector;
+    const finding = this.#index.find(this.#range, { ...query, latestBefore });
+    return await waitFor(this.#clock, Math.max(0, dueMs - this.#clock.monotonicMs()), finding);
   }
 
   /**
@@ -375,7 +355,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
   }
 }
 
-/** For all records, and for a scan: there is no index to search. */
+/** For all records, there is no index to search. */
 function everyOffset({ from, before, max, newestFirst }: KeyQuery): KeyMatches {
   const length = Math.min(max, before - from);
   const offsets = Array.from({ length }, (_, at) => (newestFirst ? before - 1 - at : from + at));

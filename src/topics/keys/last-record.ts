@@ -6,11 +6,8 @@
 import { elementAt } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import type { PartitionReader } from "../reading/reader.ts";
-import { KEYLESS } from "../records/key-hash.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import { hashIndexed } from "./indexed-hashes.ts";
-import type { KeyFile } from "./key-file.ts";
-import { NO_STAMP, toFileHash } from "./key-format.ts";
+import type { KeyLabel } from "./key-format.ts";
 
 export interface Source {
   readonly reader: PartitionReader;
@@ -20,29 +17,21 @@ export interface Source {
 interface Found {
   readonly offset: number;
   readonly timeUs: number;
-  /** As in a key file. Undefined if the record has no key. */
-  readonly hash: number | undefined;
 }
 
-/** The value of `KeyRange.lastTimeUs` for a new file. @throws STORE_CORRUPT */
+/** The value of `KeyLabel.lastTimeUs` for a new file. @throws STORE_CORRUPT */
 export async function lastTimeIn(source: Source, first: number, end: number): Promise<number> {
   return (await findLast(source, first, end))?.timeUs ?? 0;
 }
 
 /** Whether a file lists every record that the log has in its range. @throws STORE_CORRUPT */
-export async function fitsLog(source: Source, file: KeyFile): Promise<boolean> {
-  const { first, end, lastTimeUs, stamp } = file.footer;
+export async function fitsLog(source: Source, label: KeyLabel): Promise<boolean> {
+  const { first, end, lastTimeUs } = label;
   if (end > source.state.nextOffset) return false;
   const last = await findLast(source, first, end);
   if (last === undefined) return true;
-  const { offset, timeUs, hash } = last;
-  if (offset === end - 1) return timeUs === lastTimeUs;
   // Compaction may have removed the record that was the last one.
-  if (timeUs > lastTimeUs) return false;
-  if (stamp !== NO_STAMP || hash === undefined) return true;
-  // Without a stamp, any newer file of another topic would fit.
-  const query = { from: offset, before: offset + 1, max: 1, newestFirst: false };
-  return (await file.find(hash, query)).length > 0;
+  return last.offset === end - 1 ? last.timeUs === lastTimeUs : last.timeUs <= lastTimeUs;
 }
 
 /** Steps back from the end by doubling distances, and then bisects. */
@@ -60,13 +49,8 @@ async function findLast(source: Source, first: number, end: number): Promise<Fou
 async function findFirst({ reader, state }: Source, from: number, endOffset: number) {
   for (let at = Math.max(from, state.startOffset); at < endOffset; ) {
     const run = await reader.readKept(at, { recordsMax: 1, bytesMax: KIB, endOffset });
-    if (run !== undefined && run.count > 0) {
-      const hashes = new Int32Array(2);
-      hashIndexed(run, 0, 1, hashes);
-      const [high = KEYLESS, low = 0] = hashes;
-      const hash = high === KEYLESS ? undefined : toFileHash({ high, low });
-      return { offset: elementAt(run.offsets, 0), timeUs: elementAt(run.appendTimesUs, 0), hash };
-    }
+    if (run !== undefined && run.count > 0)
+      return { offset: elementAt(run.offsets, 0), timeUs: elementAt(run.appendTimesUs, 0) };
     at = run?.resumeOffset ?? state.startOffset;
   }
   return undefined;

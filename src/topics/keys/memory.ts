@@ -13,8 +13,9 @@ const BUILDS_MAX = 2;
 
 const OPEN_FILES_MAX = 256;
 
-/** The tables of key files can use all memory that keys leave, and keep this part of it in any case. */
-const TABLES_PART = 1 / 4;
+/** The part of the memory that stays free for {@link KeyMemory.blocks}, and the part that the results of searches may take. */
+const BLOCKS_PART = 1 / 4;
+const RESULTS_PART = 1 / 4;
 
 class Place extends RingMember {
   readonly item: Evictable;
@@ -31,6 +32,10 @@ class Pool {
   readonly #places = new Map<Evictable, Place>();
   readonly #end = new Place({ evict() {} });
   size = 0;
+
+  get count(): number {
+    return this.#places.size;
+  }
 
   /** A known item keeps its place. */
   set(item: Evictable, size: number): Place {
@@ -74,16 +79,18 @@ class Pool {
 
 /**
  * What all topics of a node share for finding keys: memory, open files, and turns for making files. What was used least
- * recently is dropped first. Tables go before keys, because one read brings a table back, whereas keys need a scan of records.
+ * recently is dropped first.
  */
 export class KeyMemory {
   readonly bytesMax: number;
   /** How often a read has waited for a key file to be made. */
   scanWaitCount = 0;
-  /** It has the memory that keys and tables leave. */
+  /** The memory of the long searches that are running. */
+  searchingBytes = 0;
+  /** It has the memory that the rest leaves. */
   readonly blocks = new BlockCache(() => this.bytesMax - this.bytes);
   readonly #keys = new Pool();
-  readonly #tables = new Pool();
+  readonly #results = new Pool();
   readonly #openFiles = new Pool();
   #buildCount = 0;
   readonly #waitingBuilds: (() => void)[] = [];
@@ -95,7 +102,7 @@ export class KeyMemory {
 
   /** Without {@link blocks}. */
   get bytes(): number {
-    return this.#keys.size + this.#tables.size;
+    return this.#keys.size + this.#openFiles.size + this.#results.size + this.searchingBytes;
   }
 
   /** Whether keys that no reader has asked for may take so many bytes. Half stays free, so that they displace no others. */
@@ -115,31 +122,36 @@ export class KeyMemory {
     this.#makeRoom(item);
   }
 
-  /** As {@link used}, for a table that was read from a key file. */
-  usedTable(item: Evictable, bytes: number): void {
-    this.#tables.use(item, bytes);
+  /** As {@link used}, for the directory of an open key file. */
+  usedFile(item: Evictable, bytes: number): void {
+    this.#openFiles.use(item, bytes);
+    if (this.#openFiles.count > OPEN_FILES_MAX) this.#openFiles.evictOldest(item);
     this.#makeRoom(item);
   }
 
-  /** As {@link usedTable}, for one that keeps a file open. */
-  usedFile(item: Evictable, bytes: number): void {
-    this.#openFiles.use(item, 1);
-    if (this.#openFiles.size > OPEN_FILES_MAX) this.#openFiles.evictOldest(item);
-    this.usedTable(item, bytes);
+  /** What a new search may take. */
+  get searchBytesMax(): number {
+    return (RESULTS_PART * this.bytesMax - this.searchingBytes) / 2;
+  }
+
+  /** As {@link used}, for the result of a search. Only other results displace it, so its reader can fetch it. */
+  usedResult(item: Evictable, bytes: number): void {
+    const results = this.#results;
+    results.use(item, bytes);
+    while (results.size > RESULTS_PART * this.bytesMax && results.evictOldest(item));
+    this.blocks.shrink();
   }
 
   /** `item` is not in memory any more. */
   forget(item: Evictable): void {
-    this.#keys.delete(item);
-    this.#tables.delete(item);
-    this.#openFiles.delete(item);
+    for (const pool of [this.#keys, this.#openFiles, this.#results]) pool.delete(item);
   }
 
   #makeRoom(kept: Evictable): void {
-    const [keys, tables] = [this.#keys, this.#tables];
-    while (this.bytes > this.bytesMax) {
-      if (tables.size > TABLES_PART * this.bytesMax && tables.evictOldest(kept)) continue;
-      if (!keys.evictOldest(kept) && !tables.evictOldest(kept)) break;
+    const [keys, files] = [this.#keys, this.#openFiles];
+    while (keys.size + files.size > (1 - BLOCKS_PART) * this.bytesMax) {
+      if (files.size > keys.size && files.evictOldest(kept)) continue;
+      if (!keys.evictOldest(kept) && !files.evictOldest(kept)) break;
     }
     this.blocks.shrink();
   }

@@ -1,13 +1,12 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
-import type { KeyWaiters } from "../reading/key-waiters.ts";
-import { hashRecordKeys, type KeyHash } from "../records/key-hash.ts";
+import type { KeyHash } from "../records/key-hash.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { BLOCK_RECORDS, KeyBlock } from "./block.ts";
 
 /**
- * The keys of a topic's last records: those that no key file has yet, and those that conditions may name.
+ * The key hashes of a topic's last records, which conditions may name.
  *
  * It depends on the records alone. A replica may still have older records than another one: callers ask only for
  * offsets that all of them have.
@@ -19,11 +18,9 @@ export class RecentKeys {
   firstOffset: number;
   nextOffset: number;
   #spare: KeyBlock | undefined;
-  readonly #hash: typeof hashRecordKeys;
 
   /** @param first offset of the first record that will be added */
-  constructor(first: number, hash = hashRecordKeys) {
-    this.#hash = hash;
+  constructor(first: number) {
     this.firstOffset = first;
     this.nextOffset = first;
   }
@@ -33,19 +30,12 @@ export class RecentKeys {
     return this.#blocks.reduce((sum, block) => sum + block.bytes, this.#spare?.bytes ?? 0);
   }
 
-  /**
-   * Adds the records at {@link nextOffset}. Hot: called for every applied entry.
-   * @param waiters told of every record with a key
-   */
-  add(records: RecordSpans, waiters?: KeyWaiters): void {
+  /** Adds the records at {@link nextOffset}. Hot: called for every applied entry. */
+  add(records: RecordSpans): void {
     let block = this.#blocks.at(-1);
     for (let record = 0; record < records.count; ) {
       if (block === undefined || block.isFull) block = this.#begin();
-      const before = block.count;
-      record = block.add(records, record, this.#hash);
-      for (let place = before + 1; waiters !== undefined && place <= block.count; place += 1) {
-        waiters.appended(block.high(place), block.low(place));
-      }
+      record = block.add(records, record);
     }
     this.nextOffset += records.count;
   }
@@ -87,22 +77,6 @@ export class RecentKeys {
     return undefined;
   }
 
-  /** As {@link newestFirst}, oldest first. */
-  oldestFirst(hash: KeyHash, from: number, before: number, max: number): number[] {
-    const found: number[] = [];
-    const start = Math.max(from, this.firstOffset);
-    const newest = Math.min(this.#blocks.length - 1, this.#blockOf(before - 1));
-    for (let at = this.#blockOf(start); at <= newest && found.length < max; at += 1) {
-      const blockStart = Math.max(start, this.#offsetOf(at, 1));
-      const blockEnd = Math.min(before, this.#offsetOf(at + 1, 1));
-      const newestFirst = this.newestFirst(hash, blockStart, blockEnd, BLOCK_RECORDS);
-      for (let place = newestFirst.length - 1; place >= 0 && found.length < max; place -= 1) {
-        found.push(newestFirst[place]!);
-      }
-    }
-    return found;
-  }
-
   /** The offsets of up to `max` records with this hash, at or after `from` and below `before`, newest first. */
   newestFirst({ high, low }: KeyHash, from: number, before: number, max: number): number[] {
     const found: number[] = [];
@@ -118,26 +92,6 @@ export class RecentKeys {
       }
     }
     return found;
-  }
-
-  /** Calls `visit` with the hash of each record from `from` to `end` that has a key, in order. */
-  visit(
-    from: number,
-    end: number,
-    visit: (high: number, low: number, offset: number) => void,
-  ): void {
-    for (let offset = from; offset < end; ) {
-      const at = this.#blockOf(offset);
-      const blockStart = this.#offsetOf(at, 1);
-      const blockEnd = Math.min(end, blockStart + BLOCK_RECORDS);
-      const block = this.#blocks[at];
-      if (block === undefined) return;
-      for (; offset < blockEnd; offset += 1) {
-        const place = offset - blockStart + 1;
-        const high = block.high(place);
-        if (high >= 0) visit(high, block.low(place), offset);
-      }
-    }
   }
 
   /** Drops whole blocks of records below `offset`. Some older records may stay. */

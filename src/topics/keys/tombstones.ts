@@ -1,65 +1,89 @@
-import { bytesEqual } from "../../base/bytes.ts";
+import { bytesEqual, EMPTY_BYTES, type RecordSpans } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { KIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
+import { NONE } from "../../storage/sorted-runs/selection.ts";
 import type { PartitionReader } from "../reading/reader.ts";
-import { findKey, hashOfKey, type KeyHash, type RecordKey } from "../records/key-hash.ts";
+import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import { ANY_TOMBSTONE } from "./indexed-hashes.ts";
+import { ALL_TOMBSTONES, tombstonesOfKey, tombstonesOfKeys } from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
-import type { PartitionIndexes } from "./partition-indexes.ts";
+import { ALWAYS_WAIT, type OffsetRange, UNKNOWN, type WaitForIndex } from "./key-query.ts";
 
-/** The index may list other keys with the same hash, and aborted tombstones. */
+/** The offsets that one search returns while they must be verified. */
 const CANDIDATES_MAX = 16;
 
 /** Tombstones that are at most so far apart are read together, up to this size. */
 const GAP_MAX = 16;
 const READ_BYTES = 256 * KIB;
 
-/** The search has stopped, because the tombstones are not indexed yet. */
-export const UNKNOWN = "unknown";
+/** No record has an empty key, so a search for it passes all parts of the index. */
+const NO_TOMBSTONES = tombstonesOfKey(EMPTY_BYTES);
 
-/** Called with work that a search needs. @returns false to give the search up */
-export type WaitForIndex = (indexing: Promise<void>) => Promise<boolean>;
-
-export const ALWAYS_WAIT: WaitForIndex = (indexing) => indexing.then(() => true);
-export const NEVER_WAIT: WaitForIndex = async () => false;
-
-export interface OffsetRange {
-  readonly from: number;
-  readonly before: number;
-}
-
-/** Finds the committed tombstones of one replica through its indexes. They may follow an open transaction. */
+/** Finds the committed tombstones of one replica through its key index. They may follow an open transaction. */
 export class Tombstones {
-  readonly #indexes: Pick<PartitionIndexes, "tombstones">;
+  readonly #index: KeyIndex;
   readonly #reader: PartitionReader;
   readonly #state: PartitionState;
 
   /** @param reader returns every record that the files have */
-  constructor(
-    indexes: Pick<PartitionIndexes, "tombstones">,
-    reader: PartitionReader,
-    state: PartitionState,
-  ) {
-    this.#indexes = indexes;
+  constructor(index: KeyIndex, reader: PartitionReader, state: PartitionState) {
+    this.#index = index;
     this.#reader = reader;
     this.#state = state;
   }
 
   /**
-   * The offset of the last tombstone of `key` in the range. A corrupt record that cannot be repaired does not count,
-   * because it would otherwise stop every read of the topic.
+   * The offset of the last tombstone of `key` in the range. It normally reads no record. A corrupt record whose key
+   * is unknown does not count, because it would otherwise stop every read of the topic.
    */
   async lastOf(
     key: Uint8Array,
-    { from, before }: OffsetRange,
+    range: OffsetRange,
     wait = ALWAYS_WAIT,
   ): Promise<number | undefined | typeof UNKNOWN> {
-    const [{ byKey }, hash] = [this.#indexes.tombstones, hashOfKey(key)];
+    const found = await this.#index.findLast([tombstonesOfKey(key)], range, wait);
+    if (found === UNKNOWN) return UNKNOWN;
+    const last = elementAt(found, 0);
+    if (!this.#isCertain(last, range)) return await this.#verifiedLastOf(key, range, wait);
+    return last === NONE ? undefined : last;
+  }
+
+  /** For each key, whether the range has a tombstone of it after the offset at the same place in `offsets`. */
+  async follow(
+    keys: RecordSpans,
+    offsets: readonly number[],
+    range: OffsetRange,
+  ): Promise<boolean[]> {
+    const found = await this.#index.findLast(tombstonesOfKeys(keys), range, ALWAYS_WAIT);
+    const results: boolean[] = [];
+    const isComplete = this.#isCertain(NONE, range);
+    for (let at = 0; at < keys.count; at += 1) {
+      const [last, offset] = [found[at] as number, offsets[at] as number];
+      if (isComplete && (last <= offset || last >= this.#state.compaction.endOffset))
+        results.push(last > offset);
+      else {
+        const key = keys.bytes.subarray(keys.starts[at], keys.ends[at]);
+        const rest = { from: Math.max(range.from, offset + 1), before: range.before };
+        results.push((await this.#verifiedLastOf(key, rest)) !== undefined);
+      }
+    }
+    return results;
+  }
+
+  /** The index may still list a tombstone that compaction has removed, and lacks those that were corrupt. */
+  #isCertain(last: number, { from, before }: OffsetRange): boolean {
+    if (last !== NONE && last < this.#state.compaction.endOffset) return false;
+    return !this.#index.unindexed.hasAnyBetween(Math.max(from, last), before);
+  }
+
+  async #verifiedLastOf(key: Uint8Array, { from, before }: OffsetRange, wait = ALWAYS_WAIT) {
     for (let at = before; at > Math.max(from, this.#state.startOffset); ) {
       const query = { from, before: at, newestFirst: true, max: CANDIDATES_MAX };
-      const { offsets, resumeOffset, indexing } = await byKey.find(hash, query);
+      const { offsets, resumeOffset, indexing } = await this.#index.find(
+        tombstonesOfKey(key),
+        query,
+      );
       for (const offset of offsets) {
         if (!this.#isCommitted(offset)) continue;
         const [deleted] = (await ifSound(this.firstKeysAt([offset]))) ?? [];
@@ -73,13 +97,25 @@ export class Tombstones {
 
   /** @returns whether {@link lastOf} can now search the range without a scan */
   async prepare(range: OffsetRange, wait: WaitForIndex): Promise<boolean> {
-    const { byKey } = this.#indexes.tombstones;
-    return (await this.#search(byKey, ANY_TOMBSTONE, range, CANDIDATES_MAX, wait)) !== UNKNOWN;
+    return (await this.#index.findLast([NO_TOMBSTONES], range, wait)) !== UNKNOWN;
   }
 
   /** The offsets of the first tombstones in the range, ascending, with those of open transactions. Corrupt records are among them. */
-  list(range: OffsetRange, max: number, wait: WaitForIndex): Promise<number[] | typeof UNKNOWN> {
-    return this.#search(this.#indexes.tombstones.all, ANY_TOMBSTONE, range, max, wait);
+  async list(
+    { from, before }: OffsetRange,
+    max: number,
+    wait: WaitForIndex,
+  ): Promise<number[] | typeof UNKNOWN> {
+    const state = this.#state;
+    const found: number[] = [];
+    for (let at = Math.max(from, state.startOffset); at < before && found.length < max; ) {
+      const query = { from: at, before, newestFirst: false, max };
+      const { offsets, resumeOffset, indexing } = await this.#index.find(ALL_TOMBSTONES, query);
+      found.push(...offsets.filter((offset) => !state.transactions.aborted.has(offset)));
+      if (indexing !== undefined && found.length < max && !(await wait(indexing))) return UNKNOWN;
+      at = Math.max(resumeOffset, state.startOffset);
+    }
+    return found.slice(0, max);
   }
 
   /**
@@ -110,24 +146,5 @@ export class Tombstones {
 
   #isCommitted(offset: number): boolean {
     return this.#state.transactions.countCommitted(offset, offset + 1) === 1;
-  }
-
-  async #search(
-    index: KeyIndex,
-    hash: KeyHash,
-    { from, before }: OffsetRange,
-    max: number,
-    wait: WaitForIndex,
-  ): Promise<number[] | typeof UNKNOWN> {
-    const state = this.#state;
-    const found: number[] = [];
-    for (let at = Math.max(from, state.startOffset); at < before && found.length < max; ) {
-      const query = { from: at, before, newestFirst: false, max };
-      const { offsets, resumeOffset, indexing } = await index.find(hash, query);
-      found.push(...offsets.filter((offset) => !state.transactions.aborted.has(offset)));
-      if (indexing !== undefined && found.length < max && !(await wait(indexing))) return UNKNOWN;
-      at = Math.max(resumeOffset, state.startOffset);
-    }
-    return found.slice(0, max);
   }
 }

@@ -2,22 +2,16 @@
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { ProglogError } from "../../base/errors.ts";
-import {
-  HASHED_RECORDS,
-  type HashRecords,
-  hashRecordKeys,
-  KEYLESS,
-  type KeyHash,
-  toNumber,
-} from "../records/key-hash.ts";
-import type { WaitingReader } from "../records/reads.ts";
+import { spread } from "../records/hash-slots.ts";
+import { findKey, type RecordKey } from "../records/key-hash.ts";
+import type { KeySelector, WaitingReader } from "../records/reads.ts";
 
 export const NOTHING_TO_END = () => {};
 
 /** Shared by all calls, which are synchronous. */
-const hashes = new Int32Array(2 * HASHED_RECORDS);
+const found: RecordKey = { start: 0, end: 0, isDeletion: false };
 
-/** 64 KiB of them: with 10,000 waiting readers, one in 50 other keys finds its bit set. */
+/** 64 KiB of them: with 10,000 waiting readers, one in 50 other hashes finds its bit set. */
 const BITS = 2 ** 19;
 
 /** Shared by all topics that have had no waiting reader. It is never changed. */
@@ -26,9 +20,23 @@ const NO_BITS = new Int32Array(BITS / 32);
 /** So many bits without a reader may be set, and as many again as there are hashes with one. */
 const STALE_BITS_MAX = 1000;
 
+/** A reader of a longer key waits for this much of it, as for a prefix. */
+const HASHED_BYTES_MAX = 1_024;
+
+/** It differs between processes, so that keys that collide cannot be chosen. */
+const SEED = spread(1, 1);
+
+/** Follows the bytes of a whole key, whose hash thereby differs from that of the same prefix. */
+const END_OF_KEY = 256;
+
+function nextHash(hash: number, byte: number): number {
+  const mixed = Math.imul(hash ^ byte, 0x9e3779b1);
+  return mixed ^ (mixed >>> 15);
+}
+
 /**
- * Readers that wait for the next record of a key. A record of a key without readers costs a look at one bit, however
- * many wait for others.
+ * Readers that wait for the next record of a key or prefix. A record costs a look at one bit for each byte of its key, however
+ * many readers wait. A reader may be woken by another key with the same hash.
  */
 export class KeyWaiters {
   readonly #byHash = new Map<number, Set<WaitingReader>>();
@@ -38,54 +46,59 @@ export class KeyWaiters {
    */
   #bits = NO_BITS;
   #setCount = 0;
+  /** No reader waits for a longer prefix. */
+  #prefixBytesMax = 0;
   #closed: ProglogError | undefined;
 
-  get isEmpty(): boolean {
-    return this.#byHash.size === 0;
-  }
-
   /**
-   * Wakes `waiter` once, when the next record with this hash is appended.
+   * Wakes `waiter` once, when the next record with this key or prefix is appended. The key must not be empty.
    * @returns a function that ends the wait
    */
-  wait(hash: KeyHash, waiter: WaitingReader): () => void {
+  wait({ key, isPrefix }: KeySelector, waiter: WaitingReader): () => void {
     if (this.#closed !== undefined) {
       waiter.fail(this.#closed);
       return NOTHING_TO_END;
     }
-    const number = toNumber(hash);
-    const known = this.#byHash.get(number);
+    const length = Math.min(key.length, HASHED_BYTES_MAX);
+    let hash = SEED;
+    for (let at = 0; at < length; at += 1) hash = nextHash(hash, key[at]!);
+    if (isPrefix || length < key.length)
+      this.#prefixBytesMax = Math.max(this.#prefixBytesMax, length);
+    else hash = nextHash(hash, END_OF_KEY);
+    const known = this.#byHash.get(hash);
     const waiters = known ?? new Set();
     waiters.add(waiter);
     if (known === undefined) {
-      this.#byHash.set(number, waiters);
-      this.#setBit(hash.low);
+      this.#byHash.set(hash, waiters);
+      this.#setBit(hash);
     }
     return () => {
       const isLast = waiters.delete(waiter) && waiters.size === 0;
-      if (isLast && this.#byHash.get(number) === waiters) this.#forget(number);
+      if (isLast && this.#byHash.get(hash) === waiters) this.#forget(hash);
     };
   }
 
-  /** As {@link appended}, for records whose keys have no hashes yet. */
-  allAppended(records: RecordSpans, hash: HashRecords = hashRecordKeys): void {
-    for (let first = 0; first < records.count; first += HASHED_RECORDS) {
-      const end = Math.min(records.count, first + HASHED_RECORDS);
-      hash(records, first, end, hashes);
-      for (let at = 0; at < 2 * (end - first); at += 2) {
-        this.appended(hashes[at] ?? KEYLESS, hashes[at + 1]!);
+  /** Hot: called for every applied entry. */
+  appended({ bytes, starts, ends, count }: RecordSpans): void {
+    for (let record = 0; record < count && this.#byHash.size > 0; record += 1) {
+      if (!findKey(bytes, starts[record]!, ends[record]!, found)) continue;
+      const { start, end } = found;
+      const prefixesEnd = start + this.#prefixBytesMax;
+      const hashedEnd = start + HASHED_BYTES_MAX;
+      let hash = SEED;
+      for (let at = start; at < end && at < hashedEnd; at += 1) {
+        hash = nextHash(hash, bytes[at]!);
+        if (at < prefixesEnd) this.#wake(hash);
       }
+      this.#wake(nextHash(hash, END_OF_KEY));
     }
   }
 
-  /** Hot: called for every record while any reader waits. @param high `KEYLESS` for a record without a key */
-  appended(high: number, low: number): void {
-    if (((this.#bits[(low & (BITS - 1)) >>> 5] ?? 0) & (1 << (low & 31))) === 0) return;
-    if (high === KEYLESS) return;
-    const number = toNumber({ high, low });
-    const waiters = this.#byHash.get(number);
+  #wake(hash: number): void {
+    if ((this.#bits[(hash & (BITS - 1)) >>> 5]! & (1 << (hash & 31))) === 0) return;
+    const waiters = this.#byHash.get(hash);
     if (waiters === undefined) return;
-    this.#forget(number);
+    this.#forget(hash);
     for (const waiter of waiters) waiter.wake();
   }
 
@@ -106,19 +119,19 @@ export class KeyWaiters {
     return all;
   }
 
-  #forget(number: number): void {
-    this.#byHash.delete(number);
+  #forget(hash: number): void {
+    this.#byHash.delete(hash);
     if (this.#setCount <= 2 * this.#byHash.size + STALE_BITS_MAX) return;
     this.#bits.fill(0);
     this.#setCount = 0;
-    for (const waitedFor of this.#byHash.keys()) this.#setBit(waitedFor | 0);
+    for (const waitedFor of this.#byHash.keys()) this.#setBit(waitedFor);
   }
 
-  #setBit(low: number): void {
+  #setBit(hash: number): void {
     if (this.#bits === NO_BITS) this.#bits = new Int32Array(BITS / 32);
-    const at = (low & (BITS - 1)) >>> 5;
+    const at = (hash & (BITS - 1)) >>> 5;
     const bits = this.#bits[at]!;
-    const bit = 1 << (low & 31);
+    const bit = 1 << (hash & 31);
     if ((bits & bit) !== 0) return;
     this.#bits[at] = bits | bit;
     this.#setCount += 1;

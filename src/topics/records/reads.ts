@@ -110,8 +110,8 @@ export interface KeySelector {
   /** An empty one selects all records. */
   readonly key: Uint8Array;
   readonly isPrefix?: boolean | undefined;
-  /** The caller's grant covers only keys that begin with so many bytes of the prefix, so it may not search among others. */
-  readonly grantedBytes?: number | undefined;
+  /** For a prefix that is read newest first: selects only the latest record of each key below this offset, without tombstones. */
+  readonly latestBefore?: number | undefined;
 }
 
 /** All the ways to read a topic at one isolation level. */

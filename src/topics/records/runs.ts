@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /* Derives runs from other runs, for the views that hide some of a topic's records. */
-import { EMPTY_BYTES, spansOf } from "../../base/bytes.ts";
+import { EMPTY_BYTES } from "../../base/bytes.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import { newRunArrays } from "../../storage/frame-run.ts";
@@ -36,9 +36,17 @@ export function select(run: RecordRun, startOf: Select): RecordRun {
 
 /** Copies the records of a run into memory that has nothing else. */
 export function packed(run: RecordRun): RecordRun {
-  const { bytes, starts, ends, count: length } = run;
-  const records = Array.from({ length }, (_, at) => bytes.subarray(starts[at], ends[at]));
-  return { ...run, ...spansOf(records) };
+  const { count } = run;
+  const [starts, ends] = [new Uint32Array(count), new Uint32Array(count)];
+  for (let at = 0, end = 0; at < count; at += 1) {
+    starts[at] = end;
+    end += run.ends[at]! - run.starts[at]!;
+    ends[at] = end;
+  }
+  const bytes = new Uint8Array(ends[count - 1] ?? 0);
+  for (let at = 0; at < count; at += 1)
+    copyBytes(run.bytes, run.starts[at]!, run.ends[at]!, bytes, starts[at]!);
+  return { ...run, bytes, starts, ends };
 }
 
 /**

@@ -41,8 +41,7 @@ import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
 import { ConflictWindow } from "../keys/conflict-window.ts";
 import type { KeyFiles } from "../keys/key-files.ts";
-import type { KeyIndex } from "../keys/key-index.ts";
-import { PartitionIndexes } from "../keys/partition-indexes.ts";
+import { KeyIndex } from "../keys/key-index.ts";
 import { Tombstones } from "../keys/tombstones.ts";
 import { PartitionReader, type StoredPartition } from "../reading/reader.ts";
 import type { RecentRecords } from "../reading/recent-records.ts";
@@ -136,12 +135,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly withKafkaOpen: PartitionReader;
   /** Also reads the records of open and aborted transactions. `test/architecture.test.ts` lists its users. */
   readonly uncommitted: PartitionReader;
-  /** Also reads erased records while the files have them. It is only for the indexes and the conflict window. */
+  /** Also reads erased records while the files have them. It is only for the key index and the conflict window. */
   readonly unfiltered: PartitionReader;
   readonly changes = new PartitionChanges();
   readonly cutHooks = new CutHooks();
-  readonly indexes: PartitionIndexes;
-  /** The one of {@link indexes} that finds records by their keys. */
   readonly keys: KeyIndex;
   readonly tombstones: Tombstones;
   readonly erased: ErasedFilter;
@@ -183,15 +180,16 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.withKafkaOpen = new PartitionReader(options, this.erased, "with-kafka-open");
     this.uncommitted = new PartitionReader(options, this.erased, "uncommitted");
     this.unfiltered = new PartitionReader(options, undefined, "uncommitted");
-    this.indexes = new PartitionIndexes({
+    this.keys = new KeyIndex({
+      log,
+      clock: options.clock,
       files: keyFiles,
       reader: this.unfiltered,
       state,
       onFirstRead: options.onFirstKeyRead,
       hasErasedRecords: () => this.erased.isActive,
     });
-    this.keys = this.indexes.keys;
-    this.tombstones = new Tombstones(this.indexes, this.unfiltered, state);
+    this.tombstones = new Tombstones(this.keys, this.unfiltered, state);
     this.conflicts = new ConflictWindow(this.unfiltered, state, keyFiles.memory);
     const mayReplace = () => this.mayReplaceFiles;
     const { keys, tombstones } = this;
@@ -316,7 +314,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.copies.removalPlanned(index);
     if (kind !== "erase-keys") return;
     this.compactor.dropFromMemory(this.state.keyErasure.recordsEnd);
-    this.indexes.followState();
+    this.keys.followState();
   }
 
   /** An occurrence has an ID, so other appends cost nothing. It is never in a transaction, which could abort. */
@@ -346,7 +344,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     assert(endOffset === this.state.nextOffset, "An entry's records do not end at the next offset");
     for (const part of parts) this.#write(part, raftIndex, part === last, held);
     for (const part of parts) {
-      this.indexes.appended(part, part.firstOffset);
+      this.keys.appended(part, part.firstOffset);
       this.conflicts.add(part);
     }
     this.conflicts.dropOld();
@@ -398,7 +396,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       frames.buffer?.release();
     } else if (!this.state.isRestoring) {
       this.effectiveSettings = this.#configure();
-      this.indexes.reset();
+      this.keys.reset();
+      this.keys.followState();
       this.conflicts.evict();
       this.onDelayed?.();
     }
@@ -415,9 +414,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     } else if (outcome.kind === "settings") {
       this.effectiveSettings = this.#configure();
       // A restart from an older checkpoint would delete the index again.
-      if (this.indexes.followState()) this.#options.onCheckpointDue();
+      if (this.keys.followState()) this.#options.onCheckpointDue();
     } else if (outcome.kind === "index-keys") {
-      this.indexes.followState();
+      this.keys.followState();
     }
   }
 
@@ -593,7 +592,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (!(await this.#options.repair?.quarantineGaps(piece))) return;
     // These keys were collected without the missing records.
     this.conflicts.evict();
-    await this.indexes.discard();
+    await this.keys.discard();
   }
 
   get quarantine(): Log["quarantine"] {
@@ -661,7 +660,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#times.clear();
     this.sizes.reset();
     this.#recent.clear();
-    this.indexes.reset();
+    this.keys.reset();
+    this.keys.followState();
     this.conflicts.evict();
     this.#wakeReaders();
   }
@@ -703,13 +703,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       await this.#log.deleteReplaced(captured.replaced);
     }
     await this.#log.trimBefore(toOffset(Math.min(offset, this.#received.deletableEnd)));
-    await this.indexes.freeBefore(offset);
+    await this.keys.freeBefore(offset);
   }
 
   async close({ discard = false }: { readonly discard?: boolean } = {}): Promise<void> {
     this.#recent.clear();
     this.#options.repair?.close();
-    await this.indexes.close();
+    await this.keys.close();
     await this.#log.close({ discardPending: discard });
   }
 

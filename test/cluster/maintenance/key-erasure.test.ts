@@ -188,12 +188,12 @@ test("a read does not return erased records if a trim removes their tombstone me
   await append(cluster, ["ann=secret", "ann", "bob=1"]);
   await cluster.clock.advance(LAG_MS);
   const topic = await leaderOf(cluster);
-  const { lastOf } = Tombstones.prototype;
-  const afterTrim: typeof lastOf = async function (this: Tombstones, ...given) {
+  const { follow } = Tombstones.prototype;
+  const afterTrim: typeof follow = async function (this: Tombstones, ...given) {
     await topic.trim(2);
-    return await lastOf.apply(this, given);
+    return await follow.apply(this, given);
   };
-  t.mock.method(Tombstones.prototype, "lastOf", afterTrim);
+  t.mock.method(Tombstones.prototype, "follow", afterTrim);
   await assert.rejects(cluster.run(topic.readRun(0, LIMITS)), { reason: "OFFSET_OUT_OF_RANGE" });
 });
 

@@ -6,15 +6,14 @@ import { test } from "node:test";
 import type { ConsumedRecord } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { KeyIndexMode } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
-import { SystemClock } from "../../../src/platform/runtime.ts";
 import { PAGE_BYTES_MAX } from "../../../src/service/log/key-page.ts";
-import { PartitionKeyedRecords, SEARCH_MS_MAX } from "../../../src/topics/keys/keyed-records.ts";
+import { KeyedRun } from "../../../src/topics/keys/keyed-run.ts";
 import { clientsOf, failsWith, text, WAYS } from "../../support/in-process/api.ts";
 import { startNodeApi } from "../../support/in-process/node-api.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { shareOfTier } from "../../support/tier.ts";
 
-// Goal: reads by prefix and lists of keys return what a filter of the whole topic would, whichever index serves them.
+// Goal: reads by prefix and lists of keys return what a filter of the whole topic would.
 
 type Log = ReturnType<typeof clientsOf>["log"];
 
@@ -189,32 +188,20 @@ test("a tail whose last message was full says at once that it has caught up", as
   assert.deepEqual(positions.slice(-2), [1_000n, 1_001n]);
 });
 
-test("a list passes a key with very many records in pages of limited work", async (t) => {
+test("a list passes a key with very many records without reading them", async (t) => {
   const server = await startNodeApi(t);
   const { log, topics } = clientsOf(server.port);
-  await topics.createTopic({ topic, settings: { prefixDelimiter: "/" } });
+  await topics.createTopic({ topic });
   const busy = Array.from({ length: 5_000 }, () => record("ann/busy", "x"));
   await log.produce({ topic, records: [record("ann/old", "x"), ...busy, record("ann/new", "x")] });
-  // Each batch that a page reads takes all of its time.
-  const { monotonicMs } = SystemClock.prototype;
-  const { readBack } = PartitionKeyedRecords.prototype;
-  let skippedMs = 0;
-  t.mock.method(SystemClock.prototype, "monotonicMs", function (this: SystemClock) {
-    return monotonicMs.call(this) + skippedMs;
-  });
-  const slowly: typeof readBack = async function (this: PartitionKeyedRecords, before, limits) {
-    const run = await readBack.call(this, before, limits);
-    if (limits.recordsMax > 1) skippedMs += SEARCH_MS_MAX;
-    return run;
-  };
-  t.mock.method(PartitionKeyedRecords.prototype, "readBack", slowly);
-  let pageCount = 1;
-  const { found } = await listAll(log, "ann/", 1_000, async () => {
-    pageCount += 1;
-    assert.ok(pageCount < 20, "The list makes no progress");
-  });
+  const reads = t.mock.method(KeyedRun.prototype, "add");
+  const { found } = await listAll(log, "ann/", 3);
   assert.deepEqual(keysOf(found), ["ann/new", "ann/busy", "ann/old"]);
-  assert.ok(pageCount >= 5);
+  const runs = reads.mock.calls.map(({ arguments: [run] }) => run.count);
+  assert.equal(
+    runs.reduce((sum, count) => sum + count),
+    3,
+  );
 });
 
 test("a list limits its page size, and refuses an invalid request", async (t) => {

@@ -1,3 +1,4 @@
+// @tiers fast ci
 // @runtimes bun node
 
 import assert from "node:assert/strict";
@@ -12,6 +13,7 @@ import { Selection, type SortedKeys } from "../../../src/storage/sorted-runs/sel
 import { SortedBuffer } from "../../../src/storage/sorted-runs/sorted-buffer.ts";
 import { bytesInMemory, SortedRun } from "../../../src/storage/sorted-runs/sorted-run.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
+import { shareOfTier } from "../../support/tier.ts";
 
 const LABEL = Uint8Array.of(1);
 const DAMAGED = { name: "DamagedRunError" };
@@ -65,7 +67,7 @@ const newest = (max: number) => new Selection(0, Number.POSITIVE_INFINITY, max, 
 const numbered = (length: number, keyOf: (at: number) => string) =>
   Array.from({ length }, (_, value) => ({ key: keyOf(value), value }));
 
-for (const seed of seedsFromEnv(6)) {
+for (const seed of shareOfTier(seedsFromEnv(6), 2)) {
   test(`buffers, runs and merged runs answer as a list of their entries does (SEED=${seed})`, async () => {
     const source = makeRandom(seed);
     const random = (below: number) => integerFrom(source, 0, below - 1);

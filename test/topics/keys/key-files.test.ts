@@ -10,13 +10,9 @@ import { verifyKeyFiles } from "../../../src/cli/offline/verify-directory.ts";
 import { crc32 } from "../../../src/platform/crc32.ts";
 import type { FileSystem } from "../../../src/platform/file-system.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
-import { KeyFile } from "../../../src/topics/keys/key-file.ts";
-import { BLOCK_BYTES, DamagedKeyFileError } from "../../../src/topics/keys/key-format.ts";
-import { KeyMemory } from "../../../src/topics/keys/memory.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom } from "../../support/prng.ts";
-import { KeyedTopic } from "./keyed-topic.ts";
-import { withoutStamp } from "./unstamped.ts";
+import { KeyedTopic, StoppedClock } from "./keyed-topic.ts";
 
 const SMALL = { fileRecords: 10 };
 const ROOMY = { ...SMALL, keyBytesMax: 1_000_000 };
@@ -155,17 +151,21 @@ async function keyFileBytes(fs: FileSystem): Promise<number> {
 
 test("the index of a compacted topic shrinks with it, in a few steps, and answers meanwhile", async (t) => {
   const fs = new SimFileSystem(makeRandom(1));
-  const topic = await KeyedTopic.open(fs, { ...ROOMY, fileRecords: 100, segmentRecords: 50_000 });
+  const clock = new StoppedClock();
+  const options = { ...ROOMY, fileRecords: 100, segmentRecords: 50_000, clock };
+  const topic = await KeyedTopic.open(fs, options);
   await topic.catchUp();
   topic.append(["once"]);
   for (let batch = 0; batch < 257; batch += 1) topic.append(Array(100).fill(`${batch % 3}`));
   await topic.catchUp();
-  assert.ok((await keyFileBytes(fs)) > 25_000);
+  await topic.catchUp();
   await topic.compact();
+  await topic.catchUp();
+  assert.ok((await keyFileBytes(fs)) > 25_000, "a large file is kept for a while");
+  await clock.advance(1_000);
   topic.replica.keys.evict();
   const found: number[][] = [];
-  const { decodedBytes } = topic.status();
-  await topic.replica.keys.catchUp(decodedBytes, async () => {
+  await topic.replica.keys.catchUp(async () => {
     if (found.length === 0) found.push([...(await topic.ofKey("once").readRun(0, MANY)).offsets]);
   });
   assert.deepEqual(found, [[0]]);
@@ -256,7 +256,7 @@ test("a key file of another version is no damage, and is made again in the backg
   const path = `log/${nameOf(0, 0)}`;
   const sound = Uint8Array.from(await readFile(fs, path));
   const footer = sound.slice(-64);
-  viewOf(footer).setUint32(4, 2, true);
+  viewOf(footer).setUint32(4, 3, true);
   viewOf(footer).setUint32(60, crc32(footer.subarray(0, 60)), true);
   const file = await fs.open(path, { mode: "write" });
   await file.write([footer], toPosition(sound.length - 64));
@@ -280,7 +280,7 @@ test("a damaged or foreign key file is made again, wherever the damage is", asyn
   const file = await fs.open(`log/${name}`, { mode: "write" });
   const sound = new Uint8Array(await file.size());
   await file.read(sound, toPosition(0));
-  for (let at = 0; at < sound.length; at += 101) {
+  for (let at = 0; at < sound.length; at += 17) {
     await file.write([Uint8Array.of((sound[at] ?? 0) ^ 1)], toPosition(at));
     topic = await KeyedTopic.open(fs, ROOMY, saved);
     // This makes it read the filters.
@@ -317,7 +317,7 @@ test("without room for key files the same records are found", async () => {
   fs.setCapacity(0);
   assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, 300));
   assert.deepEqual(await keyFiles(fs), []);
-  assert.equal(await topic.replica.keys.catchUp(1_000_000, async () => {}), "stuck");
+  assert.equal(await topic.replica.keys.catchUp(async () => {}), "stuck");
   await topic.replica.close();
 });
 
@@ -351,21 +351,6 @@ test("log verify notes a damaged key file", async () => {
   assert.deepEqual(found, ["note", `log/${nameOf(10, 0)}`]);
 });
 
-test("a key file that is truncated while it is open is reported as damaged", async () => {
-  const fs = new SimFileSystem(makeRandom(1));
-  const topic = await openWith(fs, 20);
-  await offsetsOf(topic, "3");
-  await topic.replica.close();
-  const file = await fs.open(`log/${nameOf(10, 0)}`, { mode: "write" });
-  const keyFile = await KeyFile.open(file, 1, new KeyMemory(0));
-  // A merge reuses its buffer, so after a short read it would find an earlier block with a valid checksum.
-  const buffer = new Uint8Array(BLOCK_BYTES);
-  await keyFile.readBlocks(buffer, 0);
-  await file.truncate(BLOCK_BYTES - 1);
-  await assert.rejects(keyFile.readBlocks(buffer, 0), DamagedKeyFileError);
-  await file.close();
-});
-
 test("files are merged again and again, and answer as before", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   const topic = await openWith(fs, 10 * 16 * 16 + 30);
@@ -380,7 +365,7 @@ test("files are merged again and again, and answer as before", async () => {
 });
 
 async function overwrite(fs: FileSystem, name: string, bytes: Uint8Array, at = 0): Promise<void> {
-  const file = await fs.open(`log/${name}`, { mode: "write" });
+  const file = await fs.open(`log/${name}`, { mode: "create" });
   await file.write([bytes], toPosition(at));
   await file.close();
 }
@@ -394,20 +379,21 @@ function warnings() {
 
 const droppedAt = (first: number) => ({ topic: "t", file: `log/${nameOf(first, 0)}` });
 
-test("a block of another key file hides no record, even if it begins like the right one", async () => {
+test("a leaf of another key file hides no record", async () => {
   const fs = new SimFileSystem(makeRandom(1));
   const { fields, logger } = warnings();
   const topic = await KeyedTopic.open(fs, { ...SMALL, logger });
-  topic.append(["a", ...Array(9).fill(""), ...Array(10).fill("a")]);
+  topic.append([...Array(10).fill("b"), ...Array(10).fill("a")]);
   await topic.catchUp();
   const other = await readFile(fs, `log/${nameOf(0, 0)}`);
-  await overwrite(fs, nameOf(10, 0), other.subarray(0, BLOCK_BYTES));
-  assert.equal((await offsetsOf(topic, "a")).length, 11);
+  // The entry takes 15 bytes, and the rest of the leaf 8.
+  await overwrite(fs, nameOf(10, 0), other.subarray(0, 23));
+  assert.equal((await offsetsOf(topic, "a")).length, 10);
   assert.deepEqual(fields, [droppedAt(10)]);
   await topic.replica.close();
 });
 
-test("a newer key file of another topic is not used for a compacted one, with or without a stamp", async () => {
+test("a newer key file of another topic is not used for a compacted one", async () => {
   const [fs, otherFs] = [new SimFileSystem(makeRandom(1)), new SimFileSystem(makeRandom(2))];
   let topic = await KeyedTopic.open(fs, SMALL);
   topic.append(["once", ...Array(11).fill("often")]);
@@ -419,6 +405,7 @@ test("a newer key file of another topic is not used for a compacted one, with or
   other.append(Array(10).fill("other"));
   await other.catchUp();
   await other.replica.close();
+  await fs.remove(`log/${nameOf(0, 0)}`);
   await overwrite(fs, nameOf(0, 0), await readFile(otherFs, `log/${nameOf(0, 0)}`));
   const found: string[] = [];
   for await (const { what } of verifyKeyFiles(fs, "log", 1)) found.push(what);
@@ -426,15 +413,6 @@ test("a newer key file of another topic is not used for a compacted one, with or
   topic = await KeyedTopic.open(fs, SMALL, saved);
   assert.deepEqual(await offsetsOf(topic, "once"), [0]);
   await topic.replica.close();
-
-  const { fields, logger } = warnings();
-  for (const owner of [otherFs, fs]) {
-    await overwrite(fs, nameOf(0, 0), withoutStamp(await readFile(owner, `log/${nameOf(0, 0)}`)));
-    topic = await KeyedTopic.open(fs, { ...SMALL, logger }, saved);
-    assert.deepEqual(await offsetsOf(topic, "once"), [0]);
-    assert.deepEqual(fields.splice(0), owner === fs ? [] : [droppedAt(0)]);
-    await topic.replica.close();
-  }
 });
 
 for (const finder of ["a look-up", "a merge", "the scrubber"]) {
@@ -494,26 +472,14 @@ test("the scrubber finds damage in a key file that is cached, and none in files 
   await topic.replica.close();
 });
 
-test("key files without a stamp serve readers, and get one from the scrubber without a read of the log", async (t) => {
+test("the further indexes of 0.21.0 are deleted", async () => {
   const fs = new SimFileSystem(makeRandom(1));
-  let topic = await openWith(fs, 170);
+  const topic = await openWith(fs, 10);
+  for (const suffix of [".prefix-47-1.keys", ".deleted.keys", ".tombstones.keys.tmp"]) {
+    const path = `log/${nameOf(0, 0).replace(".keys", suffix)}`;
+    await (await fs.open(path, { mode: "create" })).close();
+  }
   await topic.catchUp();
-  const saved = await topic.save();
-  await topic.replica.close();
-  const contents = async () =>
-    await Promise.all(
-      (await keyFiles(fs)).map(async (name) => Uint8Array.from(await readFile(fs, `log/${name}`))),
-    );
-  const stamped = await contents();
-  for (const name of await keyFiles(fs))
-    await overwrite(fs, name, withoutStamp(await readFile(fs, `log/${name}`)));
-  topic = await KeyedTopic.open(fs, SMALL, saved);
-  const logReads = countLogReads(t, topic);
-  assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, 170));
-  assert.notDeepEqual(await contents(), stamped);
-  await topic.replica.keys.scrub(async () => {});
-  assert.deepEqual(await contents(), stamped);
-  assert.deepEqual(await offsetsOf(topic, "3"), everyTenth(0, 170));
-  assert.equal(logReads(), 0);
+  assert.deepEqual(await keyFiles(fs), [nameOf(0, 0)]);
   await topic.replica.close();
 });

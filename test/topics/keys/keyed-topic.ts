@@ -12,6 +12,7 @@ import { PartitionKeyedRecords } from "../../../src/topics/keys/keyed-records.ts
 import { KeyMemory } from "../../../src/topics/keys/memory.ts";
 import { RecentRecords, RecentRecordsMemory } from "../../../src/topics/reading/recent-records.ts";
 import type {
+  KeySelector,
   PartitionStatus,
   ReadLimits,
   RecordRun,
@@ -52,7 +53,7 @@ interface KeyedTopicOptions {
 }
 
 /** Its time does not pass, but the next turn of the event loop comes. */
-class StoppedClock extends SimClock {
+export class StoppedClock extends SimClock {
   override schedule(delayMs: number, callback: () => void): () => void {
     if (delayMs > 0) return super.schedule(delayMs, callback);
     const immediate = setImmediate(callback);
@@ -132,18 +133,18 @@ export class KeyedTopic implements RecordSource {
       producer: undefined,
       fencingToken: undefined,
     };
-    this.#apply({ kind: "append", records, transaction, ...conditions });
+    this.apply({ kind: "append", records, transaction, ...conditions });
   }
 
   async trim(beforeOffset: number): Promise<void> {
-    this.#apply({ kind: "trim", beforeOffset });
+    this.apply({ kind: "trim", beforeOffset });
     await this.replica.freeBefore(beforeOffset);
   }
 
   /** Leaves the last record of each key. */
   async compact(): Promise<void> {
     const { nextOffset: endOffset } = this.status();
-    this.#apply({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
+    this.apply({ kind: "compact", endOffset, cleanOffset: 0, marksBefore: 0 });
     await this.replica.compactor.run(plainHost(this.#fs, async () => void (await this.save())));
   }
 
@@ -159,16 +160,18 @@ export class KeyedTopic implements RecordSource {
   async catchUp(): Promise<number> {
     const { keys } = this.replica;
     let stepCount = 0;
-    while ((await keys.catchUp(this.status().decodedBytes, async () => {})) === "advanced")
-      stepCount += 1;
+    while ((await keys.catchUp(async () => {})) === "advanced") stepCount += 1;
     await keys.idle();
     return stepCount;
   }
 
   ofKey(key: string): PartitionKeyedRecords {
-    const { reader, indexes } = this.replica;
-    const partition = { name: "t", reader, indexes, clock: this.#clock };
-    return new PartitionKeyedRecords(this, partition, { key: Buffer.from(key) });
+    return this.select({ key: Buffer.from(key) });
+  }
+
+  select(selector: KeySelector): PartitionKeyedRecords {
+    const { reader, keys: index } = this.replica;
+    return new PartitionKeyedRecords(this, { reader, index, clock: this.#clock }, selector);
   }
 
   status(): PartitionStatus {
@@ -197,7 +200,7 @@ export class KeyedTopic implements RecordSource {
     return this.replica.reader.waiting.whenAppended(offset, reader);
   }
 
-  #apply(command: Parameters<PartitionMachine["encode"]>[0][number]): void {
+  apply(command: Parameters<PartitionMachine["encode"]>[0][number]): void {
     this.#index += 1;
     nowUs += 1000;
     this.replica.apply(this.replica.encode([command], nowUs), this.#index);

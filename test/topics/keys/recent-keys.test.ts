@@ -6,7 +6,6 @@ import { test } from "node:test";
 import { BLOCK_RECORDS } from "../../../src/topics/keys/block.ts";
 import { RecentKeys } from "../../../src/topics/keys/recent-keys.ts";
 import { KeyWaiters } from "../../../src/topics/reading/key-waiters.ts";
-import { toNumber } from "../../../src/topics/records/key-hash.ts";
 import { seedsFromEnv } from "../../support/prng.ts";
 import { hashOf, integersFrom, recordsOf } from "./support.ts";
 
@@ -43,23 +42,8 @@ for (const seed of seedsFromEnv(8)) {
         }
         const found = recent.newestFirst(hashOf(key), first + from, first + before, max);
         assert.deepEqual(found, expected);
-        const all: number[] = [];
-        for (let at = from; at < before && all.length < max; at += 1) {
-          if (twin[at] === key) all.push(first + at);
-        }
-        const oldest = recent.oldestFirst(hashOf(key), first + from, first + before, max);
-        assert.deepEqual(oldest, all);
       }
     }
-    const from = dropped + random(twin.length - dropped);
-    const visited: string[] = [];
-    recent.visit(first + from, first + twin.length, (high, low, offset) => {
-      visited.push(`${offset} ${toNumber({ high, low })}`);
-    });
-    const expected = twin.flatMap((key, at) =>
-      at < from || key === "" ? [] : [`${first + at} ${toNumber(hashOf(key))}`],
-    );
-    assert.deepEqual(visited, expected);
   });
 }
 
@@ -81,38 +65,43 @@ test("keys that were read again from a later start give the same answers from th
   }
 });
 
-test("a record wakes the readers that wait for its key, once, and no others", () => {
+test("a record wakes the readers that wait for its key or a prefix of it, once", () => {
   const random = integersFrom(1);
   const waiters = new KeyWaiters();
-  const recent = new RecentKeys(0);
-  const twin = new Map<string, Set<number>>();
+  const waiting = new Map<number, { key: string; isPrefix: boolean; end: () => void }>();
   const woken: number[] = [];
-  const ends = new Map<number, () => void>();
   for (let step = 0; step < 20_000; step += 1) {
     const key = `k${random(step < 10_000 ? 5000 : 50)}`;
-    const waiting = twin.get(key) ?? new Set();
     if (random(3) > 0) {
-      twin.set(key, waiting.add(step));
-      ends.set(
-        step,
-        waiters.wait(hashOf(key), {
-          wake: () => woken.push(step),
-          fail: assert.ifError,
-        }),
-      );
+      const isPrefix = random(2) === 0;
+      const reader = { wake: () => woken.push(step), fail: assert.ifError };
+      const end = waiters.wait({ key: Buffer.from(key), isPrefix }, reader);
+      waiting.set(step, { key, isPrefix, end });
     } else if (random(4) === 0) {
-      const [one] = waiting;
-      if (one !== undefined) {
-        waiting.delete(one);
-        ends.get(one)?.();
-        ends.get(one)?.();
-      }
+      const one = step - 1 - random(20);
+      waiting.get(one)?.end();
+      waiting.get(one)?.end();
+      waiting.delete(one);
     } else {
-      recent.add(recordsOf([key]), waiters);
-      assert.deepEqual(woken.splice(0), [...waiting]);
-      twin.delete(key);
+      waiters.appended(recordsOf(["", key]));
+      const wanted = [...waiting]
+        .filter(([, one]) => (one.isPrefix ? key.startsWith(one.key) : key === one.key))
+        .map(([number]) => number);
+      assert.deepEqual(woken.splice(0).sort(), wanted.sort());
+      for (const number of wanted) waiting.delete(number);
     }
   }
-  for (const key of twin.keys()) recent.add(recordsOf([key]), waiters);
-  assert.ok(waiters.isEmpty);
+});
+
+test("a reader of a very long key is woken by it", () => {
+  for (const length of [1_023, 1_024, 1_025, 5_000]) {
+    const [waiters, key] = [new KeyWaiters(), "k".repeat(length)];
+    let wokenCount = 0;
+    waiters.wait(
+      { key: Buffer.from(key) },
+      { wake: () => (wokenCount += 1), fail: assert.ifError },
+    );
+    waiters.appended(recordsOf([key]));
+    assert.equal(wokenCount, 1);
+  }
 });

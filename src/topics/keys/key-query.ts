@@ -1,0 +1,33 @@
+export interface OffsetRange {
+  readonly from: number;
+  readonly before: number;
+}
+
+/** Which offsets are wanted: the first `max` of the range, in this direction. */
+export interface KeyQuery extends OffsetRange {
+  readonly max: number;
+  readonly newestFirst: boolean;
+  /**
+   * If it is set, only the latest committed record of each key below this offset is wanted, unless it is a tombstone. The
+   * search must be newest first, and no transaction below this offset may be open.
+   */
+  readonly latestBefore?: number | undefined;
+}
+
+/** Offsets of records that may have a key. */
+export interface KeyMatches {
+  readonly offsets: readonly number[];
+  /** Where to continue: none is missing between the start and here. */
+  readonly resumeOffset: number;
+  /** Set if the search has stopped at work that continues in the background. It can continue when this has resolved. */
+  readonly indexing?: Promise<void> | undefined;
+}
+
+/** The search has stopped, because the records are not indexed yet. */
+export const UNKNOWN = "unknown";
+
+/** Called with work that a search needs. @returns false to give the search up */
+export type WaitForIndex = (indexing: Promise<void>) => Promise<boolean>;
+
+export const ALWAYS_WAIT: WaitForIndex = (indexing) => indexing.then(() => true);
+export const NEVER_WAIT: WaitForIndex = async () => false;

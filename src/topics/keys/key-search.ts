@@ -1,0 +1,207 @@
+// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+
+import type { Clock } from "../../base/environment.ts";
+import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
+import {
+  type Last,
+  NONE,
+  Selection,
+  type SortedKeys,
+} from "../../storage/sorted-runs/selection.ts";
+import type { PartitionState } from "../state/partition-state.ts";
+import type { StoredKeyFile } from "./key-files.ts";
+import {
+  type KeyMatches,
+  type KeyQuery,
+  type OffsetRange,
+  UNKNOWN,
+  type WaitForIndex,
+} from "./key-query.ts";
+import type { KeyMemory } from "./memory.ts";
+import type { KeyBuffer } from "./newest-keys.ts";
+import { matchesOf, PrefixSearches } from "./prefix-searches.ts";
+import type { Removals } from "./removals.ts";
+import type { UnindexedOffsets } from "./unindexed-offsets.ts";
+
+/** A list looks up this many keys together in the newer parts. It begins with few, which narrow its selection early. */
+const CHECKED_KEYS_MIN = 128;
+const CHECKED_KEYS_MAX = 4_096;
+
+/** The keys of a range of offsets. */
+export type Part = StoredKeyFile | KeyBuffer;
+
+/** What a search needs of its index. */
+export interface Parts {
+  readonly removals: Removals;
+  readonly unindexed: UnindexedOffsets;
+  /** Undefined if the record is not indexed yet. @throws DRAINING */
+  partAt(offset: number): Part | undefined;
+  /** Makes the part that is missing there. */
+  index(offset: number): Promise<void>;
+  /**
+   * @param isExact the part must list no aborted records that are forgotten
+   * @returns false if the part was dropped, and what `work` has found is invalid
+   */
+  use(part: Part, isExact: boolean, work: (keys: SortedKeys) => unknown): Promise<boolean>;
+  /** Reads an unindexed record, and indexes it if it has been repaired. @throws STORE_CORRUPT */
+  indexAgain(offset: number): Promise<void>;
+}
+
+/** Searches the parts of a key index, one after the other. */
+export class KeySearch {
+  readonly prefixes: PrefixSearches;
+  readonly #parts: Parts;
+  readonly #state: PartitionState;
+
+  constructor(parts: Parts, state: PartitionState, memory: KeyMemory, clock: Clock) {
+    this.prefixes = new PrefixSearches(memory, clock);
+    this.#parts = parts;
+    this.#state = state;
+  }
+
+  /** See `KeyIndex.find`. */
+  async find(range: KeyRange, query: KeyQuery): Promise<KeyMatches> {
+    const parts = this.#parts;
+    const { newestFirst, latestBefore, max } = query;
+    const offsets: number[] = [];
+    let { from, before } = query;
+    let indexing: Promise<void> | undefined;
+    while (offsets.length < max && from < before && indexing === undefined) {
+      // The record to be searched next.
+      const next = newestFirst ? before - 1 : from;
+      const { startOffset, transactions } = this.#state;
+      if (next < startOffset) break;
+      // A record whose key is unknown may supersede any older one.
+      const corrupt =
+        latestBefore &&
+        parts.unindexed.lastBetween(startOffset, latestBefore, transactions.aborted);
+      const part = parts.partAt(next);
+      if (corrupt && next < corrupt.before) {
+        if (offsets.length > 0) break;
+        indexing = parts.indexAgain(corrupt.from);
+      } else if (part === undefined) indexing = parts.index(next);
+      else {
+        const low = Math.max(from, part.first, corrupt ? corrupt.before : 0);
+        const high = Math.min(before, part.end);
+        let resumeOffset = newestFirst ? low : high;
+        if (!part.rulesOut(range)) {
+          const rest = { from: low, before: high, max: max - offsets.length };
+          const found = await this.#findIn(part, range, { ...rest, newestFirst, latestBefore });
+          if (found === undefined) continue;
+          for (const offset of found.offsets) offsets.push(offset);
+          ({ resumeOffset, indexing } = found);
+        }
+        if (newestFirst) before = resumeOffset;
+        else from = resumeOffset;
+      }
+    }
+    indexing?.catch(() => {}); // a search that waits for it gets the error
+    const matches = { offsets, resumeOffset: newestFirst ? before : from, indexing };
+    return latestBefore === undefined ? parts.unindexed.addTo(matches, query) : matches;
+  }
+
+  /** @returns undefined if a part was dropped */
+  async #findIn(part: Part, range: KeyRange, query: KeyQuery): Promise<KeyMatches | undefined> {
+    const select = (selection: Selection) =>
+      this.#parts.use(part, false, (keys) => keys.select(range, selection));
+    const { from, before, max, newestFirst, latestBefore } = query;
+    if (latestBefore !== undefined) {
+      return await this.prefixes.find(range, query, (selection, detach) =>
+        this.#selectLatest(part, range, latestBefore, selection, detach),
+      );
+    }
+    if (range.isPrefix) return await this.prefixes.find(range, query, select);
+    const selection = new Selection(from, before, max, newestFirst);
+    return (await select(selection)) ? matchesOf(selection.finish(), selection, query) : undefined;
+  }
+
+  /** Selects the records of a part that are the latest of their keys below `before`, without tombstones. */
+  async #selectLatest(
+    part: Part,
+    range: KeyRange,
+    before: number,
+    selection: Selection,
+    detach: () => void,
+  ): Promise<boolean> {
+    const parts = this.#parts;
+    const wait: WaitForIndex = (indexing) => {
+      detach();
+      return indexing.then(() => true);
+    };
+    const pending: Last[] = [];
+    const addUnless = async (lasts: readonly Last[], from: number) => {
+      const keys = lasts.map(({ key }) => key);
+      const found = await this.findLast(keys, { from, before }, wait);
+      for (let at = 0; at < lasts.length; at += 1) {
+        const { value } = lasts[at]!;
+        if ((found[at] as number) <= value && selection.wants(value)) selection.add(value);
+      }
+    };
+    const check = async () => {
+      const lasts = pending.splice(0);
+      const uncertain = lasts.filter(({ isUncertain }) => isUncertain);
+      const certain = lasts.filter(({ isUncertain }) => !isUncertain);
+      if (certain.length > 0) await addUnless(certain, part.end);
+      if (uncertain.length > 0) await addUnless(uncertain, part.first);
+    };
+    let countMax = CHECKED_KEYS_MIN;
+    const isValid = await parts.use(part, true, async (keys) => {
+      const aborted = parts.removals.abortedIn(part.facts!);
+      const isHidden = aborted.rangeCount > 0 ? aborted.has.bind(aborted) : undefined;
+      await keys.forEachLast(range, selection, { before, isHidden }, async (lasts) => {
+        if (pending.push(...lasts) < countMax) return;
+        countMax = Math.min(2 * countMax, CHECKED_KEYS_MAX);
+        await check();
+      });
+      await check();
+    });
+    // Indexing a newer part may have met a corrupt record.
+    const { aborted } = this.#state.transactions;
+    return isValid && parts.unindexed.lastBetween(part.end, before, aborted) === undefined;
+  }
+
+  /** See `KeyIndex.findLast`. */
+  async findLast(
+    keys: readonly KeyRange[],
+    { from, before }: OffsetRange,
+    wait: WaitForIndex,
+  ): Promise<number[] | typeof UNKNOWN> {
+    const [parts, state] = [this.#parts, this.#state];
+    const found = keys.map(() => NONE);
+    let missing = keys.map((_, at) => at);
+    for (let end = before; missing.length > 0 && end > Math.max(from, state.startOffset); ) {
+      const part = parts.partAt(end - 1);
+      if (part === undefined) {
+        const indexing = parts.index(end - 1);
+        indexing.catch(() => {}); // a search that waits for it gets the error
+        if (await wait(indexing)) continue;
+        return UNKNOWN;
+      }
+      const [low, high] = [Math.max(from, part.first, state.startOffset), end];
+      if (keys.length > 1 || !part.rulesOut(keys[0]!)) {
+        let lasts: number[] = [];
+        const search = async (sorted: SortedKeys) => {
+          const wanted = missing.map((at) => keys[at]!);
+          lasts = await sorted.findLast(wanted, low, high);
+          for (let at = 0; at < lasts.length; at += 1) {
+            while (lasts[at] !== NONE && !this.#isCommitted(lasts[at]!)) {
+              const rest = state.transactions.aborted.skipBack(lasts[at]!);
+              lasts[at] = (await sorted.findLast([wanted[at]!], low, rest))[0]!;
+            }
+          }
+        };
+        if (!(await parts.use(part, true, search))) continue;
+        for (let at = 0; at < lasts.length; at += 1) found[missing[at]!] = lasts[at]!;
+        missing = missing.filter((at) => found[at] === NONE);
+      }
+      end = low;
+    }
+    return found;
+  }
+
+  #isCommitted(offset: number): boolean {
+    const { aborted, openCount } = this.#state.transactions;
+    if (openCount === 0 && aborted.rangeCount === 0) return true;
+    return this.#state.transactions.countCommitted(offset, offset + 1) === 1;
+  }
+}

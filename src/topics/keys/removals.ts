@@ -1,0 +1,74 @@
+import type { Log } from "../../storage/log.ts";
+import type { PartitionState } from "../state/partition-state.ts";
+import { ExactRanges } from "../transactions/ranges.ts";
+
+/** What the log had removed when a part of the index was made. */
+export interface Basis {
+  /** The part lists no aborted record below this offset. */
+  readonly decidedEnd: number;
+  /** It rises with each compaction. */
+  readonly compactionMark: number;
+}
+
+/** A key file, or the keys in memory that will be one. */
+export interface IndexedRange extends Basis {
+  readonly first: number;
+  readonly end: number;
+}
+
+/** Tells which records the index of a replica should not list. */
+export class Removals {
+  readonly #state: PartitionState;
+  readonly #log: Pick<Log, "compacted">;
+
+  constructor(state: PartitionState, log: Pick<Log, "compacted">) {
+    this.#state = state;
+    this.#log = log;
+  }
+
+  get startOffset(): number {
+    return this.#state.startOffset;
+  }
+
+  get stableOffset(): number {
+    return this.#state.stableOffset;
+  }
+
+  /** That of the records which are read or appended from now on. */
+  get basis(): Basis {
+    const { cleanOffset = 0, marksBefore = 0 } = this.#log.compacted ?? {};
+    const decidedEnd = this.#state.transactions.forgottenEnd;
+    return { decidedEnd, compactionMark: cleanOffset + marksBefore };
+  }
+
+  /** Whether it may list aborted records of which the state no longer knows. They would pass for committed ones. */
+  listsForgotten({ first, end, decidedEnd }: IndexedRange): boolean {
+    return decidedEnd < end && this.#state.transactions.forgottenEnd > Math.max(first, decidedEnd);
+  }
+
+  /** Whether it may list records that compaction has removed. */
+  listsCompacted({ first, compactionMark }: IndexedRange): boolean {
+    const cleanOffset = this.#log.compacted?.cleanOffset ?? 0;
+    return first < cleanOffset && compactionMark < this.basis.compactionMark;
+  }
+
+  /** The aborted records that it may list, as of now. */
+  abortedIn({ first, end, decidedEnd }: IndexedRange, result = new ExactRanges()): ExactRanges {
+    const from = Math.max(first, decidedEnd);
+    if (from < end)
+      for (const range of this.#state.transactions.aborted.between(from, end))
+        result.push(...range);
+    return result;
+  }
+
+  /** Which offsets of `parts` belong in a new file, and the basis of that file. None of them may list forgotten records. */
+  filterOf(parts: readonly IndexedRange[]): { keeps: (offset: number) => boolean; basis: Basis } {
+    const { startOffset, stableOffset } = this.#state;
+    const aborted = parts.reduce((all, part) => this.abortedIn(part, all), new ExactRanges());
+    const isCurrent = !parts.some((part) => this.listsCompacted(part));
+    const compactionMark = isCurrent ? this.basis.compactionMark : 0;
+    const keeps = (offset: number) =>
+      offset >= startOffset && (aborted.rangeCount === 0 || !aborted.has(offset));
+    return { keeps, basis: { decidedEnd: stableOffset, compactionMark } };
+  }
+}
