@@ -41,9 +41,6 @@ const ReasonTopicReplaced Reason = "TOPIC_REPLACED"
 // ReasonPartitionRequired: The topic is partitioned, and the request applies to one partition but does not select one. If the metadata has `grownFrom`, the request has the ID that the topic had before partitions were added. If it has `mayHaveGroups`, the topic has a consumer group with a limit, so spread even a few records without a key over the partitions.
 const ReasonPartitionRequired Reason = "PARTITION_REQUIRED"
 
-// ReasonPrefixNotIndexed: The caller may read only some keys, and a read or a list by this prefix would have to search the records of others. The topic has no `prefix-delimiter`, its `key-index` is off, or the caller's grant does not end with the delimiter.
-const ReasonPrefixNotIndexed Reason = "PREFIX_NOT_INDEXED"
-
 // ReasonKeysSpanPartitions: The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.
 const ReasonKeysSpanPartitions Reason = "KEYS_SPAN_PARTITIONS"
 
@@ -386,7 +383,6 @@ func (r Reason) code() string {
 		ReasonGrantNotFound:
 		return "not_found"
 	case ReasonPartitionRequired,
-		ReasonPrefixNotIndexed,
 		ReasonTopicReserved,
 		ReasonTopicNotEmpty,
 		ReasonArchiveIncomplete,
@@ -510,7 +506,6 @@ func (r Reason) retry() string {
 		ReasonTopicNotFound,
 		ReasonTopicReplaced,
 		ReasonPartitionRequired,
-		ReasonPrefixNotIndexed,
 		ReasonKeysSpanPartitions,
 		ReasonWrongPartition,
 		ReasonTopicExists,

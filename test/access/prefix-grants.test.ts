@@ -1,13 +1,12 @@
 // @tiers ci
 // @runtimes bun
 
-// Goal: a grant on keys allows exactly the prefixes that it covers, and no search among the records of others. Method: every
+// Goal: a grant on keys allows exactly the prefixes that it covers. Method: every
 // method that takes a prefix is sent in every encoding, to the server that has the topic and to the one that forwards.
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { create, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import { encodeText } from "../../src/base/bytes.ts";
-import { FORWARDED_HEADER, GRANTED_BYTES_HEADER } from "../../src/frontend/http-origin.ts";
 import { AccessService, Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { FollowService } from "../../src/gen/proglog/v1/follow_service_pb.ts";
 import { LogService } from "../../src/gen/proglog/v1/log_service_pb.ts";
@@ -41,7 +40,6 @@ after(async () => {
 
 type Settings = MessageInitShape<typeof TopicSettingsSchema>;
 
-const INDEXED = { prefixDelimiter: "/" };
 const SERVERS = [0, 1];
 
 /** Every prefix that a test may read covers this key. */
@@ -67,13 +65,11 @@ const keysOf = (records: readonly { record?: { key: Uint8Array } | undefined }[]
   records.map(({ record }) => Buffer.from(record?.key ?? []).toString());
 
 /** A subscription is refused within a stream that continues. */
-const refusalIn = (body: Buffer) =>
-  /ACCESS_DENIED|PREFIX_NOT_INDEXED|NOT_LEADER/.exec(body.toString("latin1"))?.[0];
+const refusalIn = (body: Buffer) => /ACCESS_DENIED/.exec(body.toString("latin1"))?.[0];
 
 /** Reads a prefix in all ways. @returns the distinct outcomes, of which "ok" means that a record was returned */
-async function outcomesOf(grants: Grant[], topic: string, prefix: string, headers = {}) {
-  const own = bearer("ann", await cluster.issuer.jwt("ann", grants));
-  const credential = { ...own, headers: { ...own.headers, ...headers } };
+async function outcomesOf(grants: Grant[], topic: string, prefix: string) {
+  const credential = bearer("ann", await cluster.issuer.jwt("ann", grants));
   const outcomes = new Set<string>();
   for (const method of PREFIX_METHODS) {
     const message = create(method.input, fieldsOfPrefix(topic, prefix));
@@ -82,10 +78,9 @@ async function outcomesOf(grants: Grant[], topic: string, prefix: string, header
       hasSecret(body) || (isFollow && refusalIn(body) !== undefined);
     for (const request of ENCODINGS.flatMap((one) => one.encode(method, message) ?? [])) {
       for (const { address } of cluster.servers) {
-        const { body, outcome, text } = await sender.send(address, credential, request, isEnough);
+        const { body, outcome } = await sender.send(address, credential, request, isEnough);
         const refusal = outcome === "ok" ? refusalIn(body) : outcome;
         outcomes.add(hasSecret(body) ? "ok" : (refusal ?? "no record"));
-        if (refusal === "PREFIX_NOT_INDEXED") assert.match(text, /prefix[-_]delimiter/);
       }
     }
   }
@@ -93,24 +88,19 @@ async function outcomesOf(grants: Grant[], topic: string, prefix: string, header
 }
 
 const CASES: readonly (readonly [Settings, grants: Grant[], prefix: string, outcome: string])[] = [
-  [INDEXED, reading("ann/*"), "ann/", "ok"],
-  [INDEXED, reading("ann/*"), "ann/a/b/c", "ok"],
-  [INDEXED, reading("ann/*"), "ann", "ACCESS_DENIED"],
-  [INDEXED, reading("ann/a/*"), "ann/", "ACCESS_DENIED"],
-  [INDEXED, reading(OWN_KEY), OWN_KEY, "ACCESS_DENIED"],
-  [INDEXED, reading("ann/"), "ann/", "ACCESS_DENIED"],
-  [INDEXED, reading("ann/*"), "", "ACCESS_DENIED"],
-  [INDEXED, [{ may: ["append"], topic: "*", key: "ann/*" }], "ann/", "ACCESS_DENIED"],
-  // The index of `ann/` also lists keys that the grant does not cover.
-  [INDEXED, reading("ann/a*"), "ann/a", "PREFIX_NOT_INDEXED"],
-  [INDEXED, reading("ann/a*"), "ann/a/", "ok"],
-  [INDEXED, reading("ann/a*", "ann/*"), "ann/a", "ok"],
-  [INDEXED, reading("an*"), "ann", "PREFIX_NOT_INDEXED"],
-  // No deeper prefix is indexed.
-  [INDEXED, reading("ann/a/b/cd/*"), "ann/a/b/cd/", "ok"],
-  [{}, reading("ann/*"), "ann/", "PREFIX_NOT_INDEXED"],
-  [{ prefixDelimiter: ":" }, reading("ann/*"), "ann/", "PREFIX_NOT_INDEXED"],
-  [{ ...INDEXED, keyIndex: KeyIndexMode.OFF }, reading("ann/*"), "ann/", "PREFIX_NOT_INDEXED"],
+  [{}, reading("ann/*"), "ann/", "ok"],
+  [{}, reading("ann/*"), "ann/a/b/c", "ok"],
+  [{}, reading("ann/*"), "ann", "ACCESS_DENIED"],
+  [{}, reading("ann/a/*"), "ann/", "ACCESS_DENIED"],
+  [{}, reading(OWN_KEY), OWN_KEY, "ACCESS_DENIED"],
+  [{}, reading("ann/"), "ann/", "ACCESS_DENIED"],
+  [{}, reading("ann/*"), "", "ACCESS_DENIED"],
+  [{}, [{ may: ["append"], topic: "*", key: "ann/*" }], "ann/", "ACCESS_DENIED"],
+  [{}, reading("ann/a*"), "ann/a", "ok"],
+  [{}, reading("an*"), "ann", "ok"],
+  [{}, reading("ann/a/b/cd/*"), "ann/a/b/cd/", "ok"],
+  [{ prefixDelimiter: ":" }, reading("ann/*"), "ann/", "ok"],
+  [{ keyIndex: KeyIndexMode.OFF }, reading("ann/*"), "ann/", "ok"],
   [{}, [{ may: ["read"], topic: "*" }], "ann/", "ok"],
   [{}, [{ may: ["read"], topic: "*" }], "", "ok"],
   [{}, [{ may: ["consume"], topic: "*" }, ...reading("ann/*")], "ann/", "ok"],
@@ -123,22 +113,13 @@ for (const [settings, grants, prefix, outcome] of CASES) {
   });
 }
 
-test("a caller cannot state the length of its own grant", async () => {
-  const [topic, grants] = [await newTopic({}), reading("ann/*")];
-  const forged = { [GRANTED_BYTES_HEADER]: "0" };
-  assert.deepEqual(await outcomesOf(grants, topic, "ann/", forged), ["PREFIX_NOT_INDEXED"]);
-  // A call that claims to be forwarded is not forwarded again.
-  const asServer = await outcomesOf(grants, topic, "ann/", { ...forged, [FORWARDED_HEADER]: "x" });
-  assert.deepEqual(asServer, ["NOT_LEADER", "PREFIX_NOT_INDEXED"]);
-});
-
 for (const server of SERVERS) {
   const at = `(server ${server + 1})`;
   const clientOf = async (grants: Grant[]) =>
     cluster.client(LogService, await cluster.issuer.jwt("user", grants), server);
 
   test(`a page token has no key, and gives no access ${at}`, async () => {
-    const topic = await newTopic(INDEXED, ["ann/1", "bob/1", "ann/2", "bob/2", "bob/3"]);
+    const topic = await newTopic({}, ["ann/1", "bob/1", "ann/2", "bob/2", "bob/3"]);
     const [ann, bob] = [await clientOf(reading("ann/*")), await clientOf(reading("bob/*"))];
     const [ofAnn, ofBob] = [encodeText("ann/"), encodeText("bob/")];
     const first = await ann.listKeys({ topic, keyPrefix: ofAnn, pageSize: 1 });
@@ -159,8 +140,8 @@ for (const server of SERVERS) {
       await failsWith(listWith(`${topicId},${place}`), "FIELD_INVALID");
   });
 
-  test(`a search of the deepest index returns only the caller's keys ${at}`, async () => {
-    const topic = await newTopic(INDEXED, ["a/b/c/bob/1", "a/b/c/ann/1", "a/b/c/anna/1"]);
+  test(`a deep prefix returns only the caller's keys ${at}`, async () => {
+    const topic = await newTopic({}, ["a/b/c/bob/1", "a/b/c/ann/1", "a/b/c/anna/1"]);
     const ann = await clientOf(reading("a/b/c/ann/*"));
     const key = encodeText("a/b/c/ann/");
     const read = await ann.consume({ topic, key, keyIsPrefix: true });
@@ -186,7 +167,7 @@ for (const server of SERVERS) {
   };
 
   test(`a tail ends with the grant that covers its prefix ${at}`, async () => {
-    const topic = await newTopic(INDEXED);
+    const topic = await newTopic({});
     const { name, nextKeys } = await openTail(topic, reading("ann/*", "ann/", "ann/a/*"));
     const grants = [{ actions: [Action.READ], topic: "*", key: "ann/*" }];
     const ending = failsWith(nextKeys(), "ACCESS_DENIED");
@@ -194,17 +175,8 @@ for (const server of SERVERS) {
     await ending;
   });
 
-  test(`a tail ends when its prefix is no longer indexed ${at}`, async () => {
-    const topic = await newTopic(INDEXED);
-    const { nextKeys } = await openTail(topic, reading("ann/*"));
-    const ending = failsWith(nextKeys(), "PREFIX_NOT_INDEXED");
-    await cluster.admin(TopicService).updateTopic({ topic, settings: { prefixDelimiter: ":" } });
-    await append(topic, "ann/2");
-    assert.equal((await ending)["setting"], "prefix_delimiter");
-  });
-
   test(`a list and a read by prefix show a record as a read by key does ${at}`, async () => {
-    const topic = await newTopic({ ...INDEXED, stampWriter: true });
+    const topic = await newTopic({ stampWriter: true });
     const [ann, key] = [await clientOf(reading("ann/*")), encodeText("ann/")];
     const { records } = await ann.consume({ topic, key: encodeText(OWN_KEY) });
     assert.deepEqual((await ann.consume({ topic, key, keyIsPrefix: true })).records, records);

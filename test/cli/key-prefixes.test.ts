@@ -37,7 +37,7 @@ before(async () => {
     "retention-interval": "1s",
   });
   for (const [topic, partitions] of Object.entries(TOPICS)) {
-    await run(`topic create ${topic} --partitions ${partitions} --prefix-delimiter /`);
+    await run(`topic create ${topic} --partitions ${partitions}`);
     for (const [at, key] of KEYS.entries()) await run(`produce ${topic} -k ${key} -m v${at}`);
     await run(`produce ${topic} -k ann/c --delete`);
   }
@@ -192,7 +192,6 @@ test("narrow permissions are enough to delete, read and list", async () => {
     const refused = await server.run(["latest", topic, "--key-prefix", "ann"], "", ann);
     assert.deepEqual([refused.code, `${refused.stdout}`], [6, ""]);
   }
-  const unindexed = await server.run(["latest", "long", "--key-prefix", "ann/"], "", ann);
-  assert.equal(unindexed.code, 4);
-  assert.match(unindexed.stderr, /--prefix-delimiter/);
+  const { code } = await server.run(["latest", "long", "--key-prefix", "ann/"], "", ann);
+  assert.equal(code, 0);
 });

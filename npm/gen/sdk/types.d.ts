@@ -185,7 +185,7 @@ export interface ReadOptions {
     readonly key?: string | Uint8Array;
     /**
      * Reads only the records whose key begins with this prefix, in all partitions. It must be 1 to 1,024 bytes long,
-     * and cannot be combined with `key`. It is fast if it ends with the topic's `prefixDelimiter`. `undefined` is refused.
+     * and cannot be combined with `key`. `undefined` is refused.
      */
     readonly keyPrefix?: string | Uint8Array | undefined;
     /** Reads only this partition, starting at 0. By default, the read merges all partitions. */
@@ -594,7 +594,7 @@ export interface TopicSettings {
      * partitions. `"off"` deletes it, so that such reads scan the partition.
      */
     readonly keyIndex?: "auto" | "on" | "off";
-    /** One character, such as `/`. Key prefixes of up to three parts that end with it are indexed. By default there is none. */
+    /** One character, such as `/`, which turns the key index on. Reads by prefix do not need it. By default there is none. */
     readonly prefixDelimiter?: string;
     /**
      * Makes a tombstone remove the earlier records of its key within `compactionMaxLag`, and no others. It also applies to the

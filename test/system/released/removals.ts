@@ -6,4 +6,14 @@ export interface Removal {
   readonly upgradeNote: string;
 }
 
-export const REMOVALS: readonly Removal[] = [];
+export const REMOVALS: readonly Removal[] = [
+  {
+    lines: [
+      "reason PREFIX_NOT_INDEXED has the code failed_precondition",
+      "reason PREFIX_NOT_INDEXED has the metadata setting",
+      "reason PREFIX_NOT_INDEXED has the metadata topic",
+      "reason PREFIX_NOT_INDEXED makes commands exit with 4",
+    ],
+    upgradeNote: "Every key prefix is indexed, and `PREFIX_NOT_INDEXED` is gone.",
+  },
+];

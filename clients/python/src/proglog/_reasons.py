@@ -17,7 +17,6 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "TOPIC_NOT_FOUND": ("not_found", "no"),
     "TOPIC_REPLACED": ("not_found", "no"),
     "PARTITION_REQUIRED": ("failed_precondition", "no"),
-    "PREFIX_NOT_INDEXED": ("failed_precondition", "no"),
     "KEYS_SPAN_PARTITIONS": ("invalid_argument", "no"),
     "WRONG_PARTITION": ("invalid_argument", "no"),
     "TOPIC_EXISTS": ("already_exists", "no"),

@@ -571,8 +571,7 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * Selects the records whose key begins with `key`. The request must then name a partition
-   * if the topic has several. The topic setting `prefix_delimiter` makes this fast. Check
-   * `filtered_by_prefix` in the response.
+   * if the topic has several. Check `filtered_by_prefix` in the response.
    *
    * @generated from field: bool key_is_prefix = 15;
    */
@@ -1214,7 +1213,6 @@ export const LogService: GenService<{
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
    *   returns this error, so a failover never causes it.
    * - OUT_OF_RANGE (DELETIONS_MISSED)
-   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED): only with `key_is_prefix`.
    *
    * @generated from rpc proglog.v1.LogService.Consume
    */
@@ -1274,7 +1272,6 @@ export const LogService: GenService<{
    * Errors:
    * - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): compaction has passed `read_offset`. Start again
    *   with the first page.
-   * - FAILED_PRECONDITION (PREFIX_NOT_INDEXED)
    *
    * @generated from rpc proglog.v1.LogService.ListKeys
    */

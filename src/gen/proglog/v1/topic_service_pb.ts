@@ -254,9 +254,8 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   keyIndex?: KeyIndexMode | undefined;
 
   /**
-   * One printable ASCII character, such as `/`. Key prefixes that end with its first, second
-   * or third occurrence are indexed, unless `key_index` is OFF. It can be changed at any time.
-   * The default is empty, with which a read by prefix scans the partition.
+   * One printable ASCII character, such as `/`. It turns the key index on, unless `key_index`
+   * is OFF. Reads by prefix do not need it. The default is empty.
    *
    * @generated from field: optional string prefix_delimiter = 25;
    */
@@ -1335,7 +1334,8 @@ export const KeyIndexMode = {
   ON: 2,
 
   /**
-   * The index is deleted. Reads by key, and look-ups of delayed jobs, scan the partition.
+   * The index is deleted, unless the topic erases deleted keys. Reads by key, and look-ups of
+   * delayed jobs, scan the partition.
    *
    * @generated from enum value: KEY_INDEX_MODE_OFF = 3;
    */

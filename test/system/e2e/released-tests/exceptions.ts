@@ -18,7 +18,24 @@ const GROUP_DEFAULTS = {
   upgradeNote: "New consumer groups hold retention, and retry for a day.",
 };
 
+const ANY_PREFIX = {
+  version: "0.21.0",
+  upgradeNote: "Every key prefix is indexed, and `PREFIX_NOT_INDEXED` is gone.",
+};
+
 export const EXCEPTIONS: readonly Exception[] = [
+  ...["a topic", "a partitioned topic"].map((what) => ({
+    ...ANY_PREFIX,
+    file: SCENARIOS_FILE,
+    name: `a grant on keys allows its prefix in ${what}, and no shorter one`,
+    error: /PREFIX_NOT_INDEXED/,
+  })),
+  {
+    ...ANY_PREFIX,
+    file: "test/cli/key-prefixes.test.ts",
+    name: "narrow permissions are enough to delete, read and list",
+    error: /0 !== 4/,
+  },
   {
     version: "0.21.0",
     upgradeNote: "Commands ask before they remove or skip records.",

@@ -32,8 +32,8 @@ const OF_ANN = ["ann/a:1", "ann/b:3", "ann/c:5", "ann/a:6"];
 const ROOMS = chat(...Array.from({ length: 300 }, (_, at) => `ann/${at}:old`));
 
 const LAYOUTS: readonly (readonly [string, TopicSettings])[] = [
-  ["a topic", INDEXED],
-  ["a partitioned topic", { ...INDEXED, partitions: 3 }],
+  ["a topic", {}],
+  ["a partitioned topic", { partitions: 3 }],
 ];
 
 const inLayout = ([what, topic]: (typeof LAYOUTS)[number]): Scenario[] => [
@@ -165,13 +165,6 @@ const inLayout = ([what, topic]: (typeof LAYOUTS)[number]): Scenario[] => [
         { op, keyPrefix: "ann", error: { code: "permission_denied" }, values: [] },
         { op, error: { code: "permission_denied" }, values: [] },
       ]),
-      { admin: "updateTopic", args: ["$topic", { prefixDelimiter: "" }] },
-      ...["read", "readPage", "listKeys"].map((op) => ({
-        op,
-        ...ANN,
-        error: { reason: "PREFIX_NOT_INDEXED" },
-        repeats: true as const,
-      })),
     ],
   },
   {
