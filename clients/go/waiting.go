@@ -69,31 +69,6 @@ func (g *Group) Retrying(ctx context.Context) iter.Seq2[RetryingInfo, error] {
 	})
 }
 
-// CancelRetrying marks a record that awaits a retry, or has become a dead letter, as done. The result is false if it
-// was in flight or done. The call is not retried after an unknown outcome.
-//
-// Deprecated: Use [Group.Job] and [JobHandle.Cancel].
-func (g *Group) CancelRetrying(ctx context.Context, partition int, offset int64) (bool, error) {
-	var response pb.SkipAsideResponse
-	err := g.topic.changeOne(ctx, partition, offset, func(name string, offsets []uint64) *call {
-		request := &pb.SkipAsideRequest{Topic: name, Group: g.name, Offsets: offsets, IncludeRetrying: true}
-		return newCall("GroupService/SkipAside", request, &response)
-	})
-	return response.Count > 0, err
-}
-
-// RetryNow is like [Group.CancelRetrying], but delivers the record without further delay.
-//
-// Deprecated: Use [Group.Job] and [JobHandle.Reschedule] with the zero time.
-func (g *Group) RetryNow(ctx context.Context, partition int, offset int64) (bool, error) {
-	var response pb.RetryAsideResponse
-	err := g.topic.changeOne(ctx, partition, offset, func(name string, offsets []uint64) *call {
-		request := &pb.RetryAsideRequest{Topic: name, Group: g.name, Offsets: offsets, IncludeRetrying: true}
-		return newCall("GroupService/RetryAside", request, &response)
-	})
-	return response.Count > 0, err
-}
-
 func (t *Topic) changeOne(ctx context.Context, partition int, offset int64, build func(string, []uint64) *call) error {
 	if offset < 0 || offset >= numberLimit {
 		return invalid("cannot use %d as an offset", offset)

@@ -1,17 +1,9 @@
 /** The command-line reference: an index, and a page for each family of commands. A shared flag is described once. */
-import {
-  type ArgumentSpec,
-  type Command,
-  currentFlags,
-  deprecatedFlags,
-  type FlagSpec,
-  isCurrent,
-  shownName,
-} from "../../src/cli/command.ts";
+import type { ArgumentSpec, Command, FlagSpec } from "../../src/cli/command.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { SETTING_FLAGS } from "../../src/cli/commands/serve.ts";
 import { EXIT_MEANINGS } from "../../src/cli/errors.ts";
-import { flagHelp, flagTitle, successorsOf, usageOf } from "../../src/cli/help.ts";
+import { flagHelp, flagTitle, usageOf } from "../../src/cli/help.ts";
 import { SERVER_FLAGS } from "../../src/cli/server-connection.ts";
 import { anchorOf, code, lines, page, table, targetOf } from "./markdown.ts";
 import { mostFrequent } from "./repetitions.ts";
@@ -61,8 +53,7 @@ const LINKED_FLAGS_MIN = { samePage: 4, otherPage: 10 };
 const SHARED_ARGUMENT_USES_MIN = 4;
 
 function family(name: string, title: string, nouns: readonly string[]): Family {
-  const all = nouns.flatMap((noun) => COMMANDS.filter(({ words }) => words[0] === noun));
-  const commands = [...all.filter(isCurrent), ...all.filter((one) => !isCurrent(one))];
+  const commands = nouns.flatMap((noun) => COMMANDS.filter(({ words }) => words[0] === noun));
   return { path: `docs/reference/cli/${name}.md`, title, commands };
 }
 
@@ -75,7 +66,7 @@ export function cliPages(): Record<string, string> {
 }
 
 function indexPage(): string {
-  const rows = [...Map.groupBy(COMMANDS.filter(isCurrent), familyOf)]
+  const rows = [...Map.groupBy(COMMANDS, familyOf)]
     .toSorted(([a], [b]) => FAMILIES.indexOf(a) - FAMILIES.indexOf(b))
     .map(([{ title, path }, commands]) => [
       `[${title}](${targetOf(INDEX_PAGE, path)})`,
@@ -93,15 +84,6 @@ function indexPage(): string {
     "## Common flags",
     "These flags have the same meaning in every command that lists them as common.",
     definitions([], COMMON_FLAGS),
-    "## Deprecated commands",
-    "These commands keep working, and print no warning. So do the [deprecated flags](alternative-calls.md#deprecated-names).",
-    table(
-      ["Command", "Successor"],
-      COMMANDS.filter((one) => !isCurrent(one)).map((one) => [
-        linkTo(one, INDEX_PAGE),
-        successorsOf(one),
-      ]),
-    ),
     "## Exit codes",
     table(
       ["Code", "Meaning"],
@@ -136,12 +118,8 @@ function commandSection(command: Command, sharedArguments: readonly ArgumentSpec
   const references = [...places].flatMap(([place, flags]) =>
     place === undefined ? [] : `${place}: ${namesOf(flags)}.`,
   );
-  const deprecated = deprecatedFlags(command.flags).map(
-    ([name, successor]) => `${code(`--${name}`)} (use ${code(`--${successor}`)})`,
-  );
   return [
     `## ${nameOf(words)}`,
-    isCurrent(command) ? "" : `**Deprecated.** ${successorsOf(command)}`,
     command.summary,
     command.arguments.length === 0 ? "" : `Usage: ${code(usageOf(command))}`,
     ...aliases.map((alias) => `Alias: ${code(nameOf(words.with(-1, alias)))}`),
@@ -151,7 +129,6 @@ function commandSection(command: Command, sharedArguments: readonly ArgumentSpec
       places.get(undefined) ?? [],
     ),
     ...references,
-    deprecated.length === 0 ? "" : `Deprecated flags: ${deprecated.join(", ")}.`,
     words.at(-1) === "update"
       ? "The defaults of settings do not apply here: a flag that you omit changes nothing."
       : "",
@@ -178,9 +155,7 @@ function examplesOf({ examples }: Command): string {
 
 function ownFlags({ flags }: Command): FlagSpec[] {
   // Compare by identity: a command's own flag can share its name with a setting, as `restore --access` does.
-  return currentFlags(flags).filter(
-    (flag) => !SERVER_FLAGS.includes(flag) && !SETTINGS.includes(flag),
-  );
+  return flags.filter((flag) => !SERVER_FLAGS.includes(flag) && !SETTINGS.includes(flag));
 }
 
 /** A link to the description of a flag, or undefined if the command's own section has to describe it. */
@@ -194,7 +169,7 @@ function describedAt(flag: FlagSpec, command: Command): string | undefined {
     ownFlags(command).filter((own) => has(other, own)).length >=
     LINKED_FLAGS_MIN[familyOf(other) === home ? "samePage" : "otherPage"];
   const first = COMMANDS.slice(0, COMMANDS.indexOf(command)).find(
-    (other) => isCurrent(other) && has(other, flag) && isRelated(other),
+    (other) => has(other, flag) && isRelated(other),
   );
   return first === undefined ? undefined : `As for ${linkTo(first, home.path)}`;
 }
@@ -239,5 +214,5 @@ function nameOf(words: readonly string[]): string {
 }
 
 function namesOf(flags: readonly FlagSpec[]): string {
-  return flags.map((flag) => code(`--${shownName(flag)}`)).join(", ");
+  return flags.map((flag) => code(`--${flag.name}`)).join(", ");
 }

@@ -41,7 +41,7 @@ export interface SettingDefinition {
   readonly zeroText?: string;
   /** The CLI's help states no default, and leaves it to the server. */
   readonly hidesFallback?: true;
-  /** The flag with the usual term, where the field uses other words. The flag named after the field is deprecated. */
+  /** The flag with the usual term, where the field uses other words. */
   readonly flag?: string;
   /** The description in the CLI's help. */
   readonly help: string;

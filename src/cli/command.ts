@@ -18,13 +18,6 @@ export interface FlagSpec {
   readonly name: string;
   /** One letter, for `-o`. */
   readonly short?: string;
-  /**
-   * The name that users are shown, which must mean the same flag in every command. `name` is then deprecated, but remains
-   * the flag's key in {@link CommandInput}.
-   */
-  readonly newName?: string;
-  /** Deprecates all names of the flag in favor of this other flag of its command. */
-  readonly successor?: string;
   /** Stands for the value in help; absent for a flag that takes none. */
   readonly placeholder?: string;
   /** A sentence; help shows the first of several. */
@@ -54,8 +47,6 @@ export interface Command {
   readonly words: readonly string[];
   /** Other spellings of the last word. */
   readonly aliases?: readonly string[];
-  /** Deprecates the command in favor of these, such as `job cancel`. It keeps working, and prints no warning. */
-  readonly successors?: readonly string[];
   readonly summary: string;
   /** Two lines for a shell at least, each with what it does. */
   readonly examples: Readonly<Record<string, string>>;
@@ -81,27 +72,6 @@ export function flag(
   return { name, help, ...(short && { short }), ...(placeholder && { placeholder }), ...more };
 }
 
-/** The flags that help describes and that completion offers. */
-export function currentFlags(flags: readonly FlagSpec[]): FlagSpec[] {
-  return flags.filter(({ successor }) => successor === undefined);
-}
-
-export function shownName({ name, newName }: FlagSpec): string {
-  return newName ?? name;
-}
-
-/** Each deprecated name of these flags, with the name to use instead. */
-export function deprecatedFlags(flags: readonly FlagSpec[]): [name: string, successor: string][] {
-  return flags.flatMap(({ name, newName, successor }): [string, string][] => {
-    if (successor === undefined) return newName === undefined ? [] : [[name, newName]];
-    return [name, newName ?? []].flat().map((one) => [one, successor]);
-  });
-}
-
-export function isCurrent({ successors }: Command): boolean {
-  return successors === undefined;
-}
-
 export const GLOBAL_FLAGS: readonly FlagSpec[] = [
   flag("-h, --help", "Show this help."),
   flag("--version", "Print version information."),
@@ -124,31 +94,20 @@ type Given = ReadonlyMap<string, readonly string[]>;
 
 export type CommandInput = ReturnType<typeof commandInput>;
 
-/**
- * What the user wrote, checked against the command's flags and arguments.
- * @param newNames of the flags that were given by their new names
- */
-export function commandInput(
-  args: Given,
-  flags: Given,
-  newNames: ReadonlyMap<string, string> = new Map(),
-) {
-  /** The name by which the user gave the flag, for messages. */
-  const spelling = (flag: string) => newNames.get(flag) ?? flag;
+/** What the user wrote, checked against the command's flags and arguments. */
+export function commandInput(args: Given, flags: Given) {
   /** The flag's value; the last one when it was given several times. */
   const value = (flag: string) => flags.get(flag)?.at(-1);
   return {
     args,
     flags,
-    newNames,
-    spelling,
     value,
     values: (flag: string) => flags.get(flag) ?? [],
     has: (flag: string) => flags.has(flag),
     /** The flag's value, read; undefined when it was not given. @throws {UsageError} naming the flag */
     read<T>(flag: string, type: SettingType<T>): T | undefined {
       const text = value(flag);
-      return text === undefined ? undefined : readValue(text, `--${spelling(flag)}`, type);
+      return text === undefined ? undefined : readValue(text, `--${flag}`, type);
     },
     argument: (name: string) => args.get(name)?.[0] ?? "",
     optionalArgument: (name: string) => args.get(name)?.[0],
@@ -163,7 +122,7 @@ export function withFlags(
 ): CommandInput {
   const flags = new Map(input.flags);
   for (const [name, value] of Object.entries(added)) flags.set(name, [value]);
-  return commandInput(input.args, flags, input.newNames);
+  return commandInput(input.args, flags);
 }
 
 /** The value of a flag or an argument. @throws {UsageError} naming it */
@@ -176,35 +135,36 @@ export function readValue<T>(text: string, name: string, type: SettingType<T>): 
   }
 }
 
-/** The flag `--reset` of an update. It also accepts the deprecated names of these settings. */
+/** The flag of a setting of a topic or a consumer group. */
+export interface SettingFlag extends FlagSpec {
+  /** The setting's field in the API. */
+  readonly field: string;
+}
+
+/** The flag `--reset` of an update. */
 export function resetFlag(help: string, settings: readonly FlagSpec[]): FlagSpec {
-  const shown = choice(...settings.map(shownName));
-  const choices = [...new Set(settings.flatMap((one) => [shownName(one), one.name]))];
-  const parse = (text: string) =>
-    choices.find((name) => name === text.trim().toLowerCase()) ?? shown.parse(text);
-  return flag("--reset SETTING", help, { isRepeatable: true, type: { ...shown, choices, parse } });
+  const type = choice(...settings.map(({ name }) => name));
+  return flag("--reset SETTING", help, { isRepeatable: true, type });
 }
 
 /**
  * What an update changes: the settings that are given, and those that `--reset` names.
- * @returns the names of their flags as the user wrote them, and the paths for the request's field mask
+ * @returns the names of their flags, and the paths for the request's field mask
  * @throws {UsageError}
  */
 export function readChanges(
   input: CommandInput,
-  settings: readonly FlagSpec[],
+  settings: readonly SettingFlag[],
 ): { readonly changed: readonly string[]; readonly paths: string[] } {
   const given = settings.map(({ name }) => name).filter((name) => input.has(name));
-  const reset = input
-    .values("reset")
-    .map((text) => settings.find(({ newName }) => newName === text)?.name ?? text);
+  const reset = input.values("reset");
   const both = given.find((setting) => reset.includes(setting));
-  if (both !== undefined)
-    throw new UsageError(`Cannot set and reset ${input.spelling(both)} at once`);
-  const changed = [...given.map(input.spelling), ...input.values("reset")];
+  if (both !== undefined) throw new UsageError(`Cannot set and reset ${both} at once`);
+  const changed = [...given, ...reset];
   if (changed.length === 0)
     throw new UsageError("Nothing to change: specify at least one setting, or --reset");
-  return { changed, paths: [...given, ...reset].map((setting) => setting.replaceAll("-", "_")) };
+  const paths = settings.filter(({ name }) => changed.includes(name)).map(({ field }) => field);
+  return { changed, paths };
 }
 
 /** `proglog help all` lists every command. */
@@ -258,14 +218,7 @@ export function parseCommandLine(args: readonly string[], commands: readonly Com
   if (command === undefined) throw new UsageError(unknownLine(line, commands));
   const flags = readFlags(line, command, commands);
   const values = readArguments(command, words.slice(command.words.length));
-  const newNames = options
-    .filter(({ name, rawName }) => rawName.startsWith("--") && rawName !== `--${name}`)
-    .map(({ name, rawName }) => [name, rawName.slice(2)] as const);
-  return {
-    kind: "run",
-    command,
-    input: commandInput(values, flags, new Map(newNames)),
-  };
+  return { kind: "run", command, input: commandInput(values, flags) };
 }
 
 /** The words of the command that was meant, for hints; empty when it is unknown. */
@@ -286,7 +239,7 @@ export function flagsFor(args: readonly string[], commands: readonly Command[]):
   return [...every, ...(command?.flags ?? [])];
 }
 
-/** The words and the flags of a line, which may be wrong. A flag's `newName` is replaced with its `name`. */
+/** The words and the flags of a line, which may be wrong. */
 export function tokensOf(
   args: readonly string[],
   flags: readonly FlagSpec[],
@@ -294,13 +247,10 @@ export function tokensOf(
   const { tokens } = parseArgs({
     args: [...args],
     options: Object.fromEntries(
-      flags.flatMap(({ name, newName, placeholder, short }) => {
-        const type = placeholder === undefined ? "boolean" : "string";
-        return [
-          [name, { type, ...(short && { short }) }],
-          ...(newName === undefined ? [] : [[newName, { type }]]),
-        ];
-      }),
+      flags.map(({ name, placeholder, short }) => [
+        name,
+        { type: placeholder === undefined ? "boolean" : "string", ...(short && { short }) },
+      ]),
     ),
     // Strict mode would refuse `--offset -10`, and makes no suggestions.
     strict: false,
@@ -308,12 +258,7 @@ export function tokensOf(
     tokens: true,
   });
   const words = tokens.flatMap((token) => (token.kind === "positional" ? [token.value] : []));
-  const options = tokens
-    .filter((token) => token.kind === "option")
-    .map((option) => {
-      const renamed = flags.find(({ newName }) => newName === option.name);
-      return { ...option, name: renamed?.name ?? option.name };
-    });
+  const options = tokens.filter((token) => token.kind === "option");
   return { words, options };
 }
 
@@ -369,9 +314,7 @@ function syntaxOf(command: Command | undefined, commands: readonly Command[] = [
   return {
     words: command?.words ?? [],
     arguments: command?.arguments.map(({ name }) => name) ?? [],
-    flags: currentFlags(allFlags(command ? [command] : commands)).map(
-      (one) => `--${shownName(one)}`,
-    ),
+    flags: allFlags(command ? [command] : commands).map((one) => `--${one.name}`),
   };
 }
 
@@ -396,7 +339,7 @@ function wrongFlags(
         : "Unknown flag";
     const hint =
       foreignFlagHint(rawName, syntax) ??
-      (command && flagHint(command, name, commands.filter(isCurrent))) ??
+      (command && flagHint(command, name, commands)) ??
       didYouMean(rawName, syntax.flags);
     return `${problem} ${rawName}${hint}`;
   };
@@ -430,7 +373,7 @@ function unknownLine(line: Line, commands: readonly Command[]): string {
 }
 
 function namesOf(commands: readonly Command[]): string[] {
-  return commands.filter(isCurrent).map(({ words }) => words.join(" "));
+  return commands.map(({ words }) => words.join(" "));
 }
 
 /** Words of `help`: they must begin a command. */
@@ -446,7 +389,7 @@ function unknownCommand(words: readonly string[], commands: readonly Command[]):
   const [noun = "", verb] = words;
   const siblings = commands.filter((command) => command.words[0] === noun);
   const verbs = siblings.flatMap((command) =>
-    command.words.length > 1 && isCurrent(command) ? spellingsOf(command) : [],
+    command.words.length > 1 ? spellingsOf(command) : [],
   );
   if (siblings.length === 0) {
     const firsts = [...new Set(commands.map((command) => command.words[0] ?? ""))];
@@ -459,7 +402,7 @@ function unknownCommand(words: readonly string[], commands: readonly Command[]):
   }
   if (verb === undefined) return `"proglog ${noun}" needs a subcommand: ${verbs.join(", ")}`;
   const hint =
-    commandHint(words, commands.filter(isCurrent)) ??
+    commandHint(words, commands) ??
     foreignSubcommandHint(words, namesOf(commands)) ??
     didYouMean(verb, verbs);
   return `Unknown command "${noun} ${verb}"${hint || `: ${verbs.join(", ")}`}`;
@@ -512,7 +455,7 @@ function flagText(
   if (value === undefined) throw new UsageError(`${rawName} needs a value: ${flag.placeholder}`);
   if (inlineValue === false && /^--?[a-zA-Z]/.test(value)) {
     throw new UsageError(
-      `${rawName} needs a value, but ${value} looks like a flag. To use it as the value, write --${shownName(flag)}=${value}`,
+      `${rawName} needs a value, but ${value} looks like a flag. To use it as the value, write --${flag.name}=${value}`,
     );
   }
   return flag.type === undefined ? value : flag.type.print(readValue(value, rawName, flag.type));

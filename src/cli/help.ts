@@ -2,14 +2,10 @@ import { apiHelp } from "../base/api-help.ts";
 import { UsageError } from "../base/command-errors.ts";
 import {
   type Command,
-  currentFlags,
-  deprecatedFlags,
   type FlagSpec,
   GLOBAL_FLAGS,
   HELP_ALL,
   HELP_API,
-  isCurrent,
-  shownName,
   spellingsOf,
 } from "./command.ts";
 import { EXIT_MEANINGS } from "./errors.ts";
@@ -80,7 +76,7 @@ export function usageOf(command: Command): string {
 /** `-o, --output table|json`. */
 export function flagTitle(flag: FlagSpec): string {
   const value = flag.placeholder === undefined ? "" : ` ${flag.placeholder}`;
-  return `${flag.short === undefined ? "" : `-${flag.short}, `}--${shownName(flag)}${value}`;
+  return `${flag.short === undefined ? "" : `-${flag.short}, `}--${flag.name}${value}`;
 }
 
 /** The flag's help with what else the table knows of it. */
@@ -93,19 +89,13 @@ export function flagHelp(flag: FlagSpec): string {
   return [flag.help, ...notes].filter((note) => note !== "").join(" ");
 }
 
-/** Says what to use instead of a deprecated command. */
-export function successorsOf({ successors = [] }: Command): string {
-  return `Use ${successors.map((name) => `\`proglog ${name}\``).join(" or ")}.`;
-}
-
 function commandHelp(command: Command): string {
-  const headline = isCurrent(command) ? command.summary : `Deprecated. ${successorsOf(command)}`;
-  const details = [isCurrent(command) ? [] : command.summary, command.details ?? []].flat();
-  const flags = [...currentFlags(command.flags), ...GLOBAL_FLAGS.slice(0, 1)];
+  const { summary, details = [] } = command;
+  const flags = [...command.flags, ...GLOBAL_FLAGS.slice(0, 1)];
   const aliased = (command.aliases ?? []).map((alias) => command.words.with(-1, alias));
   const usages = [command.words, ...aliased].map((words) => usageOf({ ...command, words }));
   return helpPage([
-    `proglog ${command.words.join(" ")}: ${headline}`,
+    `proglog ${command.words.join(" ")}: ${summary}`,
     examples(Object.entries(command.examples)),
     ["Usage:", ...usages].join("\n  "),
     definitions(
@@ -116,7 +106,6 @@ function commandHelp(command: Command): string {
       "Flags",
       flags.map((flag) => [flagTitle(flag), flagHelp(flag)]),
     ),
-    deprecatedFlagList([command]),
     ...details.map((paragraph) => wrap(paragraph).join("\n")),
   ]);
 }
@@ -138,8 +127,6 @@ function allCommands(commands: readonly Command[]): string {
   return helpPage([
     TITLE,
     ...GROUPS.map(([title, nouns]) => commandList(title, nouns.flatMap(commandsOf))),
-    deprecatedCommandList(commands),
-    deprecatedFlagList(commands),
     `${DETAILS}\n${API}`,
     definitions("Exit codes", EXIT_MEANINGS),
   ]);
@@ -151,8 +138,6 @@ function nounHelp([noun]: readonly string[], commands: readonly Command[]): stri
     `proglog ${noun}`,
     examples(firsts),
     commandList("Commands", commands),
-    deprecatedCommandList(commands),
-    deprecatedFlagList(commands),
     DETAILS,
   ]);
 }
@@ -160,45 +145,13 @@ function nounHelp([noun]: readonly string[], commands: readonly Command[]): stri
 function commandList(title: string, commands: readonly Command[]): string {
   return definitions(
     title,
-    commands.filter(isCurrent).map((one) => {
+    commands.map((one) => {
       const aliases = spellingsOf(one)
         .slice(1)
         .map((alias) => ` Alias: ${alias}.`);
       return [usageOf(one).replace(" [flags]", ""), one.summary + aliases.join("")];
     }),
   );
-}
-
-function deprecatedCommandList(commands: readonly Command[]): string {
-  const rows = commands
-    .filter((one) => !isCurrent(one))
-    .flatMap((one) =>
-      spellingsOf(one).map(
-        (last) => [`proglog ${one.words.with(-1, last).join(" ")}`, successorsOf(one)] as const,
-      ),
-    );
-  return definitions("Deprecated commands", rows);
-}
-
-/** A flag's successor can depend on the command, so a list for several commands names them. */
-function deprecatedFlagList(commands: readonly Command[]): string {
-  const uses = commands.flatMap(({ words, flags }) =>
-    deprecatedFlags(flags).map(([name, successor]) => ({ name, successor, words })),
-  );
-  const rows = Array.from(
-    Map.groupBy(uses, ({ name }) => name),
-    ([name, own]) => {
-      const advice = Array.from(
-        Map.groupBy(own, ({ successor }) => successor),
-        ([successor, places]) => {
-          const names = places.map(({ words }) => words.join(" ")).join(", ");
-          return `Use --${successor}${commands.length > 1 ? ` (${names})` : ""}.`;
-        },
-      );
-      return [`--${name}`, advice.join(" ")] as const;
-    },
-  );
-  return definitions("Deprecated flags", rows);
 }
 
 /** Sections that are empty are left out. */

@@ -11,6 +11,7 @@ import { durationFromMs, durationMs } from "@bufbuild/protobuf/wkt";
 import { assert } from "../base/errors.ts";
 import {
   codeOfCharacter,
+  flagOf,
   GROUP_SETTINGS as GROUP_DEFINITIONS,
   type SettingDefinition,
   type SettingDefinitions,
@@ -27,7 +28,7 @@ import {
 } from "../base/setting-types.ts";
 import { GroupSettingsSchema } from "../gen/proglog/v1/group_service_pb.ts";
 import { TopicSettingsSchema } from "../gen/proglog/v1/topic_service_pb.ts";
-import type { CommandInput, FlagSpec } from "./command.ts";
+import type { CommandInput, SettingFlag } from "./command.ts";
 
 /** A type of values on the command line and in the API. */
 interface ValueType {
@@ -106,15 +107,15 @@ function settingFlags<D extends DescMessage>(
     const field = schema.fields.find((one) => one.name === definition.field);
     assert(field !== undefined, "%s has no field %s", schema.typeName, definition.field);
     const value = valueTypeOf(definition, field, limitsOf(definition, field));
-    return { name: definition.field.replaceAll("_", "-"), definition, value, field };
+    return { name: flagOf(definition), definition, value, field };
   });
   return {
     flags: settings.map(
-      ({ name, definition, value }): FlagSpec => ({
+      ({ name, definition, value }): SettingFlag => ({
         name,
         help: definition.help,
         placeholder: value.type.placeholder ?? "",
-        ...(definition.flag !== undefined && { newName: definition.flag }),
+        field: definition.field,
         ...(!definition.hidesFallback && { fallback: printFallback(definition, value) }),
         ...(value.type.choices !== undefined && { type: value.type }),
       }),
@@ -133,7 +134,7 @@ function settingFlags<D extends DescMessage>(
       settings
         .filter(({ field }) => isFieldSet(asked, field))
         .filter(({ field }) => answered === undefined || !isFieldSet(answered, field))
-        .map(({ name, definition }) => definition.flag ?? name),
+        .map(({ name }) => name),
     /** Each setting with its value in force, for people; the defaults are marked. */
     describe: (own: MessageShape<D> | undefined, effective: MessageShape<D> | undefined) =>
       settings.map(({ name, definition, value, field }) => {

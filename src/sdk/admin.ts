@@ -89,8 +89,6 @@ const PARAMETER_COUNTS: {
   listDelayed: 2,
   cancelDelayed: 2,
   listRetrying: 3,
-  cancelRetrying: 3,
-  retryNow: 3,
   listSchedules: 1,
   deleteSchedule: 2,
   createToken: 2,
@@ -250,9 +248,7 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
 /** The most offsets that a request may have. */
 const OFFSETS_MAX = 10_000;
 
-function jobMethods(
-  calls: AdminCalls,
-): Methods<"DeadLetters" | "Delayed" | "Retrying" | "retryNow"> {
+function jobMethods(calls: AdminCalls): Methods<"DeadLetters" | "Delayed" | "Retrying"> {
   const settle = async (method: string, request: object) =>
     countOf((await calls.once(`GroupService/${method}`, request))["count"]);
   /** Makes no call for an empty list, which for the server means all. */
@@ -282,10 +278,6 @@ function jobMethods(
     const { limit = Number.MAX_SAFE_INTEGER } = options;
     return await listJobs(calls, method, { ...names, topic }, toCount(limit, "limit"));
   };
-  const retrying = (topic: string, group: string) => ({
-    ...groupOf(topic, group),
-    includeRetrying: true,
-  });
   return {
     listDelayed: async (topic, options) =>
       (await list("ListDelayed", topicOf(topic), options)).map(decodeDelayed),
@@ -293,10 +285,6 @@ function jobMethods(
       (await settleEach("CancelDelayed", topicOf(topic), [job])) > 0,
     listRetrying: async (topic, group, options) =>
       (await list("ListRetrying", groupOf(topic, group), options)).map(decodeRetrying),
-    cancelRetrying: async (topic, group, job) =>
-      (await settleEach("SkipAside", retrying(topic, group), [job])) > 0,
-    retryNow: async (topic, group, job) =>
-      (await settleEach("RetryAside", retrying(topic, group), [job])) > 0,
     listDeadLetters: async (topic, group, options) =>
       (await list("ListAside", groupOf(topic, group), options)).map(decodeLetter),
     async retryDeadLetters(topic, group, which) {

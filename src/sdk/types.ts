@@ -398,13 +398,6 @@ export interface RunOptions {
    */
   readonly concurrency?: number;
   /**
-   * Creates the consumer group at this position if it does not exist yet. An existing group keeps its position. Without
-   * this option, `run` fails with `GROUP_NOT_FOUND` if the group does not exist.
-   *
-   * @deprecated Use `log.createQueue`. For another position than the start, use `createGroup` of `proglog/admin`.
-   */
-  readonly from?: "start" | "end" | number | Date;
-  /**
    * Called when a partition of a partitioned topic has become unavailable, for example because it has no leader. The
    * worker continues with the other partitions, and resumes this one when it is back. By default, this is logged.
    */

@@ -33,7 +33,7 @@ export async function runServer(
   enforceQuotas();
   const { settings, warnings } = await load();
   const { "log-format": format, "log-level": level } = settings;
-  const isText = format === "text" || format === "pretty" || (format === "auto" && isTerminal);
+  const isText = format === "pretty" || (format === "auto" && isTerminal);
   const logger = new ProcessLogger(level, isText ? "text" : "json");
   for (const warning of warnings) logger.warn(warning);
   const failed = Promise.withResolvers<ServerFailure>();

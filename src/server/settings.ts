@@ -248,9 +248,9 @@ const SETTINGS = {
     "Minimum severity of the messages that are logged.",
     "Reloaded from the configuration file and the environment on SIGHUP.",
   ]),
-  "log-format": setting("Logging", choice("auto", "json", "pretty", "text"), "auto", [
+  "log-format": setting("Logging", choice("auto", "json", "pretty"), "auto", [
     "Format of the log, which is written to standard error.",
-    "`pretty` is human-readable, and `json` writes one object per line. `auto` uses `pretty` on a terminal and `json` otherwise. `text` is an alias for `pretty`.",
+    "`pretty` is human-readable, and `json` writes one object per line. `auto` uses `pretty` on a terminal and `json` otherwise.",
   ]),
 
   "otlp-endpoint": setting("Telemetry", HTTP_URL, "", [

@@ -14,7 +14,7 @@ function answer(args: readonly string[], commands: readonly Command[]): unknown 
     if (request.kind === "help") return helpText(request.words, commands);
     if (request.kind === "version") return request.kind;
     const { command, input } = request;
-    return [command.words, input.args, input.flags, input.newNames];
+    return [command.words, input.args, input.flags];
   } catch (error) {
     return String(error);
   }
@@ -39,9 +39,9 @@ test("a valid line loads only the commands of its first word", async () => {
 test("each flag means the same before and after its command", async () => {
   for (const command of COMMANDS) {
     const line = [...command.words, ...command.arguments.map(() => "x")];
-    for (const { name, newName, placeholder, type } of command.flags) {
+    for (const { name, placeholder, type } of command.flags) {
       const value = placeholder === undefined ? [] : [type?.choices?.[0] ?? "1"];
-      await compare(...line, `--${newName ?? name}`, ...value);
+      await compare(...line, `--${name}`, ...value);
       await compare(`--${name}`, ...value, ...line);
     }
   }

@@ -89,7 +89,6 @@ test("a command that would skip or cancel nothing asks nothing", async () => {
   await run("queue", "create", "nothing", "g");
   await run("consume", "nothing", "--group", "g");
   await run("group", "move", "nothing", "g", "--offset", "end");
-  await run("group", "skip", "nothing", "g", "--all");
   await run("queue", "cancel-dead-letters", "nothing", "g");
   const { stderr } = await server.run(["job", "cancel", "nothing", "g", "0-0"]);
   assert.match(stderr, /its state is done/);
@@ -155,11 +154,11 @@ test("a command runs for each record, and one that fails keeps its key waiting u
   assert.match(stderr, /Job 0-0, attempt 1: exit code 7\n +The record becomes a dead letter/);
   assert.match(stderr, /is retried, and dead-lettered after its last attempt/);
   assert.match(
-    await run("group", "aside", "run", "g"),
-    /^OFFSET +ATTEMPTS +FAILED +WORKER +JOB +REASON\n0 +1 +\S+ +\S+ +0-0 +exit code 7\n$/,
+    await run("queue", "dead-letters", "run", "g"),
+    /^JOB +KEY +ATTEMPTS +FAILED +WORKER +REASON\n0-0 +\S+ +1 +\S+ +\S+ +exit code 7\n$/,
   );
 
-  await run("group", "skip", "run", "g", "--offsets", "0", "--yes");
+  await run("job", "cancel", "run", "g", "0-0", "--yes");
   assert.equal(await run("consume", "run", "--group", "g", "--exec", "cat"), "2");
   const done = { position: "4", lagRecords: "0" };
   const none = { waitingRecords: 0, asideRecords: 0, inFlightRecords: 0 };
@@ -185,22 +184,13 @@ test("a command can tell its last attempt", async () => {
   assert.equal(await run("consume", "last", "--group", "h", "--exec", script), "false");
 });
 
-test("retry and skip say how many of the offsets are not set aside", async () => {
+test("retry says how many of the offsets are not dead letters", async () => {
   await fill("aside", 2);
   await run("group", "create", "aside", "g", "--max-attempts", "1");
   await server.run(["consume", "aside", "--group", "g", "--exec", "exit 1"]);
-  for (const [args, said] of [
-    [["retry", "aside", "g", "--offsets", "0,7"], /will retry 1 record; ignored 1 offset with/],
-    [["skip", "aside", "g", "--offsets", "1", "--yes"], /g skipped 1 record$/m],
-    [
-      ["skip", "aside", "g", "--offsets", "1,1", "--yes"],
-      /skipped 0 records; ignored 1 offset with/,
-    ],
-  ] as const) {
-    const { code, stderr } = await server.run(["group", ...args]);
-    assert.equal(code, 0);
-    assert.match(stderr, said);
-  }
+  const { code, stderr } = await server.run(["group", "retry", "aside", "g", "--offsets", "0,7"]);
+  assert.equal(code, 0);
+  assert.match(stderr, /will retry 1 record; ignored 1 offset with/);
 });
 
 test("what a record says stays text: it never becomes a part of the command", async () => {
@@ -312,7 +302,8 @@ test("what cannot be meant is refused before anything is called", async () => {
     [["consume", "t", "--group", "g", "--offset", "1"], /group move/],
     [["consume", "t", "--group", "g", "--anew"], /Cannot use --anew with --group/],
     [["consume", "t", "--group", "g", "--exec", " "], /Cannot use --exec: the command is empty/],
-    [["group", "skip", "t", "g", "--yes"], /Cannot skip without --offsets/],
+    [["group", "skip", "t", "g"], /Use "proglog job cancel"/],
+    [["group", "create", "t", "g", "--max-aside-records", "1"], /--max-aside-records/],
     [["group", "retry", "t", "g", "--offsets", "1,x"], /"x" is not an offset/],
     [["group", "update", "t", "g"], /Nothing to change/],
     [["group", "create", "t", "g", "--order", "keys"], /expected key or total or none/],
@@ -323,48 +314,36 @@ test("what cannot be meant is refused before anything is called", async () => {
   }
 });
 
-test("dead letters and tombstones can be named by their usual terms", async () => {
+test("dead letters and tombstones are named by their usual terms", async () => {
   await fill("aliases", 1);
   await run("group", "create", "aliases", "g", "--max-attempts", "1", "--max-dead-letters", "7");
   await run("--continue-past-dead-letters", "on", "group", "update", "aliases", "g");
   const group = await run("group", "get", "aliases", "g");
-  assert.match(group, /^max-aside-records +7$/m);
-  assert.match(group, /^continue-past-aside +on$/m);
+  assert.match(group, /^max-dead-letters +7$/m);
+  assert.match(group, /^continue-past-dead-letters +on$/m);
   await run("topic", "update", "aliases", "--tombstone-retention=2h");
-  assert.match(await run("topic", "describe", "aliases"), /^deletion-retention +2h$/m);
-
-  await server.run(["consume", "aliases", "--group", "g", "--exec", "exit 1"]);
-  const listed = await run("group", "dead-letters", "aliases", "g");
-  assert.match(listed, /^ *0 +1 /m);
-  assert.equal(listed, await run("group", "aside", "aliases", "g"));
-
-  assert.match(await run("help", "group"), /^ {2}proglog group dead-letters +Use /m);
-  assert.match(
-    await run("help", "group", "dead-letters"),
-    /proglog group dead-letters TOPIC GROUP/,
-  );
+  assert.match(await run("topic", "describe", "aliases"), /^tombstone-retention +2h$/m);
   assert.match(await run("group", "create", "--help"), /^ {2}--max-dead-letters N/m);
   assert.match(await run("__complete", "group", "create", "--max-d"), /^--max-dead-letters\t/);
 });
 
-test("a setting has both names in --reset, and messages repeat the name that was given", async () => {
+test("a setting whose flag differs from its field is set, reset and reported by its flag", async () => {
   await fill("renamed", 1);
-  for (const name of ["tombstone-retention", "deletion-retention"]) {
-    for (const [change, value] of [
-      [`--${name}=2h`, "2h"],
-      [`--reset=${name}`, "1d (default)"],
-    ] as const) {
-      const { stderr } = await server.run(["topic", "update", "renamed", change]);
-      assert.equal(stderr, `proglog: Updated topic renamed: ${name}\n`);
-      const described = await run("topic", "get", "renamed");
-      assert.equal(/^deletion-retention +(.+)$/m.exec(described)?.[1], value);
-    }
-    const refused = await server.run(["topic", "update", "renamed", `--${name}=soon`]);
-    assert.match(refused.stderr, new RegExp(`Cannot read --${name}: `));
-    const both = [`--${name}=2h`, "--reset=tombstone-retention"];
-    const { stderr } = await server.run(["topic", "update", "renamed", ...both]);
-    assert.match(stderr, new RegExp(`Cannot set and reset ${name} at once`));
+  const name = "tombstone-retention";
+  for (const [change, value] of [
+    [`--${name}=2h`, "2h"],
+    [`--reset=${name}`, "1d (default)"],
+  ] as const) {
+    const { stderr } = await server.run(["topic", "update", "renamed", change]);
+    assert.equal(stderr, `proglog: Updated topic renamed: ${name}\n`);
+    const described = await run("topic", "get", "renamed");
+    assert.equal(/^tombstone-retention +(.+)$/m.exec(described)?.[1], value);
   }
+  const refused = await server.run(["topic", "update", "renamed", `--${name}=soon`]);
+  assert.match(refused.stderr, new RegExp(`Cannot read --${name}: `));
+  const both = [`--${name}=2h`, "--reset=tombstone-retention"];
+  const { stderr } = await server.run(["topic", "update", "renamed", ...both]);
+  assert.match(stderr, new RegExp(`Cannot set and reset ${name} at once`));
 });
 
 test("a failed consumer group does not look healthy", async (t) => {
@@ -403,7 +382,7 @@ test("a group on a partitioned topic is consumed, shown, moved and repaired as o
 
   await run("group", "move", ...names, "--offset", "start", "--yes");
   await server.run(["consume", "parts", "--group", "g", "--exec", 'test "$PROGLOG_PARTITION" = 1']);
-  const letters = (await run("group", "aside", ...names)).matchAll(/^(\d) +(\d+)/gm);
+  const letters = (await run("queue", "dead-letters", ...names)).matchAll(/^(\d)-(\d+)/gm);
   const others = all.filter((place) => !ofOne.includes(place));
   assert.deepEqual(
     Array.from(letters, ([, partition, offset]) => `${partition}:${offset}`),
@@ -411,7 +390,7 @@ test("a group on a partitioned topic is consumed, shown, moved and repaired as o
   );
   const refused = await server.run(["group", "retry", ...names, "--offsets", "0"]);
   assert.match(refused.stderr.toString(), /--partition N/);
-  await run("group", "skip", ...names, "--all", "--yes");
+  await run("queue", "cancel-dead-letters", ...names, "--yes");
   assert.match(await run("group", "list", "parts"), /^g +0 +0 +0 +0 +0 /m);
   await run("group", "delete", ...names, "--yes");
 });

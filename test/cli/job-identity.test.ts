@@ -72,7 +72,7 @@ test("the CLI, commands and webhooks show the identity of a delayed job in every
     webhook.close();
   }
   assert.match((await posting).stderr, /proglog job retry t g 1-0/);
-  await assertShown("queue dead-letters t g", "group aside t g", `group aside t g ${partition}`);
+  await assertShown("queue dead-letters t g", `queue dead-letters t g ${partition}`);
 
   const canceled = await run(`job cancel t g ${JOB} --yes -o json`);
   assert.match(canceled.stderr, /job 1-0 /);

@@ -146,8 +146,8 @@ test("a queue can be given the options of queue create, and be deleted", async (
   await run("queue create changed g --partitions 2");
   assert.doesNotMatch((await run(`queue update changed g ${flags}`)).stderr, /aside/);
   assert.doesNotMatch((await run(`queue create changed g ${flags}`)).stderr, /Warning/);
-  await run("queue update changed g --retention 0 --continue-past-aside off");
-  await run(`queue update changed g ${flags} --continue-past-aside off`, 2);
+  await run("queue update changed g --retention 0 --after-dead-letter block");
+  await run(`queue update changed g --continue-past-dead-letters off`, 2);
   await follow((await run("queue delete changed g --yes")).stderr);
   await run("topic get changed", 3);
 });
@@ -201,7 +201,7 @@ test("a flag or a subcommand of a related command leads to that command", async 
     "queue skip t g": 'Use "proglog job cancel" or "proglog queue cancel-dead-letters"',
     "queue move t g": 'Use "proglog group move"',
     "queue add t x": 'Use "proglog job add"',
-    "group skip t g": "`proglog job cancel`",
+    "group skip t g": 'Use "proglog job cancel"',
   })) {
     const { stderr } = await run(mistake, 2);
     assert.ok(stderr.includes(hint), stderr);

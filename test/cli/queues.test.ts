@@ -83,8 +83,8 @@ test("failed jobs show their time and worker, and can be canceled or run at once
   const retrying = RegExp(String.raw`REASON\n0-0 +\S+Z +a +${failed} 1\n0-1 .*\n$`);
   assert.match((await run("queue retrying failing g")).stdout, retrying);
   assert.match(
-    (await run("group aside failing g")).stdout,
-    RegExp(`REASON\n2 +${failed.replace("exit", "0-2 +exit")} 65\n$`),
+    (await run("queue dead-letters failing g")).stdout,
+    RegExp(`REASON\n0-2 +\\S+ +${failed} 65\n$`),
   );
 
   await run("queue cancel failing --offsets 0 --yes", 3);
@@ -101,7 +101,10 @@ test("a command that exceeds its time limit fails", async () => {
     [..."consume limited --group g --time-limit 20ms --exec".split(" "), "exec sleep 600"],
     1,
   );
-  assert.match((await run("group aside limited g")).stdout, /exceeded the time limit of 20ms/);
+  assert.match(
+    (await run("queue dead-letters limited g")).stdout,
+    /exceeded the time limit of 20ms/,
+  );
 });
 
 test("a stopped command fails even if it exits with 0, and only after its children have ended", async () => {
@@ -124,10 +127,4 @@ test("a stopped command fails even if it exits with 0, and only after its childr
   stop.abort();
   assert.deepEqual(await handled, { reason: "terminated by SIGTERM" });
   assert.equal(readFileSync(log, "utf8"), "ended\n");
-});
-
-test("more dead letters can be skipped than one request holds", async () => {
-  await run("queue create many g");
-  const { stderr } = await run(`group skip many g --yes --offsets ${[...Array(10_001).keys()]}`);
-  assert.match(stderr, /skipped 0 records/);
 });

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GLOBAL_FLAGS, shownName } from "../../src/cli/command.ts";
+import { GLOBAL_FLAGS } from "../../src/cli/command.ts";
 import { allCommands } from "../../src/cli/command-table.ts";
 import { FOREIGN_COMMANDS, FOREIGN_FLAGS } from "../../src/cli/foreign-words.ts";
 import { runCli } from "../support/in-process/cli.ts";
@@ -105,7 +105,7 @@ test("a misspelling gets a suggestion, and an unrelated word gets none", () =>
 test("the tables advise only what exists", () => {
   const names = COMMANDS.flatMap((command) => [
     ...command.arguments.map(({ name }) => name),
-    ...[...command.flags, ...GLOBAL_FLAGS].map((flag) => `--${shownName(flag)}`),
+    ...[...command.flags, ...GLOBAL_FLAGS].map((flag) => `--${flag.name}`),
   ]);
   for (const [, ours, advice = ""] of FOREIGN_FLAGS) {
     for (const name of [ours.split(" ")[0] ?? "", ...(advice.match(/--[\w-]+/g) ?? [])])

@@ -122,7 +122,7 @@ test("failures become dead letters without secrets, and redirects are not follow
   const post = `--post @${file("url", `${url}\n`)} --post-headers ${headers}`;
   assert.doesNotMatch((await run(`consume dead --group g ${post}`, 1)).stderr, /secret/);
   assert.equal(requests.filter(({ body }) => body === "307").length, 1);
-  const [redirected, missing, reset] = await list("group aside dead g");
+  const [redirected, missing, reset] = await list("queue dead-letters dead g");
   assert.match(redirected.reason, /^HTTP 307 .*not followed/);
   assert.equal(missing.reason, "HTTP 404 Not Found\nNo [redacted] for [redacted]");
   assert.match(reset.reason, /^no response from /);
@@ -133,14 +133,14 @@ test("a wrong URL fails only one record, and ends only a worker without --follow
   const { url, requests } = await receiver(({ response }) => response.writeHead(404).end());
   const command = `consume wrong --group g --post ${url}`;
   assert.match((await run(command, 1)).stderr, /20 records in a row. Check the URL.*\n$/);
-  assert.equal((await list("group aside wrong g")).length, 1);
+  assert.equal((await list("queue dead-letters wrong g")).length, 1);
   requests.length = 0;
   await run(`${command} --follow --count 24`, 1);
   assert.equal(requests.length, 24);
-  assert.equal((await list("group aside wrong g")).length, 2);
+  assert.equal((await list("queue dead-letters wrong g")).length, 2);
   await run("group retry wrong g --include-retrying");
   await run(`${command} --dead-letter-on 400,404`, 1);
-  assert.equal((await list("group aside wrong g")).length, 25);
+  assert.equal((await list("queue dead-letters wrong g")).length, 25);
 });
 
 test("a 404 for the first record delays only its key", async () => {
@@ -230,7 +230,7 @@ for (const partitions of [1, 2]) {
   test(`a worker explains a pause, a blocked key and a full group, and outlasts them (partitions: ${partitions})`, async () => {
     const topic = `held${partitions}`;
     const records = ["bad", "good"].map((value) => ({ key: "a\nb", value }));
-    await fill(topic, records, "--max-attempts 1 --max-aside-records 1 --paused on", partitions);
+    await fill(topic, records, "--max-attempts 1 --max-dead-letters 1 --paused on", partitions);
     const { url, requests } = await receiver(({ body, response }) =>
       response.writeHead(body === "bad" ? 500 : 200).end(),
     );
@@ -271,7 +271,7 @@ test("a receiver that never responds fails the record, and an endless body does 
   const { url } = await receiver(({ body, response }) => body === "endless" && response.write("."));
   await run(`consume slow --group g --post ${url} --time-limit 20ms --count 1`, 1);
   await run(`consume slow --group g --post ${url}`);
-  const reasons = (await list("group aside slow g")).map(({ reason }) => reason);
+  const reasons = (await list("queue dead-letters slow g")).map(({ reason }) => reason);
   assert.deepEqual(reasons, ["exceeded the time limit of 20ms"]);
 });
 

@@ -49,14 +49,7 @@ function documentedFlags(command: Command): string[] {
     }),
   );
   const settings = section.includes("](../settings.md)") ? SETTINGS : [];
-  const deprecated = captures(/^Deprecated flags: .+/m.exec(section)?.[0] ?? "", FLAG);
-  return [
-    ...captures(section, FLAG_ROW),
-    ...linked,
-    ...deprecated,
-    ...settings,
-    ...connectionFlags(section),
-  ];
+  return [...captures(section, FLAG_ROW), ...linked, ...settings, ...connectionFlags(section)];
 }
 
 function connectionFlags(section: string): string[] {

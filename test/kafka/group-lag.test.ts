@@ -117,8 +117,7 @@ test("each group command works on a Kafka group, or says why not", async (t) => 
   );
   assert.match(await run("get", STRANGE), /^2 .*add --kafka/);
   assert.match(await run("retry", "billing"), /^3 .*no dead letters/);
-  assert.match(await run("aside", "billing"), /^3 .*no dead letters/);
-  assert.match(await run("skip", "billing", "--kafka"), /^2 .*no dead letters/);
+  assert.match(await run("retry", "billing", "--kafka"), /^2 .*no dead letters/);
   assert.match(await run("update", "billing", "--lease", "1m"), /^3 .*no settings/);
   assert.match(await run("delete", "billing", "--yes"), /^3 .*add --kafka/);
 

@@ -197,19 +197,14 @@ test("a tail that finds no fresh server warns once and keeps retrying", async (t
 });
 
 test("a worker retries a first request that times out, but not for ever", async (t) => {
-  for (const [options, method] of [
-    [{}, "Receive"],
-    [{ from: "start" }, "GetGroup"],
-  ] as const) {
-    const { world, topic, until, hostsOf } = cluster(t, "a");
-    world.silent.add("a");
-    const errors: unknown[] = [];
-    topic
-      .group("g")
-      .run(() => {}, options)
-      .catch((error) => errors.push(error));
-    await until(() => errors.length > 0, 90_000);
-    assert.match(`${errors}`, /timed out/);
-    assert.match(hostsOf(method), /^a{5,}$/);
-  }
+  const { world, topic, until, hostsOf } = cluster(t, "a");
+  world.silent.add("a");
+  const errors: unknown[] = [];
+  topic
+    .group("g")
+    .run(() => {})
+    .catch((error) => errors.push(error));
+  await until(() => errors.length > 0, 90_000);
+  assert.match(`${errors}`, /timed out/);
+  assert.match(hostsOf("Receive"), /^a{5,}$/);
 });

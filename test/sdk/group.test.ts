@@ -26,6 +26,7 @@ useServer(
 
 test("each record is handled once, those of a key in order, so many at the same time", async () => {
   const topic = await log.createTopic("shared");
+  await log.createQueue(topic.name, "workers");
   const count = 300;
   const keys = ["a", "b", "c", "d", "e"];
   const records = Array.from({ length: count }, (_, at) => ({ key: keys[at % 5], value: `${at}` }));
@@ -35,7 +36,7 @@ test("each record is handled once, those of a key in order, so many at the same 
   let handled = 0;
   let atWork = 0;
   let atWorkMax = 0;
-  const options = { concurrency: 4, from: "start", signal: stop.signal } as const;
+  const options = { concurrency: 4, signal: stop.signal } as const;
   await topic.group("workers").run(async (record, { attempt }) => {
     assert.equal(attempt, 1);
     atWork += 1;
@@ -67,6 +68,7 @@ test("each record is handled once, those of a key in order, so many at the same 
 
 test("a record whose handler has failed comes again, and the next one of its key after it", async () => {
   const topic = await log.createTopic("failing");
+  await log.createQueue(topic.name, "workers");
   for (const value of ["1", "2", "3"]) await topic.append({ key: "k", value });
   const stop = new AbortController();
   const seen: string[] = [];
@@ -76,7 +78,7 @@ test("a record whose handler has failed comes again, and the next one of its key
       if (record.text() === "2" && attempt === 1) throw new Error("not now");
       if (record.text() === "3") stop.abort();
     },
-    { from: "start", concurrency: 2, signal: stop.signal },
+    { concurrency: 2, signal: stop.signal },
   );
   assert.deepEqual(seen, ["1, attempt 1", "2, attempt 1", "2, attempt 2", "3, attempt 1"]);
 });
@@ -203,6 +205,7 @@ test("records that were delivered together are done once, however long a program
 
 test("no record waits for the slow work on another one", async () => {
   const topic = await createMixed("together");
+  await log.createQueue(topic.name, "workers");
   const stop = new AbortController();
   const others = Promise.withResolvers<void>();
   let handled = 0;
@@ -217,13 +220,14 @@ test("no record waits for the slow work on another one", async () => {
       handled += 1;
       if (handled === 62) others.resolve();
     },
-    { from: "start", concurrency: 2, signal: stop.signal },
+    { concurrency: 2, signal: stop.signal },
   );
   assert.equal(handled, 62);
 });
 
 test("closing the log ends the work, and gives back what was not begun", async () => {
   const topic = await log.createTopic("closed");
+  await log.createQueue(topic.name, "workers");
   await topic.appendAll(["1", "2", "3", "4"]);
   const short = connect(server.address);
   const seen: string[] = [];
@@ -231,14 +235,11 @@ test("closing the log ends the work, and gives back what was not begun", async (
   await short
     .topic("closed")
     .group("workers")
-    .run(
-      async (record) => {
-        seen.push(record.text());
-        // Two records were delivered together.
-        if (record.text() === "2") closing = short.close();
-      },
-      { from: "start" },
-    );
+    .run(async (record) => {
+      seen.push(record.text());
+      // Two records were delivered together.
+      if (record.text() === "2") closing = short.close();
+    });
   await closing;
   const stop = new AbortController();
   const rest = (record: LogRecord) => {

@@ -149,7 +149,8 @@ test("appends, transactions and consumer groups of the library go to the leader"
     await topic.appendAll(Array.from({ length: 50 }, () => "x".repeat(100_000)));
     await topic.transact(["k"], () => [{ key: "k", value: "last" }]);
     const stop = new AbortController();
-    await topic.group("g").run(() => stop.abort(), { from: "start", signal: stop.signal });
+    await log.createQueue(TOPIC, "g");
+    await topic.group("g").run(() => stop.abort(), { signal: stop.signal });
     const read = new AbortController();
     await topic
       .group("g")

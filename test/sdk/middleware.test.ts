@@ -36,7 +36,8 @@ test("nothing that a handler puts in its context reaches the next one", async ()
       if (seen.push(storage.getStore()) === 4) stop.abort();
       storage.enterWith("handler");
     };
-    const run = () => topic.group(`${own}`).run(handle, { from: "start", signal: stop.signal });
+    await createAdmin(log).createGroup(topic.name, `${own}`);
+    const run = () => topic.group(`${own}`).run(handle, { signal: stop.signal });
     await (own ? storage.run(own, run) : run());
     assert.deepEqual(seen, [own, own, own, own]);
   }

@@ -54,7 +54,7 @@ test("a reader that is disconnected for a moment misses no record", async () => 
 
 test("when a worker is cut off, its lease runs out, and another one gets the record", async () => {
   await simulate({ servers: 1 }, async (simulation) => {
-    const orders = await simulation.connect().createTopic("orders");
+    const orders = await simulation.connect().createQueue("orders", "billing");
     await orders.append("a");
     const lines: string[] = [];
     const work = (name: string, forMs: number) => {
@@ -62,14 +62,11 @@ test("when a worker is cut off, its lease runs out, and another one gets the rec
       void log
         .topic("orders")
         .group("billing")
-        .run(
-          async (record, { attempt, signal }) => {
-            lines.push(`${name} begins ${record.text()}, attempt ${attempt}`);
-            await simulation.sleep(forMs);
-            lines.push(`${name} ends${signal.aborted ? " too late" : ""}`);
-          },
-          { from: "start" },
-        );
+        .run(async (record, { attempt, signal }) => {
+          lines.push(`${name} begins ${record.text()}, attempt ${attempt}`);
+          await simulation.sleep(forMs);
+          lines.push(`${name} ends${signal.aborted ? " too late" : ""}`);
+        });
       return log;
     };
     const first = work("one", 60_000);
@@ -92,7 +89,7 @@ async function textsOf(topic: Topic): Promise<string[]> {
 /** Two workers and a program that appends, while things break. @returns what each of them saw */
 async function disturbedRun(simulation: Simulation): Promise<readonly string[]> {
   const log = simulation.connect();
-  const orders = await log.createTopic("orders");
+  const orders = await log.createQueue("orders", "billing");
   const handled: string[] = [];
   for (let number = 0; number < 2; number += 1) {
     const worker = simulation.connect().topic("orders").group("billing");
@@ -101,7 +98,7 @@ async function disturbedRun(simulation: Simulation): Promise<readonly string[]> 
         await simulation.sleep(20);
         handled.push(record.text());
       },
-      { concurrency: 2, from: "start" },
+      { concurrency: 2 },
     );
   }
   const disturbed = simulation.disturb(20_000);

@@ -429,11 +429,13 @@ async def work(topic: Any, request: Json) -> None:
             given[index].fail(RuntimeError("failed"))
 
     context.set(request.get("context"))
+    if "from" in request:
+        start = to_start(request["from"])
+        await resolve(topic.create_group(request["group"], start=start, if_exists="keep"))
     group = topic.group(request["group"])
     running = (functools.partial(group.run_batches, size=size) if size else group.run)(
         callback(handle),
         concurrency=request.get("concurrency", 1),
-        start=to_start(request.get("from")),
         stop=stop_of(request),
         handler_timeout=seconds(request, "handlerTimeoutMs"),
         shutdown_timeout=seconds(request, "shutdownMs"),
@@ -477,10 +479,6 @@ async def perform_on_queue(log: Any, topic: Any, request: Json) -> Any:
             return {"jobs": [from_waiting(one) for one in jobs]}
         case "cancelDelayed":
             return {"isInTime": await resolve(topic.cancel_delayed(job))}
-        case "cancelRetrying":
-            return {"isInTime": await resolve(topic.group(request["group"]).cancel_retrying(job))}
-        case "retryNow":
-            return {"isInTime": await resolve(topic.group(request["group"]).retry_now(job))}
         case _:
             return await control(topic, request)
 

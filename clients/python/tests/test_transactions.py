@@ -64,7 +64,7 @@ def test_a_suppressed_error_and_a_late_call_append_nothing(url: str, topic: Topi
             record.transaction.append(own, "half")
             raise KeyError
 
-        own.group("g").run(handle, start="start", stop=stop)
+        own.create_group("g").run(handle, stop=stop)
         with pytest.raises(RuntimeError, match="has ended"):
             transactions[0].append(own, "late")
     assert [one.text() for one in topic.read()] == ["input"]

@@ -59,8 +59,6 @@ const PARAMETER_COUNTS = {
     listDelayed: 2,
     cancelDelayed: 2,
     listRetrying: 3,
-    cancelRetrying: 3,
-    retryNow: 3,
     listSchedules: 1,
     deleteSchedule: 2,
     createToken: 2,
@@ -220,16 +218,10 @@ function jobMethods(calls) {
         const { limit = Number.MAX_SAFE_INTEGER } = options;
         return await listJobs(calls, method, { ...names, topic }, toCount(limit, "limit"));
     };
-    const retrying = (topic, group) => ({
-        ...groupOf(topic, group),
-        includeRetrying: true,
-    });
     return {
         listDelayed: async (topic, options) => (await list("ListDelayed", topicOf(topic), options)).map(decodeDelayed),
         cancelDelayed: async (topic, job) => (await settleEach("CancelDelayed", topicOf(topic), [job])) > 0,
         listRetrying: async (topic, group, options) => (await list("ListRetrying", groupOf(topic, group), options)).map(decodeRetrying),
-        cancelRetrying: async (topic, group, job) => (await settleEach("SkipAside", retrying(topic, group), [job])) > 0,
-        retryNow: async (topic, group, job) => (await settleEach("RetryAside", retrying(topic, group), [job])) > 0,
         listDeadLetters: async (topic, group, options) => (await list("ListAside", groupOf(topic, group), options)).map(decodeLetter),
         async retryDeadLetters(topic, group, which) {
             const names = groupOf(topic, group);

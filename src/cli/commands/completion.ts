@@ -4,15 +4,12 @@ import {
   COMPLETE_WORD,
   type Command,
   commandInput,
-  currentFlags,
   type FlagSpec,
   findCommand,
   flagsFor,
   GLOBAL_FLAGS,
   HELP_ALL,
   HELP_API,
-  isCurrent,
-  shownName,
   spellingsOf,
   tokensOf,
 } from "../command.ts";
@@ -162,11 +159,11 @@ function offerAt(before: readonly string[], typed: string, commands: readonly Co
   const command = findCommand(given, commands);
   if (isValue) {
     const own = command?.flags.find(({ name }) => name === flag.name) ?? flag;
-    return valuesOf(own, every);
+    return valuesOf(own);
   }
   if (command === undefined) {
     if (typed.startsWith("-")) return flagsOf(GLOBAL_FLAGS);
-    return nextWords(given, isHelp, commands.filter(isCurrent));
+    return nextWords(given, isHelp, commands);
   }
   if (typed.startsWith("-") && !before.includes("--")) {
     const used = options.map((option) => option.name);
@@ -180,7 +177,7 @@ function offerAt(before: readonly string[], typed: string, commands: readonly Co
 }
 
 function flagsOf(flags: readonly FlagSpec[]): Offer {
-  return currentFlags(flags).map((one) => [`--${shownName(one)}`, one.help]);
+  return flags.map((one) => [`--${one.name}`, one.help]);
 }
 
 /** The commands that go on from `words`, by their next word. */
@@ -203,11 +200,8 @@ function nextWords(words: readonly string[], isHelp: boolean, commands: readonly
   return [...next];
 }
 
-function valuesOf({ type, placeholder = "" }: FlagSpec, every: readonly FlagSpec[]): Offer {
-  // The values of --reset are names of flags.
-  const isShown = (choice: string) => !every.some((one) => one.newName && one.name === choice);
-  if (type?.choices !== undefined)
-    return type.choices.filter(isShown).map((choice) => [choice, ""]);
+function valuesOf({ type, placeholder = "" }: FlagSpec): Offer {
+  if (type?.choices !== undefined) return type.choices.map((choice) => [choice, ""]);
   return /\b(FILE|DIR)\b/.test(placeholder) ? "files" : [];
 }
 

@@ -7,7 +7,6 @@ import { planMove, printSkipped } from "../../client-core/move-plans.ts";
 import { releaseOf } from "../../client-core/retention-holds.ts";
 import {
   type AsideRecord,
-  AsideRecordSchema,
   GroupMemberSchema,
   GroupSchema,
   KafkaGroupSchema,
@@ -50,7 +49,6 @@ import {
   printLag,
   warningsOf,
 } from "../status/group-reports.ts";
-import { GROUP_DEAD_LETTER_COLUMNS, printJobs } from "../status/job-reports.ts";
 import { kafkaGroupTable, listKafkaGroups } from "../status/kafka-groups.ts";
 import { reportHold } from "../status/retention-holds.ts";
 import { printOldestTransaction } from "../status/transaction-reports.ts";
@@ -291,30 +289,6 @@ export const GROUP_COMMANDS: readonly Command[] = [
     },
   }),
   groupCommand({
-    words: ["group", "aside"],
-    aliases: ["dead-letters"],
-    successors: ["queue dead-letters"],
-    summary: "List a consumer group's dead letters and why they failed.",
-    examples: {
-      "proglog group aside orders billing":
-        "Show when, on which worker and why each dead letter failed.",
-      "proglog group dead-letters orders billing -o json | jq -r .offset":
-        "Print only their offsets.",
-    },
-    arguments: ARGUMENTS,
-    flags: [PARTITION_FLAG, OUTPUT_FLAG],
-    details: [
-      "A worker is shown as HOST[PID]. The table has the first line of each reason, and the JSON output has all of it.",
-      "To view a dead-lettered record with its key, run `proglog consume TOPIC --offset N --anew --count 1 --format json`. For a partitioned topic, add --partition.",
-    ],
-    async call(server, input, context) {
-      const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      await printJobs(context, AsideRecordSchema, GROUP_DEAD_LETTER_COLUMNS, undefined, (page) =>
-        server.groups.listAside({ topic, group, includePartitions: true, ...page }),
-      );
-    },
-  }),
-  groupCommand({
     words: ["group", "retry"],
     summary: "Redeliver a list of dead letters by their offsets.",
     examples: {
@@ -333,46 +307,6 @@ export const GROUP_COMMANDS: readonly Command[] = [
       "Use this command only to retry many selected records in one call. `proglog queue dead-letters -o json` prints their offsets. To retry one job, use `proglog job retry`, and to retry all dead letters, `proglog queue retry`.",
     ],
     call: retryDeadLetters,
-  }),
-  groupCommand({
-    words: ["group", "skip"],
-    successors: ["job cancel", "queue cancel-dead-letters"],
-    summary: "Mark dead letters as done without processing them, which unblocks their keys.",
-    examples: {
-      "proglog group skip orders billing --offsets 17,42":
-        "Skip two dead letters, after confirmation.",
-      "proglog group skip orders billing --offsets 17 --yes":
-        "Skip one dead letter without a prompt.",
-    },
-    arguments: ARGUMENTS,
-    flags: [
-      OFFSETS_FLAG,
-      flag("--all", "Skip all dead letters that the group has now."),
-      PARTITION_FLAG,
-      YES_FLAG,
-    ],
-    details: [
-      "To cancel many selected dead letters in one call, use `proglog queue cancel --group`.",
-    ],
-    async call(server, input, context) {
-      const offsets = readOffsets(input.values("offsets"));
-      const isAll = input.has("all");
-      if (isAll && offsets.length > 0) throw new UsageError("Cannot use --all with --offsets");
-      if (offsets.length === 0 && !isAll)
-        throw new UsageError(
-          "Cannot skip without --offsets. To list the dead letters, run `proglog queue dead-letters`. To cancel one, run `proglog job cancel`",
-        );
-      const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-      const letters = isAll
-        ? await server.listDeadLetters(topic, group)
-        : offsets.map((offset) => ({ offset }));
-      const what = `Skip ${countRecords(letters.length)} that consumer group ${group} has not processed`;
-      if (letters.length > 0) await context.confirm(what, input.has("yes"));
-      const count = await skip(server, topic, group, letters);
-      context.say(
-        `Consumer group ${group} skipped ${countRecords(count)}${notDeadLetters(offsets, count)}`,
-      );
-    },
   }),
   groupCommand({
     words: ["group", "delete"],

@@ -60,9 +60,7 @@ const KAFKA_VARIANTS = {
     help: "Reset the offsets of a group of Kafka's clients, which must have no members. -N applies to each partition.",
     run: move,
   },
-  aside: NO_DEAD_LETTERS,
   retry: NO_DEAD_LETTERS,
-  skip: NO_DEAD_LETTERS,
   delete: {
     help: "Delete the offsets that a group of Kafka's clients has in the topic. No member may subscribe to the topic.",
     run: remove,
@@ -136,7 +134,7 @@ async function create(call: KafkaCall): Promise<void> {
   const setting = [...GROUP_SETTINGS.flags, RETRY_FOR_FLAG].find(({ name }) => input.has(name));
   if (setting !== undefined)
     throw new UsageError(
-      `Cannot use --${input.spelling(setting.name)} with --kafka. ${KAFKA_VARIANTS.update.whyNot}`,
+      `Cannot use --${setting.name} with --kafka. ${KAFKA_VARIANTS.update.whyNot}`,
     );
   const start = startOf(parseStartPlace(input.value("offset") ?? "start", "--offset"));
   if (await exists(call)) {

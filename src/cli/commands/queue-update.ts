@@ -1,6 +1,5 @@
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { UsageError } from "../../base/command-errors.ts";
 import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { choice, duration } from "../../base/setting-types.ts";
 import { printDuration } from "../../base/units.ts";
@@ -14,7 +13,7 @@ import { CHANGEABLE_FLAGS, UPDATE_CONFIRMATION, updateGroup } from "./group.ts";
 import { QUEUE_ARGUMENTS } from "./queue-arguments.ts";
 
 const POLICY = choice(...AFTER_DEAD_LETTER);
-const POLICY_SETTING = "continue-past-aside";
+const POLICY_SETTING = "continue-past-dead-letters";
 
 export const QUEUE_UPDATE: Command = serverCommand({
   words: ["queue", "update"],
@@ -36,9 +35,7 @@ export const QUEUE_UPDATE: Command = serverCommand({
       "--retention DURATION",
       "Remove finished jobs that are older than this, as with `queue create`. It applies to the whole topic, and waits only for the consumer groups that hold retention. 0 keeps all jobs.",
     ),
-    ...CHANGEABLE_FLAGS.map((one) =>
-      one.name === POLICY_SETTING ? { ...one, successor: "after-dead-letter" } : one,
-    ),
+    ...CHANGEABLE_FLAGS.filter(({ name }) => name !== POLICY_SETTING),
     resetFlag("Restore a setting to its default.", CHANGEABLE_FLAGS),
     YES_FLAG,
     OUTPUT_FLAG,
@@ -47,10 +44,6 @@ export const QUEUE_UPDATE: Command = serverCommand({
   async call(server, input, context) {
     const policy = input.read("after-dead-letter", POLICY);
     const retentionMs = input.read("retention", duration(TOPIC_SETTINGS.retentionAgeMs));
-    if (policy !== undefined && input.has(POLICY_SETTING))
-      throw new UsageError(
-        `Cannot use --after-dead-letter with --${input.spelling(POLICY_SETTING)}: specify only one`,
-      );
     const settings: Record<string, string> = {};
     if (policy !== undefined) settings[POLICY_SETTING] = policy === "continue" ? "on" : "off";
     if (retentionMs !== undefined && !input.has("dead-letter-hold"))
@@ -68,7 +61,7 @@ export const QUEUE_UPDATE: Command = serverCommand({
     if (request !== undefined && !input.has("yes")) await confirmRemoval(server, request, context);
     // The group changes first, so that a shorter retention cannot remove its unfinished jobs.
     await updateGroup(server, withFlags(input, settings), context, (name) =>
-      name.startsWith("continue-past-") ? "after-dead-letter" : name,
+      name === POLICY_SETTING ? "after-dead-letter" : name,
     );
     if (request === undefined) return;
     await server.topics.updateTopic(request);

@@ -21,7 +21,7 @@ const PREVIEW_LENGTH_MAX = 60;
 
 type Listed = Pick<AsideRecord, "partition" | "offset" | "record" | "dueTimeUnixUs" | "identity">;
 
-/** The columns that follow the job's ID or position, by their titles. */
+/** The columns that follow the job's ID, by their titles. */
 type Columns<T> = Readonly<Record<string, (job: T) => Cell>>;
 
 const WAITING_COLUMNS = {
@@ -40,15 +40,6 @@ const FAILURE_COLUMNS = {
   WORKER: ({ member }) => workerOfMember(member) || undefined,
   REASON: ({ reason }) => reason.trim().split("\n", 1)[0]?.replaceAll(/\s+/g, " "),
 } satisfies Columns<Pick<AsideRecord, "attempts" | "failTimeUnixUs" | "member" | "reason">>;
-
-/** For `group aside`, whose rows begin with positions. */
-export const GROUP_DEAD_LETTER_COLUMNS: Columns<AsideRecord> = {
-  ATTEMPTS: FAILURE_COLUMNS.ATTEMPTS,
-  FAILED: FAILURE_COLUMNS.FAILED,
-  WORKER: FAILURE_COLUMNS.WORKER,
-  JOB: ({ identity }) => identity || undefined,
-  REASON: FAILURE_COLUMNS.REASON,
-};
 
 export const DEAD_LETTER_COLUMNS: Columns<AsideRecord> = {
   KEY: WAITING_COLUMNS.KEY,
@@ -105,22 +96,19 @@ export function describeJob(job: Job, address: string): string {
 
 /**
  * Prints all pages of a list, and holds the records of only one page in memory.
- * @param address the listed topic or partition. Without it, rows have their positions instead of job IDs
+ * @param address the listed topic or partition
  */
 export async function printJobs<D extends DescMessage, T extends MessageShape<D> & Listed>(
   context: CommandContext,
   schema: D,
   columns: Columns<T>,
-  address: string | undefined,
+  address: string,
   ask: (page: { pageToken: string }) => Promise<{ records: T[]; nextPageToken: string }>,
 ): Promise<void> {
-  const named = parsePartitionName(address ?? "")?.partition;
+  const named = parsePartitionName(address)?.partition;
   const idOf = ({ identity, partition, offset, record }: T) =>
     identity || printJobId(partition ?? named, offset, record?.record?.headers);
-  const rowOf = (job: T) => [
-    ...(address === undefined ? [job.partition, job.offset] : [idOf(job)]),
-    ...Object.values(columns).map((cellOf) => cellOf(job)),
-  ];
+  const rowOf = (job: T) => [idOf(job), ...Object.values(columns).map((cellOf) => cellOf(job))];
   const rows = await itemsOf("rows", async (page) => {
     const { records, nextPageToken } = await ask(page);
     if (!context.isJson) return { rows: records.map(rowOf), nextPageToken };
@@ -128,13 +116,7 @@ export async function printJobs<D extends DescMessage, T extends MessageShape<D>
     await context.stdout.flush();
     return { rows: [], nextPageToken };
   });
-  const from = address === undefined && rows[0]?.[0] === undefined ? 1 : 0;
-  const head = [
-    ...(address === undefined ? ["PARTITION", "OFFSET"] : ["JOB"]),
-    ...Object.keys(columns),
-  ].slice(from);
-  const shown = rows.map((row) => row.slice(from));
-  context.print("", table(head, shown));
+  context.print("", table(["JOB", ...Object.keys(columns)], rows));
 }
 
 export function printSecond(timeUs: bigint | undefined): Cell {

@@ -398,18 +398,6 @@ export interface Admin {
   cancelDelayed(topic: string, job: DeadLetterRef): Promise<boolean>;
   /** Lists the records that have failed or were postponed, and await their next attempt. */
   listRetrying(topic: string, group: string, options?: ListOptions): Promise<RetryingJob[]>;
-  /**
-   * Marks a record that awaits a retry, or a dead letter, as done.
-   * @returns false if it is neither, as while a worker has it
-   * @deprecated Use `group.job(job).cancel()`.
-   */
-  cancelRetrying(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
-  /**
-   * Delivers a record that awaits a retry, or a dead letter, at once.
-   * @returns false if it is neither
-   * @deprecated Use `group.job(job).reschedule({ delay: 0 })`.
-   */
-  retryNow(topic: string, group: string, job: DeadLetterRef): Promise<boolean>;
 
   /** Lists the stored schedules of recurring jobs, by name. */
   listSchedules(topic: string): Promise<ScheduleInfo[]>;

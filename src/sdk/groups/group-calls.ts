@@ -5,7 +5,6 @@ import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { lengthOf, type SettleCall, type Settlement } from "../../client-core/group-member.ts";
 import type { PartitionedGroupCalls } from "../../client-core/group-scheduler.ts";
 import { idempotencyKeyOf } from "../../client-core/idempotency-key.ts";
-import type { ReadStart } from "../../client-core/reader.ts";
 import {
   contentsOf,
   encodeDuration,
@@ -15,12 +14,6 @@ import {
   numberIn,
 } from "../../client-core/wire.ts";
 import {
-  CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
-  CREATE_GROUP_REQUEST_GROUP_TAG,
-  CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG,
-  CREATE_GROUP_REQUEST_LAST_RECORDS_TAG,
-  CREATE_GROUP_REQUEST_OFFSET_TAG,
-  CREATE_GROUP_REQUEST_TOPIC_TAG,
   DURATION_NANOS_TAG,
   DURATION_SECONDS_TAG,
   FIND_READY_PARTITIONS_REQUEST_GROUP_TAG,
@@ -29,12 +22,6 @@ import {
   FIND_READY_PARTITIONS_REQUEST_WAIT_TAG,
   FIND_READY_PARTITIONS_RESPONSE_READY_PARTITIONS_TAG,
   FIND_READY_PARTITIONS_RESPONSE_UNAVAILABLE_PARTITIONS_TAG,
-  GET_GROUP_REQUEST_GROUP_TAG,
-  GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG,
-  GET_GROUP_REQUEST_TOPIC_TAG,
-  GET_GROUP_RESPONSE_GROUP_TAG,
-  GROUP_PARTITION_MISSING_TAG,
-  GROUP_PARTITIONS_TAG,
   RECEIVE_REQUEST_MAX_RECORDS_TAG,
   RECEIVE_REQUEST_WAIT_TAG,
   RECEIVE_RESPONSE_ASIDE_BLOCKS_KEY_TAG,
@@ -312,53 +299,4 @@ function decodeDuration(message: Uint8Array) {
     else if (field.tag === DURATION_NANOS_TAG) duration.nanos = field.safeInteger();
   }
   return duration;
-}
-
-const START = {
-  offset: CREATE_GROUP_REQUEST_OFFSET_TAG,
-  lastRecords: CREATE_GROUP_REQUEST_LAST_RECORDS_TAG,
-  timeUs: CREATE_GROUP_REQUEST_APPEND_TIME_UNIX_US_TAG,
-} as const;
-
-/** Whether the consumer group exists in all partitions. */
-export async function hasGroup(calls: FetchCalls, topic: string, group: string): Promise<boolean> {
-  const names = new ByteWriter()
-    .u8(GET_GROUP_REQUEST_TOPIC_TAG)
-    .text(topic)
-    .u8(GET_GROUP_REQUEST_GROUP_TAG)
-    .text(group)
-    .u8(GET_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG)
-    .u8(1)
-    .finish();
-  try {
-    const answer = await calls.call("GroupService/GetGroup", names);
-    const partitions = contentsOf(answer, GET_GROUP_RESPONSE_GROUP_TAG).flatMap((found) =>
-      contentsOf(found, GROUP_PARTITIONS_TAG),
-    );
-    return partitions.every((one) => numberIn(one, GROUP_PARTITION_MISSING_TAG) === 0);
-  } catch (thrown) {
-    if (calls.failureOf(thrown).reason !== "GROUP_NOT_FOUND") throw thrown;
-    return false;
-  }
-}
-
-/** Creates the consumer group unless it exists. It completes one that exists in only some partitions. */
-export async function createGroup(
-  calls: FetchCalls,
-  topic: string,
-  group: string,
-  start: ReadStart,
-): Promise<void> {
-  const request = new ByteWriter().u8(CREATE_GROUP_REQUEST_TOPIC_TAG).text(topic);
-  request.u8(CREATE_GROUP_REQUEST_GROUP_TAG).text(group);
-  for (const [name, tag] of Object.entries(START)) {
-    const value = start[name as keyof typeof START];
-    if (value !== undefined) request.u8(tag).varint(value);
-  }
-  request.u8(CREATE_GROUP_REQUEST_INCLUDE_PARTITIONS_TAG).u8(1);
-  try {
-    await calls.call("GroupService/CreateGroup", request.finish());
-  } catch (thrown) {
-    if (calls.failureOf(thrown).reason !== "GROUP_EXISTS") throw thrown;
-  }
 }

@@ -1,12 +1,10 @@
 import { onAbort } from "../../base/abortable.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { DeliverySize } from "../../client-core/delivery-size.ts";
-import { retrier } from "../../client-core/group-member.ts";
 import { runPartitions } from "../../client-core/group-scheduler.ts";
 import { GroupStops } from "../../client-core/group-stops.ts";
 import { OutageLog } from "../../client-core/outage-log.ts";
 import { type CallFailure, isUnavailable } from "../../client-core/servers.ts";
-import { readStart } from "../arguments.ts";
 import { checkNoGenerator } from "../callbacks.ts";
 import { report } from "../logging.ts";
 import type { TopicCall } from "../session.ts";
@@ -15,7 +13,7 @@ import { warnOfLimit } from "../transport/retry.ts";
 import type { BatchOptions, Job, TransactionBatchHandler, TransactionHandler } from "../types.ts";
 import { Attempts } from "./attempts.ts";
 import { type Worker, work } from "./delivery-work.ts";
-import { createGroup, groupCalls, hasGroup } from "./group-calls.ts";
+import { groupCalls } from "./group-calls.ts";
 import { readRunOptions } from "./run-options.ts";
 
 /** If a server hangs, another one gets the call after this time and its wait, which is within the usual lease. */
@@ -75,25 +73,10 @@ export async function run(
 /** Works on the records of a group until the call's signal is aborted. */
 async function runWorker(attempts: Attempts, options: BatchOptions): Promise<void> {
   const { call, group } = attempts;
-  const { calls } = call.log;
   const { batchSize, concurrency, limit } = attempts.settings;
-  const { from } = options;
   const stopping = call.signal;
-  const contact = { wasAnswered: false };
-  const common = { ...memberOptions(attempts, stopping), contact };
+  const common = memberOptions(attempts, stopping);
   const { topic } = common;
-  if (from !== undefined) {
-    const start = readStart(from);
-    try {
-      await retrier(common).repeat(async () => {
-        const exists = await hasGroup(calls, topic, group);
-        contact.wasAnswered = true;
-        if (!exists) await createGroup(calls, topic, group, start);
-      });
-    } catch (thrown) {
-      if (!stopping.aborted || thrown !== stopping.reason) throw thrown;
-    }
-  }
   const worker: Worker = { attempts, stopping, size: new DeliverySize(batchSize) };
   await runPartitions({
     ...common,

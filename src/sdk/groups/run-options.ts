@@ -12,7 +12,6 @@ const BATCH_SIZE_MAX = 1_000;
 
 const OPTIONS: Names<RunOptions> = {
   concurrency: 1,
-  from: 1,
   onUnavailable: FUNCTION,
   signal: 1,
   handlerTimeout: 1,

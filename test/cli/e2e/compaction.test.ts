@@ -37,7 +37,7 @@ test("old values and deleted keys go, and a reader that has missed a deletion is
     "on",
     "--compaction-max-lag",
     "1s",
-    "--deletion-retention",
+    "--tombstone-retention",
     "0",
   ];
   await run("topic", "create", "orders", "--conflict-window-records", "1");

@@ -12,7 +12,7 @@ import { simulate } from "proglog/testing";
 
 const server = await startServer({ dataDir: "embedded" });
 const log = connect(server.address);
-const orders = await log.createTopic("orders");
+const orders = await log.createQueue("orders", "billing");
 await orders.append({ key: "order-1", value: { total: 3 } });
 await orders.appendAll(["a", "b"]);
 const refused = await orders.append("x", { ifNextOffset: 0 }).catch((error) => error);
@@ -22,7 +22,7 @@ let handled = 0;
 await orders.group("billing").run(() => {
   handled += 1;
   if (handled === 3) stop.abort();
-}, { from: "start", signal: stop.signal });
+}, { signal: stop.signal });
 for await (const record of orders.read()) console.log(record.text());
 await log.close();
 await server.close();

@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { EXCEPTIONS } from "../e2e/released-tests/exceptions.ts";
+import { UPGRADE_STEPS } from "../e2e/released-tests/upgrade-steps.ts";
 import { contractLines } from "./contract.ts";
 import { PREVIOUS_RELEASE } from "./releases.ts";
 import { REMOVALS } from "./removals.ts";
@@ -17,13 +18,10 @@ const { version, revision } = PREVIOUS_RELEASE;
 test(`every name of ${version} beside its API works, or is a declared removal`, () => {
   const stored = readFileSync(join(import.meta.dirname, revision, "contract.txt"), "utf8");
   const current = new Set(contractLines());
-  const gone = stored
-    .trimEnd()
-    .split("\n")
-    .filter((line) => !current.has(line));
+  const released = stored.trimEnd().split("\n");
   assert.deepEqual(
-    gone,
-    REMOVALS.flatMap(({ lines }) => lines).sort(),
+    released.filter((line) => !current.has(line)),
+    released.filter((line) => REMOVALS.some(({ lines }) => lines.test(line))),
     "Restore what is gone, or declare it in removals.ts if users gain by the change.",
   );
 });
@@ -32,6 +30,8 @@ test(`the changelog has an upgrade note for everything that breaks a program of 
   const [unreleased = ""] = readFileSync("CHANGELOG.md", "utf8").split(`\n## ${version}\n`);
   const section = /^### Upgrade notes$(.*?)(?=^### |$(?!\n))/ms.exec(unreleased)?.[1] ?? "";
   const notes = new Set(section.match(/(?<=^- \*\*).+?(?=\*\*)/gm));
-  const missing = [...REMOVALS, ...EXCEPTIONS].filter(({ upgradeNote }) => !notes.has(upgradeNote));
+  const missing = [...REMOVALS, ...EXCEPTIONS, ...UPGRADE_STEPS].filter(
+    ({ upgradeNote }) => !notes.has(upgradeNote),
+  );
   assert.deepEqual(missing, []);
 });

@@ -1,19 +1,22 @@
 /** Names of the latest release that the current version no longer has, because users gain by the change. */
 export interface Removal {
-  /** The lines of that release's `contract.txt`. */
-  readonly lines: readonly string[];
+  /** Matches their lines in that release's `contract.txt`. */
+  readonly lines: RegExp;
   /** The bold beginning of the changelog's upgrade note that tells users what to change. */
   readonly upgradeNote: string;
 }
 
+export const DEPRECATED_NAMES = "Deprecated names are removed.";
+
 export const REMOVALS: readonly Removal[] = [
+  { lines: /^proglog group (aside|skip) /, upgradeNote: DEPRECATED_NAMES },
   {
-    lines: [
-      "reason PREFIX_NOT_INDEXED has the code failed_precondition",
-      "reason PREFIX_NOT_INDEXED has the metadata setting",
-      "reason PREFIX_NOT_INDEXED has the metadata topic",
-      "reason PREFIX_NOT_INDEXED makes commands exit with 4",
-    ],
+    lines: /max-aside-records|continue-past-aside|deletion-retention/,
+    upgradeNote: DEPRECATED_NAMES,
+  },
+  { lines: /log-format can be text$/, upgradeNote: DEPRECATED_NAMES },
+  {
+    lines: /^reason PREFIX_NOT_INDEXED /,
     upgradeNote: "Every key prefix is indexed, and `PREFIX_NOT_INDEXED` is gone.",
   },
 ];

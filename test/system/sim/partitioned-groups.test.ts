@@ -151,7 +151,8 @@ for (const concurrency of [1, 5]) {
         if (partition === 0) flooded += 1;
         else served.add(partition);
       };
-      world.work(handle, { concurrency, from: "start" });
+      await world.admin.createGroup("events", "g");
+      world.work(handle, { concurrency });
       await world.until(() => flooded > 10);
       assert.equal(atWorkMax, concurrency);
       const before = flooded;

@@ -16,7 +16,8 @@ test("a list of jobs is complete although reading all of its records outlasts a 
       const { topic, group } = NAMES;
       const keys = [0, 1].flatMap((partition) => keysIn(partition).slice(0, 20));
       for (const key of keys) await world.produce([key], key);
-      world.work(() => Promise.reject(new PermanentError("rejected")), { from: "start" });
+      await world.admin.createGroup("events", "g");
+      world.work(() => Promise.reject(new PermanentError("rejected")));
       await world.sleep(5_000);
       await world.stopWorkers();
 

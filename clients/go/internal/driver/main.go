@@ -206,10 +206,6 @@ func (r *request) perform(ctx context.Context) (object, error) {
 		return object{}, c.Close()
 	case "cancelDelayed":
 		return r.changeJob(ctx, c.Topic(r.Topic).CancelDelayed)
-	case "cancelRetrying":
-		return r.changeJob(ctx, c.Topic(r.Topic).Group(r.Group).CancelRetrying)
-	case "retryNow":
-		return r.changeJob(ctx, c.Topic(r.Topic).Group(r.Group).RetryNow)
 	case "transaction":
 		return object{}, c.Transaction(ctx, func(tx *proglog.Tx) error {
 			_, err := r.ask(ctx, tx, object{})

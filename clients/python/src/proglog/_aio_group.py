@@ -5,19 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, overload
+from typing import TYPE_CHECKING
 
 from ._admin import GroupInfo, GroupSettings
 from ._arguments import Start, check_handler, to_count
 from ._attempt import Handler, OnLoop
 from ._delivery import Delivery
-from ._deprecation import deprecated
 from ._handles import GroupHandle
 from ._job import AsyncJob
 from ._tasks import event_of
 from ._values import V
 from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
-from ._worker import BATCH_SIZE_MAX, RunOptions, Worker, WorkerOptions
+from ._worker import BATCH_SIZE_MAX, Worker, WorkerOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -26,19 +25,6 @@ if TYPE_CHECKING:
 class Group(GroupHandle[V]):
     """A handle to a consumer group. See `proglog.Group`."""
 
-    @overload
-    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
-    async def run(
-        self,
-        handler: Callable[[Delivery[V]], Awaitable[object]],
-        *,
-        start: Start,
-        **options: Unpack[RunOptions],
-    ) -> None: ...
-    @overload
-    async def run(
-        self, handler: Callable[[Delivery[V]], Awaitable[object]], **options: Unpack[WorkerOptions]
-    ) -> None: ...
     async def run(
         self, handler: Callable[[Delivery[V]], Awaitable[object]], **options: Unpack[WorkerOptions]
     ) -> None:
@@ -51,24 +37,6 @@ class Group(GroupHandle[V]):
         check_handler(handler)
         await self._run(lambda records: handler(records[0]), None, options)
 
-    @overload
-    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
-    async def run_batches(
-        self,
-        handler: Callable[[list[Delivery[V]]], Awaitable[object]],
-        *,
-        size: int = 100,
-        start: Start,
-        **options: Unpack[RunOptions],
-    ) -> None: ...
-    @overload
-    async def run_batches(
-        self,
-        handler: Callable[[list[Delivery[V]]], Awaitable[object]],
-        *,
-        size: int = 100,
-        **options: Unpack[WorkerOptions],
-    ) -> None: ...
     async def run_batches(
         self,
         handler: Callable[[list[Delivery[V]]], Awaitable[object]],
@@ -133,22 +101,6 @@ class Group(GroupHandle[V]):
     ) -> list[RetryingRecord[V]]:
         """Return the records that wait for their next attempt, by partition and offset."""
         return await self._client.call_async(self._waiting.retrying(limit, partition))
-
-    @deprecated("Use `group.job(job).reschedule(delay=0)`.")
-    async def retry_now(self, job: Place) -> bool:
-        """End the delay of a result of `list_retrying`. Return whether it was still waiting.
-
-        Deprecated: Use `group.job(job).reschedule(delay=0)`.
-        """
-        return await self._client.call_async(self._waiting.retry_now(job))
-
-    @deprecated("Use `group.job(job).cancel()`.")
-    async def cancel_retrying(self, job: Place) -> bool:
-        """Mark a result of `list_retrying` as done. Return whether it was still waiting.
-
-        Deprecated: Use `group.job(job).cancel()`.
-        """
-        return await self._client.call_async(self._waiting.cancel_retrying(job))
 
     async def _run(self, handler: Handler, size: int | None, options: WorkerOptions) -> None:
         client, context = self._client, self._client.handler_context()

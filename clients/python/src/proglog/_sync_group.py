@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, overload
+from typing import TYPE_CHECKING
 
 from ._admin import GroupInfo, GroupSettings
 from ._arguments import Start, check_handler, check_synchronous, to_count
 from ._attempt import Handler, OnThreads
 from ._delivery import Delivery
-from ._deprecation import deprecated
 from ._handles import GroupHandle
 from ._job import Job
 from ._tasks import wait_for_end
 from ._values import V
 from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
-from ._worker import BATCH_SIZE_MAX, RunOptions, Worker, WorkerOptions
+from ._worker import BATCH_SIZE_MAX, Worker, WorkerOptions
 
 if TYPE_CHECKING:
     from typing_extensions import Unpack
@@ -24,19 +23,6 @@ if TYPE_CHECKING:
 class Group(GroupHandle[V]):
     """A handle to a consumer group: workers that share the records of a topic."""
 
-    @overload
-    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
-    def run(
-        self,
-        handler: Callable[[Delivery[V]], object],
-        *,
-        start: Start,
-        **options: Unpack[RunOptions],
-    ) -> None: ...
-    @overload
-    def run(
-        self, handler: Callable[[Delivery[V]], object], **options: Unpack[WorkerOptions]
-    ) -> None: ...
     def run(
         self, handler: Callable[[Delivery[V]], object], **options: Unpack[WorkerOptions]
     ) -> None:
@@ -54,24 +40,6 @@ class Group(GroupHandle[V]):
         check_synchronous(handler, "handler")
         self._run(lambda records: handler(records[0]), None, options)
 
-    @overload
-    @deprecated("Use `Log.create_queue` or `Topic.create_group` in place of `start`.")
-    def run_batches(
-        self,
-        handler: Callable[[list[Delivery[V]]], object],
-        *,
-        size: int = 100,
-        start: Start,
-        **options: Unpack[RunOptions],
-    ) -> None: ...
-    @overload
-    def run_batches(
-        self,
-        handler: Callable[[list[Delivery[V]]], object],
-        *,
-        size: int = 100,
-        **options: Unpack[WorkerOptions],
-    ) -> None: ...
     def run_batches(
         self,
         handler: Callable[[list[Delivery[V]]], object],
@@ -142,22 +110,6 @@ class Group(GroupHandle[V]):
     ) -> list[RetryingRecord[V]]:
         """Return the records that wait for their next attempt, by partition and offset."""
         return self._client.call(self._waiting.retrying(limit, partition)).result()
-
-    @deprecated("Use `group.job(job).reschedule(delay=0)`.")
-    def retry_now(self, job: Place) -> bool:
-        """End the delay of a result of `list_retrying`. Return whether it was still waiting.
-
-        Deprecated: Use `group.job(job).reschedule(delay=0)`.
-        """
-        return self._client.call(self._waiting.retry_now(job)).result()
-
-    @deprecated("Use `group.job(job).cancel()`.")
-    def cancel_retrying(self, job: Place) -> bool:
-        """Mark a result of `list_retrying` as done. Return whether it was still waiting.
-
-        Deprecated: Use `group.job(job).cancel()`.
-        """
-        return self._client.call(self._waiting.cancel_retrying(job)).result()
 
     def _run(self, handler: Handler, size: int | None, options: WorkerOptions) -> None:
         client, context = self._client, self._client.handler_context()

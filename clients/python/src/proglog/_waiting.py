@@ -125,12 +125,6 @@ class Waiting:
             letters = await self._list("ListAside", None, None, **fields)
         return await self._settle_each("SkipAside", letters)
 
-    async def retry_now(self, job: Place) -> bool:
-        return await self._settle_each("RetryAside", [job], include_retrying=True) > 0
-
-    async def cancel_retrying(self, job: Place) -> bool:
-        return await self._settle_each("SkipAside", [job], include_retrying=True) > 0
-
     async def cancel_delayed(self, job: Place) -> bool:
         return await self._settle_each("CancelDelayed", [job]) > 0
 
@@ -148,13 +142,11 @@ class Waiting:
             "member": one.member or None,
         }
 
-    async def _list(
-        self, method: str, limit: int | None, partition: int | None, **flags: bool
-    ) -> list[Any]:
+    async def _list(self, method: str, limit: int | None, partition: int | None) -> list[Any]:
         count = COUNT_MAX if limit is None else to_count(limit, "limit")
 
         async def pages(name: str) -> list[Any]:
-            fields: dict[str, object] = {"include_records": True, **flags}
+            fields: dict[str, object] = {"include_records": True}
             entries: list[Any] = []
             while len(entries) < count:
                 fields["page_size"] = min(_PAGE_SIZE, count - len(entries))

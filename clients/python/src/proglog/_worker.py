@@ -21,9 +21,7 @@ from typing import Any, TypedDict
 from ._admin import GroupAdmin
 from ._arguments import (
     Duration,
-    Start,
     check_stop,
-    start_fields,
     to_count,
     to_positive_seconds,
     to_seconds,
@@ -67,8 +65,8 @@ _REGAIN_SECONDS = 5.0
 _MISSING_SECONDS_MAX = 30.0
 
 
-class RunOptions(TypedDict, total=False):
-    """The options that are not deprecated."""
+class WorkerOptions(TypedDict, total=False):
+    """The options of `run` and `run_batches`."""
 
     concurrency: int
     """How many calls of the handler run at the same time, from 1 (the default) to 1,000."""
@@ -83,17 +81,6 @@ class RunOptions(TypedDict, total=False):
     """This worker begins at most so many records in any period of this length."""
 
 
-class WorkerOptions(RunOptions, total=False):
-    """The options of `run` and `run_batches`."""
-
-    start: Start | None
-    """Creates the group at this position if it does not exist.
-
-    Deprecated: Use `Log.create_queue`, whose retries last a day. Those of this group last only 15
-    seconds. For another position than the start, use `Topic.create_group`.
-    """
-
-
 class Worker:
     """Checks its arguments on the caller's thread. `stop` and `abort` are for any thread."""
 
@@ -106,7 +93,6 @@ class Worker:
         batch_size: int | None,
         /,
         concurrency: int = 1,
-        start: Start | None = None,
         stop: threading.Event | asyncio.Event | None = None,
         handler_timeout: Duration | None = None,
         shutdown_timeout: Duration | None = None,
@@ -126,9 +112,6 @@ class Worker:
         self._rate_limit = None if rate_limit is None else RateLimit(rate_limit)
         self._codec, self._size = codec, DeliverySize(batch_size)
         self._concurrency = to_count(concurrency, "concurrency", 1, _CONCURRENCY_MAX)
-        self._start = start
-        if start is not None:
-            start_fields(start)
         self._transport = transport
         self._admin = group
         self._topic, self._group = group.topic, group.name
@@ -211,12 +194,7 @@ class Worker:
         request = pb.FindReadyPartitionsRequest(
             topic=self._topic, group=self._group, member=self._id
         )
-        what, start = f'work on "{self._topic}" in "{self._group}"', self._start
-        if start is not None:
-            creation = self._transport.begin(
-                what, lambda: self._admin.create(start, "keep", {}, deadline)
-            )
-            await until(self._stopped, creation)
+        what = f'work on "{self._topic}" in "{self._group}"'
         call = self._transport.begin(
             what,
             lambda: self._transport.call(

@@ -2,18 +2,16 @@
 import { onAbort } from "../../base/abortable.js";
 import { parsePartitionName } from "../../base/partitions.js";
 import { DeliverySize } from "../../client-core/delivery-size.js";
-import { retrier } from "../../client-core/group-member.js";
 import { runPartitions } from "../../client-core/group-scheduler.js";
 import { GroupStops } from "../../client-core/group-stops.js";
 import { OutageLog } from "../../client-core/outage-log.js";
 import { isUnavailable } from "../../client-core/servers.js";
-import { readStart } from "../arguments.js";
 import { checkNoGenerator } from "../callbacks.js";
 import { report } from "../logging.js";
 import { warnOfLimit } from "../transport/retry.js";
 import { Attempts } from "./attempts.js";
 import { work } from "./delivery-work.js";
-import { createGroup, groupCalls, hasGroup } from "./group-calls.js";
+import { groupCalls } from "./group-calls.js";
 import { readRunOptions } from "./run-options.js";
 /** If a server hangs, another one gets the call after this time and its wait, which is within the usual lease. */
 const ANSWER_MS = 10_000;
@@ -60,28 +58,10 @@ export async function run(call, group, handle, isBatch) {
 /** Works on the records of a group until the call's signal is aborted. */
 async function runWorker(attempts, options) {
     const { call, group } = attempts;
-    const { calls } = call.log;
     const { batchSize, concurrency, limit } = attempts.settings;
-    const { from } = options;
     const stopping = call.signal;
-    const contact = { wasAnswered: false };
-    const common = { ...memberOptions(attempts, stopping), contact };
+    const common = memberOptions(attempts, stopping);
     const { topic } = common;
-    if (from !== undefined) {
-        const start = readStart(from);
-        try {
-            await retrier(common).repeat(async () => {
-                const exists = await hasGroup(calls, topic, group);
-                contact.wasAnswered = true;
-                if (!exists)
-                    await createGroup(calls, topic, group, start);
-            });
-        }
-        catch (thrown) {
-            if (!stopping.aborted || thrown !== stopping.reason)
-                throw thrown;
-        }
-    }
     const worker = { attempts, stopping, size: new DeliverySize(batchSize) };
     await runPartitions({
         ...common,

@@ -9,7 +9,6 @@ const BATCH_SIZE = 100;
 const BATCH_SIZE_MAX = 1_000;
 const OPTIONS = {
     concurrency: 1,
-    from: 1,
     onUnavailable: FUNCTION,
     signal: 1,
     handlerTimeout: 1,

@@ -43,7 +43,7 @@ export function requestsOf(language: Language, topic: string): Request[] {
     { op: "work", batchSize: 10, isEndless: true },
   ];
   const onJob = ["jobStatus", "waitForJob", "cancelJob"];
-  const onOffset = ["cancelDelayed", "cancelRetrying", "retryNow"];
+  const onOffset = ["cancelDelayed"];
   const onQueue = ["listDelayed", "listRetrying", "pause", "resume", "getTopic", "getGroup"];
   const yearly = { name: "yearly", cron: "0 0 1 1 *", timeZone: "UTC", value: "due" };
   const onScratch: Request[] = [

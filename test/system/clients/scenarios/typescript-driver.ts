@@ -173,7 +173,6 @@ function work(group: Group, request: Json, emit: Emit, signal: AbortSignal): Pro
     concurrency,
     batchSize,
     signal,
-    from: toPosition(request.from),
     handlerTimeout: request.handlerTimeoutMs,
     shutdownTimeout: request.shutdownMs,
     rateLimit: rateLimit && { records: rateLimit.records, per: rateLimit.periodMs },
@@ -330,6 +329,13 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       ));
     case "work": {
       const handle = (request.isTyped ? log.topic(topic.name, TYPED) : topic).group(group);
+      if (request.from !== undefined) {
+        const from = toPosition(request.from);
+        await createAdmin(log).createGroup(request.topic, request.group, {
+          from,
+          ifExists: "keep",
+        });
+      }
       return await context.run(request.context, () => work(handle, request, emit, signal));
     }
     case "createQueue": {
@@ -441,8 +447,6 @@ async function administer(log: Log, request: Json): Promise<unknown> {
     };
   }
   if (op === "cancelDelayed") return { isInTime: await admin.cancelDelayed(topic, request) };
-  if (op === "cancelRetrying" || op === "retryNow")
-    return { isInTime: await (admin as Json)[op](topic, group, request) };
   const names = op.endsWith("Group") ? [topic, group] : [topic];
   return void (await (admin as Json)[op](...names, toSettings(request)));
 }

@@ -1,6 +1,7 @@
 /**
  * Builds the programs that are compared. The programs on the libraries are the release's drivers of the scenarios, which
- * ../../clients/scenarios/README.md describes. They are combined unchanged with its libraries, and with the current ones.
+ * ../../clients/scenarios/README.md describes. They are combined with its libraries, and after the upgrade steps with the
+ * current ones.
  */
 import { cpSync, globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -12,6 +13,7 @@ import { runBuildStep } from "../../clients/support/test-client.ts";
 import { extractRevision } from "../../released/extract.ts";
 import type { Release } from "../../released/releases.ts";
 import { releasedExecutable } from "../released-executable.ts";
+import { applyUpgradeSteps } from "../released-tests/upgrade-steps.ts";
 
 /** Go finds the results of an earlier build only if the directory is the same. */
 const DIRECTORY = resolve("dist/released/programs");
@@ -39,20 +41,25 @@ export interface Programs {
 export async function previousPrograms({ revision }: Release): Promise<Programs> {
   const dir = emptyDirectory("previous");
   extractRevision(revision, dir, LIBRARIES);
-  const executable = releasedExecutable(revision);
-  return { executable, drivers: await startDrivers(revision, dir) };
+  extractDrivers(revision, dir);
+  return { executable: releasedExecutable(revision), drivers: await startDrivers(dir) };
 }
 
 export async function currentPrograms({ revision }: Release): Promise<Programs> {
   const dir = emptyDirectory("current");
   for (const path of LIBRARIES) cpSync(path, join(dir, path), { recursive: true });
-  return { executable: EXECUTABLE, drivers: await startDrivers(revision, dir) };
+  extractDrivers(revision, dir);
+  applyUpgradeSteps(dir);
+  return { executable: EXECUTABLE, drivers: await startDrivers(dir) };
 }
 
 /** @param dir has the libraries */
-async function startDrivers(revision: string, dir: string): Promise<Programs["drivers"]> {
+function extractDrivers(revision: string, dir: string): void {
   rmSync(join(dir, DRIVERS.go), { recursive: true });
   extractRevision(revision, dir, [DRIVERS.go, ...DRIVER_DIRECTORIES]);
+}
+
+async function startDrivers(dir: string): Promise<Programs["drivers"]> {
   const [typescript, python] = [join(dir, DRIVERS.typescript), join(dir, DRIVERS.python)];
   // Users have the compiled library, not its source.
   for (const file of globSync(join(dirname(typescript), "typescript-*.ts"))) {

@@ -7,13 +7,14 @@ import { extractRevision } from "../../released/extract.ts";
 import { PREVIOUS_RELEASE, type Release } from "../../released/releases.ts";
 import { ReleasedCheckout } from "./checkout.ts";
 import { SCENARIOS_FILE } from "./exceptions.ts";
+import { applyUpgradeSteps } from "./upgrade-steps.ts";
 
 const GO_DRIVER = "clients/go/internal/driver";
 
 /** The libraries, and a variant of the server. The harness keeps the release's source, so internal changes do not affect it. */
 const CURRENT = ["src/sdk", "clients/python/src", "test/system/clients/scenarios/late-outcomes.ts"];
 
-/** Runs the scenarios and drivers of the previous release, unchanged, with the current server and libraries. */
+/** Runs the scenarios and drivers of the previous release with the current server and libraries. */
 export function testReleasedScenarios(languages: readonly Language[] = LANGUAGES): void {
   const release = PREVIOUS_RELEASE;
   test(`the scenarios of ${release.version} pass`, async (t) => {
@@ -35,5 +36,6 @@ function checkoutOf(release: Release): ReleasedCheckout {
   rmSync(module, { recursive: true });
   cpSync("clients/go", module, { recursive: true, filter: (path) => path !== GO_DRIVER });
   extractRevision(release.revision, checkout.dir, [GO_DRIVER]);
+  applyUpgradeSteps(checkout.dir);
   return checkout;
 }

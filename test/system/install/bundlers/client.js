@@ -18,7 +18,8 @@ const handle = () => {
   handled += 1;
   if (handled === 4) stop.abort();
 };
-await topic.group("workers").run(handle, { from: "start", signal: stop.signal });
+await log.createQueue(name, "workers");
+await topic.group("workers").run(handle, { signal: stop.signal });
 
 const queue = await log.createQueue(`${name}-jobs`, "workers", { partitions: 2 });
 await queue.append("job");

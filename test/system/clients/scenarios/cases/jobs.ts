@@ -220,7 +220,7 @@ export const JOBS: readonly Scenario[] = [
     steps: [
       { given: keyed("a1") },
       { op: "work", start: "worker" },
-      ...["retryNow", "cancelRetrying"].flatMap((op): Step[] => [
+      ...["rescheduleJob", "cancelJob"].flatMap((op): Step[] => [
         { next: "worker", event: { record: { value: "a1" } } },
         { reply: "worker", with: { fail: `before ${op}` } },
         {
@@ -228,9 +228,8 @@ export const JOBS: readonly Scenario[] = [
           ok: { jobs: [{ offset: 0, value: "a1", reason: { contains: op } }] },
           repeats: true,
         },
-        { op, offset: 0, ok: { isInTime: true } },
+        { op, job: "0-0", ok: { isInTime: true } },
       ]),
-      { op: "cancelRetrying", offset: 0, ok: { isInTime: false } },
       { given: keyed("a2") },
       { next: "worker", event: job("a2", 1) },
     ],

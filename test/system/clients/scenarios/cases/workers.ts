@@ -143,7 +143,7 @@ export const WORKERS: readonly Scenario[] = [
     ],
   },
   {
-    name: "a worker creates its group, and handles keys concurrently and each in order",
+    name: "a worker needs its group, and handles keys concurrently and each in order",
     steps: [
       { given: JOBS },
       { op: "work", error: { code: "not_found", reason: "GROUP_NOT_FOUND" } },

@@ -1,4 +1,5 @@
 import type { LogRecord } from "proglog";
+import { createAdmin } from "proglog/admin";
 import type { Feature } from "../actor-context.ts";
 import { isSame } from "../compare.ts";
 import { describe, type Entry, fromClient, type TopicHistory } from "../history.ts";
@@ -91,9 +92,11 @@ export const groups = ({ hasShareMember }: { hasShareMember: boolean }): Feature
 
     /** `run` fails when its topic is deleted. The application then calls it again. */
     const work = async (name: string) => {
-      const group = host.connect(world.applicationToken).topic(name).group(GROUP);
-      const options = { from: "start", concurrency: 2, signal: stop.signal } as const;
+      const log = host.connect(world.applicationToken);
+      const group = log.topic(name).group(GROUP);
+      const options = { concurrency: 2, signal: stop.signal };
       while (!stop.signal.aborted) {
+        await world.attempt(() => createAdmin(log).createGroup(name, GROUP));
         await world.attempt(() =>
           group.run((record, { attempt }) => handleOwn(name, record, attempt), options),
         );

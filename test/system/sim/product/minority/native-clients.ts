@@ -1,4 +1,5 @@
 import type { Log, LogRecord } from "proglog";
+import { createAdmin } from "proglog/admin";
 import { collect } from "../collect.ts";
 import { proglog } from "../command-line.ts";
 import { isSame } from "../compare.ts";
@@ -107,9 +108,9 @@ export const workers: Check = (stage) =>
       checkRecord(stage, name, record, record.offset);
       handled.add(fromClient(record).content);
     };
-    world.spawn(
-      stage.connect(host).topic(name).group(client).run(handle, { from: "start", concurrency: 4 }),
-    );
+    const log = stage.connect(host);
+    const created = createAdmin(log).createGroup(name, client, { ifExists: "keep" });
+    world.spawn(created.then(() => log.topic(name).group(client).run(handle, { concurrency: 4 })));
   });
 
 /** Reads the latest record of a key, or a partition up to its end. Neither may miss a committed record. */
