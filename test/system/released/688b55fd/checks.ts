@@ -48,7 +48,8 @@ async function* statesOfJobs(session: Session) {
 async function awaitBackgroundWork(session: Session) {
   const soon = ["--compaction-max-lag", "1s", "--conflict-window-records", "1"];
   const topics = {
-    expires: ["--retention-age", "1s"],
+    // Retention by age pauses if the data is more than an hour old.
+    expires: ["--retention-bytes", "1", "--max-segment-records", "1"],
     compacts: ["--compaction", "on", ...soon],
     erases: ["--erase-deleted-keys", "on", ...soon],
   };
