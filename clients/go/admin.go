@@ -89,7 +89,7 @@ func maskOf(settings proto.Message, reset []string) *fieldmaskpb.FieldMask {
 func (t *Topic) Create(ctx context.Context, settings TopicSettings) (TopicInfo, error) {
 	var response pb.CreateTopicResponse
 	encoded, err := settings.encode()
-	request := &pb.CreateTopicRequest{Topic: t.name, Settings: encoded, IncludePartitions: true}
+	request := &pb.CreateTopicRequest{Topic: t.name, Settings: encoded}
 	c := newCall("TopicService/CreateTopic", request, &response)
 	if err := t.client.admin(ctx, cmp.Or(t.checkWhole(), err), c); err != nil {
 		return TopicInfo{}, err
@@ -253,7 +253,7 @@ func (g *Group) Create(ctx context.Context, from Position, settings GroupSetting
 
 func (g *Group) create(ctx context.Context, r *retrier, from Position, settings GroupSettings) (GroupInfo, *Error) {
 	encoded, err := settings.encode()
-	request := &pb.CreateGroupRequest{Topic: g.topic.name, Group: g.name, Settings: encoded}
+	request := &pb.CreateGroupRequest{Topic: g.topic.name, Group: g.name, Settings: encoded, IncludePartitions: true}
 	switch {
 	case from.cursor != nil:
 		err = invalid("a consumer group cannot start at a cursor")
