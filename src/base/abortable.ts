@@ -21,6 +21,18 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   return () => signal.removeEventListener("abort", listener);
 }
 
+const followers = new WeakMap<AbortSignal, AbortSource>();
+
+/** For a lasting signal to which many short calls listen. Its reason must be a ProglogError. */
+export function abortableOf(signal: AbortSignal): Abortable {
+  const known = followers.get(signal);
+  if (known !== undefined) return known;
+  const source = new AbortSource();
+  followers.set(signal, source);
+  onAbort(signal, () => source.abort(signal.reason));
+  return source;
+}
+
 /** An {@link Abortable} that its owner aborts. */
 export class AbortSource implements Abortable {
   readonly #listeners = new Set<() => void>();

@@ -205,7 +205,7 @@ export function readPlace(path: string): StreamPlace {
   const slash = rest.indexOf("/");
   const topic = decodePart(slash < 0 ? rest : rest.slice(0, slash));
   const key = slash < 0 ? "" : decodePart(rest.slice(slash + 1));
-  if (new TextEncoder().encode(key).length > KEY_BYTES_MAX) {
+  if (Buffer.byteLength(key) > KEY_BYTES_MAX) {
     throw fieldError("the path", `the stream name is longer than ${KEY_BYTES_MAX} bytes`);
   }
   if (key.startsWith(STATE_PREFIX)) {

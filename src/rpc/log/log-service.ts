@@ -1,10 +1,7 @@
-import { create, toBinary } from "@bufbuild/protobuf";
-import { concat, varintSize, writeVarint } from "../../base/bytes.ts";
 import {
   CONSUME_RESPONSE_RECORDS_NUMBER,
   CONSUME_STREAM_RESPONSE_RECORDS_NUMBER,
   GET_LATEST_RESPONSE_RESULTS_NUMBER,
-  GET_LATEST_RESPONSE_RESULTS_TAG,
   LATEST_RECORD_RECORD_NUMBER,
   PRODUCE_REQUEST_RECORDS_NUMBER,
   PRODUCE_STREAM_REQUEST_BATCHES_NUMBER,
@@ -16,7 +13,6 @@ import {
   ConsumeRequestSchema,
   ConsumeStreamRequestSchema,
   GetLatestRequestSchema,
-  GetLatestResponseSchema,
   LogService,
 } from "../../gen/proglog/v1/log_service_pb.ts";
 import { ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
@@ -40,7 +36,6 @@ import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import { encodeRecords } from "../../topics/records/record.ts";
 import type { Acknowledgement } from "../../topics/topics.ts";
 import type { Call } from "../calls/call.ts";
-import { encodedOf } from "../calls/envelope.ts";
 import { readRequest } from "../check-request.ts";
 import {
   toClampedInteger,
@@ -69,8 +64,8 @@ import { LIST_KEYS_METHOD } from "./list-keys.ts";
 import { ProduceScanner, toAppendRequest } from "./produce-request.ts";
 import type { ResponseExtras } from "./responses.ts";
 import {
-  encodeConsumed,
   encodeConsumeResponse,
+  encodeLatestResponse,
   encodeProduceResponse,
   encodeProduceStreamResponse,
   SharedResponses,
@@ -327,26 +322,10 @@ const GET_LATEST: UnaryMethod<LatestRequest, LatestResult> = {
       readOffset: readOffset === undefined ? undefined : toOffsetValue(readOffset),
     };
   },
-  encode({ slices, readOffset, topicId, partition }) {
-    const position = { readOffset: BigInt(readOffset), topicId: BigInt(topicId), partition };
-    const rest = toBinary(GetLatestResponseSchema, create(GetLatestResponseSchema, position));
-    return encodedOf(concat([...slices.map(encodeResult), rest]));
-  },
+  encode: encodeLatestResponse,
   toForward: (body, { bytesMax }, call) => limitForJson(body, bytesMax, call),
   countRelayed: recordsAt(GET_LATEST_RESPONSE_RESULTS_NUMBER, LATEST_RECORD_RECORD_NUMBER),
 };
-
-/** Encodes one result. `LatestRecord.record` has the same tag as `ConsumeResponse.records`, which `encodeConsumed` writes. */
-function encodeResult({ runs }: RecordSlice): Uint8Array {
-  const [run] = runs;
-  if (run === undefined) return Uint8Array.of(GET_LATEST_RESPONSE_RESULTS_TAG, 0);
-  const record = encodeConsumed(run);
-  const size = record.length;
-  const result = new Uint8Array(1 + varintSize(size) + size);
-  result[0] = GET_LATEST_RESPONSE_RESULTS_TAG;
-  result.set(record, writeVarint(result, 1, size));
-  return result;
-}
 
 /** `log.v1.Log`, the API of proglog-rs, over the values of the topic `default`. */
 export function proglogRsService(): Readonly<Record<string, Method>> {

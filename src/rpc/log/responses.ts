@@ -17,6 +17,10 @@ import {
   DUPLICATE_RECORD_OFFSET_TAG,
   DURATION_NANOS_TAG,
   DURATION_SECONDS_TAG,
+  GET_LATEST_RESPONSE_PARTITION_TAG,
+  GET_LATEST_RESPONSE_READ_OFFSET_TAG,
+  GET_LATEST_RESPONSE_RESULTS_TAG,
+  GET_LATEST_RESPONSE_TOPIC_ID_TAG,
   PRODUCE_RESPONSE_APPEND_TIME_UNIX_US_TAG,
   PRODUCE_RESPONSE_DUPLICATE_RECORDS_TAG,
   PRODUCE_RESPONSE_DUPLICATE_TAG,
@@ -28,8 +32,9 @@ import {
   PRODUCE_STREAM_RESPONSE_ACKNOWLEDGEMENTS_TAG,
 } from "../../gen/fields.ts";
 import { Durability } from "../../gen/proglog/v1/record_pb.ts";
-import { copyBytes } from "../../platform/copy-bytes.ts";
+import { copyBytes, partOf } from "../../platform/copy-bytes.ts";
 import { CONSUME_BYTES_MAX, CONSUME_JSON_BYTES_MAX } from "../../service/limits.ts";
+import type { LatestResult } from "../../service/log/latest.ts";
 import type { Measure, MeasuredRun, RecordSlice } from "../../service/log/slices.ts";
 import type { RecordRun } from "../../topics/records/reads.ts";
 import { findRecordFault, headerCountOf } from "../../topics/records/record.ts";
@@ -173,6 +178,33 @@ export function encodeConsumeResponse(slice: RecordSlice, extras: ResponseExtras
   if (own !== undefined) return { ...message, onSent: own.run.giveBack };
   for (const { run } of slice.runs) run.giveBack?.();
   return message;
+}
+
+/** `LatestRecord.record` has the same tag as `ConsumeResponse.records`, which {@link writeConsumed} writes. */
+export function encodeLatestResponse(result: LatestResult): Encoded {
+  const { partition, readOffset, slices, topicId } = result;
+  // For JSON, the slices have only an estimate of their size.
+  const records = slices.map(
+    ({ runs: [first] }) => first && { run: first.run, measure: measureConsumed(first.run, 0) },
+  );
+  let [start, room] = [0, 0];
+  for (const record of records) {
+    const size = record?.measure.byteLength ?? 0;
+    start += 1 + varintSize(size);
+    room = Math.max(room, start + (record === undefined ? 0 : bufferBytesFor(record)));
+    start += size;
+  }
+  const bytes = new Uint8Array(room + REST_BYTES_MAX);
+  let at = 0;
+  for (const record of records) {
+    bytes[at] = GET_LATEST_RESPONSE_RESULTS_TAG;
+    at = writeVarint(bytes, at + 1, record?.measure.byteLength ?? 0);
+    if (record !== undefined) at = writeConsumed(bytes, at, record);
+  }
+  at = writeVarintField(bytes, at, GET_LATEST_RESPONSE_READ_OFFSET_TAG, readOffset);
+  at = writeVarintField(bytes, at, GET_LATEST_RESPONSE_TOPIC_ID_TAG, topicId);
+  at = writePartition(bytes, at, GET_LATEST_RESPONSE_PARTITION_TAG, partition);
+  return encodedOf(partOf(bytes, 0, at));
 }
 
 /** The run, if the response can be made in its buffer, as for nearly all that were read from disk. */

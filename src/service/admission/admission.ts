@@ -1,4 +1,4 @@
-import { onAbort } from "../../base/abortable.ts";
+import { abortableOf } from "../../base/abortable.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import { ACCESS_RULES, isAppend } from "../access/rules.ts";
@@ -280,7 +280,7 @@ export class Admission {
     context.whenOver(close);
     // A call that waits for memory must notice that it has to end.
     context.whenOver(context.whenAborted(close));
-    context.whenOver(onAbort(this.#server.draining, close));
+    context.whenOver(abortableOf(this.#server.draining).whenAborted(close));
     return share;
   }
 

@@ -1,4 +1,4 @@
-import { onAbort } from "../../base/abortable.ts";
+import { abortableOf } from "../../base/abortable.ts";
 import { Alarm } from "../../base/alarm.ts";
 import type { Clock } from "../../base/environment.ts";
 import type { ProglogError } from "../../base/errors.ts";
@@ -81,7 +81,7 @@ export class ReadCursor implements WaitingReader {
     this.#alarm = new Alarm(clock, clock.monotonicMs() + options.firstMs, this.#wakeup.wake);
     this.#unsubscribe = [
       context.whenAborted(() => this.#stop(context.reason)),
-      onAbort(draining, () => this.#stop(draining.reason)),
+      abortableOf(draining).whenAborted(() => this.#stop(draining.reason)),
     ];
     if (replica !== undefined)
       this.#unsubscribe.push(replica.freshness.subscribe(this.#wakeup.wake));
