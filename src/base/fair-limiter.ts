@@ -1,3 +1,5 @@
+import { assert } from "./errors.ts";
+
 /** The part of a limit that one owner may use. The rest serves the others while all of its jobs are stuck. */
 const OWNER_FRACTION = 3 / 4;
 
@@ -33,22 +35,39 @@ export class FairLimiter {
   async run<T>(ownerName: string, job: () => Promise<T>): Promise<T> {
     const owner = this.#owners.get(ownerName) ?? this.#addOwner(ownerName);
     if (this.#mayStart(owner)) this.#count(owner, 1);
-    else {
-      this.#turns.add(owner);
-      await new Promise<void>((start) => owner.waiting.add(start));
-    }
+    else await new Promise<void>((start) => this.#enqueue(owner, start));
     try {
       return await job();
     } finally {
-      this.#count(owner, -1);
-      if (owner.runningCount + owner.waiting.size === 0) this.#owners.delete(ownerName);
-      this.#admit();
+      this.end(ownerName);
     }
+  }
+
+  /** As {@link run}, without promises. The job must not throw, and must call {@link end} once, in a later turn. */
+  start(ownerName: string, job: () => void): void {
+    const owner = this.#owners.get(ownerName) ?? this.#addOwner(ownerName);
+    if (this.#mayStart(owner)) {
+      this.#count(owner, 1);
+      job();
+    } else this.#enqueue(owner, job);
+  }
+
+  end(ownerName: string): void {
+    const owner = this.#owners.get(ownerName);
+    assert(owner !== undefined, "A job has ended that was not started");
+    this.#count(owner, -1);
+    if (owner.runningCount + owner.waiting.size === 0) this.#owners.delete(ownerName);
+    if (this.#turns.size > 0) this.#admit();
   }
 
   /** As {@link run}, for a job that a library starts. @returns the function to call when the job has ended */
   take(ownerName: string): Promise<() => void> {
     return new Promise((started) => void this.run(ownerName, () => new Promise<void>(started)));
+  }
+
+  #enqueue(owner: Owner, start: () => void): void {
+    this.#turns.add(owner);
+    owner.waiting.add(start);
   }
 
   #addOwner(name: string): Owner {

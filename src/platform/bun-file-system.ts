@@ -14,7 +14,7 @@
  */
 import { fstatSync, type Stats, statSync } from "node:fs";
 import { GIB, type Position } from "../base/units.ts";
-import type { File, OpenOptions } from "./file-system.ts";
+import type { File, OpenOptions, ReadDone } from "./file-system.ts";
 import { NodeFile, NodeFileSystem } from "./node-file-system.ts";
 
 /** The part of Bun's API that this file uses. Bun's own types would change the globals of the whole program. */
@@ -77,11 +77,26 @@ class MappedFile extends BunFile {
   }
 
   override async read(target: Uint8Array, at: Position): Promise<number> {
+    return this.#copy(target, 0, target.length, at) ? target.length : await super.read(target, at);
+  }
+
+  override startRead(
+    target: Uint8Array,
+    start: number,
+    length: number,
+    at: number,
+    done: ReadDone,
+  ): void {
+    if (this.#copy(target, start, length, at)) queueMicrotask(() => done(undefined, length));
+    else super.startRead(target, start, length, at, done);
+  }
+
+  /** @returns false if the map does not cover the range */
+  #copy(target: Uint8Array, start: number, length: number, at: number): boolean {
     if (this.#map === "untried") this.#map = this.#tryMap();
-    const end = at + target.length;
-    if (this.#map === "none" || end > this.#map.length) return await super.read(target, at);
-    target.set(this.#map.subarray(at, end));
-    return target.length;
+    if (this.#map === "none" || at + length > this.#map.length) return false;
+    target.set(this.#map.subarray(at, at + length), start);
+    return true;
   }
 
   override async close(): Promise<void> {

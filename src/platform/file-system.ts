@@ -1,4 +1,4 @@
-import type { Position } from "../base/units.ts";
+import { type Position, toPosition } from "../base/units.ts";
 
 /**
  * All access to a disk goes through this interface. `disk-file-system.ts` selects the adapter for the runtime.
@@ -76,6 +76,8 @@ export interface File {
    * @returns bytes read; less than `target.length` only at the end of the file.
    */
   read(target: Uint8Array, at: Position): Promise<number>;
+  /** See {@link startRead}. Only adapters for which it is cheaper than {@link read} have it. */
+  startRead?(target: Uint8Array, start: number, length: number, at: number, done: ReadDone): void;
   /**
    * Writes `parts` one after the other from `at` on, gathered in one call where
    * the platform can. All or an error; after an error any part may be written.
@@ -101,4 +103,26 @@ export interface File {
   hasName(): Promise<boolean>;
   /** The file must not be used afterwards. Does not sync. */
   close(): Promise<void>;
+}
+
+export type ReadDone = (error: unknown, readBytes: number) => void;
+
+/**
+ * Reads `length` bytes from `at` into `target` from `start` on, for callers with so many reads that their promises matter.
+ * It never throws, and calls `done` once, after it has returned. Unlike `File.read`, it may read less anywhere in the file.
+ */
+export function startRead(
+  file: File,
+  target: Uint8Array,
+  start: number,
+  length: number,
+  at: number,
+  done: ReadDone,
+): void {
+  if (file.startRead !== undefined) file.startRead(target, start, length, at, done);
+  else
+    file.read(target.subarray(start, start + length), toPosition(at)).then(
+      (readBytes) => done(undefined, readBytes),
+      (error) => done(error, 0),
+    );
 }

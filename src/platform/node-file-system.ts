@@ -26,7 +26,14 @@ import { assert, ifThere, platformCode } from "../base/errors.ts";
 import type { Position } from "../base/units.ts";
 import { spaceOf } from "./disk-space.ts";
 import { isFileLocked, lockFile } from "./file-lock.ts";
-import type { File, FileLock, FileSystem, FileSystemKind, OpenOptions } from "./file-system.ts";
+import type {
+  File,
+  FileLock,
+  FileSystem,
+  FileSystemKind,
+  OpenOptions,
+  ReadDone,
+} from "./file-system.ts";
 import { IS_DENO } from "./runtime.ts";
 
 /** Magic numbers of btrfs, ZFS and bcachefs in `statfs` of Linux. */
@@ -216,6 +223,19 @@ export class NodeFile implements File {
       }
       return got;
     });
+  }
+
+  startRead(target: Uint8Array, start: number, length: number, at: number, done: ReadDone): void {
+    try {
+      this.#refuseClosed();
+      fsRead(this.fd, target, start, length, at, (error, count) => {
+        this.#end();
+        done(error, count);
+      });
+      this.#running += 1;
+    } catch (error) {
+      queueMicrotask(() => done(error, 0));
+    }
   }
 
   write(parts: readonly Uint8Array[], at: Position): Promise<void> {

@@ -1,7 +1,13 @@
 import { posix } from "node:path";
 import type { FairLimiter } from "../base/fair-limiter.ts";
 import type { Position } from "../base/units.ts";
-import type { File, FileSystem, OpenOptions } from "./file-system.ts";
+import {
+  type File,
+  type FileSystem,
+  type OpenOptions,
+  type ReadDone,
+  startRead,
+} from "./file-system.ts";
 import { closedFileError } from "./node-file-system.ts";
 
 type Operation = "reads" | "writes" | "syncs";
@@ -40,7 +46,8 @@ export class QuotaFileSystem implements FileSystem {
     const file = await this.#run(dir, operation, () => this.#base.open(path, options));
     // Flushes are the only use of such a file, and should not pay for a wrapper.
     if (dir === this.#journalDir && options.syncWrites) return file;
-    return new QuotaFile(file, options, (kind, job) => this.#run(dir, kind, job));
+    const schedule: Schedule = (kind, job) => this.#run(dir, kind, job);
+    return new QuotaFile(file, options, schedule, dir, this.#readsOf(dir));
   }
 
   list(dir: string) {
@@ -89,10 +96,13 @@ export class QuotaFileSystem implements FileSystem {
 
   /** Queries of metadata count as writes, because they mostly precede one and must not wait for cold reads. */
   #run<T>(dir: string, operation: Operation, job: () => Promise<T>): Promise<T> {
-    const isJournal = dir === this.#journalDir;
-    if (operation === "reads")
-      return this.#quotas[isJournal ? "journalReads" : "reads"].run(dir, job);
-    return isJournal ? this.#write(job) : this.#quotas[operation].run(dir, () => this.#write(job));
+    if (operation === "reads") return this.#readsOf(dir).run(dir, job);
+    if (dir === this.#journalDir) return this.#write(job);
+    return this.#quotas[operation].run(dir, () => this.#write(job));
+  }
+
+  #readsOf(dir: string): FairLimiter {
+    return this.#quotas[dir === this.#journalDir ? "journalReads" : "reads"];
   }
 
   async #write<T>(job: () => Promise<T>): Promise<T> {
@@ -110,15 +120,25 @@ class QuotaFile implements File {
   readonly #base: File;
   readonly #options: OpenOptions;
   readonly #schedule: Schedule;
+  readonly #dir: string;
+  readonly #reads: FairLimiter;
   /** The operations that run or wait. */
   #pendingCount = 0;
   #isClosed = false;
   #whenIdle: (() => void) | undefined;
 
-  constructor(base: File, options: OpenOptions, schedule: Schedule) {
+  constructor(
+    base: File,
+    options: OpenOptions,
+    schedule: Schedule,
+    dir: string,
+    reads: FairLimiter,
+  ) {
     this.#base = base;
     this.#options = options;
     this.#schedule = schedule;
+    this.#dir = dir;
+    this.#reads = reads;
   }
 
   size() {
@@ -127,6 +147,21 @@ class QuotaFile implements File {
 
   read(target: Uint8Array, at: Position) {
     return this.#use("reads", () => this.#base.read(target, at));
+  }
+
+  startRead(target: Uint8Array, start: number, length: number, at: number, done: ReadDone): void {
+    if (this.#isClosed) {
+      queueMicrotask(() => done(closedFileError(), 0));
+      return;
+    }
+    this.#pendingCount += 1;
+    this.#reads.start(this.#dir, () =>
+      startRead(this.#base, target, start, length, at, (error, readBytes) => {
+        this.#reads.end(this.#dir);
+        this.#end();
+        done(error, readBytes);
+      }),
+    );
   }
 
   write(parts: readonly Uint8Array[], at: Position) {
@@ -164,8 +199,12 @@ class QuotaFile implements File {
     try {
       return await this.#schedule(operation, job);
     } finally {
-      this.#pendingCount -= 1;
-      if (this.#pendingCount === 0) this.#whenIdle?.();
+      this.#end();
     }
+  }
+
+  #end(): void {
+    this.#pendingCount -= 1;
+    if (this.#pendingCount === 0) this.#whenIdle?.();
   }
 }

@@ -12,7 +12,9 @@ import type { LogFiles } from "./log-files.ts";
 import type { LogOptions, LogRecord } from "./log-types.ts";
 import { joinRemoved, toPeerFrames } from "./peer-frames.ts";
 import type { PendingQueue } from "./pending-queue.ts";
+import { READ_BUFFER_BYTES } from "./read-buffers.ts";
 import type { BatchLimits, FrameLimits, FrameRange, OffsetRange } from "./read-types.ts";
+import { RunBuilder } from "./run-builder.ts";
 import { HEADER_BYTES } from "./scan.ts";
 import { leased, type Segment } from "./segment.ts";
 import { ENTRY_BYTES } from "./segment-index.ts";
@@ -22,6 +24,16 @@ import { framesFrom, runsOf } from "./stored-runs.ts";
 
 /** What {@link LogReader.scan} reads at once. */
 const SCAN_BYTES = 1024 * 1024;
+
+/** A read of scattered records works on so many segments at once, which share this much memory for their pieces. */
+const SEGMENTS_AT_ONCE = 8;
+const PIECES_BYTES = 1024 * 1024;
+
+/** The offsets of a list that are in one segment. */
+interface SegmentOffsets {
+  readonly segment: Segment;
+  readonly offsets: number[];
+}
 
 /** Reads a log: from its files, and from memory what is not written yet. See `Log` for the contract. */
 export class LogReader {
@@ -74,6 +86,37 @@ export class LogReader {
       return await ifSound(this.#inSegment(from, (segment) => segment.readRun(from, limits)));
     const batch = from < nextOffset ? this.#decodePending(from) : undefined;
     return batch && runOfBatches(batch, from, limits);
+  }
+
+  async readScattered(
+    offsets: readonly number[],
+    into: RunBuilder,
+    endsAtBatch: boolean,
+  ): Promise<number> {
+    const [first, end] = [this.#segments.firstOffset, this.#writtenEnd];
+    const parts: SegmentOffsets[] = [];
+    let expectedBytes = 0;
+    for (const offset of offsets) {
+      if (offset < first || offset >= end) break;
+      let part = parts.at(-1);
+      if (part === undefined || offset < part.segment.base || offset >= part.segment.nextOffset) {
+        if (parts.length === (endsAtBatch ? 1 : SEGMENTS_AT_ONCE)) break;
+        const segment = this.#segments.find(toOffset(offset));
+        if (offset >= segment.nextOffset) break;
+        part = { segment, offsets: [] };
+        parts.push(part);
+      }
+      expectedBytes += part.segment.decodedBytes / part.segment.appended.records;
+      // What a segment has read is lost if an earlier one exceeds its share of the limit.
+      if (parts.length > 1 && 2 * expectedBytes > into.bytesLeft) break;
+      part.offsets.push(offset);
+    }
+    if (parts.length === 0 || into.isFull) return 0;
+    const pieceBytesMax = Math.min(READ_BUFFER_BYTES, Math.floor(PIECES_BYTES / parts.length));
+    const read = ({ segment, offsets: some }: SegmentOffsets, target: RunBuilder) =>
+      this.#in(segment, () => segment.readScattered(some, target, { pieceBytesMax, endsAtBatch }));
+    if (parts.length === 1) return await read(elementAt(parts, 0), into);
+    return await readSideBySide(parts, into, read);
   }
 
   async readBatches(from: Offset, limits: BatchLimits): Promise<BatchFrames> {
@@ -160,7 +203,11 @@ export class LogReader {
   }
 
   #isWritten(offset: Offset): boolean {
-    return offset < (this.#pending.firstOffset ?? this.#segments.nextOffset);
+    return offset < this.#writtenEnd;
+  }
+
+  get #writtenEnd(): Offset {
+    return this.#pending.firstOffset ?? this.#segments.nextOffset;
   }
 
   /** The batch that holds a pending offset; undefined if the offset has a frame of its own. */
@@ -199,9 +246,12 @@ export class LogReader {
     return joinRemoved(toPeerFrames(range, count));
   }
 
+  #inSegment<T>(offset: Offset, read: (segment: Segment) => Promise<T>): Promise<T> {
+    return this.#in(this.#segments.find(offset), read);
+  }
+
   /** While `read` runs, the segment's files stay. */
-  async #inSegment<T>(offset: Offset, read: (segment: Segment) => Promise<T>): Promise<T> {
-    const segment = this.#segments.find(offset);
+  async #in<T>(segment: Segment, read: (segment: Segment) => Promise<T>): Promise<T> {
     segment.lease();
     try {
       return await this.#files.read(segment, read);
@@ -232,6 +282,29 @@ export class LogReader {
     const position = range.position === undefined ? undefined : range.position + start;
     throw damagedRecord({ offset, file: range.file, position }, "a valid checksum");
   }
+}
+
+/** Reads the offsets of several segments at once, and adds their records in order. @returns how many offsets are done */
+async function readSideBySide(
+  parts: readonly SegmentOffsets[],
+  into: RunBuilder,
+  read: (part: SegmentOffsets, target: RunBuilder) => Promise<number>,
+): Promise<number> {
+  const shareBytes = into.bytesLeft / parts.reduce((sum, part) => sum + part.offsets.length, 0);
+  const reads = parts.map(async (part) => {
+    const { offsets } = part;
+    const records = new RunBuilder(offsets.length, Math.floor(shareBytes * offsets.length));
+    return { offsets, records, count: offsets.length === 0 ? 0 : await read(part, records) };
+  });
+  let doneCount = 0;
+  for (const { offsets, records, count } of await Promise.all(reads)) {
+    for (let at = 0; at < records.count; at += 1)
+      if (!into.addFrom(records, at))
+        return doneCount + offsets.indexOf(elementAt(records.offsets, at));
+    doneCount += count;
+    if (count < offsets.length) break;
+  }
+  return doneCount;
 }
 
 /** Frames that follow each other, as they were read. */

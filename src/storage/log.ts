@@ -34,6 +34,7 @@ import {
   READ_ONLY_DEFAULTS,
   type ReadOnlyOptions,
 } from "./recovery.ts";
+import type { RunBuilder } from "./run-builder.ts";
 import { leased, Segment, type SegmentHome } from "./segment.ts";
 import { SegmentList } from "./segment-list.ts";
 import {
@@ -560,6 +561,23 @@ export class Log {
   async readRun(from: Offset, limits: FrameLimits): Promise<FrameRun | undefined> {
     this.#refuseClosed();
     return await this.#reader.readRun(from, limits);
+  }
+
+  /**
+   * Adds the records at the first of `offsets`, which rise or fall, to `into`. Every frame is checked, and a removed record
+   * adds nothing. It may stop anywhere, and always does before a frame that is damaged, large, trimmed or not written yet.
+   *
+   * @param endsAtBatch see `ScatteredLimits`
+   * @returns how many offsets are done. If none is although `into` has room, {@link readRun} must be asked for the first
+   * @throws DRAINING
+   */
+  readScattered(
+    offsets: readonly number[],
+    into: RunBuilder,
+    endsAtBatch = false,
+  ): Promise<number> {
+    this.#refuseClosed();
+    return this.#reader.readScattered(offsets, into, endsAtBatch);
   }
 
   /**

@@ -25,6 +25,14 @@ export interface BatchLimits extends Pick<FrameLimits, "givesBack"> {
   readonly end: Offset;
 }
 
+/** How a segment reads a list of offsets. */
+export interface ScatteredLimits {
+  /** The memory for what is read from a file at once. A larger frame ends the read. */
+  readonly pieceBytesMax: number;
+  /** The read ends with the first batch that it decodes, so that the reader finds its other records in the cache. */
+  readonly endsAtBatch?: boolean | undefined;
+}
+
 /** Whole frames, one after the other. */
 export interface FrameRange {
   /** Not to be written to. */

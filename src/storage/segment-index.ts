@@ -128,22 +128,23 @@ export class SegmentIndex extends SegmentFile {
    */
   async positions(record: number, count: number, store: StoreSize): Promise<Float64Array> {
     const entries = Math.min(count + 1, store.records - record);
-    return this.#positionsIn(await this.#entries(record, entries, store), record, count, store);
+    return this.positionsIn(await this.#entries(record, entries, store), 0, record, count, store);
   }
 
-  /** As {@link positions}, but it reads no further entries, and keeps none. */
-  async readPositions(record: number, count: number, store: StoreSize): Promise<Float64Array> {
-    const entries = await this.readEntries(record, Math.min(count + 1, store.records - record));
-    return this.#positionsIn(viewOf(entries), record, count, store);
-  }
-
-  #positionsIn(view: DataView, record: number, count: number, store: StoreSize): Float64Array {
+  /** As {@link positions}, from entries that were read already. That of `record` begins at `start`. */
+  positionsIn(
+    view: DataView,
+    start: number,
+    record: number,
+    count: number,
+    store: StoreSize,
+  ): Float64Array {
     const positions = new Float64Array(count + 1);
     const first = this.#base + record;
     let before = -HEADER_BYTES;
     for (let at = 0; at <= count; at += 1) {
       const isEnd = record + at === store.records;
-      const position = isEnd ? store.bytes : positionAt(view, at, first + at);
+      const position = isEnd ? store.bytes : positionAt(view, start + at * ENTRY_BYTES, first + at);
       const gap = position - before;
       const fits = at === 0 || (gap >= HEADER_BYTES && gap <= HEADER_BYTES + RECORD_BYTES_MAX);
       // Not a number (an entry that does not fit) is never in a range.
@@ -275,9 +276,8 @@ function writeEntry(target: Uint8Array, at: number, offset: number, position: nu
   writeU32(target, start + 12, Math.floor(position / 2 ** 32));
 }
 
-/** The position in entry number `at` of `view`, or not a number when it is not of `offset`. */
-function positionAt(view: DataView, at: number, offset: number): number {
-  const start = at * ENTRY_BYTES;
+/** The position in the entry at byte `start` of `view`, or not a number when it is not of `offset`. */
+function positionAt(view: DataView, start: number, offset: number): number {
   if (start + ENTRY_BYTES > view.byteLength) return Number.NaN;
   return readU64(view, start) === offset ? readU64(view, start + 8) : Number.NaN;
 }

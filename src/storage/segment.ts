@@ -11,11 +11,12 @@ import { decodeFrames, type FrameRun } from "./frame-run.ts";
 import type { ScrubStep } from "./index-check.ts";
 import { indexName, joinPath, storeName } from "./layout.ts";
 import type { SegmentExtent, SegmentInfo } from "./log-types.ts";
-import { POINT_BYTES_MAX, PointReader } from "./point-reader.ts";
 import { Quarantine } from "./quarantine.ts";
-import { giveBackReadBuffer, takeReadBuffer } from "./read-buffers.ts";
-import type { BatchLimits, FrameLimits, FrameRange } from "./read-types.ts";
+import { giveBackReadBuffer, READ_BUFFER_BYTES, takeReadBuffer } from "./read-buffers.ts";
+import type { BatchLimits, FrameLimits, FrameRange, ScatteredLimits } from "./read-types.ts";
+import { RunBuilder } from "./run-builder.ts";
 import type { OnRead } from "./scan.ts";
+import { CACHED_BYTES_MAX, ScatteredReader } from "./scattered-reader.ts";
 import {
   ENTRY_BYTES,
   encodeEntries,
@@ -29,6 +30,7 @@ import { EMPTY, EMPTY_WITH_BATCHES, grownBy, sizeOfExtent } from "./segment-size
 import { type BatchFrames, NO_BATCH_FRAMES, SparseReader } from "./sparse-reader.ts";
 import { Store } from "./store.ts";
 import { type StoredRuns, splitFrames } from "./stored-runs.ts";
+import { DenseStretchFinder } from "./stretches.ts";
 
 /** What the segments of a log share. */
 export interface SegmentHome {
@@ -66,8 +68,9 @@ export class Segment {
   readonly #reader: SegmentReader;
   readonly batchCache: BatchCache;
   readonly blockCache: BlockCache;
-  /** Created at the first read of a single record. */
-  #points: PointReader | undefined;
+  /** Created at the first read of scattered records. */
+  #scattered: ScatteredReader | undefined;
+  #dense: DenseStretchFinder | undefined;
   /** Set unless the generation is 0. */
   readonly #sparse: SparseReader | undefined;
   /** The size of the index of a sparse segment without batch totals. */
@@ -231,7 +234,7 @@ export class Segment {
     const isEmptied = records === 0 && this.appended.batches !== undefined;
     this.appended = isEmptied ? EMPTY_WITH_BATCHES : sizeOfExtent(end);
     this.#sparse?.reset();
-    this.#points?.reset();
+    this.#forgetScattered();
     this.#measured = undefined;
     if (this.written.records > records) {
       this.written = this.appended;
@@ -319,9 +322,13 @@ export class Segment {
   async readRun(from: Offset, wanted: FrameLimits): Promise<FrameRun | undefined> {
     const limits = this.#beforeQuarantine(from, wanted);
     const { records, bytes } = this.written;
-    if (limits.recordsMax === 1 && bytes <= records * POINT_BYTES_MAX) {
-      this.#points ??= new PointReader(this, this.#sparse, this.blockCache);
-      return await this.#points.read(from, limits);
+    if (limits.recordsMax === 1 && bytes <= records * CACHED_BYTES_MAX) {
+      const one = new RunBuilder(1, 0);
+      const doneCount = await this.readScattered([from], one, { pieceBytesMax: READ_BUFFER_BYTES });
+      // The ordinary read of a sparse segment passes a whole run of removed records.
+      if (one.count > 0 || (doneCount > 0 && this.#sparse === undefined))
+        return { ...one.finish(from + 1), endAt: one.bytes.length };
+      if (this.#sparse === undefined) return undefined;
     }
     if (this.#sparse !== undefined) return await this.#sparse.readRun(from, limits);
     const record = from - this.base;
@@ -345,6 +352,28 @@ export class Segment {
     // A reader that continues begins there.
     this.#positions.put(run.resumeOffset - this.base, start + run.endAt);
     return buffer === undefined ? run : { ...run, giveBack: () => giveBackReadBuffer(buffer) };
+  }
+
+  /** See `Log.readScattered`. The offsets must be written. */
+  readScattered(
+    offsets: readonly number[],
+    into: RunBuilder,
+    limits: ScatteredLimits,
+  ): Promise<number> {
+    if (this.#scattered === undefined) {
+      const finder = this.#sparse ?? new DenseStretchFinder(this);
+      if (finder instanceof DenseStretchFinder) this.#dense = finder;
+      this.#scattered = new ScatteredReader(this, finder);
+    }
+    const { quarantine } = this;
+    const end =
+      quarantine.ranges.length === 0 ? -1 : offsets.findIndex((one) => quarantine.rangeAt(one));
+    return this.#scattered.read(end < 0 ? offsets : offsets.slice(0, end), into, limits);
+  }
+
+  #forgetScattered(): void {
+    this.#scattered?.reset();
+    this.#dense?.reset();
   }
 
   /** The bytes of store and index before an offset within the segment. It is an estimate if the index lacks the offset. */
@@ -432,12 +461,12 @@ export class Segment {
   /** Closes all files. Unsynced data must not matter any more. */
   async close(): Promise<void> {
     this.#sparse?.reset();
-    this.#points?.reset();
+    this.#forgetScattered();
     await Promise.all([this.store.close(), this.index.close()]);
   }
 
   async #write(work: Work): Promise<void> {
-    await this.#writes.run(work).finally(() => this.#points?.reset());
+    await this.#writes.run(work).finally(() => this.#forgetScattered());
     this.#dirty.mark();
   }
 }

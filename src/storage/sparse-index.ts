@@ -1,9 +1,14 @@
-import { readU64, viewOf } from "../base/bytes.ts";
+import { EMPTY_BYTES, readU64, viewOf } from "../base/bytes.ts";
 import { elementAt } from "../base/errors.ts";
 import { firstNotBefore } from "../base/search.ts";
+import { copyBytes } from "../platform/copy-bytes.ts";
+import type { BatchCache } from "./batches/batch-cache.ts";
+import { BATCH } from "./batches/kafka-format.ts";
 import { type BlockCache, CachedBlocks } from "./block-cache.ts";
+import { ReadPlan } from "./read-plan.ts";
 import { ENTRY_BYTES, type SegmentIndex, type StoreSize } from "./segment-index.ts";
 import type { Place } from "./stored-runs.ts";
+import type { Stretch } from "./stretches.ts";
 
 /** Entries that are read at once. */
 const BLOCK_ENTRIES = 256;
@@ -24,6 +29,16 @@ export interface Correction {
   readonly end: number;
   /** The result is short if the store has been damaged since. */
   read(): Promise<Uint8Array>;
+}
+
+/** A block that is cached, or is the range [start, end) of a plan's piece. */
+interface PlannedBlock {
+  readonly number: number;
+  readonly start: number;
+  readonly end: number;
+  readonly piece: number;
+  readonly keep: ((view: DataView, bytes: number) => void) | undefined;
+  view: DataView | undefined;
 }
 
 /** Finds frames through the index of a sparse segment, which has one entry for each frame. The results may be wrong. */
@@ -69,6 +84,71 @@ export class SparseIndex {
     const number = await this.#findBlock(offset, entryCount);
     const left = entryCount - number * BLOCK_ENTRIES;
     const view = await this.#readBlock(number, Math.min(left, BLOCK_ENTRIES + 1), source);
+    return this.#placesIn(view, number, left, offset, size, countMax);
+  }
+
+  /** See `StretchFinder.find`. An index with corrections is left to the ordinary reads. */
+  async findStretches(
+    offsets: readonly number[],
+    size: StoreSize,
+    bytesMax: number,
+    buffers: Pick<BatchCache, "takeBuffer">,
+  ): Promise<Stretch[]> {
+    if (this.#corrections.length > 0) return [];
+    const entryCount = size.batches?.frames ?? this.#fileEntryCount ?? (await this.#countEntries());
+    const plan = new ReadPlan(bytesMax);
+    const blocks: PlannedBlock[] = [];
+    for (const offset of offsets) {
+      const finding = this.#findBlock(offset, entryCount);
+      const number = typeof finding === "number" ? finding : await finding;
+      const last = blocks.at(-1);
+      const block = last?.number === number ? last : this.#planBlock(number, entryCount, plan);
+      if (block === undefined) break;
+      blocks.push(block);
+    }
+    if (!plan.isEmpty) await plan.read(this.#file, buffers);
+    const stretches: Stretch[] = [];
+    for (const block of blocks) {
+      block.view ??= viewOfBlock(block, plan);
+      const [offset, left] = [
+        elementAt(offsets, stretches.length),
+        entryCount - block.number * BLOCK_ENTRIES,
+      ];
+      const places = this.#placesIn(block.view, block.number, left, offset, size, 1);
+      const [place, next] = places;
+      if (place === undefined || next === undefined) break;
+      stretches.push({
+        offset: place.offset,
+        start: place.position,
+        end: next.position,
+        isOneFrame: true,
+        mayBeBatch: mayBeBatch(places, 0),
+      });
+    }
+    plan.release();
+    return stretches;
+  }
+
+  /** @returns undefined if the block is empty, or does not fit into the plan */
+  #planBlock(number: number, entryCount: number, plan: ReadPlan): PlannedBlock | undefined {
+    const start = number * BLOCK_ENTRIES * ENTRY_BYTES;
+    const end = Math.min(entryCount, (number + 1) * BLOCK_ENTRIES + 1) * ENTRY_BYTES;
+    if (end <= start) return undefined;
+    const view = this.#knownBlock(number, end - start, "cache");
+    const piece = view === undefined ? plan.add(start, end) : 0;
+    const keep = view === undefined ? this.#hotBlocks.noteMiss(number) : undefined;
+    return piece < 0 ? undefined : { number, start, end, piece, keep, view };
+  }
+
+  /** @param left the entries from the block's first one to the end of the index */
+  #placesIn(
+    view: DataView,
+    number: number,
+    left: number,
+    offset: number,
+    size: StoreSize,
+    countMax: number,
+  ): IndexedPlace[] {
     const count = Math.min(left, Math.floor(view.byteLength / ENTRY_BYTES));
     const first = firstNotBefore(0, count, (at) => readU64(view, at * ENTRY_BYTES) <= offset) - 1;
     const end = { offset: this.#base + size.records, position: size.bytes };
@@ -93,30 +173,46 @@ export class SparseIndex {
     return Math.max(this.#fileEntryCount, this.#corrections.at(-1)?.end ?? 0);
   }
 
-  async #findBlock(offset: number, entryCount: number): Promise<number> {
-    const known = this.#firstOffsets;
-    let [low, high] = [0, Math.ceil(entryCount / BLOCK_ENTRIES) - 1];
+  /** It waits only for blocks that no search has visited yet. */
+  #findBlock(offset: number, entryCount: number): number | Promise<number> {
+    return this.#bisect(offset, 0, Math.ceil(entryCount / BLOCK_ENTRIES) - 1, this.#firstOffsets);
+  }
+
+  #bisect(
+    offset: number,
+    from: number,
+    to: number,
+    known: Map<number, number>,
+  ): number | Promise<number> {
+    let [low, high] = [from, to];
     while (low < high) {
       const middle = Math.ceil((low + high) / 2);
-      let first = known.get(middle);
-      if (first === undefined) {
-        const view = await this.#read(middle * BLOCK_ENTRIES, 1);
-        first = view.byteLength < ENTRY_BYTES ? Number.POSITIVE_INFINITY : placeAt(view, 0).offset;
-        if (Number.isFinite(first)) known.set(middle, first);
-      }
+      const first = known.get(middle);
+      if (first === undefined)
+        return this.#read(middle * BLOCK_ENTRIES, 1).then((view) => {
+          const found = view.byteLength < ENTRY_BYTES ? undefined : placeAt(view, 0).offset;
+          if (found === undefined || !Number.isFinite(found))
+            return this.#bisect(offset, low, middle - 1, known);
+          return this.#bisect(offset, low, high, known.set(middle, found));
+        });
       if (first <= offset) low = middle;
       else high = middle - 1;
     }
     return low;
   }
 
+  #knownBlock(number: number, byteCount: number, source: Source): DataView | undefined {
+    const block = this.#block;
+    if (block?.number === number && block.view.byteLength >= byteCount) return block.view;
+    const hot = source === "cache" ? this.#hotBlocks.use(number) : undefined;
+    return hot !== undefined && hot.byteLength >= byteCount ? hot : undefined;
+  }
+
   async #readBlock(number: number, count: number, source: Source): Promise<DataView> {
-    const [block, known] = [this.#block, this.#firstOffsets];
-    if (block?.number === number && block.view.byteLength >= count * ENTRY_BYTES) return block.view;
-    const hotBlocks = source === "cache" ? this.#hotBlocks : undefined;
-    const hot = hotBlocks?.use(number);
-    if (hot !== undefined && hot.byteLength >= count * ENTRY_BYTES) return hot;
-    const keep = hotBlocks?.noteMiss(number);
+    const known = this.#firstOffsets;
+    const cached = this.#knownBlock(number, count * ENTRY_BYTES, source);
+    if (cached !== undefined) return cached;
+    const keep = source === "cache" ? this.#hotBlocks.noteMiss(number) : undefined;
     const view = await this.#read(number * BLOCK_ENTRIES, count);
     keep?.(view, count * ENTRY_BYTES);
     // After a reset, what was being read is out of date.
@@ -141,6 +237,28 @@ export class SparseIndex {
     }
     return viewOf(bytes.subarray(0, length));
   }
+}
+
+/** It is empty if the block could not be read. */
+function viewOfBlock({ start, end, piece, keep }: PlannedBlock, plan: ReadPlan): DataView {
+  const place = plan.placeOf(piece, start, end);
+  if (place < 0) return viewOf(EMPTY_BYTES);
+  if (keep === undefined) return viewOf(plan.bytes.subarray(place, place + end - start));
+  const bytes = new Uint8Array(end - start);
+  copyBytes(plan.bytes, place, place + bytes.length, bytes, 0);
+  const view = viewOf(bytes);
+  keep(view, bytes.length);
+  return view;
+}
+
+/** Whether a frame has several offsets and is too large for a run. The index does not show a batch of a single record. */
+export function mayBeBatch(places: readonly Place[], at: number): boolean {
+  const [place, next] = [elementAt(places, at), places[at + 1]];
+  return (
+    next !== undefined &&
+    next.offset - place.offset > 1 &&
+    next.position - place.position > BATCH.recordsAt
+  );
 }
 
 function placeAt(view: DataView, at: number): Place {

@@ -5,7 +5,6 @@ import { KIB, type Offset, toOffset, toPosition } from "../base/units.ts";
 import type { BatchCache } from "./batches/batch-cache.ts";
 import { type BatchFrame, leadingBatchFrames } from "./batches/batch-frame.ts";
 import { framesOfBatch, runOfBatches, stretchesOf } from "./batches/batch-reads.ts";
-import { BATCH } from "./batches/kafka-format.ts";
 import type { BlockCache } from "./block-cache.ts";
 import { damagedRecord, ifSound } from "./errors.ts";
 import { hasBatch, KIND_BYTES } from "./frame.ts";
@@ -17,9 +16,10 @@ import { HEADER_BYTES, type OnRead } from "./scan.ts";
 import { ENTRY_BYTES, type StoreSize } from "./segment-index.ts";
 import type { WriteIndex } from "./segment-reader.ts";
 import type { SegmentParts } from "./segment-repair.ts";
-import { type Correction, SparseIndex } from "./sparse-index.ts";
+import { type Correction, mayBeBatch, SparseIndex } from "./sparse-index.ts";
 import { readableFrameBytes } from "./sparse-walk.ts";
 import { framesFrom, type Place, type PlacedRuns, splitFrames } from "./stored-runs.ts";
+import type { Stretch, StretchFinder } from "./stretches.ts";
 
 /** The result of `Log.readBatches`. */
 export interface BatchFrames {
@@ -54,7 +54,7 @@ interface Window extends Place {
  * 2. Unless that frame is in the cache of decoded batches, it is read and verified together with those that follow it.
  * 3. Ordinary frames are returned in place. Batches are decoded, and their records copied (`batches/batch-reads.ts`).
  */
-export class SparseReader {
+export class SparseReader implements StretchFinder {
   readonly #segment: SegmentParts & { readonly written: StoreSize };
   readonly #index: SparseIndex;
   readonly #cache: BatchCache;
@@ -166,6 +166,11 @@ export class SparseReader {
     }
     this.#index.reset();
     return true;
+  }
+
+  find(offsets: readonly number[], bytesMax: number): Stretch[] | Promise<Stretch[]> {
+    if (offsets.length === 0) return [];
+    return this.#index.findStretches(offsets, this.#segment.written, bytesMax, this.#cache);
   }
 
   /** The offsets of the frame that covers `offset`, as the index says. */
@@ -336,16 +341,6 @@ export class SparseReader {
       end: toOffset(Math.min(limits.end ?? Number.POSITIVE_INFINITY, this.#endOffset)),
     };
   }
-}
-
-/** Whether a frame has several offsets and is too large for a run. The index does not show a batch of a single record. */
-function mayBeBatch(places: readonly Place[], at: number): boolean {
-  const [place, next] = [places[at]!, places[at + 1]];
-  return (
-    next !== undefined &&
-    next.offset - place.offset > 1 &&
-    next.position - place.position > BATCH.recordsAt
-  );
 }
 
 /** The index of the place at which the frame `first` and the batch frames that follow it end. */

@@ -29,6 +29,7 @@ import { type DelayHost, Releaser } from "./delivery/releaser.ts";
 import { GroupsHandle } from "./groups-handle.ts";
 import { JobsHandle } from "./jobs-handle.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
+import { readLastRecords } from "./keys/last-records.ts";
 import { clientIdOf, ownedId } from "./producers/producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers/producers.ts";
 import { TemporaryProducers } from "./producers/temporary-producers.ts";
@@ -613,6 +614,19 @@ export class PartitionHandle implements Partition {
     if (isPrefix || key.length === 0) return new PartitionKeyedRecords(this, searched, selector);
     checkKeyBelongs(this.partition, key);
     return new PartitionKeyedRecords(this, { ...searched, history: this.#replica }, selector);
+  }
+
+  async readLast(keys: readonly Uint8Array[], before: number, bytesMax: number) {
+    for (const key of keys) checkKeyBelongs(this.partition, key);
+    const { decodedBytes, firstOffset, logEndOffset, nextOffset } = this.status();
+    const count = 1 + Math.ceil((bytesMax * (logEndOffset - firstOffset)) / (decodedBytes || 1));
+    const range = { from: firstOffset, before: Math.min(before, nextOffset) };
+    try {
+      return await readLastRecords(this.#replica, keys.slice(0, count), range, bytesMax);
+    } catch (error) {
+      this.status(); // throws when the topic was deleted
+      throw error;
+    }
   }
 
   #searched(reader: PartitionReader): SearchedPartition {

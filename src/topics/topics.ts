@@ -375,6 +375,17 @@ export interface Partition extends PartitionView {
    * @throws WRONG_PARTITION, PREFIX_NOT_INDEXED
    */
   select(selector: KeySelector): KeyedRecords;
+  /**
+   * Reads the last record below `before` of each of the first keys, about `bytesMax` of them, without waiting for the index
+   * or a repair.
+   * @returns for each key a run with one record or none; undefined if {@link PartitionView.ofKey} must be asked
+   * @throws WRONG_PARTITION
+   */
+  readLast(
+    keys: readonly Uint8Array[],
+    before: number,
+    bytesMax: number,
+  ): Promise<(RecordRun | undefined)[]>;
   /** Undefined if the topic has no record IDs and has evicted none. */
   readonly deduplication: DeduplicationStatus | undefined;
   readonly groups: PartitionGroups;

@@ -13,6 +13,7 @@ import { toPosition } from "../../src/base/units.ts";
 import { decompressInBackground } from "../../src/platform/codecs/decompress.ts";
 import { compress } from "../../src/platform/compression.ts";
 import { diskFileSystem } from "../../src/platform/disk-file-system.ts";
+import { startRead } from "../../src/platform/file-system.ts";
 import { lookup } from "../../src/platform/lookup.ts";
 import { QuotaFileSystem } from "../../src/platform/quota-file-system.ts";
 import { SystemClock } from "../../src/platform/runtime.ts";
@@ -47,6 +48,7 @@ Object.assign(dns, { lookup: async () => [] });
 
 const JOBS: readonly (readonly [keyof typeof QUOTAS, () => Promise<unknown>])[] = [
   ["reads", () => segment.read(new Uint8Array(1), START)],
+  ["reads", () => new Promise((done) => startRead(segment, new Uint8Array(1), 0, 1, 0, done))],
   ["writes", () => segment.write([BYTES], START)],
   ["writes", () => fs.removeDir("deleted")],
   ["syncs", () => segment.sync()],

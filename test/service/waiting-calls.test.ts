@@ -238,10 +238,10 @@ test("a call that has waited for the index reserves its memory again before it r
   await eventually("the call to wait", () => gate.isReached);
   const share = calls.at(-1)?.share;
   const heldBytes = new Set<number | undefined>();
-  replace(t, PartitionReader.prototype, "readOne", (readOne) => {
-    return function (this: PartitionReader, offset) {
+  replace(t, PartitionReader.prototype, "readScattered", (readScattered) => {
+    return function (this: PartitionReader, offsets, limits) {
       heldBytes.add(share?.heldBytes);
-      return readOne.call(this, offset);
+      return readScattered.call(this, offsets, limits);
     };
   });
   gate.open();
@@ -318,7 +318,9 @@ function holdRepair(t: TestContext, damagedOffset: number, succeeds = true): Gat
   let isRepaired = false;
   replace(t, RecentRecords.prototype, "read", () => () => undefined);
   replace(t, RecentRecords.prototype, "readEntry", () => () => undefined);
+  replace(t, RecentRecords.prototype, "addTo", () => () => false);
   replace(t, Log.prototype, "readRun", () => async () => undefined);
+  replace(t, Log.prototype, "readScattered", () => async () => 0);
   replace(t, Log.prototype, "readFrames", (readFrames) => {
     return async function (this: Log, from, limits) {
       if (isRepaired || from > damagedOffset) return await readFrames.call(this, from, limits);

@@ -176,6 +176,10 @@ export class FakeTopic implements Partition {
     return new FakeKeyedRecords(this, key);
   }
 
+  async readLast(): Promise<RecordRun[]> {
+    return [];
+  }
+
   readonly erasedKeysOffset = 0;
 
   select({ key, isPrefix }: KeySelector): KeyedRecords {

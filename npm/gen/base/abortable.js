@@ -7,6 +7,17 @@ export function onAbort(signal, listener) {
         signal.addEventListener("abort", listener, { once: true });
     return () => signal.removeEventListener("abort", listener);
 }
+const followers = new WeakMap();
+/** For a lasting signal to which many short calls listen. Its reason must be a ProglogError. */
+export function abortableOf(signal) {
+    const known = followers.get(signal);
+    if (known !== undefined)
+        return known;
+    const source = new AbortSource();
+    followers.set(signal, source);
+    onAbort(signal, () => source.abort(signal.reason));
+    return source;
+}
 /** An {@link Abortable} that its owner aborts. */
 export class AbortSource {
     #listeners = new Set();

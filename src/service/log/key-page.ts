@@ -3,10 +3,10 @@ import { elementAt } from "../../base/errors.ts";
 import { SEARCH_MS_MAX } from "../../topics/keys/keyed-records.ts";
 import type { RecordRun } from "../../topics/records/reads.ts";
 import { withoutValue } from "../../topics/records/record.ts";
+import { singleRun } from "../../topics/records/runs.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_RESERVE_BYTES } from "../limits.ts";
-import { singleRun } from "./newest-first.ts";
 import type { MeasuredRun, RecordSlice, SliceLimits } from "./slices.ts";
 
 /** The reservation of a page covers its records, and those that it is reading. */

@@ -2,7 +2,7 @@ import { EMPTY_BYTES } from "../../base/bytes.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_RESERVE_BYTES } from "../limits.ts";
-import { readNewestFirst } from "./newest-first.ts";
+import { readNewestFirst, toNewestFirst } from "./newest-first.ts";
 import { emptySlice, type RecordSlice, type SliceLimits } from "./slices.ts";
 
 /** The first keys show how large the records are, and so how many of the others fit into the reservation. */
@@ -31,16 +31,27 @@ export class LatestSearch {
 
   /** @returns one slice for each of the first keys that fit. It is empty if the key has no record */
   async read(keys: readonly Uint8Array[]): Promise<RecordSlice[]> {
-    const slices = await this.#gather(keys, (key) => this.#readIndexed(key));
+    const slices = await this.#readIndexed(keys);
     if (slices !== undefined) return slices;
     const offsets = await this.#findOffsets(keys);
     return await this.#gather<number | undefined, never>(offsets, (offset) => this.#readAt(offset));
   }
 
+  /** @returns undefined if the search for a key is not complete */
+  async #readIndexed(keys: readonly Uint8Array[]): Promise<RecordSlice[] | undefined> {
+    const [topic, limits] = [this.#topic, this.#limits];
+    const bytesMax = Math.min(limits.bytesMax, STREAM_RESERVE_BYTES);
+    const runs = await topic.readLast(keys, this.#before, bytesMax);
+    return await this.#gather(keys, (key, at) => {
+      const run = runs[at];
+      return run === undefined ? this.#readAlone(key) : toNewestFirst(topic, run, limits);
+    });
+  }
+
   /** @returns undefined if `read` does */
   async #gather<Item, Incomplete extends undefined>(
     items: readonly Item[],
-    read: (item: Item) => Promise<RecordSlice | Incomplete>,
+    read: (item: Item, at: number) => RecordSlice | Promise<RecordSlice | Incomplete>,
   ): Promise<RecordSlice[] | Incomplete> {
     const { bytesMax } = this.#limits;
     const slices: RecordSlice[] = [];
@@ -48,7 +59,9 @@ export class LatestSearch {
     while (slices.length < items.length && byteLength < bytesMax) {
       this.#throwIfAborted();
       const some = items.slice(slices.length, slices.length + step);
-      for (const slice of await Promise.all(some.map(read))) {
+      const reads = some.map((item, at) => read(item, slices.length + at));
+      const isWaiting = reads.some((one) => one instanceof Promise);
+      for (const slice of isWaiting ? await Promise.all(reads) : (reads as RecordSlice[])) {
         if (slice === undefined) return slice;
         byteLength += slice.byteLength;
         largestBytes = Math.max(largestBytes, slice.byteLength);
@@ -61,7 +74,7 @@ export class LatestSearch {
   }
 
   /** @returns undefined if the search for the key is not complete */
-  async #readIndexed(key: Uint8Array): Promise<RecordSlice | undefined> {
+  async #readAlone(key: Uint8Array): Promise<RecordSlice | undefined> {
     const slice = await readNewestFirst(this.#topic.ofKey(key), this.#before, this.#limits);
     return slice.recordCount > 0 || slice.resumeOffset === 0 ? slice : undefined;
   }

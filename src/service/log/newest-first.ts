@@ -1,5 +1,6 @@
 import { elementAt } from "../../base/errors.ts";
-import type { KeyedRecords, RecordRun } from "../../topics/records/reads.ts";
+import type { KeyedRecords, RecordRun, RecordSource } from "../../topics/records/reads.ts";
+import { singleRun } from "../../topics/records/runs.ts";
 import type { MeasuredRun, RecordSlice, SliceLimits } from "./slices.ts";
 
 /** Records below `before` for one response, newest first. The next one begins at its `resumeOffset`, unless that is 0. */
@@ -8,7 +9,15 @@ export async function readNewestFirst(
   before: number,
   limits: SliceLimits,
 ): Promise<RecordSlice> {
-  const run = await records.readBack(before, limits);
+  return toNewestFirst(records, await records.readBack(before, limits), limits);
+}
+
+/** As {@link readNewestFirst}, for a run that was read already. */
+export function toNewestFirst(
+  records: RecordSource,
+  run: RecordRun,
+  limits: SliceLimits,
+): RecordSlice {
   const slice = backSlice(run, limits, records.status().nextOffset);
   records.usage.read(slice.recordCount, slice.byteLength);
   return slice;
@@ -30,16 +39,4 @@ function backSlice(run: RecordRun, limits: SliceLimits, highWatermark: number): 
     byteLength += measure.byteLength;
   }
   return { runs, recordCount: runs.length, byteLength, resumeOffset, highWatermark };
-}
-
-export function singleRun(run: RecordRun, at: number): RecordRun {
-  return {
-    count: 1,
-    bytes: run.bytes,
-    starts: run.starts.subarray(at, at + 1),
-    ends: run.ends.subarray(at, at + 1),
-    offsets: run.offsets.subarray(at, at + 1),
-    appendTimesUs: run.appendTimesUs.subarray(at, at + 1),
-    resumeOffset: elementAt(run.offsets, at) + 1,
-  };
 }

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 /* The two views of a log with delayed records: readers see the originals, and consumer groups the copies (`copies.ts`). */
 
-import type { ReadLimits, RecordRun } from "../records/reads.ts";
+import type { ReadLimits, RecordRun, ScatteredLimits, ScatteredRecords } from "../records/reads.ts";
 import { HIDDEN, packed, type Select, select } from "../records/runs.ts";
 import { type FoundCopy, findCopy, isCopy, notBeforeOf } from "./copies.ts";
 import type { DelayTable } from "./table.ts";
@@ -31,7 +31,7 @@ export function withoutCopies(run: RecordRun, delays: DelayTable, endOffset?: nu
 
 /** A replica of a topic, whose reader returns both originals and copies. */
 interface StoredLog {
-  readonly reader: Pick<GroupReader, "readEntry" | "readTail" | "readRun">;
+  readonly reader: Pick<GroupReader, "readEntry" | "readTail" | "readRun" | "readScattered">;
   readonly state: { readonly delays: DelayTable };
 }
 
@@ -57,6 +57,15 @@ export class GroupReader {
     return this.#topic.reader.readRun(offset, limits).then((run) => {
       return this.#view(run, limits.endOffset);
     });
+  }
+
+  /** @param offsets rising */
+  async readScattered(
+    offsets: readonly number[],
+    limits: ScatteredLimits,
+  ): Promise<ScatteredRecords> {
+    const { run, doneCount } = await this.#topic.reader.readScattered(offsets, limits);
+    return { run: this.#view(run, run.resumeOffset), doneCount };
   }
 
   #view(run: RecordRun, endOffset?: number): RecordRun {

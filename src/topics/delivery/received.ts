@@ -15,11 +15,9 @@ import type { ReadLimits, RecordRun, StoredRecord } from "../records/reads.ts";
 import { narrowed } from "../records/runs.ts";
 import type { ReceiveCall, Received, ReceivedRecords, RunPart } from "./calls.ts";
 
-/** Bytes that are read at once. */
+/** What is read at once. */
 const READ_BYTES_MAX = 256_000;
-
-/** Two records of a delivery are read together if no more lie between them: skipping these costs less than a read. */
-const GAP_RECORDS_MAX = 128;
+const READ_RECORDS_MAX = 1_000;
 
 export const NO_RECORDS: ReceivedRecords = { parts: [], attempts: [] };
 
@@ -50,6 +48,7 @@ export class TakenRecords implements ReadWaiter {
   readonly #cached: RecordFinder | undefined;
   /** What was read last because it was not known. */
   #read: RecordFinder | undefined;
+  #readEnd = 0;
   readonly #parts: (RunPart & { end: number })[] = [];
   /** Places of those that are left out. */
   readonly #leftOut = new Set<number>();
@@ -116,16 +115,19 @@ export class TakenRecords implements ReadWaiter {
     return wait;
   }
 
-  /** The offset after the last record that is worth reading together with the next one. */
-  get nearbyEnd(): number {
-    const { offsets } = this.#delivered;
-    let end = elementAt(offsets, this.#at) + 1;
-    for (let at = this.#at + 1; at < offsets.length; at += 1) {
-      const offset = offsets[at]!;
-      if (offset - end > GAP_RECORDS_MAX) break;
-      end = offset + 1;
-    }
-    return end;
+  /** The next offsets, as many as are worth reading together. */
+  get nextOffsets(): number[] {
+    return this.#delivered.offsets.slice(this.#at, this.#at + READ_RECORDS_MAX);
+  }
+
+  /** The offset after the last record of the delivery. */
+  get endOffset(): number {
+    return (this.#delivered.offsets.at(-1) ?? 0) + 1;
+  }
+
+  /** Whether the last read has passed `offset`. */
+  hasRead(offset: number): boolean {
+    return offset < this.#readEnd;
   }
 
   /** Whether no attempt of the next record has failed. */
@@ -136,6 +138,7 @@ export class TakenRecords implements ReadWaiter {
   /** Keeps only the records of the delivery. @returns false when the next record is not among them */
   add(more: RecordRun): boolean {
     this.#read = new RecordFinder([narrowed(more, this.#delivered.offsets)]);
+    this.#readEnd = more.resumeOffset;
     return this.#read.find(elementAt(this.#delivered.offsets, this.#at));
   }
 
@@ -203,8 +206,20 @@ export async function readAt(
   waiter?: ReadLimits["waiter"],
 ): Promise<RecordRun | "damaged" | undefined> {
   const limits = limitsOfRead(offset, endOffset);
+  return (
+    reader.readTail(offset, limits) ?? (await orLoss(reader.readRun(offset, { ...limits, waiter })))
+  );
+}
+
+/** As {@link readAt}, for the next records of a delivery. It ends with the first batch that it decodes. */
+export function readNext(reader: Pick<PartitionReader, "readScattered">, taken: TakenRecords) {
+  const limits = { bytesMax: READ_BYTES_MAX, waiter: taken, endsAtBatch: true };
+  return orLoss(reader.readScattered(taken.nextOffsets, limits).then(({ run }) => run));
+}
+
+async function orLoss(reading: Promise<RecordRun>): Promise<RecordRun | "damaged" | undefined> {
   try {
-    return reader.readTail(offset, limits) ?? (await reader.readRun(offset, { ...limits, waiter }));
+    return await reading;
   } catch (error) {
     if (hasReason(error, "OFFSET_OUT_OF_RANGE")) return undefined;
     if (hasReason(error, "STORE_CORRUPT")) return "damaged";

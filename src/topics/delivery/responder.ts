@@ -9,6 +9,7 @@ import {
   NOTHING_RECEIVED,
   type ReadRecords,
   readAt,
+  readNext,
   TakenRecords,
 } from "./received.ts";
 
@@ -94,7 +95,8 @@ export class Responder {
   async #fill(taken: TakenRecords): Promise<Loss | undefined> {
     const { reader, replica } = this.#groups;
     for (let offset = taken.take(); offset !== undefined; offset = taken.take()) {
-      const run = reader.readTail(offset, limitsOfRead(offset, taken.nearbyEnd));
+      if (taken.hasRead(offset)) return "removed";
+      const run = reader.readTail(offset, limitsOfRead(offset, taken.endOffset));
       if (run === undefined)
         return await replica.backlogMemory.inTurn(() => this.#fillFromFiles(taken));
       if (!taken.add(run)) return "removed";
@@ -105,13 +107,11 @@ export class Responder {
   async #fillFromFiles(taken: TakenRecords): Promise<Loss | undefined> {
     let offeredEnd = 0;
     for (let offset = taken.take(); offset !== undefined; offset = taken.take()) {
-      const run = await readAt(this.#groups.reader, offset, taken.nearbyEnd, taken);
+      if (taken.hasRead(offset)) return "removed";
+      const run = await readNext(this.#groups.reader, taken);
       if (run === undefined || run === "damaged") return run ?? "removed";
       const { decoded } = run;
-      const isFound = taken.add(run);
-      this.#ahead.offer(run, offeredEnd);
-      run.giveBack?.();
-      if (!isFound) return "removed";
+      if (!taken.add(run)) return "removed";
       // A retry is never cached, so it does not show that the cache has run out.
       if (decoded === undefined || decoded.end <= offeredEnd || !taken.isFirstAttempt) continue;
       await this.#offerAhead(decoded.first, decoded.end);

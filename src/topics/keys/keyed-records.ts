@@ -9,11 +9,11 @@
  * | 4 | `key-index.ts` | If a range has no key file yet, `#make` reads its records and sorts their keys. `cluster/maintenance/key-indexer.ts` normally does that earlier. |
  * | 5 | `key-files.ts` | The new key file is written, and merged with its neighbours. |
  * | 6 | `storage/sorted-runs/sorted-run.ts` | A key file returns the offsets from its leaves. A long search continues in the background (`prefix-searches.ts`). |
- * | 7 | this file | The reader fetches those records, and compares their keys. |
+ * | 7 | this file | The reader fetches those records together (`storage/scattered-reader.ts`), and compares their keys. |
  */
 
 import type { Clock } from "../../base/environment.ts";
-import { elementAt, hasReason } from "../../base/errors.ts";
+import { hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { MIB } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
@@ -55,11 +55,7 @@ const TURN_RECORDS = 256;
 /** If at least this many listed records lack the key, a new key file may cost less than reading them again. */
 const REMOVED_RECORDS_MIN = 256;
 
-/** Records that lie closer together are read together. */
-const GAP_MAX = 16;
-
-/** Stretches that are read at the same time, and their bytes together, judged by the records before. */
-const READS_MAX = 16;
+/** The bytes of records that are read at once. */
 const READ_BYTES = MIB;
 
 /** The parts of a replica that a read by key uses. */
@@ -229,9 +225,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
         if (matches === undefined) break;
         const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
         missedCount += matches.offsets.length - offsets.length;
-        // A list must not get the records in between.
-        const gapMax = this.#selector.latestBefore === undefined ? GAP_MAX : 1;
-        await this.#collect(offsets, newestFirst, result, gapMax);
+        await this.#collect(offsets, newestFirst, result);
         const isShort = result.count - count < matches.offsets.length && result.count < max;
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
@@ -301,57 +295,20 @@ export class PartitionKeyedRecords implements KeyedRecords {
     return await waitFor(this.#clock, Math.max(0, dueMs - this.#clock.monotonicMs()), finding);
   }
 
-  /**
-   * Reads the records at `offsets` and those between neighbouring ones, and adds what has the key.
-   * @param gapMax neighbours are at most so far apart
-   */
-  async #collect(
-    offsets: readonly number[],
-    newestFirst: boolean,
-    result: KeyedRun,
-    gapMax = GAP_MAX,
-  ): Promise<void> {
-    let at = 0;
-    while (at < offsets.length && !result.isFull) {
-      const reads: (readonly RecordRun[] | Promise<readonly RecordRun[]>)[] = [];
-      const starts: number[] = [];
-      let left = result.recordsFor(READ_BYTES);
-      while (at < offsets.length && reads.length < READS_MAX && left > 0) {
-        const first = elementAt(offsets, at);
-        const known = this.#reader.readOne(first);
-        const end = known === undefined ? endOfStretch(offsets, at, left, gapMax) : at + 1;
-        starts.push(at);
-        const last = offsets[end - 1] ?? first;
-        reads.push(known === undefined ? this.#readStretch(first, last) : [known]);
-        left -= Math.abs(last - first) + 1;
-        at = end;
+  /** Reads the records at `offsets`, and adds those that have the key. */
+  async #collect(offsets: readonly number[], newestFirst: boolean, result: KeyedRun) {
+    try {
+      for (let at = 0; at < offsets.length && !result.isFull; ) {
+        const bytesMax = Math.min(READ_BYTES, result.bytesLeft);
+        const some = offsets.slice(at, at + result.recordsFor(bytesMax));
+        const { run, doneCount } = await this.#reader.readScattered(some, { bytesMax });
+        result.add(run);
+        at += doneCount;
       }
-      for (const [number, read] of (await Promise.allSettled(reads)).entries()) {
-        if (result.isFull) return;
-        if (read.status === "fulfilled") {
-          for (const run of newestFirst ? read.value.toReversed() : read.value) result.add(run);
-          continue;
-        }
-        // Newest first, what was trimmed meanwhile is the end.
-        const isEnd = newestFirst && hasReason(read.reason, "OFFSET_OUT_OF_RANGE");
-        if (gapMax > 0 && (isEnd || hasReason(read.reason, "STORE_CORRUPT"))) {
-          // The trimmed or damaged record may be one between them, and those before it count in any case.
-          const stretch = offsets.slice(starts[number], starts[number + 1] ?? at);
-          await this.#collect(stretch, newestFirst, result, 0);
-        } else if (!isEnd) result.fail(read.reason);
-      }
+    } catch (error) {
+      // Newest first, what was trimmed meanwhile is the end.
+      if (!(newestFirst && hasReason(error, "OFFSET_OUT_OF_RANGE"))) result.fail(error);
     }
-  }
-
-  /** All records from one offset to the other, both included. */
-  async #readStretch(one: number, other: number): Promise<readonly RecordRun[]> {
-    const runs: RecordRun[] = [];
-    const endOffset = Math.max(one, other) + 1;
-    for (let at = Math.min(one, other); at < endOffset; at = runs.at(-1)?.resumeOffset ?? at) {
-      const limits = { recordsMax: endOffset - at, bytesMax: READ_BYTES, endOffset };
-      runs.push(await this.#reader.readRun(at, limits));
-    }
-    return runs;
   }
 }
 
@@ -360,21 +317,4 @@ function everyOffset({ from, before, max, newestFirst }: KeyQuery): KeyMatches {
   const length = Math.min(max, before - from);
   const offsets = Array.from({ length }, (_, at) => (newestFirst ? before - 1 - at : from + at));
   return { offsets, resumeOffset: newestFirst ? before - length : from + length };
-}
-
-/** The end of the offsets from `at` on that are so close together that one read is best, within `recordsMax` records. */
-function endOfStretch(
-  offsets: readonly number[],
-  at: number,
-  recordsMax: number,
-  gapMax: number,
-): number {
-  const first = elementAt(offsets, at);
-  let end = at + 1;
-  for (; end < offsets.length; end += 1) {
-    const offset = elementAt(offsets, end);
-    const isNear = Math.abs(offset - elementAt(offsets, end - 1)) <= gapMax;
-    if (!isNear || Math.abs(offset - first) >= recordsMax) break;
-  }
-  return end;
 }

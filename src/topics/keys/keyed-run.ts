@@ -1,8 +1,10 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
+import { RunBuilder } from "../../storage/run-builder.ts";
 import { isCopy } from "../delays/copies.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { KeySelector, ReadLimits, RecordRun } from "../records/reads.ts";
+import { emptyRun } from "../records/runs.ts";
 
 /** Shared by all calls, which are synchronous. */
 const found: RecordKey = { start: 0, end: 0, isDeletion: false };
@@ -13,13 +15,14 @@ export class KeyedRun {
   readonly #isPrefix: boolean;
   readonly #limits: ReadLimits;
   readonly #newestFirst: boolean;
-  readonly #bodies: Uint8Array[] = [];
-  readonly #offsets: number[] = [];
-  readonly #timesUs: number[] = [];
+  /** Each has only wanted records. */
+  readonly #runs: RecordRun[] = [];
+  count = 0;
   #bytes = 0;
   /** All records that were looked at, and one of the topic's average size. */
   #seenCount = 1;
   #seenBytes: number;
+  #unwantedBytes = 0;
   /** True when no more records fit, or a damaged one follows. */
   isFull = false;
 
@@ -37,36 +40,43 @@ export class KeyedRun {
     this.#newestFirst = newestFirst;
   }
 
-  get count(): number {
-    return this.#bodies.length;
+  /** What the next read may return. It grows in a scan, which finds few wanted records among many. */
+  get bytesLeft(): number {
+    return Math.max(this.#limits.bytesMax - this.#bytes, this.#unwantedBytes);
   }
 
-  /** How many of the next records have about so many bytes, as far as is known. */
+  /** How many of the next records have at least so many bytes, as far as is known. */
   recordsFor(bytes: number): number {
-    return Math.max(1, Math.floor((bytes * this.#seenCount) / Math.max(1, this.#seenBytes)));
+    return 1 + Math.ceil((bytes * this.#seenCount) / Math.max(1, this.#seenBytes));
   }
 
+  /** @param run in the order of the result, in memory of its own */
   add(run: RecordRun): void {
-    const { bytes, starts, ends, offsets, appendTimesUs, count } = run;
-    for (let number = 0; number < count && !this.isFull; number += 1) {
-      const at = this.#newestFirst ? count - 1 - number : number;
+    const { bytes, starts, ends, count } = run;
+    const places: number[] = [];
+    for (let at = 0; at < count && !this.isFull; at += 1) {
       const start = starts[at]!;
       const end = ends[at]!;
       this.#seenCount += 1;
       this.#seenBytes += end - start;
-      if (!this.#isWanted(bytes, start, end)) continue;
-      const isTooMuch = this.#bytes + end - start > this.#limits.bytesMax;
-      if (this.count > 0 && isTooMuch) {
-        this.isFull = true;
-        return;
+      if (!this.#isWanted(bytes, start, end)) {
+        this.#unwantedBytes += end - start;
+        continue;
       }
+      this.isFull = this.count > 0 && this.#bytes + end - start > this.#limits.bytesMax;
+      if (this.isFull) break;
       this.#bytes += end - start;
+      places.push(at);
+      this.count += 1;
+      this.isFull = this.count === this.#limits.recordsMax;
+    }
+    if (places.length === 0) return;
+    if (places.length === count) this.#runs.push(run);
+    else {
       // A scan may find one record in each large run, which must not stay in memory for that.
-      const body = bytes.subarray(start, end);
-      this.#bodies.push(this.#isPrefix && count > 1 ? new Uint8Array(body) : body);
-      this.#offsets.push(offsets[at]!);
-      this.#timesUs.push(appendTimesUs[at]!);
-      if (this.count === this.#limits.recordsMax) this.isFull = true;
+      const wanted = new RunBuilder(places.length, this.#bytes);
+      for (const at of places) wanted.addFrom(run, at);
+      this.#runs.push(wanted.finish(0));
     }
   }
 
@@ -78,41 +88,40 @@ export class KeyedRun {
 
   /** @param searchedTo where to continue when it is not full */
   finish(searchedTo: number): RecordRun {
-    const { count } = this;
-    const bytes = new Uint8Array(this.#bytes);
-    const starts = new Uint32Array(count);
-    const ends = new Uint32Array(count);
-    let end = 0;
-    for (let at = 0; at < count; at += 1) {
-      const body = this.#bodies[at];
-      if (body === undefined) break;
-      bytes.set(body, end);
-      starts[at] = end;
-      end += body.length;
-      ends[at] = end;
-    }
-    const last = this.#offsets[count - 1] ?? 0;
+    const lastRun = this.#runs.at(-1);
+    if (lastRun === undefined) return emptyRun(searchedTo);
+    const last = lastRun.offsets[lastRun.count - 1]!;
     const afterLast = this.#newestFirst ? last : last + 1;
-    return {
-      count,
-      bytes,
-      starts,
-      ends,
-      offsets: Float64Array.from(this.#offsets),
-      appendTimesUs: Float64Array.from(this.#timesUs),
-      resumeOffset: this.isFull ? afterLast : searchedTo,
-    };
+    const resumeOffset = this.isFull ? afterLast : searchedTo;
+    if (this.#runs.length === 1) {
+      const { count, bytes, starts, ends, offsets, appendTimesUs } = lastRun;
+      return { count, bytes, starts, ends, offsets, appendTimesUs, resumeOffset };
+    }
+    const all = new RunBuilder(this.count, this.#bytes);
+    for (const run of this.#runs) for (let at = 0; at < run.count; at += 1) all.addFrom(run, at);
+    return all.finish(resumeOffset);
   }
 
   #isWanted(bytes: Uint8Array, start: number, end: number): boolean {
     const key = this.#key;
     if (key.length === 0) return !isCopy(bytes, start, end);
-    if (!findKey(bytes, start, end, found)) return false;
-    const length = found.end - found.start;
-    if (this.#isPrefix ? length < key.length : length !== key.length) return false;
-    for (let at = 0; at < key.length; at += 1) {
-      if (bytes[found.start + at] !== key[at]) return false;
-    }
-    return true;
+    return hasKey(bytes, start, end, key, this.#isPrefix);
   }
+}
+
+/** Whether the record `bytes[start, end)` has this key, or one with this prefix. */
+export function hasKey(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  key: Uint8Array,
+  isPrefix: boolean,
+): boolean {
+  if (!findKey(bytes, start, end, found)) return false;
+  const length = found.end - found.start;
+  if (isPrefix ? length < key.length : length !== key.length) return false;
+  for (let at = 0; at < key.length; at += 1) {
+    if (bytes[found.start + at] !== key[at]) return false;
+  }
+  return true;
 }

@@ -8,14 +8,22 @@ import { decodeFrames, type StoredFrames } from "../../storage/frame-run.ts";
 import type { Log } from "../../storage/log.ts";
 import { READ_BUFFER_BYTES } from "../../storage/read-buffers.ts";
 import type { FrameLimits } from "../../storage/read-types.ts";
+import { RunBuilder } from "../../storage/run-builder.ts";
 import { HEADER_BYTES } from "../../storage/scan.ts";
 import { type BatchFrames, NO_BATCH_FRAMES } from "../../storage/sparse-reader.ts";
 import { inTopic, outOfRange } from "../definitions/errors.ts";
 import { withoutCopies } from "../delays/views.ts";
 import { findTime } from "../records/append-times.ts";
 import type { ReadWaiter } from "../records/read-waiter.ts";
-import type { BatchReadLimits, ReadLimits, RecordRun, StartPlace } from "../records/reads.ts";
-import { emptyRun } from "../records/runs.ts";
+import type {
+  BatchReadLimits,
+  ReadLimits,
+  RecordRun,
+  ScatteredLimits,
+  ScatteredRecords,
+  StartPlace,
+} from "../records/reads.ts";
+import { emptyRun, reversed } from "../records/runs.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import { AbortedFilter } from "../transactions/filter.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
@@ -188,12 +196,6 @@ export class PartitionReader {
     return isReadable ? this.#topic.recent.readEntry(offset) : undefined;
   }
 
-  /** The record at `offset` if it is in memory. */
-  readOne(offset: number): RecordRun | undefined {
-    if (offset < this.#state.startOffset || offset >= this.endOffset) return undefined;
-    return this.skipAborted(offset) === offset ? this.#topic.recent.readOne(offset) : undefined;
-  }
-
   /** See `Topic.readTail`. */
   readVisibleTail(offset: number, limits: ReadLimits): RecordRun | undefined {
     const run = this.readTail(offset, limits);
@@ -272,6 +274,86 @@ export class PartitionReader {
       if (offset < this.#state.startOffset) throw this.#outOfRange(offset);
       throw inTopic(error, this.#topic.name);
     }
+  }
+
+  /**
+   * Reads the records at the first of `offsets`, which rise or fall. It ends at `bytesMax`, and before a record that cannot
+   * be read. The first offset is always done, unless the waiter is "none" and would have to wait.
+   *
+   * @throws as {@link readRun}, for the first offset
+   */
+  async readScattered(
+    offsets: readonly number[],
+    limits: ScatteredLimits,
+  ): Promise<ScatteredRecords> {
+    const first = elementAt(offsets, 0);
+    this.#checkRange(first);
+    const { keyErasure, startOffset } = this.#state;
+    const isFalling = first > elementAt(offsets, offsets.length - 1);
+    const keptCount = firstNotBefore(
+      0,
+      offsets.length,
+      (at) => elementAt(offsets, at) >= startOffset,
+    );
+    const lowest = isFalling ? elementAt(offsets, keptCount - 1) : first;
+    if (this.#erased === undefined || lowest >= keyErasure.recordsEnd)
+      return await this.#readListed(offsets, limits);
+    let doneCount = 0;
+    // The filter takes rising offsets, and reads again if a trim has passed the lowest one.
+    const read = async ({ recordsMax }: ReadLimits) => {
+      this.#checkRange(lowest);
+      const found = await this.#readListed(offsets.slice(0, recordsMax), limits);
+      ({ doneCount } = found);
+      return isFalling ? reversed(found.run) : found.run;
+    };
+    try {
+      const run = await this.#erased.read(lowest, { ...limits, recordsMax: keptCount }, read);
+      return { run: isFalling ? reversed(run) : run, doneCount };
+    } catch (error) {
+      if (lowest >= this.#state.startOffset) throw error;
+      return await this.readScattered(offsets, limits);
+    }
+  }
+
+  async #readListed(
+    offsets: readonly number[],
+    limits: ScatteredLimits,
+  ): Promise<ScatteredRecords> {
+    const { log, name, recent } = this.#topic;
+    const records = new RunBuilder(offsets.length, limits.bytesMax);
+    let doneCount = 0;
+    while (doneCount < offsets.length && !(limits.endsAtBatch && records.decoded)) {
+      // Aborted records are left out before the read begins: see `AbortedFilter`.
+      const [{ startOffset }, { endOffset }] = [this.#state, this];
+      const stored: number[] = [];
+      let next = doneCount;
+      for (; next < offsets.length; next += 1) {
+        const offset = elementAt(offsets, next);
+        if (offset < startOffset || offset >= endOffset) break;
+        if (this.skipAborted(offset) !== offset) continue;
+        if (!recent.has(offset)) stored.push(offset);
+        else if (stored.length > 0 || !recent.addTo(records, offset)) break;
+      }
+      if (stored.length > 0) {
+        try {
+          const count = await log.readScattered(stored, records, limits.endsAtBatch);
+          if (count < stored.length) next = offsets.indexOf(elementAt(stored, count), doneCount);
+        } catch (error) {
+          throw inTopic(error, name);
+        }
+      }
+      const isStuck = next === doneCount;
+      doneCount = next;
+      if (isStuck || records.isFull) break;
+    }
+    if (doneCount > 0)
+      return { run: records.finish(elementAt(offsets, doneCount - 1) + 1), doneCount };
+    // An ordinary read takes what is large or not written yet, and repairs or reports damage.
+    const [offset, { waiter }] = [elementAt(offsets, 0), limits];
+    if (offset >= this.endOffset) return { run: emptyRun(offset + 1), doneCount: 1 };
+    const one = { recordsMax: 1, bytesMax: 1, endOffset: offset + 1, waiter };
+    const run = await this.#readStored(offset, one);
+    return { run, doneCount: waiter === "none" && run.resumeOffset === offset ? 0 : 1 };
   }
 
   /** See `Topic.readBatches`. */

@@ -5,6 +5,7 @@ import { firstNotBefore } from "../../base/search.ts";
 import { KIB } from "../../base/units.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import type { EncodedBatch } from "../../storage/frame.ts";
+import type { RunBuilder } from "../../storage/run-builder.ts";
 import type { ReadLimits, RecordRun } from "../records/reads.ts";
 import {
   EntryBlock,
@@ -200,6 +201,15 @@ export class RecentRecords {
       appendTimesUs: Float64Array.of(block.appendTimeUsOf(index)),
       resumeOffset: offset + 1,
     };
+  }
+
+  /** Copies the record at `offset`. @returns false if it is not here, or does not fit */
+  addTo(records: RunBuilder, offset: number): boolean {
+    const block = this.#blocks[this.#find(offset)];
+    if (block === undefined) return false;
+    const index = offset - block.firstOffset;
+    const [start, end] = [block.bodyStartOf(index), block.endOf(index)];
+    return records.add(block.bytes, start, end, offset, block.appendTimeUsOf(index));
   }
 
   #placeAt(offset: number): Place | undefined {

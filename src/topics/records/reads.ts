@@ -85,6 +85,20 @@ export interface RecordRun {
   readonly giveBack?: (() => void) | undefined;
 }
 
+/** See `PartitionReader.readScattered`. */
+export interface ScatteredLimits extends Pick<ReadLimits, "bytesMax" | "waiter"> {
+  /** The read ends with the first batch that it decodes, which `decoded` of its run names. */
+  readonly endsAtBatch?: boolean | undefined;
+}
+
+/** The records at the first offsets of a list. */
+export interface ScatteredRecords {
+  /** In the order of the list. Its `resumeOffset` is valid only if the offsets rise. */
+  readonly run: RecordRun;
+  /** So many offsets are done. Those of them that the run lacks have no record for this reader. */
+  readonly doneCount: number;
+}
+
 /** A reader that waits for records. Exactly one of the two methods is called, once. */
 export interface WaitingReader {
   /** The record has been appended. Called for many readers in a row: return soon, and do not throw. */

@@ -34,6 +34,38 @@ export function select(run: RecordRun, startOf: Select): RecordRun {
   return { ...run, count, starts, ends, offsets, appendTimesUs };
 }
 
+/** The record at index `at` as a run of its own, which shares the bytes. */
+export function singleRun(run: RecordRun, at: number): RecordRun {
+  const offset = run.offsets[at]!;
+  const one = newRunArrays(1);
+  one.starts[0] = run.starts[at]!;
+  one.ends[0] = run.ends[at]!;
+  one.offsets[0] = offset;
+  one.appendTimesUs[0] = run.appendTimesUs[at]!;
+  const { starts, ends, offsets, appendTimesUs } = one;
+  return {
+    count: 1,
+    bytes: run.bytes,
+    starts,
+    ends,
+    offsets,
+    appendTimesUs,
+    resumeOffset: offset + 1,
+  };
+}
+
+/** The same records in the opposite order. */
+export function reversed(run: RecordRun): RecordRun {
+  const { count } = run;
+  return {
+    ...run,
+    starts: run.starts.slice(0, count).reverse(),
+    ends: run.ends.slice(0, count).reverse(),
+    offsets: run.offsets.slice(0, count).reverse(),
+    appendTimesUs: run.appendTimesUs.slice(0, count).reverse(),
+  };
+}
+
 /** Copies the records of a run into memory that has nothing else. */
 export function packed(run: RecordRun): RecordRun {
   const { count } = run;

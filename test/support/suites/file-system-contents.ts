@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { concat } from "../../../src/base/bytes.ts";
+import { platformCode } from "../../../src/base/errors.ts";
 import { toPosition } from "../../../src/base/units.ts";
-import type { FileSystem } from "../../../src/platform/file-system.ts";
+import { type FileSystem, startRead } from "../../../src/platform/file-system.ts";
 import { bytes, getText, putText, readText, withFile } from "../files.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../prng.ts";
 
@@ -9,6 +10,26 @@ export type FileSystemCase = (fs: FileSystem) => Promise<void>;
 
 /** Part of file-system-suite.ts: what is in files. */
 export const CONTENTS: Readonly<Record<string, FileSystemCase>> = {
+  "startRead() fills a part of its target, and reports an error instead of throwing it": async (
+    fs,
+  ) => {
+    const written = await fs.open("a", { mode: "create" });
+    await written.write([Uint8Array.of(1, 2, 3, 4, 5)], toPosition(0));
+    await written.close();
+    const file = await fs.open("a", { mode: "read" });
+    const target = new Uint8Array(6);
+    const read = (start: number, length: number, at: number) =>
+      new Promise((resolve) =>
+        startRead(file, target, start, length, at, (error, count) =>
+          resolve(platformCode(error) ?? count),
+        ),
+      );
+    assert.deepEqual(await Promise.all([read(1, 2, 0), read(4, 2, 4), read(0, 1, 9)]), [2, 1, 0]);
+    assert.deepEqual([...target], [0, 1, 2, 0, 5, 0]);
+    await file.close();
+    assert.equal(await read(0, 1, 0), "EBADF");
+  },
+
   "open() as create makes an empty file, and does not cut one that is there": async (fs) => {
     await withFile(fs.open("a", { mode: "create" }), async (file) => {
       assert.equal(await file.size(), 0);

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { KIB, MIB, toOffset } from "../../src/base/units.ts";
 import { BlockCache, CachedBlocks } from "../../src/storage/block-cache.ts";
 import { Log } from "../../src/storage/log.ts";
+import { RunBuilder } from "../../src/storage/run-builder.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { collect } from "../support/in-process/api.ts";
 import { makeRandom } from "../support/prng.ts";
@@ -144,4 +145,27 @@ test("damaged bytes do not outlive their repair", async () => {
   for (let left = 3; left > 0; left -= 1) assert.equal(await other.read(96), "unreadable");
   await other.log.readFrames(toOffset(96), ONE);
   await other.heat(96);
+});
+
+test("near records share one read of each file, and distant ones do not read what lies between", async () => {
+  const { fs, log } = await openLog(5_000, new BlockCache(() => 0));
+  const costOf = async (offsets: number[]) => {
+    const [steps, bytes] = [fs.steps, fs.readBytes];
+    const into = new RunBuilder(offsets.length, MIB);
+    assert.equal(await log.readScattered(offsets, into), offsets.length);
+    return { reads: fs.steps - steps, bytes: fs.readBytes - bytes };
+  };
+  const near = Array.from({ length: 100 }, (_, at) => 7 * at);
+  assert.equal((await costOf(near)).reads, 2);
+  assert.equal((await costOf(near.toReversed())).reads, 2);
+  const distant = await costOf([1, 2_001, 4_001]);
+  assert.ok(distant.reads === 6 && distant.bytes < KIB, JSON.stringify(distant));
+});
+
+test("a list ends before a damaged record, and passes damage that it does not want", async () => {
+  const { fs, log } = await openLog(98, new BlockCache(() => 0));
+  const [sizeBefore = 0] = await log.diskBytesOf([{ first: 0, end: 96 }]);
+  fs.corrupt(STORE_0, sizeBefore);
+  const read = (...offsets: number[]) => log.readScattered(offsets, new RunBuilder(3, MIB));
+  assert.deepEqual([await read(1, 96, 97), await read(96, 1), await read(1, 95, 97)], [1, 0, 3]);
 });
