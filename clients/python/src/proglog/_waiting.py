@@ -142,11 +142,13 @@ class Waiting:
             "member": one.member or None,
         }
 
-    async def _list(self, method: str, limit: int | None, partition: int | None) -> list[Any]:
+    async def _list(
+        self, method: str, limit: int | None, partition: int | None, **flags: bool
+    ) -> list[Any]:
         count = COUNT_MAX if limit is None else to_count(limit, "limit")
 
         async def pages(name: str) -> list[Any]:
-            fields: dict[str, object] = {"include_records": True}
+            fields: dict[str, object] = {"include_records": True, **flags}
             entries: list[Any] = []
             while len(entries) < count:
                 fields["page_size"] = min(_PAGE_SIZE, count - len(entries))
@@ -163,7 +165,7 @@ class Waiting:
 
         return await call_partition(self._topic, to_partition(partition), pages)
 
-    async def _settle_each(self, method: str, places: Sequence[Place], **flags: bool) -> int:
+    async def _settle_each(self, method: str, places: Sequence[Place]) -> int:
         """Make no call without offsets, which would select all dead letters."""
         by_partition: dict[int | None, list[int]] = {}
         for one in places:
@@ -176,7 +178,7 @@ class Waiting:
         for partition, offsets in by_partition.items():
             for at in range(0, len(offsets), _OFFSETS_MAX):
                 some = offsets[at : at + _OFFSETS_MAX]
-                settle = functools.partial(self._settle, method, offsets=some, **flags)
+                settle = functools.partial(self._settle, method, offsets=some)
                 count += await call_partition(self._topic, partition, settle)
         return count
 
