@@ -372,7 +372,7 @@ export interface Partition extends PartitionView {
   /**
    * The records that a caller gets for a key or a prefix. Unlike in {@link PartitionView.ofKey}, those of a key begin with
    * its last tombstone if the topic erases deleted keys.
-   * @throws WRONG_PARTITION, PREFIX_NOT_INDEXED
+   * @throws WRONG_PARTITION
    */
   select(selector: KeySelector): KeyedRecords;
   /**

@@ -1,6 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { Log } from "../../storage/log.ts";
+import type { LatestOffsets } from "../cleanup/latest-offsets.ts";
 import { ALWAYS_WAIT, NEVER_WAIT, type WaitForIndex } from "../keys/key-query.ts";
 import type { Tombstones } from "../keys/tombstones.ts";
 import type { ErasedRecords } from "../reading/reader.ts";
@@ -13,16 +14,33 @@ import type { PartitionState } from "../state/partition-state.ts";
 /** A filtered read has at most so many records, because each costs a search that may need no I/O. */
 const RECORDS_MAX = 8_192;
 
-/** Finds the erased records among those that were read, by a search for a tombstone of each key. */
+/** The keys of the tombstones in [firstOffset, endOffset). */
+export interface DeletedKeys {
+  /** The offset of the last tombstone of each key. */
+  readonly deleted: LatestOffsets;
+  readonly firstOffset: number;
+  readonly endOffset: number;
+}
+
+/** Where a replica finds its tombstones. */
+interface TombstoneSources {
+  readonly tombstones: Tombstones;
+  readonly keyEraser: { readonly deletedKeys: DeletedKeys | undefined };
+}
+
+/**
+ * Finds the erased records among those that were read. It looks their keys up in the table that the eraser holds, and in the key
+ * index for the tombstones that the table does not cover.
+ */
 export class ErasedFilter implements ErasedRecords {
   readonly #log: Pick<Log, "compacted">;
   readonly #state: PartitionState;
-  readonly #tombstones: () => Tombstones;
+  readonly #sources: TombstoneSources;
 
-  constructor(log: Pick<Log, "compacted">, state: PartitionState, tombstones: () => Tombstones) {
+  constructor(log: Pick<Log, "compacted">, state: PartitionState, sources: TombstoneSources) {
     this.#log = log;
     this.#state = state;
-    this.#tombstones = tombstones;
+    this.#sources = sources;
   }
 
   /** The files lack what the tombstones below this offset erase. It falls when a repair copies records from a peer. */
@@ -65,7 +83,10 @@ export class ErasedFilter implements ErasedRecords {
       waiter === "none"
         ? NEVER_WAIT
         : (indexing) => ALWAYS_WAIT(waiter?.unreserved(indexing) ?? indexing);
-    return this.#tombstones().prepare({ from, before: this.#state.keyErasure.endOffset }, wait);
+    return this.#sources.tombstones.prepare(
+      { from, before: this.#state.keyErasure.endOffset },
+      wait,
+    );
   }
 
   async #apply(run: RecordRun, from: number): Promise<RecordRun> {
@@ -73,25 +94,32 @@ export class ErasedFilter implements ErasedRecords {
     const { endOffset: before, recordsEnd } = this.#state.keyErasure;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     const keys = { bytes, starts: [] as number[], ends: [] as number[], count: 0 };
-    const [afters, erasable] = [[] as number[], [] as number[]];
+    const [afters, places] = [[] as number[], [] as number[]];
+    const { deletedKeys } = this.#sources.keyEraser;
+    const known = deletedKeys && deletedKeys.firstOffset <= from ? deletedKeys : undefined;
+    const unknownFrom = Math.max(from, known?.endOffset ?? 0);
+    const isErased = new Uint8Array(count);
     let lowest = before;
     for (let at = 0; at < count && offsets[at]! < recordsEnd; at += 1) {
       const after = findErasable(bytes, starts[at]!, ends[at]!, offsets[at]!, key);
       if (after === NOT_ERASABLE) continue;
-      keys.starts.push(key.start);
-      keys.count = keys.ends.push(key.end);
-      afters.push(after);
-      erasable.push(offsets[at]!);
-      lowest = Math.min(lowest, after);
+      if (known !== undefined && known.deleted.get(bytes, key) > after) isErased[at] = 1;
+      else if (unknownFrom < before) {
+        keys.starts.push(key.start);
+        keys.count = keys.ends.push(key.end);
+        afters.push(after);
+        places.push(at);
+        lowest = Math.min(lowest, after);
+      }
     }
-    const range = { from: Math.max(from, lowest + 1), before };
-    const isErased = await this.#tombstones().follow(keys, afters, range);
-    if (!isErased.includes(true)) return run;
-    let next = 0;
-    const view = select(run, (_bytes, start, _end, offset) => {
-      if (offset !== erasable[next]) return start;
-      next += 1;
-      return isErased[next - 1] ? HIDDEN : start;
+    const range = { from: Math.max(unknownFrom, lowest + 1), before };
+    const follows = await this.#sources.tombstones.follow(keys, afters, range);
+    for (let at = 0; at < follows.length; at += 1) if (follows[at]) isErased[places[at]!] = 1;
+    if (!isErased.includes(1)) return run;
+    let at = -1;
+    const view = select(run, (_bytes, start) => {
+      at += 1;
+      return isErased[at] === 1 ? HIDDEN : start;
     });
     // Budgets count only the visible records, so the run must hold no others.
     const copy = { ...packed(view), isOwn: false, giveBack: undefined };

@@ -15,6 +15,7 @@ import type { StoredPartition } from "../reading/reader.ts";
 import type { RecordKey } from "../records/key-hash.ts";
 import { findErasable } from "../state/erasure-point.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
+import type { DeletedKeys } from "./erased-filter.ts";
 
 /** Tombstones that are listed at once. */
 const LISTED_MAX = 1_000;
@@ -29,11 +30,7 @@ const CANDIDATES_MAX = 65_536;
 const JOINED_BYTES_MAX = MIB;
 
 /** The deleted keys of one pass over the files. */
-interface Pass {
-  /** The offset of the last tombstone of each key. */
-  readonly deleted: LatestOffsets;
-  /** The pass covers the tombstones below this offset. */
-  readonly endOffset: number;
+interface Pass extends DeletedKeys {
   /** The offsets that may have records of these keys, ascending. Undefined means all. */
   readonly candidates: Float64Array | undefined;
 }
@@ -50,6 +47,8 @@ interface EraserOptions {
 
 /** Removes the records that the topic has erased from the files of one replica. See `state/erasure-point.ts`. */
 export class KeyEraser {
+  /** Those of the pass that is running. */
+  deletedKeys: DeletedKeys | undefined;
   readonly #topic: StoredPartition;
   readonly #options: EraserOptions;
 
@@ -79,11 +78,17 @@ export class KeyEraser {
       const { endOffset, recordsEnd } = state.keyErasure;
       log.repairedFrom = Number.POSITIVE_INFINITY;
       const pass = await this.#collect(endOffset, mayUseIndex, host);
-      for (let next: number = log.firstOffset; next < recordsEnd; ) {
-        const segment = log.segments().find(({ nextOffset }) => nextOffset > next);
-        if (segment === undefined) break;
-        await this.#erase(segment, Math.min(segment.nextOffset, recordsEnd), pass, host, onWaiting);
-        next = segment.nextOffset;
+      this.deletedKeys = pass;
+      try {
+        for (let next: number = log.firstOffset; next < recordsEnd; ) {
+          const segment = log.segments().find(({ nextOffset }) => nextOffset > next);
+          if (segment === undefined) break;
+          const end = Math.min(segment.nextOffset, recordsEnd);
+          await this.#erase(segment, end, pass, host, onWaiting);
+          next = segment.nextOffset;
+        }
+      } finally {
+        this.deletedKeys = undefined;
       }
       const isRepaired = log.repairedFrom !== Number.POSITIVE_INFINITY;
       const keysErasedOffset = isRepaired ? 0 : pass.endOffset;
@@ -97,7 +102,8 @@ export class KeyEraser {
   async #collect(end: number, mayUseIndex: boolean, host: CompactionHost): Promise<Pass> {
     const { tombstones } = this.#options;
     const deleted = new LatestOffsets(host.keyBytesMax, host.seed);
-    let [from, count] = [this.#doneOffset, 0];
+    const firstOffset = this.#doneOffset;
+    let [from, count] = [firstOffset, 0];
     while (from < end && !deleted.isFull) {
       let offsets = await tombstones.list({ from, before: end }, LISTED_MAX, ALWAYS_WAIT);
       if (offsets === UNKNOWN || offsets.length === 0) from = end;
@@ -117,7 +123,12 @@ export class KeyEraser {
     }
     const isFew = count <= LISTED_MAX && count * SEARCH_BYTES < this.#topic.log.diskBytes;
     const candidates = mayUseIndex && isFew ? await this.#findCandidates(deleted) : undefined;
-    return { deleted, endOffset: from, candidates: count === 0 ? new Float64Array(0) : candidates };
+    return {
+      deleted,
+      firstOffset,
+      endOffset: from,
+      candidates: count === 0 ? new Float64Array(0) : candidates,
+    };
   }
 
   /** @returns undefined if a scan costs less, or the key index is incomplete */

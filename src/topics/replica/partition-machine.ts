@@ -175,7 +175,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.state = state;
     this.#recent = recent;
     this.#received = new ReceivedCopy(log, options.unfinishedCopy, options.onCutOff);
-    this.erased = new ErasedFilter(log, state, () => this.tombstones);
+    this.erased = new ErasedFilter(log, state, this);
     this.reader = new PartitionReader(options, this.erased);
     this.withKafkaOpen = new PartitionReader(options, this.erased, "with-kafka-open");
     this.uncommitted = new PartitionReader(options, this.erased, "uncommitted");

@@ -4,6 +4,7 @@ import { backUpTopic } from "../../../src/archive/upload.ts";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
+import { Log } from "../../../src/storage/log.ts";
 import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
@@ -180,6 +181,30 @@ test("a replica that has not rewritten its files hides the records, and is repor
   await cluster.clock.advance(3_000);
   assert.deepEqual((await statusOf(cluster))?.rewritingNodeIds, []);
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
+});
+
+test("while the files are rewritten, reads search the index only for later tombstones", async (t) => {
+  const cluster = await start(t);
+  const { promise: gate, resolve: open } = Promise.withResolvers<void>();
+  const { rewrite } = Log.prototype;
+  const stalled: typeof rewrite = async function (this: Log, ...given) {
+    await gate;
+    return await rewrite.apply(this, given);
+  };
+  t.mock.method(Log.prototype, "rewrite", stalled);
+  try {
+    await append(cluster, ["ann=secret", "bob=secret", "ann", "ann=new"]);
+    await cluster.clock.advance(LAG_MS);
+    const searches = t.mock.method(Tombstones.prototype, "follow");
+    assert.deepEqual(await read(cluster, "a"), ["bob=secret", "ann=deleted", "ann=new"]);
+    assert.ok(searches.mock.calls.every(({ arguments: [keys] }) => keys.count === 0));
+    await append(cluster, ["bob"]);
+    await cluster.clock.advance(LAG_MS);
+    assert.deepEqual(await read(cluster, "a"), ["ann=deleted", "ann=new", "bob=deleted"]);
+    assert.ok(isStored(cluster, "a", "secret"));
+  } finally {
+    open();
+  }
 });
 
 test("a read does not return erased records if a trim removes their tombstone meanwhile", async (t) => {

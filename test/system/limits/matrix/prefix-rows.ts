@@ -125,7 +125,7 @@ export const PREFIX_ROWS: readonly Row[] = [
   ),
   rpc(consume, byPrefix(largeValues), { variant: "by prefix", count: 14 }),
   rpc(consume, byPrefix(largeValues, LONGEST_PREFIX), {
-    variant: "by a prefix that is scanned",
+    variant: "by the longest prefix",
     count: 14,
   }),
   rpc(consume, async (scene) => ({ topic: await history(scene), key: encodeText(`${PREFIX}1`) }), {
