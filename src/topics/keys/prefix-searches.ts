@@ -58,7 +58,7 @@ export class PrefixSearches {
   async find(range: KeyRange, query: KeyQuery, work: SearchWork): Promise<KeyMatches | undefined> {
     const { from, before, newestFirst, latestBefore } = query;
     const [start, next] = newestFirst ? [before, before - 1] : [from, from];
-    let { max } = query;
+    let [max, span] = [query.max, before - from];
     let search: Search | undefined;
     for (const known of this.#long) {
       const { selection, offsets } = known;
@@ -69,9 +69,13 @@ export class PrefixSearches {
         const fitting = Math.floor(this.#memory.searchBytesMax / (3 * OFFSET_BYTES));
         const ahead = Math.max(AHEAD_MIN, GROWTH * selection.max);
         max = Math.max(max, Math.min(ahead, AHEAD_MAX, fitting));
+        // Offsets beyond the expected span would only be collected and dropped again.
+        const spanOfOne = (selection.before - selection.from) / offsets.length;
+        span = Math.min(before - from, Math.ceil(spanOfOne * max));
       }
     }
-    search ??= await this.#start(range, { ...query, max }, work);
+    const bound = newestFirst ? { from: before - span } : { before: from + span };
+    search ??= await this.#start(range, { ...query, ...bound, max }, work);
     if (this.#long.has(search)) {
       search.askedMs = this.#clock.monotonicMs();
       if (search.offsets === undefined)
