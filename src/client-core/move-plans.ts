@@ -1,5 +1,5 @@
 /* Asks the server what a move of a consumer group would skip, so that the CLI and the console can have it confirmed. */
-import { type Client, ConnectError } from "@connectrpc/connect";
+import type { Client, ConnectError } from "@connectrpc/connect";
 import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb.ts";
 import type {
   GroupService,
@@ -27,8 +27,8 @@ type Target<Request extends MoveGroupRequest | ResetKafkaOffsetsRequest> = Pick<
 const UNCOUNTED = { skippedRecords: undefined, offset: undefined };
 
 /** A server of the previous release can move a group, but cannot count beforehand. */
-function unlessOlder(thrown: unknown): undefined {
-  const [info] = ConnectError.from(thrown).findDetails(ErrorInfoSchema);
+function unlessOlder(thrown: Partial<ConnectError>): undefined {
+  const [info] = thrown.findDetails?.(ErrorInfoSchema) ?? [];
   if (info?.reason !== "FIELD_UNKNOWN") throw thrown;
 }
 
