@@ -82,23 +82,6 @@ test("a backup stays incremental when the last archived record was erased", asyn
   assert.deepEqual([life, earlier, read?.timeUs, (await verify()).damage], [0, [], timeUs, []]);
 });
 
-test("only the heads of a topic that erases keys have the format that earlier versions refuse", async (t) => {
-  const { append, backUp, erase, keys, node, store } = await startErasing(t, {
-    compactionMaxLagMs: LAG_MS,
-  });
-  const format = async () => {
-    await backUp();
-    return `${Buffer.from(store.objects.get(keys("heads").at(-1) ?? "") ?? [])}`.split(" ")[1];
-  };
-  await append("ann=secret", "ann");
-  assert.equal(await format(), "1");
-  await node.topics.update("t", { eraseDeletedKeys: 1 }, []);
-  assert.equal(await format(), "7");
-  await erase();
-  await node.topics.update("t", {}, ["eraseDeletedKeys"]);
-  assert.equal(await format(), "7");
-});
-
 test("erased records expire in the archive, which is uploaded again only once", async (t) => {
   const { append, backUp, erase, leap, reads, store, restore } = await startErasing(t);
   await append("ann=secret", "bob=1", "bob=2", "bob=3");

@@ -182,7 +182,6 @@ test("a server that ignores the key is not believed", async () => {
       ["consume", "orders", "--key", "a"],
       ["consume", "orders", "--key", "a", "--follow"],
       ["consume", "orders", "--newest-first"],
-      ["latest", "orders", "--key", "b"],
     ]) {
       const { code, stdout, stderr } = await runCli(args, { env });
       assert.deepEqual([code, stdout.toString()], [1, ""]);

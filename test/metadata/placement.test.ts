@@ -56,7 +56,7 @@ test("a new topic goes to different active nodes and zones, with a majority that
 
 // Goal: clusters get to where they should be, whatever happened, and stay there. Method: after a random history
 // all nodes are up, plans are carried out; `settle` says that one round is enough.
-test("plans end: topics on as many nodes as they shall be on, draining nodes empty, three vote on the cluster", () => {
+test("plans end: topics on as many nodes as they shall be on, draining nodes empty, at least three vote on the cluster", () => {
   fc.assert(
     fc.property(events, (all) => {
       const world = new PlacementWorld();
@@ -76,7 +76,7 @@ test("plans end: topics on as many nodes as they shall be on, draining nodes emp
       }
       const cluster = world.state.partition(0)?.replicas ?? [];
       const voters = cluster.filter(({ role }) => role === "voter");
-      assert.equal(voters.length, active.length < 3 ? 1 : 3);
+      assert.ok((active.length < 3 ? [1] : [3, 5, 7]).includes(voters.length));
       assert.ok(voters.every(({ nodeId }) => isActive(nodeId)));
     }),
     { numRuns: 300 },
@@ -134,9 +134,10 @@ test("what must change of a partition does not depend on other topics", () => {
       for (const { name, id } of world.state.entries().slice(0, 2)) {
         world.apply({ kind: "delete", name, topicId: id });
       }
+      // The catalogue is the exception: its voters follow the highest replication factor.
       const changed = world
         .changes()
-        .filter(({ partitionId }) => partitionId === 0 || settled.has(partitionId));
+        .filter(({ partitionId }) => partitionId !== 0 && settled.has(partitionId));
       assert.deepEqual(changed, []);
     }),
     { numRuns: 200 },
@@ -153,7 +154,10 @@ test("a node that joins gets nothing of topics that have enough replicas", () =>
   const proposals = world.changes();
   assert.deepEqual(
     proposals.map(({ partitionId, places }) => [partitionId, places.length]),
-    [[11, 5]],
+    [
+      [0, 5],
+      [11, 5],
+    ],
   );
 });
 
