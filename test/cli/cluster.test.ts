@@ -191,7 +191,9 @@ test("status --check names the topics that a restart stops, and refuses it from 
   cluster.memberList.pop();
   cluster.replicaList = single;
   assert.deepEqual(await check(), accepted);
-  cluster.status = () => ({ ...well, membersDown: 1 });
+  cluster.problems = [
+    { kind: "diskFull", nodeId: ONE, message: "It is full", blocksRestart: true },
+  ];
   assert.equal((await check(" --allow-interruption"))[0], 4);
 });
 

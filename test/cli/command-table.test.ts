@@ -1,3 +1,5 @@
+// @schedule own-process
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { COMPLETE_WORD, type Command, parseCommandLine } from "../../src/cli/command.ts";

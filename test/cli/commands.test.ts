@@ -1,4 +1,5 @@
 // @tiers fast ci
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

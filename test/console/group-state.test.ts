@@ -67,7 +67,10 @@ test("a group is green only if most of its jobs are known to be able to run", ()
   assert.equal(health(healthy), "working,accent");
   assert.equal(health(healthy, { effectiveSettings: { paused: true } }), "paused,caution");
   assert.equal(health(healthy, { incomplete: true }), "incomplete,caution");
-  assert.equal(health({ ...healthy, blockingAsideRecords: 1 }), "keys blocked,caution");
+  assert.equal(
+    health({ jobCounts: { ...healthy.jobCounts, blockedByDeadLetter: 1n } }),
+    "keys blocked,caution",
+  );
   assert.equal(
     health({ jobCounts: { blockedByRetry: 20n, blockedByDeadLetter: 17n } }),
     "blocked,bad",

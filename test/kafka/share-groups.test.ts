@@ -49,7 +49,7 @@ test("share groups", async (t) => {
       const waiting = second.fetch({}, LONG_WAIT);
       assert.equal(await first.acknowledge({ 1: "release" }), 0);
       assert.deepEqual(await waiting, ["1#2"]);
-      const { stdout } = await server.run(["group", "dead-letters", "Jobs", "Jobs"]);
+      const { stdout } = await server.run(["queue", "dead-letters", "Jobs", "Jobs"]);
       assert.match(`${stdout}`, /The Kafka consumer rejected the record/);
       await call("GroupService/RetryAside", { topic: "Jobs", group: "Jobs" });
       // After the retry of offset 1, the first attempts have their turn.

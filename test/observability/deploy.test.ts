@@ -1,5 +1,6 @@
 // @tiers ci
 // @needs systemd-analyze
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";

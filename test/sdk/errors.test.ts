@@ -6,6 +6,7 @@ import { SILENT_LOGGER } from "../../src/base/environment.ts";
 import { ProglogError } from "../../src/base/errors.ts";
 import { REASONS, type Reason } from "../../src/base/reasons.ts";
 import { failureOf } from "../../src/cli/client/failure.ts";
+import { SERVER_IS_OLDER } from "../../src/client-core/servers.ts";
 import { ErrorMap } from "../../src/rpc/calls/error-map.ts";
 import { decodeError } from "../../src/sdk/log-error.ts";
 
@@ -23,8 +24,10 @@ test("applications judge every error as the command line does", () => {
       const sent = ERRORS.encode(new ProglogError(reason, "Cannot do it", { metadata }));
       const told = decodeError(JSON.parse(JSON.stringify(errorToJson(sent, undefined))));
       const { isRetryable, mayBeDone, message } = failureOf(sent);
+      // The command line prints this advice on a line of its own.
+      const text = told?.message.replace(`${SERVER_IS_OLDER} `, "");
       assert.deepEqual(
-        [told?.reason, told?.isRetryable, told?.mayBeDone, told?.message, told?.metadata],
+        [told?.reason, told?.isRetryable, told?.mayBeDone, text, told?.metadata],
         [reason, isRetryable, mayBeDone, message, metadata],
       );
       assert.equal(told?.code, REASONS[reason].code);

@@ -14,18 +14,16 @@ useServer((log, server) => {
 
 const REFUSED = Object.assign(new Error("Connection refused"), { code: "ECONNREFUSED" });
 
-async function workOnce(log: Log, group: string, from?: "start"): Promise<void> {
+async function workOnce(log: Log, group: string): Promise<void> {
   const stop = new AbortController();
-  const options = { signal: stop.signal, ...(from && { from }) };
   await log
     .topic("t")
     .group(group)
-    .run(() => stop.abort(), options);
+    .run(() => stop.abort(), { signal: stop.signal });
 }
 
 const STARTS: Record<string, (log: Log) => Promise<unknown>> = {
   "a worker": (log) => workOnce(log, "existing"),
-  "a worker that creates its group": (log) => workOnce(log, "new", "start"),
   "a follower": (log) => log.topic("t").read({ follow: true }).next(),
   createTopic: (log) => log.createTopic("t"),
   administration: (log) => createAdmin(log).listTopics(),
@@ -54,5 +52,5 @@ test("closing the log ends the wait, and an error of the server is not waited ou
     void log.close();
     return Promise.reject(REFUSED);
   };
-  await withFetch(closing, () => workOnce(log, "never", "start"));
+  await withFetch(closing, () => workOnce(log, "never"));
 });

@@ -1,3 +1,5 @@
+// @schedule own-process
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect } from "../../../src/cli/client/transport.ts";

@@ -39,7 +39,7 @@ async function start(data: string, flags: readonly string[] = []): Promise<RealS
 }
 
 test("says once that it listens, in a plain line, whatever the log's format", async () => {
-  for (const format of ["json", "text"]) {
+  for (const format of ["json", "pretty"]) {
     const server = await start(dataDir(), ["--log-format", format]);
     assert.match(server.address, /^127\.0\.0\.1:[1-9]\d*$/);
     const { code, stdout, stderr } = await server.stop();

@@ -123,8 +123,8 @@ for (const continuePastAside of [true, false]) {
     await run(server, "restore", join(dir, "backup"), "jobs");
     report("restore");
     assert.match(
-      await run(server, "group", "skip", "jobs", "g", "--all", "--yes"),
-      RegExp(`skipped ${COUNT} `),
+      await run(server, "queue", "cancel-dead-letters", "jobs", "g", "--yes"),
+      RegExp(`[Cc]anceled ${COUNT} `),
     );
     report("skip all");
     assert.equal(await work(server, Outcome.DONE), blockedCount);

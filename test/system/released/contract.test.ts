@@ -1,4 +1,5 @@
 // @tiers fast
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";

@@ -1,5 +1,6 @@
 // @tiers ci
 // @runtimes node
+// @schedule own-process
 
 import assert from "node:assert/strict";
 import { test } from "node:test";

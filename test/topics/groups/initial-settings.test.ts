@@ -47,7 +47,8 @@ async function start(t: TestContext) {
 
 test("retention waits for the unfinished and delayed jobs of a new group, and for no other", async (t) => {
   const { run, createOld } = await start(t);
-  const hasAll = async (topic: string) => (await run(`consume ${topic}`)).startsWith("first\n");
+  const hasAll = async (topic: string) =>
+    JSON.parse(await run(`topic get ${topic} -o json`)).status.firstOffset === "0";
   for (const topic of ["new", "off", "old"]) await run(`topic create ${topic} --retention-age 1s`);
   await run("topic create delayed --retention-bytes 2KiB --max-segment-bytes 1KiB");
   await run("queue create new g");

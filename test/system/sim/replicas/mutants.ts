@@ -45,7 +45,11 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violat
   "serves erased records until its files are rewritten": {
     violation: /which is (erased|hidden)/,
     edits: [
-      ["src/topics/erasure/erased-filter.ts", "if (erased.size === 0) return run;", "return run;"],
+      [
+        "src/topics/erasure/erased-filter.ts",
+        "const filtered = await this.#apply(run, from);",
+        "const filtered = run;",
+      ],
     ],
   },
   "erases the records after a tombstone": {
