@@ -161,10 +161,23 @@ export class SortedRun implements SortedKeys {
 
   /** A search in this section has not found its key. */
   #missed(section: number): Promise<void> | undefined {
+    const keep = this.#noteFilterMiss(section);
+    return keep && this.#readFilter(section).then((filter) => keep(filter, filter.length));
+  }
+
+  #noteFilterMiss(section: number) {
     const fits = this.#filtersBytes <= FILTERS_PART_MAX * this.#cache.bytesMax;
     if (!fits || this.#isClosed || this.#filters.get(section) !== undefined) return undefined;
-    const keep = this.#filters.noteMiss(section);
-    return keep && this.#readFilter(section).then((filter) => keep(filter, filter.length));
+    return this.#filters.noteMiss(section);
+  }
+
+  /** Many keys of one look-up are worth a read of the filter, even if it cannot be cached. */
+  async #loadFilter(section: number): Promise<Uint8Array> {
+    let keep = this.#noteFilterMiss(section);
+    for (let miss = 1; miss < MISSES_PER_FILTER; miss += 1) keep ??= this.#noteFilterMiss(section);
+    const filter = await this.#readFilter(section);
+    keep?.(filter, filter.length);
+    return filter;
   }
 
   async findLast(keys: readonly KeyRange[], from: number, before: number): Promise<number[]> {
@@ -189,21 +202,22 @@ export class SortedRun implements SortedKeys {
         else if (last >= from) found[place] = last;
       }
     };
-    let [section, fences, filter] = [-1, undefined as Table | undefined, EMPTY_BYTES as Uint8Array];
-    for (let place = 0; place < keys.length; place += 1) {
-      const key = keys[place]!;
-      const wanted = this.#directory.endOf(key) - 1;
-      if (wanted < 0) continue;
-      if (wanted !== section)
-        [section, fences, filter] = [wanted, undefined, this.#filters.get(wanted) ?? EMPTY_BYTES];
-      if (filter.length > 0 && !filterMayHave(filter, key.hash)) continue;
-      fences ??= this.#fences.get(section) ?? (await this.#cacheFences(section));
-      const number = section * SECTION_LEAVES + fences.endOf(key) - 1;
-      // Only the first key must give the event loop its turns.
-      const leaf = place === 0 ? this.#leaves.use(number) : this.#leaves.get(number);
-      if (leaf !== undefined) search(leaf, place, section);
-      else if (unread.has(number)) unread.get(number)!.places.push(place);
-      else unread.set(number, { fences, places: [place] });
+    for (const [section, places] of this.#bySection(keys)) {
+      let filter = this.#filters.get(section);
+      if (filter === undefined && places.length >= MISSES_PER_FILTER)
+        filter = await this.#loadFilter(section);
+      let fences: Table | undefined;
+      for (const place of places) {
+        const key = keys[place]!;
+        if (filter !== undefined && !filterMayHave(filter, key.hash)) continue;
+        fences ??= this.#fences.get(section) ?? (await this.#cacheFences(section));
+        const number = section * SECTION_LEAVES + fences.endOf(key) - 1;
+        // Only the first key must give the event loop its turns.
+        const leaf = place === 0 ? this.#leaves.use(number) : this.#leaves.get(number);
+        if (leaf !== undefined) search(leaf, place, section);
+        else if (unread.has(number)) unread.get(number)!.places.push(place);
+        else unread.set(number, { fences, places: [place] });
+      }
     }
     const reads = [...unread];
     for (let first = 0; first < reads.length; first += READS_MAX) {
@@ -225,6 +239,19 @@ export class SortedRun implements SortedKeys {
       found[place] = selection.finish()[0] ?? NONE;
     }
     return found;
+  }
+
+  /** The places of the keys, by the section that may have their last entries. */
+  #bySection(keys: readonly KeyRange[]): Map<number, number[]> {
+    const sections = new Map<number, number[]>();
+    for (let place = 0; place < keys.length; place += 1) {
+      const section = this.#directory.endOf(keys[place]!) - 1;
+      if (section < 0) continue;
+      const places = sections.get(section);
+      if (places === undefined) sections.set(section, [place]);
+      else places.push(place);
+    }
+    return sections;
   }
 
   forEachLast(
