@@ -1,5 +1,5 @@
 import { ByteWriter, EMPTY_BYTES, readU48 } from "../../base/bytes.ts";
-import { sha256 } from "../../platform/sha256.ts";
+import { sha256, sha256Prefix } from "../../platform/sha256.ts";
 import { ID_HASH_BYTES } from "./annotations.ts";
 import { findKey, type RecordKey } from "./key-hash.ts";
 
@@ -13,7 +13,7 @@ export function hashOfId(record: Uint8Array, id: Uint8Array): Uint8Array {
   const bytes = hasKey ? record.subarray(key.start, key.end) : EMPTY_BYTES;
   hashed.reset().varint(bytes.length);
   hashed.raw(bytes.length > LONG_KEY_BYTES ? sha256(bytes) : bytes).raw(id);
-  return sha256(hashed.bytes).subarray(0, ID_HASH_BYTES);
+  return sha256Prefix(hashed.bytes, ID_HASH_BYTES);
 }
 
 /** A longer key is hashed separately, so that the shared buffer stays small. */
