@@ -36,8 +36,7 @@ type Record struct {
 	// Tombstone marks Key as deleted. Compaction or [TopicSettings.EraseDeletedKeys] then removes its earlier records.
 	Tombstone bool
 	// ID deduplicates the record, and has up to 256 characters. If a record with the same key and ID was appended
-	// within the topic's deduplication window, by any process, this one is not appended. The window covers at most
-	// 100,000 IDs per partition.
+	// within the topic's deduplication window, by any process, this one is not appended.
 	ID string
 	// Delay holds the record back from consumer groups for this time. Reads return it immediately.
 	Delay time.Duration

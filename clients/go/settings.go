@@ -69,7 +69,7 @@ type TopicSettings struct {
 	CompactionMaxLag *time.Duration
 	// DeletionRetention is how long a tombstone stays visible after compaction.
 	DeletionRetention *time.Duration
-	// DeduplicationWindow is how long the topic remembers the ID of a record, for up to 100,000 IDs per partition.
+	// DeduplicationWindow is how long the topic remembers the ID of a record.
 	DeduplicationWindow *time.Duration
 	// MaxDelay is the longest delay of a record. 0 rejects delayed records.
 	MaxDelay *time.Duration

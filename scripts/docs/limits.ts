@@ -55,6 +55,7 @@ import {
 import { POSTPONED_MAX, SHARED_POSTPONED_MAX } from "../../src/topics/groups/state/data.ts";
 import { INDEXED_KEY_BYTES_MAX } from "../../src/topics/keys/key-format.ts";
 import { REPLICATED_BATCH_BYTES_MAX } from "../../src/topics/partition-handle.ts";
+import { FREED_RANGES_MAX } from "../../src/topics/producers/evicted-ids.ts";
 import { FENCING_SCOPES_MAX } from "../../src/topics/producers/fencing.ts";
 import { PRODUCERS_MAX } from "../../src/topics/producers/producer-slots.ts";
 import { IN_FLIGHT_MAX } from "../../src/topics/producers/producers.ts";
@@ -136,7 +137,8 @@ cluster should be within a few milliseconds of each other. See [Run a cluster](.
 | Temporary producers of \`proglog produce\` among these | About ${TEMPORARY_PRODUCERS_MAX}, or ${TEMPORARY_PRODUCERS_MIN} if the partition has no room for more producers. Opening another one reuses the ID of the one that has been idle the longest. |
 | Producer ID | ${range(PRODUCER_ID)} characters |
 | Record ID | Up to ${RECORD_ID_LENGTH_MAX} characters. Those above U+FFFF, such as emoji, count twice. |
-| Record IDs per partition | ${RECORD_IDS_MAX}. Further ones evict the oldest IDs of the callers that have the most. |
+| Record IDs per partition | No limit. Up to ${RECORD_IDS_MAX} are in memory, and the others last [as long as their records](rules.md#record-ids). |
+| Ranges of canceled jobs among the record IDs that are not in memory | ${FREED_RANGES_MAX} per partition. Further ones end the deduplication window of the oldest IDs. |
 | Recent batches per producer for which a retry returns the original result | ${IN_FLIGHT_MAX} |
 | Keys in the condition of a conditional append | ${calls.UNCHANGED_KEYS_MAX} |
 | How far back a conditional append can check keys | ${TOPIC.conflictWindowRecords.fallback} records by default, at most ${TOPIC.conflictWindowRecords.max} (\`conflict_window_records\` of the topic), and at most ${size(CONFLICT_BYTES_MAX)} of records |

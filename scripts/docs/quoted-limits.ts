@@ -35,7 +35,7 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
   "docs/reference/rules.md": [text`Above ${ABORTED_RANGES_KEPT} ranges`],
   "docs/concepts/keys.md": [text`Keys of up to ${KEY_SIZE}`, CONFLICT_WINDOW],
   "docs/concepts/partitions.md": [text`has up to ${PARTITION_COUNT_MAX}`],
-  "docs/concepts/producers.md": [text`at most ${RECORD_IDS_MAX} IDs`],
+  "docs/concepts/producers.md": [text`up to ${RECORD_IDS_MAX} IDs`],
   "docs/concepts/records-and-topics.md": [text`record can be up to ${RECORD_SIZE}`],
   "docs/reference/client-protocol.md": [text`up to ${IN_FLIGHT_MAX} batches in flight`],
   "docs/concepts/replication.md": [

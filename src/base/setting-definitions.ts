@@ -243,7 +243,7 @@ export const TOPIC_SETTINGS = {
     min: AGE.min,
     max: AGE.max,
     fallback: DAY_MS,
-    help: "How long the topic remembers a record's ID, and does not append a record with the same key and ID. A partition remembers at most 100,000 IDs.",
+    help: "How long the topic remembers a record's ID, and does not append a record with the same key and ID.",
     hint: "How long a repeated record ID appends nothing.",
   },
   /** Outcomes depend on it, so the fallback never changes. */

@@ -40,8 +40,7 @@ export type RecordHeaders =
 export interface RecordOptions {
   /**
    * Deduplicates the record: 1 to 256 characters. If a record with the same key and ID was appended within the topic's
-   * `deduplicationWindow`, by any process, this one is not appended, whatever its value. The window covers at most
-   * 100,000 IDs per partition.
+   * `deduplicationWindow`, by any process, this one is not appended, whatever its value.
    */
   readonly id?: string | undefined;
   /**
@@ -666,7 +665,7 @@ export interface TopicSettings {
   readonly compactionMaxLag?: Duration;
   /** How long compaction keeps a tombstone. Defaults to 24 hours. */
   readonly tombstoneRetention?: Duration;
-  /** How long the topic remembers the `id` of a record, for up to 100,000 IDs per partition. Defaults to 24 hours. */
+  /** How long the topic remembers the `id` of a record. Defaults to 24 hours. */
   readonly deduplicationWindow?: Duration;
   /** Makes the server add the authenticated `writer` to each record. Defaults to false. */
   readonly stampWriter?: boolean;

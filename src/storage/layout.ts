@@ -12,6 +12,7 @@ import type { Offset } from "../base/units.ts";
  *       00000000000000000000.log   store of the segment that begins at offset 0
  *       00000000000000000000.idx   its index
  *       00000000000000000000-0.keys  which of 32,768 records have which keys; higher levels cover more
+ *       00000000000000000000-0.ids   the same for the hashes of record IDs
  *       00000000000000000000.2.log a later generation of the same segment: see `storeName`
  *       00000000000000000000.log.quarantined-5-8  empty; see `quarantine.ts`
  *       checkpoint                 what of the topic is synced
@@ -45,7 +46,6 @@ export const COPIED_NAME = "copied.json";
 export const ERASED_NAME = "erased.json";
 export const SPILL_NAME = "compaction.tmp";
 
-const KEYS_SUFFIX = ".keys";
 const DELETED_SUFFIX = ".deleted";
 /** Digits of a base offset: enough for 2^64-1, as `%020d`. */
 const BASE_DIGITS = 20;
@@ -78,21 +78,24 @@ export function parseSegmentFileName(name: string): SegmentFileName | undefined 
   return { kind, base: Number(base), generation: Number(generation) };
 }
 
+/** What an index lists: the keys of records, or their IDs. */
+export type IndexKind = "keys" | "ids";
+
 /** Name of the key file that begins at `first`. The level says how many records it covers. */
-export function keyFileName(first: number, level: number): string {
-  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${level}${KEYS_SUFFIX}`;
+export function keyFileName(first: number, level: number, kind: IndexKind = "keys"): string {
+  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${level}.${kind}`;
 }
 
 export function parseKeyFileName(
   name: string,
 ): { readonly first: number; readonly level: number } | undefined {
-  const found = /^(\d{20})-(\d)\.keys$/.exec(name);
+  const found = /^(\d{20})-(\d)\.(?:keys|ids)$/.exec(name);
   return found === null ? undefined : { first: Number(found[1]), level: Number(found[2]) };
 }
 
 /** Also true for unfinished key files, and for the further indexes of 0.21.0. */
-export function isOfKeyIndex(name: string): boolean {
-  return /^\d{20}-\d(\.[a-z\d-]+)?\.keys(\.tmp)?$/.test(name);
+export function isOfKeyIndex(name: string, kind: IndexKind): boolean {
+  return /^\d{20}-\d(?:\.[a-z\d-]+)?\.(keys|ids)(?:\.tmp)?$/.exec(name)?.[1] === kind;
 }
 
 export function topicDir(partitionId: number): string {

@@ -2,7 +2,7 @@
 
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
-import { elementAt, hasReason, ProglogError } from "../base/errors.ts";
+import { elementAt, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HasLevel } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
@@ -28,10 +28,12 @@ import { LossCount } from "./delivery/loss-count.ts";
 import { type DelayHost, Releaser } from "./delivery/releaser.ts";
 import { GroupsHandle } from "./groups-handle.ts";
 import { JobsHandle } from "./jobs-handle.ts";
+import { IdLookups } from "./keys/id-lookups.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
 import { readLastRecords } from "./keys/last-records.ts";
 import { clientIdOf, ownedId } from "./producers/producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers/producers.ts";
+import { RECORD_IDS_MAX } from "./producers/record-ids.ts";
 import { TemporaryProducers } from "./producers/temporary-producers.ts";
 import type { PartitionReader } from "./reading/reader.ts";
 import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./records/appends.ts";
@@ -62,7 +64,7 @@ import type { PartitionChanges } from "./replica/changes.ts";
 import type { PartitionMachine } from "./replica/partition-machine.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import type { UnchangedHashes } from "./state/batches.ts";
-import type { CommandOf, ProposedCommand } from "./state/commands.ts";
+import type { CommandOf, ProposedAppend, ProposedCommand } from "./state/commands.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch, TopicInfo } from "./topics.ts";
@@ -113,6 +115,8 @@ interface PartitionHandleOptions {
   readonly admitSchedule: (bytes: number) => void;
   /** Reserves the memory of a deferred change of a job, if there is any. */
   readonly admitJobChange: () => boolean;
+  /** Replaces {@link RECORD_IDS_MAX}. */
+  readonly idTableSize?: number | undefined;
 }
 
 /** The API of one topic. It turns calls into commands, and their outcomes into responses. */
@@ -135,6 +139,9 @@ export class PartitionHandle implements Partition {
   readonly #dueTimes: DueTimes;
   readonly delays: Releaser;
   readonly schedules: Schedules;
+  readonly #hasLevel: HasLevel;
+  readonly #idTableSize: number;
+  #idLookups: IdLookups | undefined;
   #temporaryProducers: TemporaryProducers | undefined;
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
   #held: Promise<unknown> | undefined;
@@ -149,6 +156,8 @@ export class PartitionHandle implements Partition {
     const { entry, replica, raft, isSynced, usage, clock, hasLevel, topicsBefore, delayHost } =
       options;
     this.#delayHost = delayHost;
+    this.#hasLevel = options.hasLevel;
+    this.#idTableSize = options.idTableSize ?? RECORD_IDS_MAX;
     this.delays = new Releaser(replica, raft, clock, delayHost);
     this.schedules = new Schedules({
       clock,
@@ -335,7 +344,7 @@ export class PartitionHandle implements Partition {
     const bytes = recordBytes + records.count * RECORD_OVERHEAD_BYTES + PROPOSAL_BYTES;
     const isKept = records instanceof KeptBatch && this.#replica.state.settings.compression === 1;
     if (isKept) records.dropRecords();
-    const command: ProposedCommand = {
+    const command: ProposedAppend = {
       kind: "append",
       expectedNextOffset,
       producer: ownedBy(options.owner, producer),
@@ -348,12 +357,8 @@ export class PartitionHandle implements Partition {
       stored: isKept ? records.stored : undefined,
       records,
     };
-    const { caller, span } = options;
     const startMs = this.#clock.monotonicMs();
-    const proposed = this.#raft.propose(command, { bytes, caller, span });
-    // A delivery that a consumer group proposes now can share the append's entry, if the records are deliverable at once.
-    if (!annotated?.annotations.dueTimes.length && batch.transaction === undefined)
-      this.groups.appending(records);
+    const proposed = this.#proposeInTurn(command, bytes, options);
     const acknowledge = (outcome: CommandOutcome): Acknowledgement => {
       if (outcome.kind !== "appended") throw this.#refused(outcome);
       const { recordCount, duplicate, duplicates } = outcome;
@@ -373,6 +378,32 @@ export class PartitionHandle implements Partition {
       if (producer === undefined || producer.epoch >= epochFloor) return acknowledge(outcome);
       return confirmRetry(this.uncommitted, producer, sent, outcome).then(acknowledge);
     });
+  }
+
+  #proposeInTurn(command: ProposedAppend, bytes: number, options: Appending) {
+    const ids = command.annotations?.ids ?? NO_IDS;
+    if (ids.length === 0 && this.#idLookups?.isIdle !== false)
+      return this.#proposeAppend(command, bytes, options);
+    this.#idLookups ??= new IdLookups({
+      replica: this.#replica,
+      raft: this.#raft,
+      hasLevel: this.#hasLevel,
+      tableSize: this.#idTableSize,
+    });
+    return this.#idLookups.inTurn(ids, options.caller, async (lookup, failure) => {
+      const outcome = await this.#proposeAppend({ ...command, lookup }, bytes, options);
+      const isOutdated = outcome.kind === "refused" && outcome.reason === "NOT_LEADER";
+      if (!isOutdated || failure === undefined) return outcome;
+      throw failure instanceof ProglogError ? withOutcome(this.#gone ?? failure, "none") : failure;
+    });
+  }
+
+  #proposeAppend(command: ProposedAppend, bytes: number, { caller, span }: Appending) {
+    const proposed = this.#raft.propose(command, { bytes, caller, span });
+    // A delivery that a consumer group proposes now can share the append's entry, if the records are deliverable at once.
+    if (!command.annotations?.dueTimes.length && command.transaction === undefined)
+      this.groups.appending(command.records);
+    return proposed;
   }
 
   #acknowledgement(batch: AppendedBatch & { readonly duplicate: boolean }): Acknowledgement {
@@ -769,6 +800,8 @@ export class PartitionHandle implements Partition {
     );
   }
 }
+
+const NO_IDS = [] as const;
 
 /** A condition that never holds: it is beyond the end of every topic. */
 const EXPIRED: UnchangedKeys = { since: Number.MAX_SAFE_INTEGER, keys: [] };

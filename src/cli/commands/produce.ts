@@ -7,7 +7,6 @@ import type { Failure } from "../../client-core/failure.ts";
 import type { UnchangedKeys } from "../../client-core/produce-request.ts";
 import { encodedBytes } from "../../client-core/records.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
-import { RECORD_IDS_MAX } from "../../topics/producers/record-ids.ts";
 import { clientTimeBytesOf } from "../../topics/records/record.ts";
 import { RETRY_MS, WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type CommandInput, DURATION, flag } from "../command.ts";
@@ -135,7 +134,7 @@ export const produceCommand = serverCommand({
     "--input tsv is the same with tabs as separators, and with quotes and backslashes as ordinary characters. In CSV, two stray quotes can join several rows into one. Unless you specify --quoting, a row that may have been joined causes a warning.",
     "With --input kcat, keys, values, headers and timestamps are kept, even if they are binary. A null payload becomes a tombstone. The fields topic, partition and offset are ignored.",
     "The formats ndjson, csv, tsv and kcat accept any line ends and skip blank lines. CSV, TSV and NDJSON need --encoding unless they are UTF-8 or have a byte-order mark.",
-    "With --id, the first record gets the ID TEXT, and further records get `TEXT 1`, `TEXT 2` and so on, so you can run the command again with the same input. The topic remembers IDs for its deduplication-window, but at most 100,000 per partition, so a longer input is appended again. A duplicate is not an error.",
+    "With --id, the first record gets the ID TEXT, and further records get `TEXT 1`, `TEXT 2` and so on, so you can run the command again with the same input. The topic remembers IDs for its deduplication-window. A duplicate is not an error.",
     "In --input json and kcat, the headers proglog-id and proglog-writer are dropped, because only a server can set them. The header proglog-not-before keeps its effect.",
     "A record with --delay or --not-before is in the topic at once, and readers see it at once. Only consumer groups wait for it. The topic's max-delay limits how far ahead it can be due.",
     "With --unchanged-since, the records are appended only if the keys have not changed since you read them (optimistic concurrency). Pass the offset that follows the last record you read. Exit code 4 means that a key has changed and nothing was appended: read the keys again before you retry.",
@@ -280,8 +279,6 @@ function toBytes(text: string, flag: string): Uint8Array {
   );
 }
 
-const TOO_MANY_IDS = `A partition remembers only ${RECORD_IDS_MAX} record IDs, and the input has more. Running this command again may append duplicates`;
-
 /**
  * Appends what the flags say, in batches.
  * @throws {CommandError}
@@ -304,10 +301,8 @@ async function produce(
   const isOneBatch = unchanged !== undefined;
   const recordCount = () => writer.recordCount;
 
-  let idCount = 0;
   const add = (record: InputRecord) => {
     const recordBytes = encodedBytes(record.frame, record.end - record.start);
-    if (record.options?.id && ++idCount === RECORD_IDS_MAX + 1) context.say(TOO_MANY_IDS);
     return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : writer.add(record);
   };
   const addLarge = async (record: InputRecord, recordBytes: number) => {

@@ -1,4 +1,4 @@
-import { durationMs, timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
+import { timestampDate, timestampMs } from "@bufbuild/protobuf/wkt";
 import { Code } from "@connectrpc/connect";
 import {
   describeArchiveDamage,
@@ -17,7 +17,6 @@ import { type Group, GroupSchema } from "../../gen/proglog/v1/group_service_pb.t
 import { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
 import {
   type CompactionStatus,
-  type DeduplicationStatus,
   type GetTopicResponse,
   GetTopicResponseSchema,
   type Topic,
@@ -386,7 +385,7 @@ function describeStatus(status: TopicStatus | undefined): readonly (readonly Cel
     ["last append", lastUs === undefined ? "never" : printTime(Number(lastUs))],
     ...describeTransactions(status === undefined ? [] : [status]),
     ...describeCompaction(status?.compaction),
-    ...describeIds(status?.deduplication),
+    ...describeIds(status === undefined ? [] : [status]),
     ...describeArchive(status === undefined ? [] : [status]),
   ];
 }
@@ -406,24 +405,13 @@ function describeTotals(
     pendingBytes: total("pendingBytes"),
     deletionMarks: total("deletionMarks"),
   };
-  const ids = statuses.flatMap(({ deduplication }) => deduplication ?? []);
-  const count = (name: "ids" | "maxIds" | "evictedIds") => sumOf(ids, (one) => one[name]);
-  const windows = ids.flatMap(({ shortenedWindow }) => shortenedWindow ?? []);
-  const [shortenedWindow] = windows.sort((one, other) => durationMs(one) - durationMs(other));
-  const remembered = {
-    ids: count("ids"),
-    maxIds: count("maxIds"),
-    evictedIds: count("evictedIds"),
-  };
   return [
     ["records", sumOf(statuses, recordCountOf)],
     ["disk bytes", approximateSize(Number(sumOf(statuses, ({ diskBytes }) => diskBytes)))],
     ["last append", lastUs < 0 ? "never" : printTime(lastUs)],
     ...describeTransactions(statuses),
     ...describeCompaction(compactions.length === 0 ? undefined : compaction),
-    ...describeIds(
-      ids.length === 0 ? undefined : { ...remembered, ...(shortenedWindow && { shortenedWindow }) },
-    ),
+    ...describeIds(statuses),
     ...describeArchive(statuses),
   ];
 }
@@ -445,17 +433,11 @@ function describeCompaction(status: Compacted | undefined): readonly (readonly [
   ];
 }
 
-function describeIds(
-  status:
-    | Pick<DeduplicationStatus, "ids" | "maxIds" | "evictedIds" | "shortenedWindow">
-    | undefined,
-): readonly (readonly Cell[])[] {
-  if (status === undefined) return [];
-  const { ids, maxIds, evictedIds, shortenedWindow } = status;
-  const rows = [["record IDs", `${ids} of at most ${maxIds}, ${evictedIds} evicted early`]];
-  if (shortenedWindow === undefined) return rows;
-  const window = printRoughly(durationMs(shortenedWindow));
-  return [...rows, ["actual window", `${window}, shorter than deduplication-window`]];
+function describeIds(statuses: readonly TopicStatus[]): readonly (readonly Cell[])[] {
+  const all = statuses.flatMap(({ deduplication }) => deduplication ?? []);
+  if (all.length === 0) return [];
+  const count = (name: "ids" | "maxIds") => sumOf(all, (one) => one[name]);
+  return [["record IDs", `${count("ids")} of at most ${count("maxIds")} in memory`]];
 }
 
 function describeArchive(statuses: readonly TopicStatus[]): readonly (readonly Cell[])[] {

@@ -56,8 +56,9 @@ export class LeaderMover {
       const status = this.#node.errors.isolate(partitionId, () => partition.raft.status());
       const progress = status?.progress.find((one) => one.replicaId === target);
       if (progress?.state !== "replicate") return;
-      const isReadByKey = replicas.get(partitionId)?.machine.state.isReadByKey === true;
-      if (isReadByKey && !(await hasKeyIndex(this.#node, partitionId, targetNodeId))) return;
+      const { state, idIndex } = replicas.get(partitionId)?.machine ?? {};
+      const needsIndex = state?.isReadByKey || idIndex?.index.isKept;
+      if (needsIndex && !(await hasKeyIndex(this.#node, partitionId, targetNodeId))) return;
       if (!this.#balanced.mayTransfer(partitionId, targetNodeId, clock.monotonicMs())) return;
       await this.#node.shareDeliveries.pauseFor(partitionId, () =>
         this.transfer(partition, target),
@@ -90,7 +91,8 @@ export class LeaderMover {
   async leaveUnindexed(): Promise<void> {
     const { clock, errors, pins, replicaIndex, shareDeliveries } = this.#node;
     for (const { entry, machine, raft, checkpointer } of replicaIndex.using("keyIndex")) {
-      if (!raft.isLeaderReady || !machine.keys.isKept || !machine.keys.isFarBehind) continue;
+      if (!raft.isLeaderReady || !machine.indexes.some((one) => one.isKept && one.isFarBehind))
+        continue;
       if (this.#isStopping() || pins.has(entry.id, raft.term)) continue;
       const target = await this.#indexedVoter(checkpointer).catch(errors.tolerate(entry.id));
       if (target === undefined) continue;

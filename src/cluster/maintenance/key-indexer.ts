@@ -8,11 +8,14 @@
  * | 3 | this file | On every replica, `catchUp` makes the files that are missing from the log. |
  * | 4 | `topics/keys/key-index.ts` | From then on, the keys of applied records become files without a read of the log. |
  * | 5 | `../control/leader-mover.ts`, `../node-view.ts` | Until step 3 has ended, the replica leaves the leadership and reads by key to others. |
+ *
+ * The index of record IDs takes steps 3 to 5.
  */
 
 import { ProglogError } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { waitFor, withDeadline } from "../../base/wait.ts";
+import type { KeyIndex } from "../../topics/keys/key-index.ts";
 import type { KeyIndexBuild } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callReplicas, type ReplicaHandlers } from "../peers/replica-calls.ts";
@@ -75,21 +78,22 @@ export class KeyIndexer {
       for (const replica of replicaIndex.using("keyIndex")) {
         if (this.#stopping.aborted) return;
         const isDue = (this.#retryAtMs.get(replica) ?? 0) <= clock.monotonicMs();
-        if (isDue && isReadable(replica) && (await this.#step(replica))) hasAdvanced = true;
+        for (const index of isDue ? replica.machine.indexes : [])
+          if (index.isWanted && isReadable(replica) && (await this.#step(replica, index)))
+            hasAdvanced = true;
       }
     }
   }
 
   /** @returns whether the index has advanced */
-  async #step(replica: LocalReplica): Promise<boolean> {
+  async #step(replica: LocalReplica, index: KeyIndex): Promise<boolean> {
     const { clock, errors } = this.#node;
-    const { entry, machine } = replica;
     const pace = async () => {
       await this.#pause();
       if (!this.#stopping.aborted && isReadable(replica)) return;
       throw new ProglogError("DRAINING", "Indexing stopped: the replica is closed or being copied");
     };
-    const result = await machine.keys.catchUp(pace).catch(errors.tolerate(entry.id));
+    const result = await index.catchUp(pace).catch(errors.tolerate(replica.entry.id));
     if (result === "current") return false;
     await this.#pause();
     if (result === "advanced") return true;
@@ -121,7 +125,7 @@ export function keyIndexBuildsOf({ replicaIndex }: LocalNode): KeyIndexBuild[] {
   return builds.sort((one, other) => other.remainingRecords - one.remainingRecords);
 }
 
-/** Whether that server's replica of a partition can be read by key without a scan. False if it does not respond. */
+/** Whether that server's replica of a partition can be searched without a scan. False if it does not respond. */
 export function hasKeyIndex(
   node: LocalNode,
   partitionId: number,
@@ -142,6 +146,7 @@ export function keyIndexHandlers(
       if (raft?.isLeaderReady) void handle?.indexKeys().catch(node.errors.tolerate(partitionId));
       return {};
     },
-    hasKeyIndex: (partitionId) => node.replicas.get(partitionId)?.machine.keys.isBehind === false,
+    hasKeyIndex: (partitionId) =>
+      node.replicas.get(partitionId)?.machine.indexes.some(({ isBehind }) => isBehind) === false,
   };
 }

@@ -74,8 +74,6 @@ export class Retention {
   readonly #stopping: AbortSignal;
   /** Topics whose append times are ahead of the clock, and were reported. */
   readonly #ahead = new Set<number>();
-  /** Topics whose deduplication window is shorter than configured, and were reported. */
-  readonly #shortened = new Set<number>();
   /** Topics that could not be compacted, and were reported. */
   readonly #failed = new Set<number>();
   /** Topics that a worker is compacting or compressing. */
@@ -157,7 +155,6 @@ export class Retention {
     for (const replica of topics) {
       if (this.#stopping.aborted) return;
       if (replica.machine.state.isRestoring) continue;
-      this.#node.errors.isolate(replica.entry.id, () => this.#reportEvictedIds(replica));
       await this.#trim(replica, reports);
     }
   }
@@ -175,23 +172,6 @@ export class Retention {
       const fields = { topic: replica.entry.name };
       this.#node.logger.warn("Failed to apply retention to a topic", fields, error);
     }
-  }
-
-  /** Logs when a topic that this server leads begins to forget record IDs early. */
-  #reportEvictedIds({ entry, machine, raft, handle }: LocalReplica): void {
-    const status = raft.isLeaderReady ? handle.deduplication : undefined;
-    if (status?.shortenedWindowMs === undefined) {
-      this.#shortened.delete(entry.id);
-      return;
-    }
-    if (this.#shortened.has(entry.id)) return;
-    this.#shortened.add(entry.id);
-    this.#node.logger.warn("A topic's deduplication window is shorter than configured", {
-      topic: entry.name,
-      windowMs: status.shortenedWindowMs,
-      configuredMs: machine.effectiveSettings.deduplicationWindowMs,
-      idsMax: status.idsMax,
-    });
   }
 
   // --- The clock ---

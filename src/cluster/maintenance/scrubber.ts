@@ -45,7 +45,7 @@ export interface ScrubbedPartition {
   readonly checkpointer: { readonly isStopped: boolean };
   readonly machine: {
     readonly state: { readonly startOffset: number; readonly nextOffset: number };
-    readonly keys: { scrub(pace: ScrubPace): Promise<void> };
+    readonly indexes: readonly { scrub(pace: ScrubPace): Promise<void> }[];
     segments(): readonly ScrubbedSegment[];
     stored(range: OffsetRange): AsyncGenerator<StoredFrames, void, void>;
     scrubFiles(offset: number, visit: ScrubVisitor): Promise<ScrubbedFiles | undefined>;
@@ -150,7 +150,7 @@ export class Scrubber {
     });
     return [
       ...machine.segments().map((one) => check(one.diskBytes, () => this.#scrub(replica, one))),
-      check(0, () => machine.keys.scrub(this.#pace)),
+      ...machine.indexes.map((index) => check(0, () => index.scrub(this.#pace))),
     ];
   }
 

@@ -324,7 +324,7 @@ async function openFound(
     splitBytesMin: settings.splitBytesMin,
   });
   // Key files may have been written without the quarantined records.
-  if (log.quarantine.ranges.length > 0) await machine.keys.discard();
+  if (log.quarantine.ranges.length > 0) await machine.discardIndexes();
   const partition: PartitionCheckpointer = new Checkpointer(context, machine, {
     partitionId,
     replicaId,

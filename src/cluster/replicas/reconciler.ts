@@ -581,6 +581,7 @@ export class Reconciler {
       delayHost: delayHostOf(this.#context, entry),
       admitSchedule: (bytes) => this.#memory.admitSchedule(replica, bytes),
       admitJobChange: () => this.#memory.admitJobChange(replica),
+      idTableSize: this.#context.settings.idTableSize,
     });
     this.#open.set(entry.id, { ...replica, handle });
     this.noteGrowth([entry.id]);

@@ -20,7 +20,7 @@ const USES = {
     state.transactions.erasedEnd > 0 ||
     !state.transactions.isUnused ||
     state.erasure.id > 0,
-  keyIndex: ({ keys }) => keys.isWanted,
+  keyIndex: ({ keys, idIndex }) => keys.isWanted || idIndex?.index.isWanted === true,
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

@@ -105,13 +105,8 @@ export const NODE_METRICS: Measures<NodeNow, number | Histogram> = {
     ({ usage }) => usage.duplicateRecords,
   ),
   proglog_deduplication_ids: gauge(
-    "Record IDs that the replicas on this server remember.",
+    "Record IDs that the replicas on this server have in memory.",
     ({ topics }) => sumOf(topics, ({ handle }) => handle.deduplication?.ids ?? 0),
-  ),
-  proglog_deduplication_shortened_topics: gauge(
-    "Topics on this server whose deduplication window is shorter than configured, because they have evicted record IDs.",
-    ({ topics }) =>
-      sumOf(topics, ({ handle }) => Number(handle.deduplication?.shortenedWindowMs !== undefined)),
   ),
   proglog_log_read_records_total: counter(
     "Records that this server has sent to readers, counted once per reader.",

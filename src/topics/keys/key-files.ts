@@ -3,7 +3,13 @@ import type { Logger } from "../../base/environment.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { MIB, toPosition } from "../../base/units.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
-import { isOfKeyIndex, joinPath, keyFileName, parseKeyFileName } from "../../storage/layout.ts";
+import {
+  type IndexKind,
+  isOfKeyIndex,
+  joinPath,
+  keyFileName,
+  parseKeyFileName,
+} from "../../storage/layout.ts";
 import { mergeRuns } from "../../storage/sorted-runs/merge-runs.ts";
 import {
   DamagedRunError,
@@ -167,6 +173,7 @@ export class KeyFiles {
   readonly levelCount = LEVEL_SIZES.length;
   isLoaded = false;
   readonly #options: KeyFilesOptions;
+  readonly #kind: IndexKind;
   readonly #fileRecords: number;
   /** By level, and then by first offset. Most topics have none. */
   readonly #levels: Map<number, StoredKeyFile>[] = [];
@@ -180,10 +187,20 @@ export class KeyFiles {
   #hasWarned = false;
   #isClosed = false;
 
-  constructor(options: KeyFilesOptions) {
+  constructor(options: KeyFilesOptions, kind: IndexKind = "keys") {
+    this.#kind = kind;
     this.#options = options;
     this.memory = options.memory;
     this.#fileRecords = options.fileRecords ?? FILE_RECORDS;
+  }
+
+  /** The files of another index of the same topic. */
+  ofKind(kind: IndexKind): KeyFiles {
+    return new KeyFiles(this.#options, kind);
+  }
+
+  #nameOf(first: number, level: number): string {
+    return keyFileName(first, level, this.#kind);
   }
 
   get topicId(): number {
@@ -231,7 +248,7 @@ export class KeyFiles {
   async #load(): Promise<void> {
     const { fs, dir } = this.#options;
     for (const name of await fs.list(dir)) {
-      if (!isOfKeyIndex(name)) continue;
+      if (!isOfKeyIndex(name, this.#kind)) continue;
       const { first = 0, level = this.levelCount } = parseKeyFileName(name) ?? {};
       if (level < this.levelCount && first === this.firstOf(first, level))
         this.#filesOf(level).set(first, new StoredKeyFile(this, first, level));
@@ -248,7 +265,7 @@ export class KeyFiles {
     const { fs, dir } = this.#options;
     if (this.#isClosed) throw new ProglogError("DRAINING", "Cannot read a key file: it was closed");
     if (!this.#has(file)) throw new DamagedRunError("it was removed");
-    const path = joinPath(dir, keyFileName(first, level));
+    const path = joinPath(dir, this.#nameOf(first, level));
     try {
       const isSaved = unsaved === undefined;
       const bytes = isSaved ? await fs.open(path, { mode: "read" }) : bytesInMemory(unsaved);
@@ -315,7 +332,7 @@ export class KeyFiles {
     removals: Removals,
     partsOf: () => StoredKeyFile[] | undefined,
   ): void {
-    const name = keyFileName(first, level);
+    const name = this.#nameOf(first, level);
     if (this.#isClosed || this.#merges.has(name) || partsOf() === undefined) return;
     const merging = this.memory
       .merge(level, async () => {
@@ -442,7 +459,7 @@ export class KeyFiles {
     if (this.#has(file) && !(damage instanceof ObsoleteRunError)) {
       const fields = {
         topic: topic.name,
-        file: joinPath(dir, keyFileName(file.first, file.level)),
+        file: joinPath(dir, this.#nameOf(file.first, file.level)),
       };
       logger.warn("Dropped an unusable key file; it will be rebuilt", fields, damage);
     }
@@ -454,7 +471,7 @@ export class KeyFiles {
     // Otherwise its name may belong to a newer file.
     const isListed = this.#has(file);
     this.forget(file);
-    const name = keyFileName(file.first, file.level);
+    const name = this.#nameOf(file.first, file.level);
     await Promise.all([file.close(), isListed && this.#remove(name)]);
   }
 
@@ -523,7 +540,7 @@ export class KeyFiles {
    * @returns false when that failed. The topic does not need the file, so the server continues
    */
   async #save(file: StoredKeyFile, sizeBytes: number, content: Content): Promise<boolean> {
-    const name = keyFileName(file.first, file.level);
+    const name = this.#nameOf(file.first, file.level);
     if (this.#isClosed || this.#writes.has(name)) return false;
     const generation = this.#generation;
     const save = async () => {
@@ -553,7 +570,7 @@ export class KeyFiles {
 
   async #write({ first, level }: StoredKeyFile, sizeBytes: number, content: Content) {
     const { fs, dir, spareBytes = 0 } = this.#options;
-    const name = keyFileName(first, level);
+    const name = this.#nameOf(first, level);
     // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
     const isSynced = level > 0;
     const generation = this.#generation;

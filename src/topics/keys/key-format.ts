@@ -61,6 +61,8 @@ const copy: FoundCopy = { originalOffset: 0, start: 0 };
 const offsetBytes = new Uint8Array(8);
 const offsetView = viewOf(offsetBytes);
 
+export type AddRecord = typeof addRecord;
+
 /** Hot. Lists the record in [start, end). */
 export function addRecord(
   buffer: SortedBuffer,

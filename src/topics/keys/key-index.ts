@@ -18,12 +18,12 @@ import { KeyWaiters } from "../reading/key-waiters.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
-import type { PartitionState } from "../state/partition-state.ts";
+
 import { factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
-import { addRecord, labelOf, writerOf } from "./key-format.ts";
+import { type AddRecord, labelOf, writerOf } from "./key-format.ts";
 import type { KeyMatches, KeyQuery, OffsetRange, UNKNOWN, WaitForIndex } from "./key-query.ts";
 import { KeySearch, type Part, type Parts } from "./key-search.ts";
-import { fitsLog, lastTimeIn, type Source } from "./last-record.ts";
+import { fitsLog, type IndexedState, lastTimeIn, type Source } from "./last-record.ts";
 import type { Evictable } from "./memory.ts";
 import { KeyBuffer, NewestKeys } from "./newest-keys.ts";
 import { Removals } from "./removals.ts";
@@ -52,6 +52,8 @@ export interface KeyIndexOptions extends Source {
   readonly files: KeyFiles;
   readonly log: Pick<Log, "compacted">;
   readonly clock: Clock;
+  /** Decides under which keys a record is listed. */
+  readonly addRecord: AddRecord;
   /** Whether the replica's files may have records that the topic has erased. */
   readonly hasErasedRecords: () => boolean;
   /** Called at the first read by key. */
@@ -79,7 +81,7 @@ export class KeyIndex implements Evictable, Parts {
   readonly #options: KeyIndexOptions;
   readonly #files: KeyFiles;
   readonly #reader: PartitionReader;
-  readonly #state: PartitionState;
+  readonly #state: IndexedState;
   /** All records from its first offset to the end of the topic; undefined until it is needed, and after an eviction. */
   #recent: NewestKeys | undefined;
   #loadingRecent: Promise<void> | undefined;
@@ -469,6 +471,7 @@ export class KeyIndex implements Evictable, Parts {
       files.firstOf(state.nextOffset),
       files.recordsOf(0),
       this.removals,
+      this.#options.addRecord,
     );
     recent.nextOffset = Math.max(recent.firstOffset, state.startOffset);
     // With pauses, it might never catch up with appends.
@@ -545,6 +548,7 @@ export class KeyIndex implements Evictable, Parts {
    */
   async #gather(entries: SortedBuffer, first: number, pace: Pace | undefined): Promise<number> {
     const [files, state] = [this.#files, this.#state];
+    const { addRecord } = this.#options;
     const capacity = files.recordsOf(0);
     let [next, recordCount] = [first, 0];
     for (let level = 0; ; level += 1) {

@@ -8,7 +8,6 @@ import {
   Selection,
   type SortedKeys,
 } from "../../storage/sorted-runs/selection.ts";
-import type { PartitionState } from "../state/partition-state.ts";
 import type { StoredKeyFile } from "./key-files.ts";
 import {
   type KeyMatches,
@@ -17,6 +16,7 @@ import {
   UNKNOWN,
   type WaitForIndex,
 } from "./key-query.ts";
+import type { IndexedState } from "./last-record.ts";
 import type { KeyMemory } from "./memory.ts";
 import type { KeyBuffer } from "./newest-keys.ts";
 import { matchesOf, PrefixSearches } from "./prefix-searches.ts";
@@ -51,9 +51,9 @@ export interface Parts {
 export class KeySearch {
   readonly prefixes: PrefixSearches;
   readonly #parts: Parts;
-  readonly #state: PartitionState;
+  readonly #state: IndexedState;
 
-  constructor(parts: Parts, state: PartitionState, memory: KeyMemory, clock: Clock) {
+  constructor(parts: Parts, state: IndexedState, memory: KeyMemory, clock: Clock) {
     this.prefixes = new PrefixSearches(memory, clock);
     this.#parts = parts;
     this.#state = state;

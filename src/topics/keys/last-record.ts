@@ -9,9 +9,21 @@ import type { PartitionReader } from "../reading/reader.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import type { KeyLabel } from "./key-format.ts";
 
+/** What an index needs of its topic's state. */
+export type IndexedState = Pick<
+  PartitionState,
+  | "startOffset"
+  | "nextOffset"
+  | "stableOffset"
+  | "gapEnd"
+  | "transactions"
+  | "settings"
+  | "isReadByKey"
+>;
+
 export interface Source {
   readonly reader: PartitionReader;
-  readonly state: PartitionState;
+  readonly state: IndexedState;
 }
 
 interface Found {

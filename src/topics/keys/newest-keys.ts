@@ -4,7 +4,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
 import type { RecordRun } from "../records/reads.ts";
-import { addRecord } from "./key-format.ts";
+import type { AddRecord } from "./key-format.ts";
 import type { IndexedRange, Removals } from "./removals.ts";
 
 /** The keys of one file, before it is written. */
@@ -35,8 +35,10 @@ export class NewestKeys {
   readonly #buffers: KeyBuffer[] = [];
   readonly #fileRecords: number;
   readonly #removals: Removals;
+  readonly #addRecord: AddRecord;
 
-  constructor(firstOffset: number, fileRecords: number, removals: Removals) {
+  constructor(firstOffset: number, fileRecords: number, removals: Removals, addRecord: AddRecord) {
+    this.#addRecord = addRecord;
     this.firstOffset = firstOffset;
     this.nextOffset = firstOffset;
     this.#fileRecords = fileRecords;
@@ -65,7 +67,7 @@ export class NewestKeys {
     for (let record = 0; record < count; ) {
       const { keys, end } = this.at(first + record);
       for (const last = Math.min(count, end - first); record < last; record += 1)
-        addRecord(keys, bytes, starts[record]!, ends[record]!, first + record);
+        this.#addRecord(keys, bytes, starts[record]!, ends[record]!, first + record);
     }
     this.nextOffset += count;
   }
@@ -73,7 +75,7 @@ export class NewestKeys {
   /** Adds records that were read at {@link nextOffset}. */
   addRun({ bytes, starts, ends, offsets, count, resumeOffset }: RecordRun): void {
     for (let at = 0; at < count; at += 1)
-      addRecord(this.at(offsets[at]!).keys, bytes, starts[at]!, ends[at]!, offsets[at]!);
+      this.#addRecord(this.at(offsets[at]!).keys, bytes, starts[at]!, ends[at]!, offsets[at]!);
     this.nextOffset = resumeOffset;
   }
 

@@ -1,6 +1,6 @@
 import type { Log } from "../../storage/log.ts";
-import type { PartitionState } from "../state/partition-state.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
+import type { IndexedState } from "./last-record.ts";
 
 /** What the log had removed when a part of the index was made. */
 export interface Basis {
@@ -18,10 +18,10 @@ export interface IndexedRange extends Basis {
 
 /** Tells which records the index of a replica should not list. */
 export class Removals {
-  readonly #state: PartitionState;
+  readonly #state: IndexedState;
   readonly #log: Pick<Log, "compacted">;
 
-  constructor(state: PartitionState, log: Pick<Log, "compacted">) {
+  constructor(state: IndexedState, log: Pick<Log, "compacted">) {
     this.#state = state;
     this.#log = log;
   }

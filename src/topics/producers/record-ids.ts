@@ -1,17 +1,27 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { type ByteReader, ByteWriter, MalformedBytesError, readU32 } from "../../base/bytes.ts";
+import {
+  type ByteReader,
+  ByteWriter,
+  MalformedBytesError,
+  readU32,
+  writeU32,
+} from "../../base/bytes.ts";
 import { assert } from "../../base/errors.ts";
 import { firstNotBefore } from "../../base/search.ts";
-import { type BatchAnnotations, ID_HASH_BYTES } from "../records/annotations.ts";
+import { type BatchAnnotations, ID_HASH_BYTES, type IdLookup } from "../records/annotations.ts";
 import type { DeduplicationStatus, DuplicateRecord } from "../records/appends.ts";
 import { RELAY_OWNER } from "../records/id-hashes.ts";
-import { earliestTimeUs, type IdClock } from "./id-clock.ts";
+import { EvictedIds } from "./evicted-ids.ts";
+import { earliestTimeUs, expiryInDoubt, type IdClock } from "./id-clock.ts";
 
-/** The IDs that a topic remembers. Outcomes depend on this number and the next, so they never change. */
+/** The IDs that a table holds. Outcomes depend on this number and the next ones, so they never change. */
 export const RECORD_IDS_MAX = 100_000;
-/** The IDs that a full table evicts at once, so that the cost of choosing them is shared by many appends. */
-const EVICTED_IDS = 10_000;
+const SIZE_MIN = 4;
+/** The part that a full table evicts at once, so that the cost of choosing them is shared by many appends. */
+const EVICTED_PART = 1 / 10;
+/** The newest IDs, which a table with look-ups does not evict. See `IdLookups`. */
+const KEPT_PART = 1 / 4;
 
 const CAPACITY_MIN = 16;
 const HASH_WORDS = ID_HASH_BYTES / 4;
@@ -30,15 +40,25 @@ export interface RememberedId {
   readonly owner: number;
 }
 
+/** The part of an append command that concerns IDs. */
+interface IdBatch extends IdClock {
+  readonly annotations?: BatchAnnotations | undefined;
+  readonly lookup?: IdLookup | undefined;
+}
+
 /**
  * The IDs of a topic's recent records, for deduplication (ADR 54). It is part of the topic's state: the same calls give
  * the same contents on every replica.
  *
  * The IDs are in arrays, in the order of their offsets, with a hash index over them. They expire from the front. When the
- * table is full, it evicts the oldest IDs of the owners that have the most, so a caller that floods the topic loses its
- * own IDs first.
+ * table is full, it evicts the oldest IDs of the owners that have the most, so a caller that floods the topic evicts its
+ * own IDs first. An evicted ID still counts if the leader has found it in its record.
  */
 export class RecordIdTable {
+  /** The IDs at which it is full. */
+  size = RECORD_IDS_MAX;
+  /** Undefined before the first batch with a look-up. Until then, evicted IDs are forgotten. */
+  evicted: EvictedIds | undefined;
   #hashes = new Uint32Array(0);
   /** Invariant: offsets rise and times never fall. */
   #offsets = new Float64Array(0);
@@ -63,16 +83,17 @@ export class RecordIdTable {
   }
 
   get isUnused(): boolean {
-    return this.count === 0 && this.#evictedCount === 0;
+    return this.count === 0 && this.#evictedCount === 0 && this.evicted === undefined;
   }
 
-  status(nowUs: number, windowMs: number): DeduplicationStatus {
+  status(nowUs: number, windowMs: number): DeduplicationStatus | undefined {
+    if (this.count === 0 && this.#evictedCount === 0) return undefined;
     const sinceUs = nowUs - windowMs * 1_000;
-    const isShortened = this.#evictedCount > 0 && this.#evictedTimeUs >= sinceUs;
+    const isShortened = !this.evicted && this.#evictedCount > 0 && this.#evictedTimeUs >= sinceUs;
     const shortenedMs = Math.max(0, Math.floor((nowUs - this.#evictedTimeUs) / 1_000));
     return {
       ids: this.#end - this.#firstSince(sinceUs),
-      idsMax: RECORD_IDS_MAX,
+      idsMax: this.size,
       evictedIds: this.#evictedCount,
       shortenedWindowMs: isShortened ? shortenedMs : undefined,
     };
@@ -85,22 +106,40 @@ export class RecordIdTable {
     return at < this.#first ? undefined : this.#at(at);
   }
 
+  /** Sets the size, and keeps track of evicted IDs from now on. Only the first call has an effect. */
+  beginLookups(size: number, nextOffset: number): void {
+    if (this.evicted !== undefined) return;
+    this.size = fittingSize(size);
+    // Of earlier evictions, it is not known which IDs were freed.
+    const at = this.#evictedCount === 0 ? this.#first : this.#firstSince(this.#evictedTimeUs + 1);
+    this.evicted = new EvictedIds(at < this.#end ? this.#offsets[at]! : nextOffset);
+  }
+
+  /** How many of the newest IDs are safe from eviction. @param size that of {@link beginLookups}, if it is yet to be called */
+  keptCountFor(size: number): number {
+    return Math.floor(KEPT_PART * (this.evicted === undefined ? size : this.size));
+  }
+
+  /** Whether the batch may repeat an evicted ID that its look-up has not seen. */
+  isOutdated({ annotations, lookup }: IdBatch): boolean {
+    if (annotations === undefined || annotations.ids.length === 0) return false;
+    return (lookup?.endOffset ?? 0) < (this.evicted?.endOffset ?? 0);
+  }
+
   /**
    * The records of a batch that repeat an ID from before `firstOffset`, or one of the same batch. It changes nothing. IDs
    * from `firstOffset` on are ignored, so the result is the same after the batch has been appended there.
-   * @param isExpired tells by its time whether an ID that {@link expire} has kept is ignored too
    */
-  duplicatesIn(
-    ids: BatchAnnotations["ids"],
-    firstOffset: number,
-    isExpired?: (timeUs: number) => boolean,
-  ): DuplicateRecord[] {
+  duplicatesIn(batch: IdBatch, firstOffset: number, windowMs: number): DuplicateRecord[] {
+    const ids = batch.annotations?.ids ?? [];
+    const isExpired = expiryInDoubt(batch, windowMs);
+    const evicted = this.#evictedIn(batch, earliestTimeUs(batch) - windowMs * 1_000);
     const duplicates: DuplicateRecord[] = [];
     const inBatch = new Map<string, number>();
     for (const { index, hash } of ids) {
-      const found = this.find(hash);
+      const found = this.find(hash) ?? evicted?.get(index);
       const known = found === undefined || isExpired?.(found.timeUs) ? firstOffset : found.offset;
-      const name = ids.length === 1 ? "" : String.fromCharCode(...hash);
+      const name = ids.length === 1 ? "" : Reflect.apply(String.fromCharCode, undefined, hash);
       const offset = known < firstOffset ? known : inBatch.get(name);
       if (offset === undefined) inBatch.set(name, firstOffset + index - duplicates.length);
       else duplicates.push({ index, offset });
@@ -108,12 +147,28 @@ export class RecordIdTable {
     return duplicates;
   }
 
+  /** By index in the batch, the records of its look-up whose IDs are evicted, and still count. */
+  #evictedIn({ annotations, lookup }: IdBatch, sinceUs: number) {
+    if (lookup === undefined || lookup.found.length === 0) return undefined;
+    // A cancellation does not free the ID of a relay, but the owner of an evicted ID is not known.
+    const isRelay = (annotations?.owner ?? 0) >= RELAY_OWNER;
+    const counts = (offset: number) =>
+      this.#isEvicted(offset) && (isRelay || !this.evicted?.isFreed(offset));
+    const found = lookup.found.filter(({ offset, timeUs }) => timeUs >= sinceUs && counts(offset));
+    return new Map(found.map((one) => [one.index, one]));
+  }
+
+  /** Whether the record's ID, if it has one, was evicted. */
+  #isEvicted(offset: number): boolean {
+    return this.evicted?.covers(offset) === true && this.#entryOf(offset) < 0;
+  }
+
   /** Remembers an ID whose offset is above all others. It hides an earlier one with the same hash, as a restore may find. */
   add(hash: Uint8Array, { offset, timeUs, owner }: RememberedId): void {
-    if (this.count === RECORD_IDS_MAX) this.#evict();
+    if (this.count >= this.size) this.#evict();
     else if (this.#end === this.#offsets.length) this.#rebuild(() => true);
     const at = this.#end;
-    assert(this.count < RECORD_IDS_MAX, "A full table of record IDs has evicted none");
+    assert(this.count < this.size, "A full table of record IDs has evicted none");
     // A typed array ignores a write beyond its end.
     assert(at < this.#offsets.length, "The table of record IDs has no room at position %s", at);
     for (let word = 0; word < HASH_WORDS; word += 1) {
@@ -149,8 +204,18 @@ export class RecordIdTable {
     }
   }
 
+  /** It is also true for a record without an ID among evicted ones. */
   hasAt(offset: number): boolean {
+    if (this.#isEvicted(offset)) return !this.evicted?.isFreed(offset);
     return this.#positionOf(offset) >= 0;
+  }
+
+  /** Hot. Copies the hash of the ID of the record at `offset`. @returns false if the table has none */
+  copyHashAt(offset: number, hash: Uint8Array): boolean {
+    const at = this.#positionOf(offset);
+    for (let word = 0; at >= 0 && word < HASH_WORDS; word += 1)
+      writeU32(hash, 4 * word, this.#hashes[at * HASH_WORDS + word]!);
+    return at >= 0;
   }
 
   /** Whether the record at `offset` has an ID that a relay has generated. */
@@ -160,6 +225,7 @@ export class RecordIdTable {
 
   /** Forgets the ID of the record at `offset`. Its entry remains until it expires, with a hash of zeros that no ID has. */
   forgetAt(offset: number): void {
+    if (this.#isEvicted(offset)) this.evicted?.free([offset]);
     const last = this.#positionOf(offset);
     if (last < 0) return;
     const hashes = this.#hashes;
@@ -174,9 +240,18 @@ export class RecordIdTable {
 
   /** The position of the ID of the record at `offset`, or -1 if it has none or it was forgotten. */
   #positionOf(offset: number): number {
+    const at = this.#entryOf(offset);
+    return at < 0 || this.#isForgotten(at) ? -1 : at;
+  }
+
+  /** As {@link #positionOf}, also for a forgotten ID. */
+  #entryOf(offset: number): number {
     const at = firstNotBefore(this.#first, this.#end, (one) => this.#offsets[one]! < offset);
-    const isFound = at < this.#end && this.#offsets[at] === offset;
-    return isFound && this.#hashAt(at).some((word) => word !== 0) ? at : -1;
+    return at < this.#end && this.#offsets[at] === offset ? at : -1;
+  }
+
+  #isForgotten(at: number): boolean {
+    return this.#hashes[at * HASH_WORDS] === 0 && this.#hashAt(at).every((word) => word === 0);
   }
 
   #hashAt(at: number): Uint32Array {
@@ -186,8 +261,10 @@ export class RecordIdTable {
   /** Forgets the IDs that are older than the window, whichever time is right. */
   expire(clock: IdClock, windowMs: number): void {
     const sinceUs = earliestTimeUs(clock) - windowMs * 1_000;
+    this.evicted?.expire(sinceUs);
     if (this.count === 0 || this.#timesUs[this.#first]! >= sinceUs) return;
     this.#first = this.#firstSince(sinceUs);
+    this.evicted?.expireBefore(this.#offsets[this.#first - 1]! + 1);
     if (8 * this.count < this.#offsets.length) this.#rebuild(() => true);
   }
 
@@ -195,6 +272,7 @@ export class RecordIdTable {
   resetTime(nowUs: number): void {
     this.#timesUs.fill(nowUs, this.#firstSince(nowUs), this.#end);
     this.#evictedTimeUs = Math.min(this.#evictedTimeUs, nowUs);
+    this.evicted?.resetTime(nowUs);
   }
 
   /**
@@ -203,6 +281,7 @@ export class RecordIdTable {
    */
   restored(endOffset: number, restored: RecordIdTable): void {
     this.#rebuild((at) => this.#offsets[at]! < endOffset);
+    this.evicted?.restored(endOffset);
     for (let at = restored.#first; at < restored.#end; at += 1) {
       const id = restored.#at(at);
       if (id.offset < endOffset) continue;
@@ -212,12 +291,13 @@ export class RecordIdTable {
     // There were more later IDs than a table holds.
     this.#evictedCount = Math.max(this.#evictedCount, restored.#evictedCount);
     this.#evictedTimeUs = Math.max(this.#evictedTimeUs, restored.#evictedTimeUs);
+    this.evicted?.add(restored.#at(restored.#first).offset, restored.#evictedTimeUs);
   }
 
   /**
    * Bytes: `[evicted count varint][append time of the newest evicted ID varint][count varint]`, then for each ID
    * `[hash: 16 bytes][offset varint][append time varint][owner + 1 varint, or 0 for that of the previous ID]`. Offsets and
-   * times are differences from those of the previous ID.
+   * times are differences from those of the previous ID. After the first look-up, `[size varint][EvictedIds]` follow.
    */
   encode(writer: ByteWriter): void {
     writer.varint(this.#evictedCount).varint(this.#evictedTimeUs).varint(this.count);
@@ -230,6 +310,7 @@ export class RecordIdTable {
         .varint(id.owner === previous.owner ? 0 : id.owner + 1);
       previous = id;
     }
+    this.evicted?.encode(writer.varint(this.size));
   }
 
   /** @throws MalformedBytesError */
@@ -252,6 +333,9 @@ export class RecordIdTable {
       previous = { offset, timeUs, owner: owner === 0 ? previous.owner : owner - 1 };
       table.add(hash, previous);
     }
+    if (reader.remaining === 0) return table;
+    table.size = fittingSize(reader.varint());
+    table.evicted = EvictedIds.decode(reader);
     return table;
   }
 
@@ -276,16 +360,20 @@ export class RecordIdTable {
   }
 
   #evict(): void {
+    const { size, evicted } = this;
+    const evictedCount = this.count - size + Math.ceil(EVICTED_PART * size);
+    const end = this.#end - (evicted === undefined ? 0 : this.keptCountFor(size));
     const counts = new Map<number, number>();
-    for (const owner of this.#owners.subarray(this.#first, this.#end)) {
+    for (const owner of this.#owners.subarray(this.#first, end)) {
       counts.set(owner, (counts.get(owner) ?? 0) + 1);
     }
     const sizes = [...counts.values()];
     const excessOver = (share: number) =>
-      sizes.reduce((sum, size) => sum + Math.max(0, size - share), 0);
+      sizes.reduce((sum, owned) => sum + Math.max(0, owned - share), 0);
     // The most that each owner can keep if enough IDs are to be evicted.
-    const share = firstNotBefore(0, RECORD_IDS_MAX, (size) => excessOver(size + 1) >= EVICTED_IDS);
-    let left = EVICTED_IDS;
+    const share = firstNotBefore(0, RECORD_IDS_MAX, (kept) => excessOver(kept + 1) >= evictedCount);
+    let [left, endOffset] = [evictedCount, 0];
+    const freed: number[] = [];
     this.#rebuild((at) => {
       const owner = this.#owners[at]!;
       const count = left === 0 ? 0 : (counts.get(owner) ?? 0);
@@ -293,16 +381,20 @@ export class RecordIdTable {
       counts.set(owner, count - 1);
       left -= 1;
       this.#evictedTimeUs = Math.max(this.#evictedTimeUs, this.#timesUs[at]!);
+      endOffset = Math.max(endOffset, this.#offsets[at]! + 1);
+      if (this.#isForgotten(at)) freed.push(this.#offsets[at]!);
       return false;
     });
     assert(left === 0, "An eviction has removed %s record IDs too few", left);
-    this.#evictedCount += EVICTED_IDS;
+    this.#evictedCount += evictedCount;
+    evicted?.add(endOffset, this.#evictedTimeUs);
+    evicted?.free(freed);
   }
 
   /** Moves the IDs that are kept to the front of arrays with room for more. `keeps` is called in order, once for each. */
   #rebuild(keeps: (at: number) => boolean): void {
     const wanted = Math.max(2 * this.count, CAPACITY_MIN);
-    const capacity = Math.min(wanted, RECORD_IDS_MAX + EVICTED_IDS);
+    const capacity = Math.min(wanted, RECORD_IDS_MAX + EVICTED_PART * RECORD_IDS_MAX);
     const hashes = new Uint32Array(capacity * HASH_WORDS);
     const offsets = new Float64Array(capacity);
     const timesUs = new Float64Array(capacity);
@@ -335,7 +427,8 @@ export class RecordIdTable {
 
   /** The slot that has the hash at `start` of `words`, or else the free slot in which it belongs. */
   #slotOf(words: Uint32Array, start: number): number {
-    const [hashes, slots] = [this.#hashes, this.#slots];
+    const hashes = this.#hashes;
+    const slots = this.#slots;
     // Multiply-shift hashing.
     let mixed = 0;
     for (let word = 0; word < HASH_WORDS; word += 1) {
@@ -350,6 +443,10 @@ export class RecordIdTable {
     }
     return slot;
   }
+}
+
+function fittingSize(size: number): number {
+  return Math.min(Math.max(size, SIZE_MIN), RECORD_IDS_MAX);
 }
 
 /** Moves the last `count` items to the front. */

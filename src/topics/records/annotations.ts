@@ -21,6 +21,22 @@ export const BATCH_ANNOTATIONS = struct({
 
 export type BatchAnnotations = Decoded<typeof BATCH_ANNOTATIONS>;
 
+const FOUND_ID = struct({ index: INTEGER, offset: INTEGER, timeUs: INTEGER });
+
+/** The record at `offset` has the ID of the one at `index` of a batch. */
+export type FoundId = Decoded<typeof FOUND_ID>;
+
+/** What the leader knew about the IDs of a batch before it proposed it. See `IdLookups`. */
+export const ID_LOOKUP = struct({
+  /** The first look-up of a topic sets the size of its table, so that all replicas have the same. */
+  tableSize: INTEGER,
+  /** `found` has the last record below this offset for each ID. That ID may have expired, or have been freed. */
+  endOffset: INTEGER,
+  found: listOf(FOUND_ID),
+});
+
+export type IdLookup = Decoded<typeof ID_LOOKUP>;
+
 interface Indexed {
   readonly index: number;
 }

@@ -48,6 +48,6 @@ export interface DeduplicationStatus {
   readonly ids: number;
   readonly idsMax: number;
   readonly evictedIds: number;
-  /** Undefined while no ID within the configured window has been evicted. */
+  /** Set only while evicted IDs are forgotten, as they are below feature level 25. */
   readonly shortenedWindowMs: number | undefined;
 }

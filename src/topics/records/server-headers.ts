@@ -93,10 +93,15 @@ const ID_HEADER_NAME = encodeText(ID_HEADER);
 export function* storedIdsOf(records: RecordSpans): Generator<BatchAnnotations["ids"][number]> {
   const { bytes, starts, ends, count } = records;
   for (let index = 0; index < count; index += 1) {
-    const [start, end] = [starts[index], ends[index]];
-    const id = headerOf(bytes, ID_HEADER_NAME, start, end);
-    if (id !== undefined) yield { index, hash: hashOfId(bytes.subarray(start, end), id) };
+    const hash = storedIdOf(bytes, starts[index], ends[index]);
+    if (hash !== undefined) yield { index, hash };
   }
+}
+
+/** The hash of the ID of the stored record in [start, end), if it has one. */
+export function storedIdOf(bytes: Uint8Array, start?: number, end?: number) {
+  const id = headerOf(bytes, ID_HEADER_NAME, start, end);
+  return id && hashOfId(bytes.subarray(start, end), id);
 }
 
 /** Room for the headers of typical options. The buffer grows if they are larger. */

@@ -40,7 +40,9 @@ import { AbortedEraser } from "../erasure/aborted-eraser.ts";
 import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
 import { ConflictWindow } from "../keys/conflict-window.ts";
+import { IdIndex } from "../keys/id-index.ts";
 import type { KeyFiles } from "../keys/key-files.ts";
+import { addRecord } from "../keys/key-format.ts";
 import { KeyIndex } from "../keys/key-index.ts";
 import { Tombstones } from "../keys/tombstones.ts";
 import { PartitionReader, type StoredPartition } from "../reading/reader.ts";
@@ -140,6 +142,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly changes = new PartitionChanges();
   readonly cutHooks = new CutHooks();
   readonly keys: KeyIndex;
+  /** Undefined until the topic has record IDs. */
+  idIndex: IdIndex | undefined;
   readonly tombstones: Tombstones;
   readonly erased: ErasedFilter;
   readonly keyEraser: KeyEraser;
@@ -186,6 +190,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       files: keyFiles,
       reader: this.unfiltered,
       state,
+      addRecord,
       onFirstRead: options.onFirstKeyRead,
       hasErasedRecords: () => this.erased.isActive,
     });
@@ -203,6 +208,25 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.sizes = new SizeMeter(options);
     this.#savedCompacted = log.compacted;
     this.effectiveSettings = this.#configure();
+    this.#followIds();
+  }
+
+  get indexes(): readonly KeyIndex[] {
+    return this.idIndex === undefined ? [this.keys] : [this.keys, this.idIndex.index];
+  }
+
+  #followIds(): void {
+    if (this.idIndex !== undefined) this.idIndex.followState();
+    else if (this.state.ids.evicted !== undefined) {
+      const files = this.#options.keyFiles.ofKind("ids");
+      const { log, clock, state } = this.#options;
+      this.idIndex = new IdIndex({ files, log, clock, state, reader: this.unfiltered });
+    }
+  }
+
+  /** Forgets all that the indexes have, because they may lack records. */
+  async discardIndexes(): Promise<void> {
+    await Promise.all(this.indexes.map((index) => index.discard()));
   }
 
   get status(): PartitionStatus {
@@ -302,6 +326,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       : undefined;
     if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
+    this.#followIds();
     this.fingerprints.afterEntry(index, outcomes);
     this.#wakeReaders();
     this.onApplied?.();
@@ -345,6 +370,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     for (const part of parts) this.#write(part, raftIndex, part === last, held);
     for (const part of parts) {
       this.keys.appended(part, part.firstOffset);
+      this.idIndex?.index.appended(part, part.firstOffset);
       this.conflicts.add(part);
     }
     this.conflicts.dropOld();
@@ -592,7 +618,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (!(await this.#options.repair?.quarantineGaps(piece))) return;
     // These keys were collected without the missing records.
     this.conflicts.evict();
-    await this.keys.discard();
+    await this.discardIndexes();
   }
 
   get quarantine(): Log["quarantine"] {
@@ -660,7 +686,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#times.clear();
     this.sizes.reset();
     this.#recent.clear();
-    this.keys.reset();
+    for (const index of this.indexes) index.reset();
+    this.#followIds();
     this.keys.followState();
     this.conflicts.evict();
     this.#wakeReaders();
@@ -704,12 +731,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     }
     await this.#log.trimBefore(toOffset(Math.min(offset, this.#received.deletableEnd)));
     await this.keys.freeBefore(offset);
+    await this.idIndex?.index.freeBefore(this.idIndex.startOffset);
   }
 
   async close({ discard = false }: { readonly discard?: boolean } = {}): Promise<void> {
     this.#recent.clear();
     this.#options.repair?.close();
-    await this.keys.close();
+    await Promise.all(this.indexes.map((index) => index.close()));
     await this.#log.close({ discardPending: discard });
   }
 

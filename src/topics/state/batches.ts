@@ -22,6 +22,8 @@ import {
   BATCH_ANNOTATIONS,
   type BatchAnnotations,
   checkAnnotations,
+  ID_LOOKUP,
+  type IdLookup,
 } from "../records/annotations.ts";
 import type { KafkaProducerBatch, ProducerBatch } from "../records/appends.ts";
 import { NO_PLACES } from "../records/runs.ts";
@@ -30,6 +32,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [254 u8][look-up of its record IDs: see ID_LOOKUP]?
  *     [255 u8][transaction: see ENLISTMENT]?
  *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
  *     16 unchanged keys, 32 annotations, 64 Kafka's producer, 128 stored batch]
@@ -55,6 +58,9 @@ const HAS_STORED_BATCH = 128;
 /** It has no bit in the entry. A byte that is not a valid set of conditions introduces the transaction instead. */
 const HAS_TRANSACTION = 256;
 const TRANSACTION_PREFIX = 255;
+/** It is introduced in the same way. */
+const HAS_LOOKUP = 512;
+const LOOKUP_PREFIX = 254;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -66,7 +72,9 @@ export const CONDITIONS_OF_KAFKA = CONDITIONS_OF_ANNOTATIONS | HAS_KAFKA_PRODUCE
 /** The conditions that are allowed in entries of kind 27. */
 export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 /** The conditions that are allowed in entries of kind 28. */
-export const CONDITIONS_ALL = CONDITIONS_OF_STORED | HAS_TRANSACTION;
+export const CONDITIONS_OF_TRANSACTIONS = CONDITIONS_OF_STORED | HAS_TRANSACTION;
+/** The conditions that are allowed in entries of kind 48. */
+export const CONDITIONS_ALL = CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP;
 
 const NO_CONDITIONS = Uint8Array.of(0);
 
@@ -82,6 +90,8 @@ interface AppendConditions {
   readonly unchanged?: UnchangedHashes | undefined;
   /** Absent if the server has added no headers to the records. */
   readonly annotations?: BatchAnnotations | undefined;
+  /** Only a batch with record IDs has one. */
+  readonly lookup?: IdLookup | undefined;
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
   /** The entry has this instead of the records. Such a batch has no annotations. */
   readonly stored?: StoredBatch | undefined;
@@ -187,7 +197,7 @@ function writeRecords(target: Uint8Array, start: number, records: RecordSpans): 
 function encodeConditions(batch: AppendConditions): Uint8Array {
   const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, annotations } =
     batch;
-  const { kafkaProducer, stored, transaction } = batch;
+  const { kafkaProducer, stored, transaction, lookup } = batch;
   const conditions =
     (expectedNextOffset === undefined ? 0 : HAS_EXPECTED_OFFSET) |
     (producer === undefined ? 0 : HAS_PRODUCER) |
@@ -199,6 +209,7 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (stored === undefined ? 0 : HAS_STORED_BATCH);
   if (conditions === 0 && transaction === undefined) return NO_CONDITIONS;
   const writer = new ByteWriter();
+  if (lookup !== undefined) ID_LOOKUP.write(writer.u8(LOOKUP_PREFIX), lookup);
   if (transaction !== undefined) ENLISTMENT.write(writer.u8(TRANSACTION_PREFIX), transaction);
   writer.u8(conditions);
   if (expectedNextOffset !== undefined) writer.varint(expectedNextOffset);
@@ -270,7 +281,8 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
-    const transaction = this.#conditions & HAS_TRANSACTION ? this.#transaction() : undefined;
+    const lookup = this.#prefixed(HAS_LOOKUP, LOOKUP_PREFIX, ID_LOOKUP);
+    const transaction = this.#prefixed(HAS_TRANSACTION, TRANSACTION_PREFIX, ENLISTMENT);
     const conditions = this.#byte();
     if ((conditions & ~this.#conditions) !== 0) {
       throw new MalformedBytesError(`An append has the unknown conditions ${conditions}`);
@@ -297,6 +309,7 @@ export class BatchReader {
       fencingScope,
       unchanged,
       annotations,
+      lookup,
       kafkaProducer,
       stored,
       transaction,
@@ -366,10 +379,11 @@ export class BatchReader {
     throw new MalformedBytesError("An append has a stored batch that is not a producer's");
   }
 
-  #transaction(): Enlistment | undefined {
-    if (this.#bytes[this.#varint.next] !== TRANSACTION_PREFIX) return undefined;
+  #prefixed<T>(condition: number, prefix: number, codec: Codec<T>): T | undefined {
+    if (!(this.#conditions & condition) || this.#bytes[this.#varint.next] !== prefix)
+      return undefined;
     this.#varint.next += 1;
-    return this.#decode(ENLISTMENT);
+    return this.#decode(codec);
   }
 
   #decode<T>(codec: Codec<T>): T {

@@ -42,6 +42,7 @@ import {
   CONDITIONS_OF_KAFKA,
   CONDITIONS_OF_KEYS,
   CONDITIONS_OF_STORED,
+  CONDITIONS_OF_TRANSACTIONS,
   encodeBatches,
 } from "./batches.ts";
 import { RECORD_SIZES } from "./record-sizes.ts";
@@ -59,7 +60,7 @@ import { RECORD_SIZES } from "./record-sizes.ts";
  *     7 appends   as kind 5, with 1 batch or more, and with the conditions 8 and 16
  *     8 groups    [leader's monotonic clock, ms: varint][command count varint]
  *                 [appends before it varint][length varint][command: see writeGroupCommand] per command
- *                 [entry of kind 1, 5, 7, 15, 17, 27 or 28]? with the appends, if there are any
+ *                 [entry of kind 1, 5, 7, 15, 17, 27, 28 or 48]? with the appends, if there are any
  *                 From feature level 15 on, a command may also be [64 u8][see TRANSACTION_COMMAND]
  *    15 appends   as kind 7, and with annotations (32), from feature level 9 on
  *    17 appends   as kind 15, and with Kafka's producers (64), from feature level 10 on
@@ -67,6 +68,7 @@ import { RECORD_SIZES } from "./record-sizes.ts";
  *                 [entry of another kind], from feature level 12 on
  *    27 appends   as kind 17, and with stored batches (128), whose records are not in the count, from feature level 13 on
  *    28 appends   as kind 27, and with transactions, from feature level 15 on
+ *    48 appends   as kind 28, and with look-ups of record IDs, from feature level 25 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -88,6 +90,7 @@ const KIND_KAFKA_APPENDS = 17;
 const KIND_CLOCK_IN_DOUBT = 24;
 const KIND_STORED_APPENDS = 27;
 const KIND_TRANSACTIONAL_APPENDS = 28;
+const KIND_LOOKED_UP_APPENDS = 48;
 
 /** No command of a consumer group begins with this byte. */
 const TRANSACTION_PREFIX = 64;
@@ -102,7 +105,8 @@ const CONDITIONS_BY_KIND: Readonly<Record<number, number>> = {
   [KIND_ANNOTATED_APPENDS]: CONDITIONS_OF_ANNOTATIONS,
   [KIND_KAFKA_APPENDS]: CONDITIONS_OF_KAFKA,
   [KIND_STORED_APPENDS]: CONDITIONS_OF_STORED,
-  [KIND_TRANSACTIONAL_APPENDS]: CONDITIONS_ALL,
+  [KIND_TRANSACTIONAL_APPENDS]: CONDITIONS_OF_TRANSACTIONS,
+  [KIND_LOOKED_UP_APPENDS]: CONDITIONS_ALL,
 };
 
 const SETTING_NAMES: Codec<readonly StoredSettingName[]> = {
@@ -249,7 +253,7 @@ interface TransactionChange {
 }
 
 /** A batch as its caller hands it over. */
-interface ProposedAppend extends AppendBatch {
+export interface ProposedAppend extends AppendBatch {
   readonly kind: "append";
 }
 
@@ -454,6 +458,7 @@ function kindOfAppends(batches: readonly ProposedAppend[]): number {
 }
 
 function kindOfAppend(batch: ProposedAppend): number {
+  if (batch.lookup !== undefined) return KIND_LOOKED_UP_APPENDS;
   if (batch.transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
   if (batch.stored !== undefined) return KIND_STORED_APPENDS;
   if (batch.kafkaProducer !== undefined) return KIND_KAFKA_APPENDS;

@@ -16,6 +16,8 @@ export function refusalOfCommand(
 
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
+  if (archived.ids.evicted !== undefined)
+    needLevel(hasLevel, LEVELS.idLookups, "restore a topic with these record IDs");
   if (hasLevel(LEVELS.keptJobs)) return;
   if ([...archived.groups.all()].some(({ state }) => state.save().sections?.rewind !== undefined))
     needLevel(hasLevel, LEVELS.keptJobs, "restore a topic with these consumer groups");

@@ -14,10 +14,11 @@ import type { GroupCommand } from "../groups/commands.ts";
 import type { JobEffects, RecentRequests } from "../groups/jobs/commands.ts";
 import type { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
 import type { GroupOutcome, GroupTable, LeaderClock } from "../groups/table.ts";
-import { expiryInDoubt, latestTimeUs } from "../producers/id-clock.ts";
+import { latestTimeUs } from "../producers/id-clock.ts";
 import { KafkaProducerTable, refusalOfPlainBatch } from "../producers/kafka-producers.ts";
 import { clientIdOf } from "../producers/producer-owners.ts";
 import { type AppendedBatch, ProducerTable } from "../producers/producers.ts";
+import type { RecordIdTable } from "../producers/record-ids.ts";
 import { forEachAppended } from "../records/annotations.ts";
 import type { DeduplicationStatus, DuplicateRecord, ProducerBatch } from "../records/appends.ts";
 import type { KeyHash } from "../records/key-hash.ts";
@@ -284,11 +285,13 @@ export class PartitionState {
     return this.#data.producers.highestEpoch;
   }
 
+  get ids(): RecordIdTable {
+    return this.#data.ids;
+  }
+
   /** Undefined if the topic has no record IDs and has evicted none. */
   deduplicationAt(nowUs: number): DeduplicationStatus | undefined {
-    return this.#data.ids.isUnused
-      ? undefined
-      : this.#data.ids.status(nowUs, idWindowMsOf(this.#data.settings));
+    return this.#data.ids.status(nowUs, idWindowMsOf(this.#data.settings));
   }
 
   /** 0 if the topic has no record IDs. */
@@ -569,6 +572,8 @@ export class PartitionState {
       command.annotations &&
       refusalOfIds(data.staged, command.annotations, transaction !== undefined);
     if (ofIds !== undefined) return ofIds;
+    // The service retries after this reason, and the leader then looks the IDs up again.
+    if (data.ids.isOutdated(command)) return refuse("NOT_LEADER", {});
     const duplicates = this.#duplicatesIn(command, data.nextOffset);
     if (duplicates?.length === recordCount) return this.#acceptRepeat(command, duplicates);
     const refusal = this.#refusal(command, keys) ?? this.#refuseDelays(command, duplicates);
@@ -585,10 +590,9 @@ export class PartitionState {
   }
 
   #duplicatesIn(command: AppendCommand, firstOffset: number): DuplicateRecord[] | undefined {
-    const { annotations } = command;
-    if (annotations === undefined) return undefined;
-    const isExpired = expiryInDoubt(command, idWindowMsOf(this.#data.settings));
-    const duplicates = this.#data.ids.duplicatesIn(annotations.ids, firstOffset, isExpired);
+    if (command.annotations === undefined) return undefined;
+    const { ids, settings } = this.#data;
+    const duplicates = ids.duplicatesIn(command, firstOffset, idWindowMsOf(settings));
     return duplicates.length === 0 ? undefined : duplicates;
   }
 
@@ -685,6 +689,7 @@ export class PartitionState {
     };
     if (annotations === undefined) return outcome;
     const timeUs = Math.max(appendTimeUs, latestTimeUs(command));
+    if (command.lookup !== undefined) data.ids.beginLookups(command.lookup.tableSize, firstOffset);
     if (command.transaction === undefined) {
       forEachAppended(annotations.ids, firstOffset, duplicates, ({ hash }, offset) =>
         data.ids.add(hash, { offset, timeUs, owner: annotations.owner }),
@@ -704,9 +709,11 @@ export class PartitionState {
 
   /** Acknowledges a batch whose records all repeat an ID. It uses up its sequence number, and raises the fencing token. */
   #acceptRepeat(command: AppendCommand, duplicates: DuplicateRecord[]): AppendedOutcome {
-    const { producer, annotations } = command;
+    const { producer, annotations, lookup } = command;
     const [first] = annotations?.ids ?? [];
-    const appendTimeUs = (first && this.#data.ids.find(first.hash))?.timeUs ?? 0;
+    const remembered = first && this.#data.ids.find(first.hash);
+    const appendTimeUs =
+      (remembered ?? lookup?.found.find(({ index }) => index === 0))?.timeUs ?? 0;
     const answer = { firstOffset: this.#data.nextOffset, recordCount: 0, appendTimeUs };
     if (this.#fenced(command) === undefined) this.#useToken(command);
     if (producer !== undefined) this.#data.producers.appended(producer, answer);

@@ -32,7 +32,7 @@ function fakeTopic(options: {
     checkpointer: { isStopped: false },
     machine: {
       state: { startOffset: options.startOffset ?? 0, nextOffset: options.segments * 10 },
-      keys: { async scrub() {} },
+      indexes: [],
       scrubFiles: async () => undefined,
       segments: () =>
         Array.from({ length: options.segments }, (_, at) => ({

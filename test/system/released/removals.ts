@@ -11,6 +11,10 @@ export const DEPRECATED_NAMES = "Deprecated names are removed.";
 export const REMOVALS: readonly Removal[] = [
   { lines: /^proglog group (aside|skip) /, upgradeNote: DEPRECATED_NAMES },
   {
+    lines: /^metric proglog_deduplication_shortened_topics /,
+    upgradeNote: "Record IDs hold for their whole window.",
+  },
+  {
     lines: /max-aside-records|continue-past-aside|deletion-retention/,
     upgradeNote: DEPRECATED_NAMES,
   },

@@ -208,13 +208,13 @@ test("a caller that floods a topic evicts only its own IDs, and the status says 
   for (let number = 0; number < RECORD_IDS_MAX; number += 1)
     add(number, number < 500 ? number : 999);
   const windowMs = 1_000_000;
-  assert.equal(table.status(200e6, windowMs).shortenedWindowMs, undefined);
+  assert.equal(table.status(200e6, windowMs)?.shortenedWindowMs, undefined);
   add(RECORD_IDS_MAX, 999);
   const found = [0, 499, 500, 10_499, 10_500].map((number) => table.find(sha(number))?.offset);
   assert.deepEqual(found, [0, 499, undefined, undefined, 10_500]);
   const status = { ids: 90_001, idsMax: RECORD_IDS_MAX, evictedIds: 10_000 };
   assert.deepEqual(table.status(200e6, windowMs), { ...status, shortenedWindowMs: 189_501 });
-  assert.equal(table.status(1_011e6, windowMs).shortenedWindowMs, undefined);
+  assert.equal(table.status(1_011e6, windowMs)?.shortenedWindowMs, undefined);
   assert.ok(bytesOf(table).length < 21 * status.ids);
 });
 

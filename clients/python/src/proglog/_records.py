@@ -45,7 +45,7 @@ class NewRecord:
         key: Identifies the entity that the record belongs to. The records of a key stay in order.
         headers: A mapping, or pairs of name and value, in which a name can occur more than once.
         id: If the topic has had a record with this key and ID within its deduplication window,
-            this one is not appended. The window covers at most 100,000 IDs per partition.
+            this one is not appended.
         delay: Consumer groups receive the record only after this time. Reads return it at once.
         not_before: Like `delay`, but a point in time on the server's clock.
     """

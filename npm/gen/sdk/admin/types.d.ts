@@ -94,7 +94,7 @@ export interface LogStatus {
     readonly nextOffset: number;
     readonly diskBytes: number;
     readonly lastAppendTime: Date | undefined;
-    /** Set while the topic has so many IDs that it remembers them for less than `deduplicationWindow`, in milliseconds. */
+    /** Set only below feature level 25, while the topic remembers IDs for less than `deduplicationWindow`, in milliseconds. */
     readonly shortenedDeduplicationWindow: number | undefined;
     /** Present if the topic has `eraseDeletedKeys`, or an erasure is unfinished. */
     readonly keyErasure?: KeyErasure;

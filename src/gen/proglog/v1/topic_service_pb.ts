@@ -188,8 +188,7 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
 
   /**
    * How long the topic remembers the ID of a record (RecordOptions.id), measured from its
-   * append time: 1 s to 100,000 days. The default is 24 h. A partition remembers at most
-   * 100,000 IDs, and TopicStatus.deduplication reports when that shortens the window.
+   * append time: 1 s to 100,000 days. The default is 24 h.
    *
    * @generated from field: google.protobuf.Duration deduplication_window = 17;
    */
@@ -587,30 +586,30 @@ export const DamagedRangeSchema: GenMessage<DamagedRange> = /*@__PURE__*/
  */
 export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
   /**
-   * Number of IDs within the window.
+   * Number of IDs within the window that are in memory.
    *
    * @generated from field: uint64 ids = 1;
    */
   ids: bigint;
 
   /**
-   * Number of IDs at which the topic evicts the oldest IDs of the callers that have the
-   * most.
+   * Number of IDs at which the topic evicts old ones from memory. It then finds them
+   * through an index of their records.
    *
    * @generated from field: uint64 max_ids = 2;
    */
   maxIds: bigint;
 
   /**
-   * Number of IDs that were evicted before the end of their window.
+   * Number of IDs that were evicted from memory before the end of their window.
    *
    * @generated from field: uint64 evicted_ids = 3;
    */
   evictedIds: bigint;
 
   /**
-   * Set while evictions make the window shorter than `deduplication_window`. Every ID that
-   * was appended within this time is still remembered.
+   * Set only below feature level 25, where evicted IDs are forgotten. Every ID that was
+   * appended within this time is still remembered.
    *
    * @generated from field: google.protobuf.Duration shortened_window = 4;
    */

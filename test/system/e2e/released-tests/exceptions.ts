@@ -24,6 +24,13 @@ const ANY_PREFIX = {
 };
 
 export const EXCEPTIONS: readonly Exception[] = [
+  {
+    version: "0.21.0",
+    upgradeNote: "Record IDs hold for their whole window.",
+    file: "test/cli/many-ids.test.ts",
+    name: "produce warns if its input has more IDs than a partition remembers",
+    error: /false !== true/,
+  },
   ...["a topic", "a partitioned topic"].map((what) => ({
     ...ANY_PREFIX,
     file: SCENARIOS_FILE,

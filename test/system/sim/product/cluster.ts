@@ -28,6 +28,9 @@ import { SimSocket, type SocketFault } from "./kafka/socket.ts";
 import { OUTDATED_VERSION, replace } from "./process.ts";
 import type { OnStep } from "./transactions/steps.ts";
 
+/** The record IDs that a topic keeps in memory if the caches are small. */
+const SMALL_ID_TABLE = 4;
+
 export const ARCHIVE_INTERVAL_MS = 3_000;
 export const ARCHIVE_RETENTION_MS = 7 * 86_400_000;
 export const RETENTION_INTERVAL_MS = 500;
@@ -73,6 +76,7 @@ export class Cluster {
   /** The names of the machines that start {@link OUTDATED_VERSION}. */
   readonly outdated: Set<string>;
   readonly hasZones: boolean;
+  readonly hasSmallCache: boolean;
   /** The `--archive` of the machines that start with another one than {@link ARCHIVE_DIR}; undefined: without the flag. */
   readonly otherArchives = new Map<string, string | undefined>();
   readonly core: RaftCore;
@@ -119,6 +123,7 @@ export class Cluster {
     const { clock } = this;
     const seed = () => integerFrom(random, 1, 2 ** 31);
     this.#random = random;
+    this.hasSmallCache = hasSmallCache;
     this.core = core;
     this.#verifyIntervalMs = verifyIntervalMs;
     this.network = new SimNetwork({ clock, random: makeRandom(seed()) });
@@ -147,7 +152,7 @@ export class Cluster {
         settings: {
           retentionIntervalMs,
           ...(isForBulk && { journalFileBytes, checkpointBytes, journalBytesMax }),
-          ...(hasSmallCache && { topicRecentBytesMax: 1_000 }),
+          ...(hasSmallCache && { topicRecentBytesMax: 1_000, idTableSize: SMALL_ID_TABLE }),
         },
       });
     });

@@ -1,4 +1,5 @@
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
+import { ID_HASH_BYTES } from "../../../../../src/topics/records/annotations.ts";
 import { WRITER_HEADER } from "../../../../../src/topics/records/server-headers.ts";
 import type { ActorContext, Feature } from "../actor-context.ts";
 import type { Entry, TopicHistory } from "../history.ts";
@@ -29,6 +30,7 @@ export const WEBHOOKS: Feature = {
     "record with an ID appended",
     "duplicate ID reported",
     "duplicate ID reported by a partition",
+    "duplicate of an evicted ID reported",
     "writer's stamp checked",
   ],
   create(world) {
@@ -40,6 +42,17 @@ export const WEBHOOKS: Feature = {
     const isOfEvent = (entry: Entry | undefined, { id, sent }: Delivery) =>
       entry?.key === sent.key && deliveries.get(entry.content)?.id === id;
 
+    /** An evicted ID lasts only as long as its record. */
+    const mayBeLost = (topic: TopicHistory, entry: Entry, endOffset: number) =>
+      cluster.hasSmallCache &&
+      (entry.offset < topic.now.firstOffset || topic.mayBeRemoved(entry, endOffset));
+
+    const isEvicted = ({ id }: TopicHistory, offset: number) =>
+      cluster.machines.some((machine) => {
+        const ids = cluster.nodeOf(machine)?.work.replicas.get(id)?.machine.state.ids;
+        return ids?.hasAt(offset) && !ids.copyHashAt(offset, new Uint8Array(ID_HASH_BYTES));
+      });
+
     const newDelivery = (topic: string, key: string, writer: string): Delivery => {
       const sent = world.ledger.add(topic, key);
       const delivery = { sent, id: world.pick(IDS), writer };
@@ -47,7 +60,12 @@ export const WEBHOOKS: Feature = {
       sent.condition = (history, offset) => {
         const first = history
           .between(0, offset)
-          .find((entry) => isOfEvent(entry, delivery) && !mayBeForgotten(history, entry));
+          .find(
+            (entry) =>
+              isOfEvent(entry, delivery) &&
+              !mayBeForgotten(history, entry) &&
+              !mayBeLost(history, entry, offset),
+          );
         return first && `although the record at offset ${first.offset} has its ID ${delivery.id}`;
       };
       return delivery;
@@ -88,6 +106,8 @@ export const WEBHOOKS: Feature = {
           .filter(({ partition }) => partition === value.partition);
         if (histories.some((history) => mayHave(history, offset, (e) => isOfEvent(e, delivery)))) {
           world.count("duplicate ID reported");
+          if (histories.some((history) => isEvicted(history, offset)))
+            world.count("duplicate of an evicted ID reported");
           if (value.partition !== undefined) world.count("duplicate ID reported by a partition");
         } else {
           world.report(`Record ${sent.id} repeats no ID at offset ${offset} of ${topic}`);
