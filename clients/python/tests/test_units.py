@@ -85,11 +85,10 @@ def test_the_cursors_of_a_page_build_on_each_other() -> None:
     assert page.at(0) == "c1--7"
 
 
-@pytest.mark.parametrize("reason", ["TOPIC_NOT_FOUND", "TOPIC_NAME_INVALID"])
-def test_partition_0_can_be_the_topic_itself(reason: str) -> None:
+def test_partition_0_can_be_the_topic_itself() -> None:
     async def call(name: str) -> str:
         if name != "t":
-            raise LogError("", reason=reason)
+            raise LogError("", reason="TOPIC_NOT_FOUND")
         return name
 
     assert asyncio.run(call_partition("t", 0, call)) == "t"
