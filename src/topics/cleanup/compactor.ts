@@ -118,14 +118,24 @@ export class Compactor {
     return this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
   }
 
+  /**
+   * A lost checkpoint, or a restore below feature level 12, sets the point after the last gap. That may be a quarantined
+   * record of a topic without compaction.
+   */
+  get #isUnwanted(): boolean {
+    const { compaction, settings } = this.#topic.state;
+    return compaction.endTimeUs === 0 && settings.compaction !== 1;
+  }
+
+  /** The offset up to which the files are still to be compacted; 0 if they have no superseded records to remove. */
+  get pendingEnd(): number {
+    const { endOffset } = this.#topic.state.compaction;
+    return this.done.cleanOffset < endOffset && !this.#isUnwanted ? endOffset : 0;
+  }
+
   /** True when {@link run} has something to do. */
   get isDue(): boolean {
-    const { compaction, settings } = this.#topic.state;
-    const { endTimeUs } = compaction;
-    // A lost checkpoint, or a restore below feature level 12, sets the point after the last gap. That may be a quarantined
-    // record of a topic without compaction.
-    const isUnwanted = endTimeUs === 0 && settings.compaction !== 1;
-    return (this.#isBehind || this.isErasing) && !isUnwanted && this.#mayReplace();
+    return (this.#isBehind || this.isErasing) && !this.#isUnwanted && this.#mayReplace();
   }
 
   /**

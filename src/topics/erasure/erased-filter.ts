@@ -10,6 +10,7 @@ import type { ReadLimits, RecordRun } from "../records/reads.ts";
 import { emptyRun, HIDDEN, packed, select } from "../records/runs.ts";
 import { findErasable, NOT_ERASABLE } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
+import type { SupersededRecords } from "./superseded-records.ts";
 
 /** A filtered read has at most so many records, because each costs a search that may need no I/O. */
 const RECORDS_MAX = 8_192;
@@ -25,6 +26,7 @@ export interface DeletedKeys {
 /** Where a replica finds its tombstones. */
 interface TombstoneSources {
   readonly tombstones: Tombstones;
+  readonly superseded: SupersededRecords;
   readonly keyEraser: { readonly deletedKeys: DeletedKeys | undefined };
 }
 
@@ -64,13 +66,20 @@ export class ErasedFilter implements ErasedRecords {
   ): Promise<RecordRun> {
     // The read may still get the old files if they are replaced meanwhile.
     const doneOffset = this.#doneOffset;
+    const { superseded } = this.#sources;
+    const supersededEnd = superseded.endOffset;
     const isCovered = this.covers(offset);
     if (isCovered && !(await this.#prepare(doneOffset, limits.waiter))) return emptyRun(offset);
     const recordsMax = Math.min(limits.recordsMax, RECORDS_MAX);
     const run = await read(isCovered ? { ...limits, recordsMax } : limits);
     const from = Math.min(doneOffset, this.#doneOffset);
     if (from >= this.#state.keyErasure.endOffset) return run;
-    const filtered = await this.#apply(run, from);
+    const gone = await superseded.among(run, Math.max(supersededEnd, superseded.endOffset));
+    const rest =
+      gone.size === 0
+        ? run
+        : without(run, (_bytes, start, _end, at) => (gone.has(at) ? HIDDEN : start));
+    const filtered = await this.#apply(rest, from);
     if (offset >= this.#state.startOffset) return filtered;
     // A trim has passed the read, and may have removed tombstones before they were found. Reading again reports the trim.
     filtered.giveBack?.();
@@ -83,10 +92,9 @@ export class ErasedFilter implements ErasedRecords {
       waiter === "none"
         ? NEVER_WAIT
         : (indexing) => ALWAYS_WAIT(waiter?.unreserved(indexing) ?? indexing);
-    return this.#sources.tombstones.prepare(
-      { from, before: this.#state.keyErasure.endOffset },
-      wait,
-    );
+    const { tombstones, superseded } = this.#sources;
+    const before = Math.max(this.#state.keyErasure.endOffset, superseded.endOffset);
+    return tombstones.prepare({ from, before }, wait);
   }
 
   async #apply(run: RecordRun, from: number): Promise<RecordRun> {
@@ -117,13 +125,16 @@ export class ErasedFilter implements ErasedRecords {
     for (let at = 0; at < follows.length; at += 1) if (follows[at]) isErased[places[at]!] = 1;
     if (!isErased.includes(1)) return run;
     let at = -1;
-    const view = select(run, (_bytes, start) => {
+    return without(run, (_bytes, start) => {
       at += 1;
       return isErased[at] === 1 ? HIDDEN : start;
     });
-    // Budgets count only the visible records, so the run must hold no others.
-    const copy = { ...packed(view), isOwn: false, giveBack: undefined };
-    run.giveBack?.();
-    return copy;
   }
+}
+
+/** Budgets count only the visible records, so the result is a copy that holds no others. */
+function without(run: RecordRun, startOf: Parameters<typeof select>[1]): RecordRun {
+  const copy = { ...packed(select(run, startOf)), isOwn: false, giveBack: undefined };
+  run.giveBack?.();
+  return copy;
 }

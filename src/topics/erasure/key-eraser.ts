@@ -16,6 +16,7 @@ import type { RecordKey } from "../records/key-hash.ts";
 import { findErasable } from "../state/erasure-point.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
 import type { DeletedKeys } from "./erased-filter.ts";
+import type { SupersededRecords } from "./superseded-records.ts";
 
 /** Tombstones that are listed at once. */
 const LISTED_MAX = 1_000;
@@ -33,6 +34,8 @@ const JOINED_BYTES_MAX = MIB;
 interface Pass extends DeletedKeys {
   /** The offsets that may have records of these keys, ascending. Undefined means all. */
   readonly candidates: Float64Array | undefined;
+  /** See `SupersededRecords.endOffset`. */
+  readonly supersededEnd: number;
 }
 
 /** Gets the offsets of erased records that are delayed and not due yet. */
@@ -41,6 +44,7 @@ type OnWaiting = (offsets: readonly number[]) => Promise<void>;
 interface EraserOptions {
   readonly keys: KeyIndex;
   readonly tombstones: Tombstones;
+  readonly superseded: SupersededRecords;
   /** False while the files may not change, since they are ahead of the state. */
   readonly mayReplace: () => boolean;
 }
@@ -75,9 +79,10 @@ export class KeyEraser {
     // The key index may lack the records that a repair has brought back.
     let mayUseIndex = log.compacted?.keysErasedOffset !== 0;
     while (this.isDue) {
-      const { endOffset, recordsEnd } = state.keyErasure;
+      const { endOffset, recordsEnd: erasedEnd } = state.keyErasure;
       log.repairedFrom = Number.POSITIVE_INFINITY;
       const pass = await this.#collect(endOffset, mayUseIndex, host);
+      const recordsEnd = Math.max(erasedEnd, pass.supersededEnd);
       this.deletedKeys = pass;
       try {
         for (let next: number = log.firstOffset; next < recordsEnd; ) {
@@ -121,14 +126,13 @@ export class KeyEraser {
           offsets = offsets.slice(keys.length);
         }
     }
+    const supersededEnd = this.#options.superseded.endOffset;
     const isFew = count <= LISTED_MAX && count * SEARCH_BYTES < this.#topic.log.diskBytes;
-    const candidates = mayUseIndex && isFew ? await this.#findCandidates(deleted) : undefined;
-    return {
-      deleted,
-      firstOffset,
-      endOffset: from,
-      candidates: count === 0 ? new Float64Array(0) : candidates,
-    };
+    let candidates: Float64Array | undefined;
+    if (supersededEnd === 0 && count === 0) candidates = new Float64Array(0);
+    else if (supersededEnd === 0 && mayUseIndex && isFew)
+      candidates = await this.#findCandidates(deleted);
+    return { deleted, firstOffset, endOffset: from, candidates, supersededEnd };
   }
 
   /** @returns undefined if a scan costs less, or the key index is incomplete */
@@ -215,10 +219,11 @@ export class KeyEraser {
       }
       const run = await readPiece(this.#topic, next, readEnd);
       const { bytes, starts, ends, offsets } = run;
+      const superseded = await this.#options.superseded.among(run, pass.supersededEnd);
       for (let at = 0; at < run.count && offsets[at]! < readEnd; at += 1) {
         const after = findErasable(bytes, starts[at]!, ends[at]!, offsets[at]!, key);
-        if (after < pass.endOffset && deleted.get(bytes, key) > after)
-          erased.push(offsets[at]!, offsets[at]! + 1);
+        const isDeleted = after < pass.endOffset && deleted.get(bytes, key) > after;
+        if (isDeleted || superseded.has(offsets[at]!)) erased.push(offsets[at]!, offsets[at]! + 1);
       }
       await host.pace(run.endAt);
       next = Math.min(run.resumeOffset, readEnd);

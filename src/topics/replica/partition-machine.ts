@@ -39,6 +39,7 @@ import { type EffectiveSettings, effectiveSettings } from "../definitions/settin
 import { AbortedEraser } from "../erasure/aborted-eraser.ts";
 import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
+import { SupersededRecords } from "../erasure/superseded-records.ts";
 import { ConflictWindow } from "../keys/conflict-window.ts";
 import { IdIndex } from "../keys/id-index.ts";
 import type { KeyFiles } from "../keys/key-files.ts";
@@ -145,6 +146,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   /** Undefined until the topic has record IDs. */
   idIndex: IdIndex | undefined;
   readonly tombstones: Tombstones;
+  readonly superseded: SupersededRecords;
   readonly erased: ErasedFilter;
   readonly keyEraser: KeyEraser;
   readonly conflicts: ConflictWindow;
@@ -198,8 +200,10 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.conflicts = new ConflictWindow(this.unfiltered, state, keyFiles.memory);
     const mayReplace = () => this.mayReplaceFiles;
     const { keys, tombstones } = this;
-    this.keyEraser = new KeyEraser(options, { keys, tombstones, mayReplace });
     this.compactor = new Compactor(options, mayReplace);
+    this.superseded = new SupersededRecords(keys, this.compactor);
+    const { superseded } = this;
+    this.keyEraser = new KeyEraser(options, { keys, tombstones, superseded, mayReplace });
     this.compressor = new Compressor(options, mayReplace);
     this.eraser = new AbortedEraser(options, mayReplace);
     this.copies = new ServedCopies(log, options.clock);

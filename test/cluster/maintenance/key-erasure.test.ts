@@ -5,6 +5,7 @@ import { AbortSource } from "../../../src/base/abortable.ts";
 import { DAY_MS } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { Log } from "../../../src/storage/log.ts";
+import { Compactor } from "../../../src/topics/cleanup/compactor.ts";
 import { KEY_INDEX_ON, type TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { KeyEraser } from "../../../src/topics/erasure/key-eraser.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
@@ -255,6 +256,43 @@ test("compaction removes a tombstone only after its key is erased", async (t) =>
   await cluster.clock.advance(2 * LAG_MS);
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));
   assert.deepEqual(await read(cluster, "a"), ["bob=kept"]);
+});
+
+test("a replica erases a key whose tombstone was compacted away before the replica copied it", async (t) => {
+  const eager = { "segment.ms": "500", "min.cleanable.dirty.ratio": "0", conflictWindowRecords: 1 };
+  const cluster = await start(t, { ...eager, compaction: 1, compactionMaxLagMs: LAG_MS });
+  await cluster.lead("t", "a");
+  await append(cluster, ["ann=secret", "bob=1"]);
+  await cluster.clock.advance(1_000);
+  await cluster.stop("c");
+  for (const record of ["ann", "ann=new", "cy", "bob=2"]) await append(cluster, [record]);
+  await cluster.clock.advance(2 * LAG_MS);
+  const kept = ["bob=1", "ann=new", "cy=deleted", "bob=2"];
+  assert.deepEqual(await read(cluster, "a"), kept);
+  await cluster.run(cluster.node("a").topics.update("t", { eraseDeletedKeys: 1 }, []));
+  await cluster.clock.advance(LAG_MS);
+  // After a restart, they have no entries to send.
+  for (const name of ["a", "b"]) await cluster.stop(name);
+  t.mock.method(Compactor.prototype, "run", async () => {});
+  const stalled = t.mock.method(KeyEraser.prototype, "run", async () => {});
+  await Promise.all(NAMES.map((name) => cluster.begin(name, OPTIONS)).map((up) => cluster.run(up)));
+  await cluster.clock.advance(LAG_MS);
+
+  const topic = cluster.node("c").topics.topic("t");
+  assert.deepEqual([topic.erasedKeysOffset, isStored(cluster, "c", "secret")], [6, true]);
+  assert.deepEqual(await read(cluster, "c"), kept);
+  for (const isPrefix of [false, true]) {
+    const ann = topic.select({ key: Buffer.from("ann"), isPrefix });
+    assert.deepEqual(await cluster.run(textsOf(ann)), ["ann=new"]);
+    assert.equal((await cluster.run(ann.readBack(2, LIMITS))).count, 0);
+  }
+  const listed = topic.select({ key: Buffer.from("a"), isPrefix: true, latestBefore: 2 });
+  assert.equal((await cluster.run(listed.readBack(2, LIMITS))).count, 0);
+
+  stalled.mock.restore();
+  await cluster.clock.advance(3_000);
+  assert.deepEqual((await statusOf(cluster))?.rewritingNodeIds, []);
+  assert.deepEqual([await read(cluster, "c"), isStored(cluster, "c", "secret")], [kept, false]);
 });
 
 test("erased jobs that have failed, or fail later, do not block their keys", async (t) => {

@@ -47,7 +47,7 @@ export const REPLICA_MUTANTS: Readonly<Record<string, Mutant & { readonly violat
     edits: [
       [
         "src/topics/erasure/erased-filter.ts",
-        "const filtered = await this.#apply(run, from);",
+        "const filtered = await this.#apply(rest, from);",
         "const filtered = run;",
       ],
     ],
