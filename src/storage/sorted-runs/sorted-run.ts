@@ -38,7 +38,7 @@ const MISSES_PER_FILTER = 8;
 const FILTERS_PART_MAX = 1 / 4;
 
 /** Leaves that one look-up of several keys reads at the same time. */
-const READS_MAX = 16;
+const READS_MAX = 64;
 
 /** A scan reads so many leaves at once. */
 const SCANNED_LEAVES = 16;
