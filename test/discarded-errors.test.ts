@@ -54,7 +54,6 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/storage/sorted-runs/sorted-run.ts": 1,
     "src/streams/late-reservation.ts": 1,
     "src/topics/groups-handle.ts": 2,
-    "src/topics/keys/keyed-records.ts": 1,
   },
   "A request or a later step does the same work, and gets the error": {
     "src/cluster/known-access.ts": 1,
