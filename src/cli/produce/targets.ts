@@ -74,6 +74,7 @@ export async function openTarget(
   let layout = layoutOfFound(found);
   let wasReplaced = false;
   const partition = isPartitioned ? partitionOfAll(flags, found) : 0;
+  if (partition === undefined) layout = await withGroupHint(server, topic, layout);
   const inspected = isPartitioned ? await inspect(server, topic, partition) : found;
   // These runs promise to append even a single batch exactly once, and a condition must not fail because of the run's own
   // records. Other runs open a producer only for a second batch, and can do without it.
@@ -220,6 +221,15 @@ function partitionOfAll(flags: TargetFlags, layout: PartitionLayout): number | u
     partition === undefined
       ? `the keys ${keys[0]?.name} and ${other.name} belong to partitions ${selected} and ${other.own}, and a condition applies to one partition`
       : `the key ${other.name} belongs to partition ${other.own}, not to partition ${partition}. Omit --partition`,
+  );
+}
+
+/** Only the refusal of a producer for a whole topic says whether a consumer group needs small bulks to be spread (ADR 27). */
+function withGroupHint(server: ServerConnection, topic: string, layout: PartitionLayout) {
+  return openProducer(server, topic, newProducerId(true)).then(
+    () => layout,
+    (thrown: unknown): PartitionLayout =>
+      failureOf(thrown).metadata["mayHaveGroups"] ? { ...layout, mayHaveGroups: true } : layout,
   );
 }
 
