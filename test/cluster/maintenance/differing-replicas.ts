@@ -99,8 +99,17 @@ export async function expectOutvoted(
   }
 }
 
-/** The servers call each other as older versions do, until the test's mocks are restored. */
+const STANDING_TAG = 4;
+
+/** The servers do not compare their outcomes until the test's mocks are restored. */
 export function withoutFingerprints(t: TestContext, cluster: Several): void {
-  const unknown = () => Promise.reject(new ProglogError("UNIMPLEMENTED", "The method is unknown"));
-  for (const { node } of cluster.running()) t.mock.method(node.work.peers, "callReplicas", unknown);
+  for (const { node } of cluster.running()) {
+    const { peers } = node.work;
+    const call = peers.callReplicas.bind(peers);
+    t.mock.method(peers, "callReplicas", (...args: Parameters<typeof call>) =>
+      args[1][0] === STANDING_TAG
+        ? call(...args)
+        : Promise.reject(new ProglogError("UNIMPLEMENTED", "The method is unknown")),
+    );
+  }
 }

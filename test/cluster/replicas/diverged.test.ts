@@ -34,9 +34,16 @@ interface Story {
   readonly termsAhead?: number;
 }
 
+interface Diverged {
+  readonly cluster: Several;
+  readonly later: readonly string[];
+  compact(): Promise<void>;
+}
+
 /** Ends with `c` stopped. It has the lost records only in its journal. */
-async function diverge({ lose, lost = LOST, laterCount, isCompacted, termsAhead = 1 }: Story) {
-  const cluster = await Several.three();
+async function diverge(story: Story, seed = 1): Promise<Diverged> {
+  const { lose, lost = LOST, laterCount, isCompacted, termsAhead = 1 } = story;
+  const cluster = await Several.three(seed);
   await cluster.create("t");
   await cluster.append("t", ...COMMON);
   await cluster.clock.advance(1_000);
@@ -61,6 +68,10 @@ async function diverge({ lose, lost = LOST, laterCount, isCompacted, termsAhead 
   await elect(["a", "b"], 1 + Math.max(0, termsAhead));
   // A split vote may have taken `a` and `c` one term further.
   while (termsAhead > 0 && termAtA() <= lostTerm) await elect(["a", "b"], 1);
+  if (termsAhead === 0 && termAtA() !== lostTerm) {
+    await cluster.closeAll();
+    return await diverge(story, seed + 1);
+  }
   const later = Array.from({ length: laterCount }, (_, at) => `n${at}`);
   for (const text of later) await cluster.append("t", text);
   const compact = async () => {
