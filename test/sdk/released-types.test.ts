@@ -59,6 +59,9 @@ for await (const { data } of await listKeys(typed, { omitValues: true }));
 await listKeys(log.topic("a"));
 `;
 
+/** The member of each type whose change has an upgrade note. */
+const CHANGED: Readonly<Record<string, string>> = { Admin: "seekGroup" };
+
 const { version, revision } = PREVIOUS_RELEASE;
 mkdirSync("dist", { recursive: true });
 // Within the checkout, "proglog" is this package, except in the directory that has the release's package.json.
@@ -100,7 +103,8 @@ test(`no type of ${version} has gained a required member`, () => {
       const type = parameters ? `${name}<${parameters.split(",").fill("any")}>` : name;
       const old = `import("${file.replace(".d.ts", ".js")}").${type}`;
       const current = `import("${join("proglog", entry)}").${type}`;
-      return `export const as${name}${index} = (old: ${old}): ${current} => old;`;
+      const kept = name in CHANGED ? `Omit<${current}, "${CHANGED[name]}">` : current;
+      return `export const as${name}${index} = (old: ${old}): ${kept} => old;`;
     });
   });
   assert.ok(lines.some((line) => line.endsWith('import("proglog").Log => old;')));
