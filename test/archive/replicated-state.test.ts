@@ -387,7 +387,12 @@ test("a deletion uploads every partition first, and stopping all servers uploads
       entries.map(({ id }) => id),
     );
     for (const { name } of entries) await cluster.append(name, "x", "y");
-    assert.ok(new Set(entries.map(({ name }) => cluster.leader(name))).size > 1);
+    await cluster.until(() => entries.every(({ name }) => cluster.isReplicated(name)));
+    for (const [at, { name }] of entries.entries()) {
+      const [{ node }, server] = [await cluster.leads(name), cluster.server("abc".charAt(at))];
+      await cluster.run(node.cluster.transferLeadership(name, server.id, {}));
+      await cluster.until(() => cluster.leader(name) === server);
+    }
   }
   const savedOf = (topic: string) =>
     Promise.all(

@@ -227,7 +227,8 @@ test("a request whose client has left counts in the budgets until its work has e
   const partitions = PARTITIONS.map((partition) => ({ partition }));
   client.send(FETCH, { topics: [{ topic: "default", partitions }] }, 12);
   await eventually("the work to begin", () => paced.mock.callCount() > 0);
-  client.close();
+  // After an orderly close, the client might still read its response.
+  client.socket.resetAndDestroy();
   await eventually("the abort", () => calls[0]?.reason?.reason, { is: "CANCELED" });
   const budget = calls[0]?.budgets.items?.served ?? assert.fail();
   const countedBytes = budget.bytes;

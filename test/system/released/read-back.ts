@@ -93,16 +93,24 @@ export async function readBack(transport: Transport, directory: ReleasedFolder):
   await compareAccess(clients, directory.access);
 }
 
-/** Newest first: key files may name a million older records that are gone. */
 async function readByKey({ log }: Clients, topic: ReleasedTopic): Promise<void> {
   const wanted = Map.groupBy(wantedOf(topic).reverse(), ({ key }) => key);
   for (const [key, records] of wanted) {
     if (key === "" || key.length > 2 * 1024) continue;
-    const found = await log.consume({
-      ...{ topic: topic.name, key: Buffer.from(key, "hex"), maxRecords: records.length },
+    const request = {
+      topic: topic.name,
+      key: Buffer.from(key, "hex"),
       direction: ReadDirection.NEWEST_FIRST,
-    });
-    assert.deepEqual(found.records.map(plain), records);
+    };
+    let page = await log.consume({ ...request, maxRecords: records.length });
+    const found = [...page.records];
+    // A page can be empty while the key index is rebuilt.
+    while (found.length < records.length && page.resumeOffset > 0n) {
+      const start = { case: "offset", value: page.resumeOffset } as const;
+      page = await log.consume({ ...request, start, maxRecords: records.length - found.length });
+      found.push(...page.records);
+    }
+    assert.deepEqual(found.map(plain), records);
   }
 }
 

@@ -111,7 +111,7 @@ export const COMMON_CHECKS: Checks = {
     yield drain(session, "jobs", "billing");
   },
   async *"a dead letter is skipped"(session) {
-    yield session.cli("group", "skip", "backlog", "g", "--offsets=0", "--yes");
+    yield session.cli("job", "cancel", "backlog", "g", "0-0", "--yes");
     yield drain(session, "backlog", "g");
   },
   async *"a closed stream stays closed"(session) {
