@@ -201,10 +201,11 @@ test("a quiet HTTP/2 connection outlives a proxy that ignores PING, but not a de
   call.read({ onData() {}, onEnd() {} });
   // Each side has sent SETTINGS and acknowledged those of the other.
   await eventually("the handshake", () => proxy.controlFrameCount, { is: 4 });
+  // The server reads what the proxy has passed on before it serves a later connection.
+  await request(port, "/", { headers: { connection: "close" } });
   const { pingIntervalMs, pingTimeoutMs } = HTTP_LIMITS;
   await clock.advance(pingIntervalMs + pingTimeoutMs * 0.75);
   await eventually("a PING, SETTINGS and their reply", () => proxy.controlFrameCount, { is: 7 });
-  // The server reads the reply before it serves a later connection.
   await request(port, "/", { headers: { connection: "close" } });
   await clock.advance(pingTimeoutMs);
   await request(port, "/", { headers: { connection: "close" } });
