@@ -26,6 +26,20 @@ const ANY_PREFIX = {
 export const EXCEPTIONS: readonly Exception[] = [
   {
     version: "0.21.0",
+    file: SCENARIOS_FILE,
+    name: "jobs: a record that awaits a retry is listed, run at once and canceled",
+    error: /Step .*(retryNow|retry_now|RetryNow)/s,
+    upgradeNote: "Deprecated names are removed.",
+  },
+  {
+    version: "0.21.0",
+    file: SCENARIOS_FILE,
+    name: "failing jobs: the log names the key that a dead letter blocks, and the remedy",
+    error: /Step .*logs/s,
+    upgradeNote: "Logs name a dead letter by its job ID.",
+  },
+  {
+    version: "0.21.0",
     upgradeNote: "Record IDs hold for their whole window.",
     file: "test/cli/many-ids.test.ts",
     name: "produce warns if its input has more IDs than a partition remembers",
