@@ -1,6 +1,7 @@
 // @tiers ci
 
 import assert from "node:assert/strict";
+import type { Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Budget } from "../../src/base/budget.ts";
 import { KAFKA_CODES as CODES } from "../../src/base/kafka-errors.ts";
@@ -228,7 +229,7 @@ test("a request whose client has left counts in the budgets until its work has e
   client.send(FETCH, { topics: [{ topic: "default", partitions }] }, 12);
   await eventually("the work to begin", () => paced.mock.callCount() > 0);
   // After an orderly close, the client might still read its response.
-  client.socket.resetAndDestroy();
+  (client.socket as Socket).resetAndDestroy();
   await eventually("the abort", () => calls[0]?.reason?.reason, { is: "CANCELED" });
   const budget = calls[0]?.budgets.items?.served ?? assert.fail();
   const countedBytes = budget.bytes;
