@@ -608,7 +608,7 @@ export type DeduplicationStatus = Message<"proglog.v1.DeduplicationStatus"> & {
   evictedIds: bigint;
 
   /**
-   * Set only below feature level 25, where evicted IDs are forgotten. Every ID that was
+   * Set only until the upgrade is finalized, while evicted IDs are forgotten. Every ID that was
    * appended within this time is still remembered.
    *
    * @generated from field: google.protobuf.Duration shortened_window = 4;
