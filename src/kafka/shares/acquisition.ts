@@ -98,6 +98,8 @@ export class Acquisition {
     const { call, session } = this.#share;
     const wanted = [...session.partitions()].filter(({ isWanted }) => isWanted);
     call.limitTime(this.#waitMs + CONSUME_WAIT_MS_MAX / 2);
+    // Records must not be acquired for a member that may be gone.
+    call.cancelIfClientEnds();
     if (session.lastAttempt !== undefined) {
       await acknowledged;
       if (session.lastAttempt.isHeld) {
@@ -144,8 +146,6 @@ export class Acquisition {
       this.#isDue = true;
       wakeup.wake();
     };
-    // Records must not be acquired for a member that may be gone.
-    call.cancelIfClientEnds();
     const cancelDeadline = onDeadline(clock, waitMs, [call, draining], end);
     try {
       while (!this.#isDue) {
