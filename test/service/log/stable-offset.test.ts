@@ -26,6 +26,8 @@ const keysOf = (letters: string) => [...letters].map(encodeText);
 
 test("requests behind an open transaction", async (t) => {
   const clock = new SimClock();
+  // The topics have the system's clock, by which no deadline that the service passes to them may be over.
+  await clock.advance(3_600_000);
   const { address, create, groups, kafka, log, open, topics, transport } = await serveTopics(t, {
     clock,
   });
