@@ -195,6 +195,16 @@ export function rejectionOf(append: CoreMessage, index = messageIndex(append)): 
   return writer.u64(0).u64(index).u64(0).u64(0).u32(0).finish();
 }
 
+/** The answer of a leader in that state to a read request. It repeats the request's entry, which has the context. */
+export function readIndexResponseTo(
+  request: CoreMessage,
+  { term, commit }: HardState,
+): CoreMessage {
+  const writer = new CoreWriter(request.length).u8(CoreMessageType.readIndexResponse).u8(0);
+  writer.u64(messageFrom(request)).u64(messageTo(request)).u64(term);
+  return writer.u64(0).u64(commit).u64(0).u64(0).entries(messageEntries(request)).finish();
+}
+
 export function messageType(message: CoreMessage): number {
   return message[0]!;
 }

@@ -1,5 +1,5 @@
 import type { Abortable } from "../base/abortable.ts";
-import { bytesEqual, viewOf, writeU64 } from "../base/bytes.ts";
+import { ByteWriter, bytesEqual, viewOf } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import type { RaftNode } from "./raft-node.ts";
 
@@ -13,10 +13,25 @@ interface Reader {
   leave: () => void;
 }
 
+interface Asker {
+  readonly replicaId: number;
+  readonly term: number;
+}
+
 interface Asked {
   readonly context: Uint8Array;
   readonly readers: readonly Reader[];
   readonly tick: number;
+}
+
+/** A context consists of three u64: the replica that asks, a number that it never repeats, and its term. */
+const TERM_AT = 16;
+const CONTEXT_BYTES = 24;
+
+/** Whether the context shows that its replica has asked in that term. */
+export function isOfTerm(context: Uint8Array, term: number): boolean {
+  if (context.length !== CONTEXT_BYTES) return false;
+  return viewOf(context).getBigUint64(TERM_AT, true) === BigInt(term);
 }
 
 /**
@@ -25,7 +40,7 @@ interface Asked {
  */
 export class Reads {
   readonly #node: Pick<RaftNode, "tick" | "limits">;
-  readonly #replicaId: number;
+  readonly #replica: Asker;
   readonly #ask: (context: Uint8Array) => void;
   #nextContext: number;
   #gathered: Reader[] = [];
@@ -45,12 +60,12 @@ export class Reads {
    */
   constructor(
     node: Pick<RaftNode, "tick" | "limits">,
-    replicaId: number,
+    replica: Asker,
     firstContext: number,
     ask: (context: Uint8Array) => void,
   ) {
     this.#node = node;
-    this.#replicaId = replicaId;
+    this.#replica = replica;
     this.#ask = ask;
     this.#nextContext = firstContext;
   }
@@ -172,10 +187,9 @@ export class Reads {
     const readers = this.#gathered.filter(({ isSettled }) => !isSettled);
     this.#gathered = [];
     if (readers.length === 0) return;
-    const context = new Uint8Array(16);
-    const view = viewOf(context);
-    writeU64(view, 0, this.#replicaId);
-    writeU64(view, 8, this.#nextContext);
+    const { replicaId, term } = this.#replica;
+    const writer = new ByteWriter(CONTEXT_BYTES).u64(replicaId).u64(this.#nextContext);
+    const context = writer.u64(term).finish();
     this.#nextContext += 1;
     this.#asked = { context, readers, tick: this.#node.tick };
     this.#ask(context);

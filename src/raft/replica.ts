@@ -31,6 +31,7 @@ import {
   messageTerm,
   messageTo,
   messageType,
+  readIndexResponseTo,
   rejectionOf,
 } from "./core-messages.ts";
 import { CoreSlot } from "./core-slot.ts";
@@ -57,7 +58,7 @@ import { type AcceptedEntry, RaftLog } from "./raft-log.ts";
 import type { LogWrite } from "./raft-log-writer.ts";
 import { RaftLogWriter } from "./raft-log-writer.ts";
 import type { RaftNode } from "./raft-node.ts";
-import { Reads } from "./reads.ts";
+import { isOfTerm, Reads } from "./reads.ts";
 import { Reconfiguration } from "./reconfiguration.ts";
 import { Rejoining } from "./rejoining.ts";
 import { ReplicaFreshness } from "./replica-freshness.ts";
@@ -231,7 +232,7 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     );
     const holdMs = start.tellsCommitAtOnce === true ? 0 : limits.appendHoldMs;
     this.#sender = new RaftSender(node, this, cache, holdMs);
-    this.#reads = new Reads(node, replicaId, clock.wallUs(), (context) => {
+    this.#reads = new Reads(node, this, clock.wallUs(), (context) => {
       // If the core may not be asked now, it is asked again after some ticks.
       if (this.#mayConfirmReads) this.#step((core) => core.readIndex(context));
     });
@@ -469,8 +470,8 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
     if (type === CoreMessageType.append) this.#receiveAppend(fromNode, envelope);
     else if (type === CoreMessageType.appendResponse) this.#receiveAppendResponse(message);
     else if (type === CoreMessageType.snapshot) this.#receiveSnapshot(fromNode, envelope);
-    else if (type !== CoreMessageType.readIndex || this.#mayConfirmReads)
-      this.#step((core) => core.step(message));
+    else if (type === CoreMessageType.readIndex) this.#receiveReadIndex(message);
+    else this.#step((core) => core.step(message));
     if (!isQuiesce) return;
     this.#processReady();
     this.#followQuiescence(message, fromReplica);
@@ -566,6 +567,24 @@ export class Replica<O, C> implements SendingReplica, InstallingReplica, Proposa
       step();
     }
     this.#checkSentSnapshot(from);
+  }
+
+  /**
+   * A request of the leader's term proves what a response to a heartbeat would: its sender had joined no later term when the
+   * reads began. If the two replicas are a majority, the leader therefore answers at once, which saves four of six messages.
+   */
+  #receiveReadIndex(message: CoreMessage): void {
+    // Messages that have arrived may have ended this replica's leadership, or raised its commit index.
+    this.#processReady();
+    const witnesses = [this.replicaId, messageFrom(message)];
+    const [request] = messageEntries(message);
+    const isConfirmed =
+      this.isLeaderReady &&
+      request !== undefined &&
+      isOfTerm(request.data, this.term) &&
+      isMajority(this.conf, (voter) => witnesses.includes(voter));
+    if (isConfirmed) this.#sender.post(readIndexResponseTo(message, this.hardState));
+    else if (this.#mayConfirmReads) this.#step((core) => core.step(message));
   }
 
   // --- The loop ---

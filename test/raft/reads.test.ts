@@ -13,7 +13,9 @@ function setUp() {
   const asked: Uint8Array[] = [];
   const limits = { ...DEFAULT_RAFT_LIMITS, readRetryTicks: 5, silentTicks: 4, readTicksMax: 20 };
   const node = { tick: 0, limits };
-  const reads = new Reads(node, 3, 1_000_000, (context) => asked.push(context));
+  const reads = new Reads(node, { replicaId: 3, term: 1 }, 1_000_000, (context) =>
+    asked.push(context),
+  );
   const pass = (ticks: number) => {
     for (let at = 0; at < ticks; at += 1) {
       node.tick += 1;

@@ -113,8 +113,8 @@ test("a read on such a follower does not wait for the hold", async () => {
   }
   await loop(1, 100);
   assert.equal(readsMs.length, 5);
-  // To the leader, its heartbeat to the near follower and back, the answer, and a sync.
-  assertAtMost(Math.max(...readsMs), 0.5 + 0.5 + 0.5 + 0.5, "read");
+  // To the leader, the answer, and a sync.
+  assertAtMost(Math.max(...readsMs), 0.5 + 0.5 + 0.5, "read");
 });
 
 test("entries that are rare or large go to all followers at once", async () => {
