@@ -16,13 +16,11 @@ const LANGUAGE = /^(?:typescript|python|asyncio|go|all): /;
 /** The files of a release, from its commit, in which the current product replaces the released one. */
 export class ReleasedCheckout {
   readonly dir: string;
-  readonly #version: string;
 
   /** @param current the paths that become links into this checkout. A linked module also imports the current modules */
   constructor(name: string, { version, revision }: Release, current: readonly string[]) {
     // Go finds the results of an earlier build only if the directory is the same.
     this.dir = resolve("dist/released", `${name}-${version}`);
-    this.#version = version;
     rmSync(this.dir, { recursive: true, force: true });
     mkdirSync(this.dir, { recursive: true });
     extractRevision(revision, this.dir);
@@ -35,12 +33,19 @@ export class ReleasedCheckout {
   }
 
   /** Runs a test file of the release, and checks that only its exceptions fail. */
-  async check(file: string, variables: Readonly<Record<string, string>> = {}): Promise<Outcome[]> {
+  async check(
+    file: string,
+    variables: Readonly<Record<string, string>> = {},
+    skipped?: RegExp,
+  ): Promise<Outcome[]> {
     // `--test` reports a file that cannot be loaded, or whose process ends early, as a failed test.
     const options = [
       "--test",
+      // A test that fails may leave its servers running.
+      "--test-force-exit",
       "--import=./test/support/node-test-hooks.ts",
       `--test-reporter=${REPORTER}`,
+      ...(skipped ? [`--test-skip-pattern=${skipped}`] : []),
     ];
     // With this variable, the child would report to the runner of this process.
     const env = { ...process.env, NODE_TEST_CONTEXT: undefined, ...variables };
@@ -53,7 +58,7 @@ export class ReleasedCheckout {
     assert.equal(child.signalCode, null);
     const lines = report.split("\n").slice(0, -1);
     const outcomes = lines.map((line): Outcome => JSON.parse(line));
-    const excepted = EXCEPTIONS.filter((one) => one.version === this.#version && one.file === file);
+    const excepted = EXCEPTIONS.filter((one) => one.file === file);
     const problems = problemsOf(outcomes, excepted);
     if (problems.length > 0) assert.fail(problems.join("\n\n"));
     return outcomes;

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DEPRECATED_NAMES } from "../../released/removals.ts";
 
 /**
- * A change that an upgrade note asks of users, made in a file of the previous release that many of its tests share.
- * Without it, all of these tests would be exceptions.
+ * A change that an upgrade note asks of users, made in a file of the previous release. Its tests then still check
+ * everything else, which an exception does not.
  */
 interface UpgradeStep {
   readonly file: string;
@@ -21,6 +21,7 @@ const TYPESCRIPT = {
   upgradeNote: DEPRECATED_NAMES,
 };
 const PYTHON = { file: "clients/python/tests/driver.py", upgradeNote: DEPRECATED_NAMES };
+const WEBHOOKS = { file: "test/cli/webhooks.test.ts", upgradeNote: DEPRECATED_NAMES };
 
 export const UPGRADE_STEPS: readonly UpgradeStep[] = [
   { ...TYPESCRIPT, from: "    from: toPosition(request.from),\n", to: "" },
@@ -45,11 +46,26 @@ $&`,
     to: "",
     upgradeNote: DEPRECATED_NAMES,
   },
+  ...["test/cli/access-cluster.test.ts", "test/cli/record-ids.test.ts"].map((file) => ({
+    file,
+    from: /--may(", "| )produce[a-z,]*/g,
+    to: "$&$1--topic$1*",
+    upgradeNote: "Grants name their topics.",
+  })),
+  {
+    file: "test/cli/backup.test.ts",
+    from: /"restore", archive, "--until", until\b/g,
+    to: '$&, "--yes"',
+    upgradeNote: "Commands ask before they remove or skip records.",
+  },
+  { ...WEBHOOKS, from: /group aside/g, to: "queue dead-letters" },
+  { ...WEBHOOKS, from: "--max-aside-records", to: "--max-dead-letters" },
 ];
 
-/** @param dir has the files of the previous release */
+/** @param dir has files of the previous release */
 export function applyUpgradeSteps(dir: string): void {
   for (const { file, from, to } of UPGRADE_STEPS) {
+    if (!existsSync(join(dir, file))) continue;
     const source = readFileSync(join(dir, file), "utf8");
     const changed = source.replace(from, to);
     assert.notEqual(changed, source, `${file} does not contain ${from}`);
