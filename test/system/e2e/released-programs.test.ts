@@ -50,12 +50,13 @@ test(`programs for ${version} observe the same with this version`, {
     await t.test(`with ${kind}`, async (t) => {
       const dir = makeDirectory("programs");
       const access = await prepare(dir, released);
-      const run = (name: string, programs: Programs, servers: string) =>
-        runPrograms({ dir: join(dir, name), programs, servers, access, outbox, oldLog });
+      const run = (name: string, programs: Programs, servers: string, upgradeTo?: string) =>
+        runPrograms({ dir: join(dir, name), programs, servers, upgradeTo, access, outbox, oldLog });
       const reference = await run("reference", previous, previous.executable);
       assert.deepEqual(reference.surprises, [], `The steps do not work with ${version} itself`);
       t.diagnostic(`${reference.stepCount} steps in each combination`);
-      const afterServers = await run("servers-upgraded", previous, EXECUTABLE);
+      // The upgrade notes ask for the new CLI and TypeScript library before the upgrade is finalized.
+      const afterServers = await run("servers-upgraded", previous, previous.executable, EXECUTABLE);
       const afterAll = await run("all-upgraded", current, EXECUTABLE);
       const lines = [
         ...afterServers.differencesFrom(reference).map((line) => `Programs of ${version}: ${line}`),

@@ -9,6 +9,9 @@ const [EVENTS, KEYED, BULK, JOBS] = ["events", "keyed", "bulk", "jobs"].map(
 const JSON_OUTPUT = "--output=json";
 /** Only a read from the end is sure to see the caller's own writes on a follower. */
 const ALL_RECORDS = "--offset=-100 --format=json";
+/** The upgrade notes announce new defaults for these. */
+const QUEUE_SETTINGS =
+  "--holds-retention=on --retry-for=1d --max-open-records=10000 --decode-grace=15m";
 
 export async function useRecords(visit: Visit): Promise<void> {
   const { server } = visit;
@@ -54,7 +57,7 @@ export async function useQueue(visit: Visit): Promise<void> {
   const queue = `${JOBS} ${GROUP}`;
   const status = { varying: ["activity", "activeMembers"] };
   const failing = `0-${3 * visit.server + 1}`;
-  if (visit.server === 0) await command(visit, "owner", `queue create ${queue}`);
+  if (visit.server === 0) await command(visit, "owner", `queue create ${queue} ${QUEUE_SETTINGS}`);
   const input = "ann=first\nbob=bad\nann=second\n";
   await command(visit, "writer", `produce ${JOBS} --key-separator==`, { input });
   const script = `read -r value; echo "$PROGLOG_JOB $PROGLOG_KEY $PROGLOG_ATTEMPT $value"; [ "$value" != bad ] || exit 9`;

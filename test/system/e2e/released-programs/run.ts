@@ -19,6 +19,8 @@ export interface Run {
   readonly dir: string;
   /** The executable of the servers. */
   readonly servers: string;
+  /** The executable that replaces it in a rolling upgrade, which is not finalized, before the programs run. */
+  readonly upgradeTo?: string | undefined;
   readonly programs: Programs;
   readonly access: Access;
   readonly outbox: Outbox;
@@ -40,6 +42,7 @@ export async function runPrograms(run: Run): Promise<Transcript> {
   const cluster = await startCluster(run);
   const transcript = new Transcript();
   try {
+    if (run.upgradeTo !== undefined) await upgrade(cluster, run.upgradeTo);
     const { url, adminToken } = cluster.nodes[0] as ClusterNode;
     const env = { PROGLOG_SERVER: url, PROGLOG_TOKEN: adminToken };
     const credentials = await issueAll(access, commandOf(programs.executable, env));
@@ -89,6 +92,15 @@ function startCluster({ dir, servers, access }: Run): Promise<ClusterProcesses> 
     hasPings: false,
     isClosed: !isOpen,
   });
+}
+
+async function upgrade(cluster: ClusterProcesses, executable: string): Promise<void> {
+  for (const node of cluster.nodes) {
+    assert.equal(await node.stop(), 0, node.log);
+    node.executable = executable;
+    await cluster.restart(node);
+    await cluster.whenSettled();
+  }
 }
 
 /** Waits until the server knows all grants, of which the monitor's was made last. */
