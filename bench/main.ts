@@ -6,6 +6,7 @@ runByName("bench", {
   kafka: ["node bench/kafka/run.ts", "Kafka's clients against Kafka"],
   calls: ["node bench/calls/run.ts", "Connect's protocols against the reference servers"],
   keys: ["node bench/keys/run.ts", "Reads by key against JetStream"],
+  streams: ["node bench/streams/run.ts", "HTTP streams against Electric's server"],
   jobs: ["node bench/jobs/run.ts", "Job queues against BullMQ"],
   pauses: ["node bench/pauses/run.ts", "The pauses that clients see during faults"],
   archive: ["node bench/archive.ts", "Backups and restores"],

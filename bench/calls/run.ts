@@ -1,12 +1,11 @@
 /** Measures calls and tails in the protocols of Connect's clients, beside a connect-go server that stores nothing. */
-import { loadavg } from "node:os";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { buildGenerator, generateMessages } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";
 import { writeFiles } from "../compare/publish.ts";
 import { BASELINE, encodeResults, withoutBaseline } from "../compare/results.ts";
-import { checkMachine, select, settingsOf } from "../compare/setup.ts";
+import { checkMachine, describeRun, select, settingsOf } from "../compare/setup.ts";
 import type { System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-directory.ts";
@@ -68,7 +67,6 @@ async function main(options: Options): Promise<void> {
   if (options.publish && (options.rows ?? options.systems) !== undefined)
     throw new Error("--publish replaces all results, so it excludes --rows and --systems");
   const settings = settingsOf(options, { rounds: 3, seconds: 1 }, 20);
-  const { rounds, seconds } = settings;
   const [rows, selected] = [selectRows(options), selectSystems(options)];
   const takesPart = ({ name }: System, row: Row) => {
     if (name === REFERENCE.name) return !row.isProglogOnly;
@@ -85,18 +83,10 @@ async function main(options: Options): Promise<void> {
 
   await withBench("calls", async (bench) => {
     const comparisons = await measureCalls(bench, { settings, systems, rows, takesPart });
-    const run = {
-      date: new Date().toISOString().slice(0, 10),
-      machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
-      rounds,
-      seconds,
-      notes: rows.some(({ unpaced }) => unpaced !== undefined)
-        ? [`At one record per second: one turn of ${Math.ceil(PACED_TURN * seconds)} s`]
-        : [],
-      systems: systems.map(({ name, title, configuration, program: { version } }) => {
-        return { name, title, configuration, version };
-      }),
-    };
+    const notes = rows.some(({ unpaced }) => unpaced !== undefined)
+      ? [`At one record per second: one turn of ${Math.ceil(PACED_TURN * settings.seconds)} s`]
+      : [];
+    const run = describeRun(machine, settings, systems, notes);
     const results = { run, measurements: comparisons.flatMap((one) => one.measurements) };
     process.stdout.write(`${tablesOf(results)}\n\n${methodOf(results)}\n`);
     const failures = comparisons.flatMap((one) => one.failures);

@@ -7,6 +7,7 @@ const NATS_VERSION = "2.15.2";
 const KAFKA_VERSION = "4.4.0";
 const LIBRDKAFKA_VERSION = "2.16.2";
 const ETCD_VERSION = "3.7.3";
+const ELECTRIC_VERSION = "0.1.5";
 export const BULLMQ_VERSION = "6.9.0";
 const IOREDIS_VERSION = "6.2.0";
 const COMMAND_MS_MAX = 60 * 60_000;
@@ -63,6 +64,15 @@ export function installNats(root: string): Program {
     runTool(["go", "install", module], { env: { GOBIN: dir } });
   });
   return { command: [join(dir, "nats-server")], version: NATS_VERSION };
+}
+
+/** Installs Electric's server of the Durable Streams protocol. */
+export function installElectric(root: string): Program {
+  const dir = installOnce(root, `durable-streams-${ELECTRIC_VERSION}`, (dir) => {
+    const crate = `durable-streams@${ELECTRIC_VERSION}`;
+    runTool(["cargo", "install", "--locked", "-j1", "--root", dir, crate]);
+  });
+  return { command: [join(dir, "bin/durable-streams-server")], version: ELECTRIC_VERSION };
 }
 
 export function installKafka(root: string): Program {

@@ -40,7 +40,7 @@ export interface Results {
   readonly measurements: readonly Measurement[];
 }
 
-/** The name of the second proglog executable, which is never published. */
+/** The name of the second proglog executable, and the start of those of its variants. They are never published. */
 export const BASELINE = "baseline";
 
 export function measurementOf(
@@ -68,8 +68,8 @@ export function roundsOf(
 
 export function withoutBaseline({ run, measurements }: Results): Results {
   return {
-    run: { ...run, systems: run.systems.filter(({ name }) => name !== BASELINE) },
-    measurements: measurements.filter(({ system }) => system !== BASELINE),
+    run: { ...run, systems: run.systems.filter(({ name }) => !name.startsWith(BASELINE)) },
+    measurements: measurements.filter(({ system }) => !system.startsWith(BASELINE)),
   };
 }
 

@@ -1,10 +1,14 @@
-/** What a comparison checks before it starts any server. */
+/** Reads, checks and describes the settings and the machine of a comparison. */
 import { mkdirSync, statfsSync } from "node:fs";
+import { loadavg } from "node:os";
 import { spaceOf } from "../../src/platform/disk-space.ts";
 import { describeMachine } from "../support/banner.ts";
 import type { Settings } from "./comparison.ts";
+import type { Run } from "./results.ts";
+import type { InstalledSystem } from "./systems.ts";
 
 const FREE_BYTES_MIN = 20e9;
+const WARM_UP_SECONDS_MAX = 120;
 
 /** Reads the options `--quick`, `--rounds` and `--seconds`. */
 export function settingsOf(
@@ -26,6 +30,13 @@ export function settingsOf(
   return settings;
 }
 
+/** Reads the option `--warm-up`. @returns seconds */
+export function warmUpOf(option: string | undefined, fallback: number): number {
+  const seconds = Number(option ?? fallback);
+  if (seconds > 0 && seconds <= WARM_UP_SECONDS_MAX) return seconds;
+  throw new Error(`--warm-up must be above 0 and at most ${WARM_UP_SECONDS_MAX}`);
+}
+
 /** Reads an option whose value is a list of names, separated by commas. */
 export function select<Item>(kind: string, list: string, known: ReadonlyMap<string, Item>): Item[] {
   return [...new Set(list.split(","))].map((name) => {
@@ -43,4 +54,23 @@ export function checkMachine(): string {
   if (spaceOf(statfsSync("dist")).freeBytes < FREE_BYTES_MIN)
     throw new Error("The comparison needs 20 GB of free disk");
   return machine;
+}
+
+/** Describes a run that has just ended. */
+export function describeRun(
+  machine: string,
+  { rounds, seconds }: Omit<Settings, "scale">,
+  systems: readonly InstalledSystem[],
+  notes: readonly string[],
+): Run {
+  return {
+    date: new Date().toISOString().slice(0, 10),
+    machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
+    rounds,
+    seconds,
+    notes,
+    systems: systems.map(({ name, title, configuration, program: { version } }) => {
+      return { name, title, configuration, version };
+    }),
+  };
 }

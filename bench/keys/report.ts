@@ -1,26 +1,40 @@
-/** Derives the published tables from the results. Every figure is the median of its rounds. */
-import { formatNumber, type Results, roundsOf } from "../compare/results.ts";
-import { markdownTable } from "../compare/tables.ts";
-import { median } from "../rpc/rounds.ts";
+/** Derives the published tables from the results. */
+import {
+  type Columns,
+  figureColumn,
+  figureTable,
+  ratioColumn,
+  TO_BASELINE,
+} from "../compare/figures.ts";
+import { formatNumber, type Results } from "../compare/results.ts";
 
 export const RESULTS_PATH = "bench/keys/results.jsonl";
 export const PREFIXES_PATH = "bench/keys/prefixes.jsonl";
 
-/** The headings of columns, by the names of their figures. */
-type Columns = Readonly<Record<string, string>>;
+const READ_COLUMNS: Columns = {
+  "Per second": figureColumn("perSecond"),
+  "CPU time, µs": figureColumn("serverUs"),
+  "Read, KiB": figureColumn("readKib"),
+  "Memory, MB": figureColumn("memoryMb"),
+  // JetStream has two ways to look up many keys, and the faster one counts.
+  "Rate, to JetStream's": ratioColumn("perSecond", (workload, system) =>
+    system === "nats"
+      ? []
+      : [workload, workload.replace(/^many/, "pipelined")].map((way) => [way, "nats"]),
+  ),
+  ...TO_BASELINE,
+};
 
-const LOOK_UP_COLUMNS: Columns = {
-  perSecond: "Per second",
-  serverUs: "CPU time, µs",
-  readKib: "Read, KiB",
-  memoryMb: "Memory, MB",
+const APPEND_COLUMNS: Columns = {
+  "Records per second": figureColumn("perSecond"),
+  "CPU time per record, µs": figureColumn("serverUs"),
+  ...TO_BASELINE,
 };
 
 const CLUSTER_COLUMNS: Columns = {
-  perSecond: "Records per second",
-  serverUs: "CPU time per record, µs",
-  ms: "Time, ms",
-  readKib: "Read, KiB",
+  ...APPEND_COLUMNS,
+  "Time, ms": figureColumn("ms"),
+  "Read, KiB": figureColumn("readKib"),
 };
 
 const CLUSTER_ROWS: Readonly<Record<string, string>> = {
@@ -30,67 +44,80 @@ const CLUSTER_ROWS: Readonly<Record<string, string>> = {
   "after-first": "The next look-up",
 };
 
-/** A workload is named like `present-1000000` or `present-1000000-separate`. */
-function labelOf(workload: string, title: string): string {
-  const [kind, count, separate] = workload.split("-");
-  const connections = separate === undefined ? "" : ", separate connections";
-  return `${title}, ${formatNumber(Number(count) / 1e6)} million keys, ${kind}${connections}`;
-}
+const LOOK_UP_KINDS: Readonly<Record<string, string>> = {
+  present: "present",
+  hot: "hot",
+  absent: "absent",
+  many: "100 per call",
+  pipelined: "100 pipelined calls",
+};
 
-function tableOf(
-  results: Results,
-  heading: string,
-  columns: Columns,
-  labelOfRow: (workload: string, title: string) => string | undefined,
-): string[] {
-  const titles = new Map(results.run.systems.map(({ name, title }) => [name, title]));
-  const rows = results.measurements.flatMap(({ workload, system }) => {
-    const label = labelOfRow(workload, titles.get(system) ?? system);
-    const figures = Object.keys(columns).map((figure) => {
-      const rounds = roundsOf(results, workload, system, figure);
-      return rounds.length === 0 ? "" : formatNumber(median(rounds));
-    });
-    return label === undefined ? [] : [[label, ...figures]];
-  });
-  return rows.length === 0 ? [] : [markdownTable([heading, ...Object.values(columns)], rows)];
+const millions = (count: number) => `${formatNumber(count / 1e6)} million`;
+
+/** A workload is named like `present-1000000` or `present-1000000-separate`. */
+function lookUpLabelOf(workload: string, title: string): string | undefined {
+  const [kind = "", count, separate] = workload.split("-");
+  const connections = separate === undefined ? "" : ", separate connections";
+  const label = LOOK_UP_KINDS[kind];
+  return label && `${title}, ${millions(Number(count))} keys, ${label}${connections}`;
 }
 
 export function tablesOf(results: Results): string {
   return [
-    ...tableOf(results, "Look-ups on one server", LOOK_UP_COLUMNS, (workload, title) =>
-      workload in CLUSTER_ROWS ? undefined : labelOf(workload, title),
-    ),
-    ...tableOf(results, "Three servers", CLUSTER_COLUMNS, (workload) => CLUSTER_ROWS[workload]),
+    ...figureTable(results, "Look-ups on one server", READ_COLUMNS, lookUpLabelOf),
+    ...figureTable(results, "Three servers", CLUSTER_COLUMNS, (workload) => CLUSTER_ROWS[workload]),
   ].join("\n\n");
 }
 
-const APPEND_COLUMNS: Columns = {
-  perSecond: "Records per second",
-  serverUs: "CPU time per record, µs",
+const HISTORY_COLUMNS: Columns = {
+  ...READ_COLUMNS,
+  "CPU time, to that with 10 each": ratioColumn("serverUs", (workload, system) =>
+    workload.startsWith("deep") ? [["shallow", system]] : [],
+  ),
 };
 
-const ERASURE_COLUMNS: Columns = { readMb: "Read, MB", writtenMb: "Written, MB" };
-
-const APPEND_ROWS: Readonly<Record<string, string>> = {
-  keyed: "with the key index",
-  prefixed: "with prefixes",
-  erasing: "with prefixes and erasure",
-  tails: "with prefixes and 1,000 waiting tails",
+const ERASURE_COLUMNS: Columns = {
+  "Read, MB": figureColumn("readMb"),
+  "Written, MB": figureColumn("writtenMb"),
 };
+
+/** Labels the workloads of some kinds. A workload is named like `tails` or `last-10000000`. */
+function labelsOf(kinds: Readonly<Record<string, (count: number) => string>>) {
+  return (workload: string, title: string) => {
+    const [kind = "", count] = workload.split("-");
+    const label = kinds[kind]?.(Number(count));
+    return label && `${title}, ${label}`;
+  };
+}
 
 export function prefixTablesOf(results: Results): string {
-  const bySize = (kind: string) => (workload: string, title: string) => {
-    const [own, count] = workload.split("-");
-    return own === kind
-      ? `${title}, ${formatNumber(Number(count) / 1e6)} million records`
-      : undefined;
-  };
-  return [
-    ...tableOf(results, "The last 100 records of a prefix", LOOK_UP_COLUMNS, bySize("last")),
-    ...tableOf(results, "The list of a prefix", LOOK_UP_COLUMNS, bySize("list")),
-    ...tableOf(results, "Appends", APPEND_COLUMNS, (workload, title) =>
-      workload in APPEND_ROWS ? `${title}, ${APPEND_ROWS[workload]}` : undefined,
-    ),
-    ...tableOf(results, "Deleting one key", ERASURE_COLUMNS, bySize("erase")),
-  ].join("\n\n");
+  const size = (count: number) => `${millions(count)} records`;
+  const tables = [
+    ["The last 100 records of a prefix", READ_COLUMNS, { last: size }],
+    ["The list of a prefix", READ_COLUMNS, { list: size }],
+    [
+      "Long histories",
+      HISTORY_COLUMNS,
+      {
+        shallow: () => "list 20 keys with 10 records each",
+        deep: (count: number) => `list 20 keys with ${formatNumber(count)} records each`,
+        long: (count: number) => `read ${formatNumber(count)} records of one key`,
+      },
+    ],
+    [
+      "Appends",
+      APPEND_COLUMNS,
+      {
+        prefixed: () => "with prefixes",
+        erasing: () => "with prefixes and erasure",
+        tails: () => "with prefixes and 1,000 waiting tails",
+        ids: (count: number) => `with IDs, after ${millions(count)} IDs`,
+        id: (count: number) => `singly with an ID, after ${millions(count)} IDs`,
+      },
+    ],
+    ["Deleting one key", ERASURE_COLUMNS, { erase: size }],
+  ] as const;
+  return tables
+    .flatMap(([heading, columns, kinds]) => figureTable(results, heading, columns, labelsOf(kinds)))
+    .join("\n\n");
 }

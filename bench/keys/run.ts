@@ -1,5 +1,4 @@
 /** Measures look-ups by key beside JetStream, and what the index costs a cluster. */
-import { loadavg } from "node:os";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { buildGenerator } from "../compare/generator.ts";
@@ -13,39 +12,63 @@ import {
   type Results,
   withoutBaseline,
 } from "../compare/results.ts";
-import { checkMachine, select, settingsOf } from "../compare/setup.ts";
-import { NATS, proglogSystem, type System } from "../compare/systems.ts";
+import { checkMachine, describeRun, select, settingsOf, warmUpOf } from "../compare/setup.ts";
+import { type InstalledSystem, NATS, proglogSystem, type System } from "../compare/systems.ts";
 import { methodOf } from "../compare/tables.ts";
 import { withBench } from "../rpc/bench-directory.ts";
-import { CONFIGURATIONS, measurePrefixes, GENERATOR as PREFIX_GENERATOR } from "./prefixes.ts";
+import {
+  CONFIGURATIONS,
+  measurePrefixes,
+  GENERATOR as PREFIX_GENERATOR,
+  PREFIX_ROWS,
+} from "./prefixes.ts";
 import { PREFIXES_PATH, prefixTablesOf, RESULTS_PATH, tablesOf } from "./report.ts";
-import { CONNECTIONS, GENERATOR, measureCluster, measureLookUps } from "./workloads.ts";
+import {
+  CONNECTIONS,
+  GENERATOR,
+  LOOK_UP_ROWS,
+  measureCluster,
+  measureLookUps,
+} from "./workloads.ts";
+
+const ROWS_BY_PART = new Map([
+  ["look-ups", LOOK_UP_ROWS],
+  ["cluster", ["cluster"]],
+  ["prefixes", PREFIX_ROWS],
+]);
 
 const USAGE = `Usage: npm run bench -- keys [OPTIONS]
 
-Measures look-ups by key and reads by prefix, in about 40 minutes. It needs Linux, Go, and 12 GB of memory.
+Measures look-ups by key and reads by prefix, in about 50 minutes. It needs Linux, Go, and 12 GB of memory.
 
   --parts LIST            look-ups,cluster,prefixes
-  --systems LIST          proglog,nats
+  --rows LIST             only these rows of the parts (default all)
+  --systems LIST          proglog,proglog-default,nats; proglog has 256 MiB, and proglog-default, which
+                          takes part only in the look-ups, has the default memory limit
   --millions LIST         the numbers of keys for look-ups (default 1,10,100)
   --connections LIST      shared,separate: one connection for all look-ups in flight, or one for each (default shared)
-  --peer-millions N       JetStream gets at most this many keys or records (default 10)
+  --peer-millions N       JetStream and proglog-default get at most this many keys or records (default 10)
   --cluster-millions N    the keys on three servers (default 10)
   --prefix-millions LIST  the numbers of records under prefixes (default 10,100)
   --rounds N              the turns of each server (default 5)
   --seconds N             the time of a turn (default 4)
+  --warm-up N             the seconds of load that proglog gets before each kind of read (default three turns)
   --quick                 one short round with a twentieth of the keys, to test the benchmark
-  --publish               replace the results of the parts that were run
+  --publish               replace the results of the parts that were run; it excludes --rows
   --executable FILE       measure this executable instead of building one
-  --baseline FILE         also measure the look-ups of this executable, such as the previous release
+  --baseline FILE         also measure this executable on one server, such as the previous release; it is not published
   --peers-dir DIR         where NATS is installed (default dist/peers)
+
+Rows:
+${[...ROWS_BY_PART].map(([part, rows]) => `  ${part.padEnd(24)}${rows}`).join("\n")}
 `;
 
 function parseOptions() {
   return parseArgs({
     options: {
       parts: { type: "string", default: "look-ups,cluster,prefixes" },
-      systems: { type: "string", default: "proglog,nats" },
+      rows: { type: "string" },
+      systems: { type: "string", default: "proglog,proglog-default,nats" },
       millions: { type: "string", default: "1,10,100" },
       connections: { type: "string", default: "shared" },
       "peer-millions": { type: "string", default: "10" },
@@ -53,6 +76,7 @@ function parseOptions() {
       "prefix-millions": { type: "string", default: "10,100" },
       rounds: { type: "string" },
       seconds: { type: "string" },
+      "warm-up": { type: "string" },
       quick: { type: "boolean", default: false },
       publish: { type: "boolean", default: false },
       executable: { type: "string" },
@@ -63,36 +87,54 @@ function parseOptions() {
   }).values;
 }
 
-function limitedProglog(name: string, executable: string): System {
-  const proglog = proglogSystem(name, executable);
-  return {
+type Options = ReturnType<typeof parseOptions>;
+
+const hasDefaultLimit = ({ name }: System) => name.endsWith("-default");
+
+function withBothLimits(name: string, executable: string): System[] {
+  const proglog = proglogSystem(name, resolve(executable));
+  const limited: System = {
     ...proglog,
-    configuration: "`--memory-limit 256MiB`, `GetLatest` with one key",
+    configuration: "`--memory-limit 256MiB`, `GetLatest`",
     configure: (setup, program) => [...proglog.configure(setup, program), "--memory-limit=256MiB"],
   };
+  const configuration = "The default memory limit, `GetLatest`";
+  const title = `${name}, default limit`;
+  return [limited, { ...proglog, name: `${name}-default`, title, configuration }];
 }
 
-function allSystems(executable: string): System[] {
-  return [
-    limitedProglog("proglog", executable),
+/** The baseline runs with the same memory limits as proglog. */
+function selectSystems({ systems, executable = "dist/proglog", baseline }: Options): System[] {
+  const known = [
+    ...withBothLimits("proglog", executable),
     { ...NATS, configuration: "File storage, a subject for each key, direct gets" },
   ];
+  const selected = select("system", systems, new Map(known.map((one) => [one.name, one])));
+  const baselines = baseline === undefined ? [] : withBothLimits(BASELINE, baseline);
+  const isWanted = (one: System) => !hasDefaultLimit(one) || selected.some(hasDefaultLimit);
+  return [...selected, ...baselines.filter(isWanted)];
 }
 
-async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
-  const { rounds, seconds, scale } = settingsOf(options, { rounds: 5, seconds: 4 });
+function selectRows({ parts, rows, publish }: Options): string[] {
+  const all = select("part", parts, ROWS_BY_PART).flat();
+  if (rows === undefined) return all;
+  if (publish)
+    throw new Error("--publish replaces the results of whole parts, so it excludes --rows");
+  return select("row", rows, new Map(all.map((row) => [row, row])));
+}
+
+async function main(options: Options): Promise<void> {
+  const settings = settingsOf(options, { rounds: 5, seconds: 4 });
+  const warmUp = warmUpOf(options["warm-up"], 3 * settings.seconds);
   const countOf = (millions: string) => {
-    const count = Math.round(Number(millions) * 1e6 * scale);
+    const count = Math.round(Number(millions) * 1e6 * settings.scale);
     if (!(count >= 1)) throw new Error(`"${millions}" is not a positive number of millions`);
     return count;
   };
   const peerCountMax = countOf(options["peer-millions"]);
   const clusterCount = countOf(options["cluster-millions"]);
-  const parts = select(
-    "part",
-    options.parts,
-    new Map(["look-ups", "cluster", "prefixes"].map((id) => [id, id])),
-  );
+  const rows = selectRows(options);
+  const hasAny = (part: readonly string[]) => part.some((row) => rows.includes(row));
   const connections = select(
     "kind of connection",
     options.connections,
@@ -100,40 +142,29 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
   );
   if (options.publish && !connections.includes("shared"))
     throw new Error("--publish needs the shared connection, whose result is in the README");
-  const known = allSystems(resolve(options.executable ?? "dist/proglog"));
-  const selected = select("system", options.systems, new Map(known.map((one) => [one.name, one])));
-  if (options.baseline !== undefined)
-    selected.push(limitedProglog(BASELINE, resolve(options.baseline)));
+  const selected = selectSystems(options);
   const machine = checkMachine();
   if (options.executable === undefined) runTool([process.execPath, "scripts/build/executable.ts"]);
   for (const generator of [GENERATOR, PREFIX_GENERATOR]) buildGenerator(generator);
   const peersDir = resolve(options["peers-dir"]);
   const systems = selected.map((system) => ({ ...system, program: system.install(peersDir) }));
-  const casesOf = (millions: string) =>
-    systems
+  const prefixSystems = systems
+    .filter((system) => !hasDefaultLimit(system))
+    .map((one) => ({ ...one, configuration: CONFIGURATIONS[one.client ?? one.name] ?? "" }));
+  const casesOf = (some: readonly InstalledSystem[], millions: string) =>
+    some
       .flatMap((system) => millions.split(",").map((one) => ({ system, count: countOf(one) })))
-      .filter(({ system, count }) => system.client === "proglog" || count <= peerCountMax);
-  const [keyCases, prefixCases] = [casesOf(options.millions), casesOf(options["prefix-millions"])];
-  const proglog = parts.includes("cluster") && systems.find(({ name }) => name === "proglog");
+      .filter(
+        ({ system, count }) => count <= peerCountMax || ["proglog", BASELINE].includes(system.name),
+      );
+  const keyCases = casesOf(systems, options.millions);
+  const prefixCases = casesOf(prefixSystems, options["prefix-millions"]);
+  const proglog = rows.includes("cluster") && systems.find(({ name }) => name === "proglog");
 
-  const resultsOf = (
-    measurements: Measurement[],
-    notes: string[],
-    configurationOf: (system: System) => string,
-  ): Results => {
-    const run = {
-      date: new Date().toISOString().slice(0, 10),
-      machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
-      rounds,
-      seconds,
-      notes,
-      systems: systems.map((system) => {
-        const { name, title, program } = system;
-        return { name, title, configuration: configurationOf(system), version: program.version };
-      }),
-    };
-    return { run, measurements };
-  };
+  const resultsOf = (measurements: Measurement[], some: InstalledSystem[], notes: string[]) => ({
+    run: describeRun(machine, settings, some, notes),
+    measurements,
+  });
   const report = (path: string, results: Results, tables: (results: Results) => string) => {
     if (results.measurements.length === 0) return;
     process.stdout.write(`${tables(results)}\n\n${methodOf(results)}\n`);
@@ -141,22 +172,17 @@ async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
   };
 
   await withBench("keys", async (bench) => {
-    const plan = { bench, rounds, seconds };
+    const plan = { ...settings, bench, warmUp, rows };
     const ofKeys = [
-      ...(parts.includes("look-ups") ? await measureLookUps(plan, keyCases, connections) : []),
+      ...(hasAny(LOOK_UP_ROWS) ? await measureLookUps(plan, keyCases, connections) : []),
       ...(proglog ? await measureCluster(plan, proglog, clusterCount) : []),
     ];
     const notes = proglog
       ? [`The three servers begin with ${formatNumber(clusterCount)} keys`]
       : [];
-    report(
-      RESULTS_PATH,
-      resultsOf(ofKeys, notes, (system) => system.configuration),
-      tablesOf,
-    );
-    const ofPrefixes = parts.includes("prefixes") ? await measurePrefixes(plan, prefixCases) : [];
-    const configurationOf = (system: System) => CONFIGURATIONS[system.client ?? system.name] ?? "";
-    report(PREFIXES_PATH, resultsOf(ofPrefixes, [], configurationOf), prefixTablesOf);
+    report(RESULTS_PATH, resultsOf(ofKeys, systems, notes), tablesOf);
+    const ofPrefixes = hasAny(PREFIX_ROWS) ? await measurePrefixes(plan, prefixCases) : [];
+    report(PREFIXES_PATH, resultsOf(ofPrefixes, prefixSystems, []), prefixTablesOf);
   });
 }
 

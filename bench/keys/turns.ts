@@ -1,16 +1,20 @@
 /** What the parts of `npm run bench -- keys` share: servers take turns, and are idle before each. */
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Settings } from "../compare/comparison.ts";
 import type { Deployment } from "../compare/deployment.ts";
+import { duration } from "../compare/generator.ts";
 import { type Measurement, measurementOf, type Sample } from "../compare/results.ts";
 import type { InstalledSystem } from "../compare/systems.ts";
 import type { Bench } from "../rpc/bench-directory.ts";
-import { cpuSecondsOf } from "../rpc/servers.ts";
+import { cpuSecondsOf, memoryBytesOf } from "../rpc/servers.ts";
 
-export interface Plan {
+export interface Plan extends Settings {
   readonly bench: Bench;
-  readonly rounds: number;
-  readonly seconds: number;
+  /** The seconds of load that proglog gets before each kind of read. */
+  readonly warmUp: number;
+  /** The selected rows. */
+  readonly rows: readonly string[];
 }
 
 /** A server, and the number of its records. */
@@ -21,9 +25,6 @@ export interface Case {
 
 /** The records of one run of the generator, which is limited in time. */
 export const FILL_RECORDS = 2_000_000;
-
-/** A turn that warms up the compilers lasts so many times as long as a measured one. */
-export const WARM_UP = 3;
 
 /** An idle server uses less in a second. */
 const IDLE_CPU_PART = 0.1;
@@ -47,14 +48,32 @@ export const sumOf = ({ pids }: Deployment, of: (pid: number) => number) =>
   pids.reduce((sum, pid) => sum + of(pid), 0);
 
 /** Waits for the end of merges, and of the check for corruption that begins ten minutes after a start. It gives up after 20 minutes. */
-export async function whenIdle(deployment: Deployment): Promise<void> {
+export async function whenIdle(deployment: Deployment, quietSeconds = 2): Promise<void> {
   const usedOf = (pid: number) =>
     cpuSecondsOf(pid) / IDLE_CPU_PART + readBytesOf(pid) / IDLE_READ_BYTES;
-  for (let idleCount = 0, left = 1_200; idleCount < 2 && left > 0; left -= 1) {
+  const step = quietSeconds / 2;
+  for (let idleCount = 0, left = 1_200; idleCount < 2 && left > 0; left -= step) {
     const before = sumOf(deployment, usedOf);
-    await sleep(1_000);
-    idleCount = sumOf(deployment, usedOf) - before < deployment.pids.length ? idleCount + 1 : 0;
+    await sleep(1_000 * step);
+    const isIdle = sumOf(deployment, usedOf) - before < step * deployment.pids.length;
+    idleCount = isIdle ? idleCount + 1 : 0;
   }
+}
+
+/** A turn of reads, of which round 0 is the warm-up. Reads leave no work behind, so a short wait suffices. */
+export async function readTurn(
+  { seconds, warmUp }: Plan,
+  round: number,
+  deployment: Deployment,
+  read: (dur: string) => Promise<Sample>,
+): Promise<Sample> {
+  await whenIdle(deployment, 0.5);
+  const before = sumOf(deployment, readBytesOf);
+  const dur = duration(round === 0 && deployment.system.hasJit ? warmUp : seconds);
+  const { count = Number.NaN, ...figures } = await read(dur);
+  const readKib = (sumOf(deployment, readBytesOf) - before) / count / 1_024;
+  const memoryMb = sumOf(deployment, (pid) => memoryBytesOf(pid, "RssAnon")) / 1e6;
+  return { ...figures, readKib, memoryMb };
 }
 
 export class Samples {

@@ -1,22 +1,24 @@
-/** The parts of `npm run bench -- keys` that look up single keys. */
+/** The parts of `npm run bench -- keys` that look up keys. */
 import { Deployment } from "../compare/deployment.ts";
-import { duration, type Flags, runGenerator } from "../compare/generator.ts";
+import { type Flags, runGenerator } from "../compare/generator.ts";
 import { runTool } from "../compare/install.ts";
 import type { Measurement, Sample } from "../compare/results.ts";
 import { fetchJson, type InstalledSystem } from "../compare/systems.ts";
-import { cpuSecondsOf, memoryBytesOf } from "../rpc/servers.ts";
+import { cpuSecondsOf } from "../rpc/servers.ts";
 import {
   type Case,
   FILL_RECORDS,
   type Plan,
   readBytesOf,
+  readTurn,
   Samples,
   sumOf,
-  WARM_UP,
   whenIdle,
 } from "./turns.ts";
 
 export const GENERATOR = "keys/generator";
+
+export const LOOK_UP_ROWS = ["present", "hot", "absent", "many"];
 
 /** Whether the look-ups in flight share one connection, or have one each. */
 export const CONNECTIONS = ["shared", "separate"] as const;
@@ -44,7 +46,7 @@ async function fill(deployment: Deployment, keyCount: number, addr: string): Pro
 
 /** Each system and number of keys has a server of its own. They take turns. */
 export async function measureLookUps(
-  { bench, rounds, seconds }: Plan,
+  plan: Plan,
   cases: readonly Case[],
   connections: readonly (typeof CONNECTIONS)[number][],
 ): Promise<Measurement[]> {
@@ -53,7 +55,7 @@ export async function measureLookUps(
     process.stderr.write(`Loading ${keyCount} keys into ${system.title}\n`);
     const probe = (address: string) => whenServing(system, address);
     const options = { serverCount: 1, isSynced: false, probe };
-    const deployment = await Deployment.start(bench, system, options);
+    const deployment = await Deployment.start(plan.bench, system, options);
     await fill(deployment, keyCount, deployment.clientAddress(0));
     filled.push({ deployment, keyCount });
   }
@@ -63,21 +65,16 @@ export async function measureLookUps(
     if (system.client === "proglog") await deployment.restart((addr) => whenServing(system, addr));
   }
   const samples = new Samples();
-  const workloads = ["present", "hot", "absent"].flatMap((mode) =>
-    connections.map((kind) => ({ mode, isSeparate: kind === "separate" })),
-  );
-  for (let round = 0; round <= rounds; round += 1) {
+  const workloads = LOOK_UP_ROWS.filter((row) => plan.rows.includes(row))
+    .flatMap((row) => (row === "many" ? [row, "pipelined"] : [row]))
+    .flatMap((mode) => connections.map((kind) => ({ mode, isSeparate: kind === "separate" })));
+  for (let round = 0; round <= plan.rounds; round += 1) {
     for (const { mode, isSeparate } of workloads) {
       for (const { deployment, keyCount } of filled) {
-        const dur = duration(round === 0 ? WARM_UP * seconds : seconds);
-        await whenIdle(deployment);
-        const before = sumOf(deployment, readBytesOf);
-        const flags = { mode, records: keyCount, dur, separate: `${isSeparate}` };
-        const turn = await generate(deployment, flags);
-        const { count = Number.NaN, ...figures } = turn;
-        const readKib = (sumOf(deployment, readBytesOf) - before) / count / 1_024;
-        const memoryMb = sumOf(deployment, (pid) => memoryBytesOf(pid, "RssAnon")) / 1e6;
-        const sample = { ...figures, readKib, memoryMb };
+        if (mode === "pipelined" && deployment.system.name !== "nats") continue;
+        const sample = await readTurn(plan, round, deployment, (dur) =>
+          generate(deployment, { mode, records: keyCount, dur, separate: `${isSeparate}` }),
+        );
         const workload = `${mode}-${keyCount}${isSeparate ? "-separate" : ""}`;
         if (round > 0) samples.add(workload, deployment.system.name, sample);
       }

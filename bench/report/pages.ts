@@ -19,6 +19,7 @@ import {
   sectionsOf as pauseSections,
   readResults,
 } from "../pauses/report.ts";
+import { RESULTS_PATH as STREAMS_PATH, tableOf as streamTable } from "../streams/report.ts";
 import { ARCHIVE_RESULTS_PATH, archiveTableOf } from "./archive.ts";
 import { headlineTableOf } from "./headlines.ts";
 
@@ -38,6 +39,8 @@ const TABLES = [
   { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
   { name: "keys", path: KEYS_PATH, tableOf: keyTables },
   { name: "prefixes", path: PREFIXES_PATH, tableOf: prefixTablesOf },
+  // That version was measured before this benchmark existed.
+  { name: "streams", path: STREAMS_PATH, tableOf: streamTable, absentIn: "0.21.0" },
 ];
 
 const read = (path: string) => decodeResults(readFileSync(path, "utf8"));
@@ -77,7 +80,9 @@ export function findInconsistentResults(): string[] {
   const [version, machine] = [versionAt(API_PATH), machineAt(API_PATH)];
   const pauses = readResults(PAUSES_PATH);
   const origins = [
-    ...TABLES.map(({ path }) => [path, versionAt(path), version]),
+    ...TABLES.filter(({ path, absentIn }) => existsSync(path) || absentIn !== version).map(
+      ({ path }) => [path, versionAt(path), version],
+    ),
     ...[...FAULTS.keys()].map((row) => {
       const result = pauses.find((one) => one.row === row);
       return [`${PAUSES_PATH} (${row})`, result?.versions.split(" ")[0], version];

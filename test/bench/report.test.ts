@@ -6,12 +6,18 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { tablesOf as callTables } from "../../bench/calls/report.ts";
 import { publishedFiles, RESULTS_PATH } from "../../bench/compare/publish.ts";
-import { decodeResults, measurementOf, type Results } from "../../bench/compare/results.ts";
+import {
+  decodeResults,
+  measurementOf,
+  type Results,
+  withoutBaseline,
+} from "../../bench/compare/results.ts";
 import { sectionsOf } from "../../bench/compare/tables.ts";
-import { tablesOf as keyTables } from "../../bench/keys/report.ts";
+import { tablesOf as keyTables, prefixTablesOf } from "../../bench/keys/report.ts";
 import { archiveTableOf } from "../../bench/report/archive.ts";
 import { headlineTableOf } from "../../bench/report/headlines.ts";
 import { fillSections, findInconsistentResults, generatedFiles } from "../../bench/report/pages.ts";
+import { tableOf as streamTable } from "../../bench/streams/report.ts";
 import { fromTier } from "../support/tier.ts";
 
 // Goal: the published figures are those of the recorded run, and the tables represent a run correctly.
@@ -152,6 +158,77 @@ test("shared and separate connections have their own rows, and what was not meas
   assert.deepEqual(labelsOf(keyTables, "hot-1000000", "hot-1000000-separate"), [
     "proglog, 1 million keys, hot",
     "proglog, 1 million keys, hot, separate connections",
+  ]);
+});
+
+/** Results with one figure, from its value by the names of the workload and the system. */
+function withFigure(figure: string, values: Record<string, number>): Results {
+  const measurements = Object.entries(values).map(([names, value]) => {
+    const [workload = "", system = ""] = names.split(" ");
+    return measurementOf(workload, system, [{ [figure]: value }]);
+  });
+  return { ...INVENTED, measurements };
+}
+
+const linesOf = (table: string) => table.split("\n").toSpliced(1, 1);
+
+test("look-ups of many keys are compared with JetStream's faster way", () => {
+  for (const [many, pipelined] of [
+    [50, 20],
+    [20, 50],
+  ] as const) {
+    const results = withFigure("perSecond", {
+      "many-1000000 proglog": 100,
+      "many-1000000 nats": many,
+      "pipelined-1000000 nats": pipelined,
+      "many-2000000 proglog": 90,
+    });
+    assert.deepEqual(linesOf(keyTables(results)), [
+      "| Look-ups on one server | Per second | Rate, to JetStream's |",
+      "| proglog, 1 million keys, 100 per call | 100 | 2.00 |",
+      `| nats, 1 million keys, 100 per call | ${many} |  |`,
+      `| nats, 1 million keys, 100 pipelined calls | ${pipelined} |  |`,
+      "| proglog, 2 million keys, 100 per call | 90 |  |",
+    ]);
+  }
+});
+
+test("each memory limit has its own baseline, and neither is published", () => {
+  const results = withFigure("perSecond", {
+    "present-1000000 proglog": 30,
+    "present-1000000 proglog-default": 80,
+    "present-1000000 baseline": 10,
+    "present-1000000 baseline-default": 40,
+  });
+  assert.match(keyTables(results), /\| 30 \| 3\.00 \|\n.*\| 80 \| 2\.00 \|\n/);
+  assert.doesNotMatch(keyTables(withoutBaseline(results)), /baseline/);
+});
+
+test("a list of long histories is compared with that of short ones on the same server", () => {
+  const results = withFigure("serverUs", {
+    "shallow proglog": 200,
+    "deep-5000 proglog": 300,
+    "long-50000 proglog": 900,
+  });
+  assert.deepEqual(linesOf(prefixTablesOf(results)), [
+    "| Long histories | CPU time, µs | CPU time, to that with 10 each |",
+    "| proglog, list 20 keys with 10 records each | 200 |  |",
+    "| proglog, list 20 keys with 5,000 records each | 300 | 1.50 |",
+    "| proglog, read 50,000 records of one key | 900 |  |",
+  ]);
+});
+
+test("HTTP streams are compared with Electric's server only where it was measured", () => {
+  const results = withFigure("perSecond", {
+    "get-20 proglog": 47,
+    "get-20 electric": 1_000,
+    "post-1 proglog": 5,
+  });
+  assert.deepEqual(linesOf(streamTable(results)), [
+    "| HTTP streams | Calls per second | Rate, to Electric's |",
+    "| proglog, GET of 20 records | 47 | 0.047 |",
+    "| electric, GET of 20 records | 1,000 |  |",
+    "| proglog, POST to one stream | 5 |  |",
   ]);
 });
 

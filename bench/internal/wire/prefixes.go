@@ -33,6 +33,12 @@ func PrefixRequest(topic string, prefix []byte, before uint64, count int) []byte
 	return AppendNumber(AppendNumber(request, fieldDirection, newestFirst), fieldMaxRecords, uint64(count))
 }
 
+// KeyRequest asks Consume for records of a key, oldest first.
+func KeyRequest(topic string, key []byte, offset uint64, count int) []byte {
+	request := AppendBytes(AppendBytes(nil, fieldTopic, []byte(topic)), fieldSelectedKey, key)
+	return AppendNumber(AppendNumber(request, fieldOffset, offset), fieldMaxRecords, uint64(count))
+}
+
 // PrefixTailRequest asks ConsumeStream for what is appended under a prefix from now on.
 func PrefixTailRequest(topic string, prefix []byte) []byte {
 	return appendPrefix(TailRequest(topic), prefix)

@@ -67,9 +67,13 @@ func AppendRecord(request, key, value []byte) []byte {
 	return AppendBytes(AppendBytes(request, fieldKey, key), fieldValue, value)
 }
 
-// LatestRequest asks GetLatest for the last record of a key.
-func LatestRequest(topic string, key []byte) []byte {
-	return AppendBytes(AppendBytes(nil, fieldTopic, []byte(topic)), fieldKeys, key)
+// LatestRequest asks GetLatest for the last record of each key.
+func LatestRequest(topic string, keys ...[]byte) []byte {
+	request := AppendBytes(nil, fieldTopic, []byte(topic))
+	for _, key := range keys {
+		request = AppendBytes(request, fieldKeys, key)
+	}
+	return request
 }
 
 // EachLatestValue calls visit with the value of every record of a GetLatestResponse.

@@ -21,6 +21,7 @@ import (
 const (
 	keyBytes = 10
 	hotKeys  = 1000
+	manyKeys = 100
 )
 
 // A store is the client of one system. A record's value begins with its key.
@@ -29,6 +30,8 @@ type store interface {
 	append(ctx context.Context, first, end int) error
 	// latest returns the last value of a key, or nil if it has none.
 	latest(ctx context.Context, key []byte) ([]byte, error)
+	// latestOfEach visits the last values of several keys, in any order.
+	latestOfEach(ctx context.Context, keys [][]byte, visit func(value []byte)) error
 }
 
 type options struct {
@@ -40,7 +43,7 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.mode, "mode", "present", "append, or look up keys that are present, hot or absent")
+	flag.StringVar(&o.mode, "mode", "present", "append; look up a key that is present, hot or absent; or look up 100 keys in one call (many) or, with nats, in 100 (pipelined)")
 	flag.IntVar(&o.size, "size", 16, "bytes per value (append)")
 	flag.BoolVar(&o.isSeparate, "separate", false, "a connection for each call in flight, instead of one for all (look-ups)")
 	driver.Main(&o.Options, func(ctx context.Context) error { return run(ctx, o) })
@@ -66,7 +69,7 @@ func run(ctx context.Context, o options) error {
 	switch o.mode {
 	case "append":
 		return measureAppends(ctx, o)
-	case "present", "hot", "absent":
+	case "present", "hot", "absent", "many", "pipelined":
 		return measureLookUps(ctx, o)
 	}
 	return fmt.Errorf("unknown mode %q", o.mode)
@@ -85,8 +88,15 @@ func measureAppends(ctx context.Context, o options) error {
 	}))
 }
 
-// measureLookUps does not measure the first look-up of a connection, which establishes it.
+// measureLookUps counts keys. It does not measure the first call of a connection, which establishes it.
 func measureLookUps(ctx context.Context, o options) error {
+	call, keyCount := lookUp, 1
+	if o.mode == "many" || o.mode == "pipelined" {
+		call, keyCount = lookUpMany, manyKeys
+	}
+	if o.Records < keyCount {
+		return fmt.Errorf("-records must be at least %d", keyCount)
+	}
 	stores := make([]store, 1)
 	if o.isSeparate {
 		stores = make([]store, o.Inflight)
@@ -94,7 +104,7 @@ func measureLookUps(ctx context.Context, o options) error {
 	for at := range stores {
 		s, err := open(ctx, o)
 		if err == nil {
-			err = lookUp(ctx, s, o)
+			err = call(ctx, s, o)
 		}
 		if err != nil {
 			return err
@@ -105,9 +115,37 @@ func measureLookUps(ctx context.Context, o options) error {
 	steps := make([]measure.Step, o.Inflight)
 	for caller := range steps {
 		s := stores[caller%len(stores)]
-		steps[caller] = measure.During(end, func(ctx context.Context) error { return lookUp(ctx, s, o) })
+		step := measure.During(end, func(ctx context.Context) error { return call(ctx, s, o) })
+		steps[caller] = func(ctx context.Context) (int, error) {
+			calls, err := step(ctx)
+			return calls * keyCount, err
+		}
 	}
 	return measure.RepeatEach(ctx, o.Pids, steps)
+}
+
+// lookUpMany reads distinct random keys, and checks that each has exactly one answer.
+func lookUpMany(ctx context.Context, s store, o options) error {
+	keys, digits := make([][]byte, 0, manyKeys), make([]byte, 0, manyKeys*keyBytes)
+	awaited := make(map[[keyBytes]byte]bool, manyKeys)
+	for len(keys) < manyKeys {
+		key := appendKey(digits[len(digits):], rand.IntN(o.Records))
+		if !awaited[[keyBytes]byte(key)] {
+			awaited[[keyBytes]byte(key)] = true
+			keys, digits = append(keys, key), digits[:len(digits)+keyBytes]
+		}
+	}
+	count := 0
+	err := s.latestOfEach(ctx, keys, func(value []byte) {
+		count++
+		if len(value) >= keyBytes {
+			delete(awaited, [keyBytes]byte(value))
+		}
+	})
+	if err == nil && (count != manyKeys || len(awaited) > 0) {
+		return fmt.Errorf("%d keys have %d values, and %d of them lack their own", manyKeys, count, len(awaited))
+	}
+	return err
 }
 
 // lookUp reads a random key, and checks the answer.

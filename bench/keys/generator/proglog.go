@@ -37,3 +37,8 @@ func (s *proglogStore) latest(ctx context.Context, key []byte) (value []byte, er
 	err = s.connection.Invoke(ctx, logService+"GetLatest", wire.LatestRequest(s.Topic, key), take)
 	return value, err
 }
+
+func (s *proglogStore) latestOfEach(ctx context.Context, keys [][]byte, visit func([]byte)) error {
+	take := func(message []byte) error { return wire.EachLatestValue(message, visit) }
+	return s.connection.Invoke(ctx, logService+"GetLatest", wire.LatestRequest(s.Topic, keys...), take)
+}

@@ -3,6 +3,7 @@
 // call fails or an answer is wrong, it prints the error instead, and exits with 1.
 //
 // Each prefix has ten keys, and each key ten records, which are evenly spread over the topic.
+// The modes of histories.go and ids.go have other records, and are only for proglog.
 //
 //	prefixes -addr 127.0.0.1:8400 -mode append -prefixes 1000 -records 100000
 //	prefixes -addr 127.0.0.1:8400 -mode last -prefixes 1000 -dur 2s
@@ -23,6 +24,7 @@ import (
 
 const (
 	prefixDigits  = 8
+	keyBytes      = prefixDigits + 2
 	valueBytes    = 16
 	keysPerPrefix = 10
 	recordsPerKey = 10
@@ -69,7 +71,7 @@ func (o options) keyOf(record int) key {
 
 func main() {
 	var o options
-	flag.StringVar(&o.mode, "mode", "last", "append, last, list or erase")
+	flag.StringVar(&o.mode, "mode", "last", "append, last, list or erase; histories, and then shallow, deep or long; ids or repeat")
 	flag.IntVar(&o.prefixes, "prefixes", 1, "the number of prefixes")
 	flag.IntVar(&o.tails, "tails", 0, "tails of other prefixes that wait meanwhile (append)")
 	driver.Main(&o.Options, func(ctx context.Context) error { return run(ctx, o) })
@@ -90,6 +92,14 @@ func run(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
+	if own, isProglog := s.(*proglogStore); isProglog {
+		switch o.mode {
+		case "histories", "shallow", "deep", "long":
+			return runHistories(ctx, own)
+		case "ids", "repeat":
+			return runIDs(ctx, own)
+		}
+	}
 	switch o.mode {
 	case "append":
 		return appendBesideTails(ctx, s, o)
@@ -105,7 +115,7 @@ func run(ctx context.Context, o options) error {
 			return s.erase(ctx, o.keyOf(o.First))
 		}))
 	}
-	return fmt.Errorf("unknown mode %q", o.mode)
+	return fmt.Errorf("unknown mode %q for %s", o.mode, o.System)
 }
 
 // appendBesideTails measures the appends. It then checks that each tail gets a record of its own prefix.

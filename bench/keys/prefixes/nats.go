@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"proglog/bench/keys/internal/driver"
 )
 
 // natsStore has a subject for each key, and reads with batched direct gets, which need no consumer.
@@ -13,11 +15,16 @@ type natsStore struct {
 	options
 	client jetstream.JetStream
 	stream jetstream.Stream
+	direct driver.Direct
 }
 
 func openNats(ctx context.Context, o options) (store, error) {
 	client, stream, err := o.OpenStream(ctx, o.Topic+".*.*")
-	return &natsStore{o, client, stream}, err
+	if err != nil {
+		return nil, err
+	}
+	direct, err := o.NewDirect(client.Conn())
+	return &natsStore{o, client, stream, direct}, err
 }
 
 func (s *natsStore) filterOf(prefix int) string {
@@ -41,31 +48,11 @@ func (s *natsStore) append(ctx context.Context, first, end int, keyOf func(int) 
 
 // last reads forwards, because JetStream has no other direction. The prefix has no more records.
 func (s *natsStore) last(ctx context.Context, prefix, count int, visit func([]byte)) error {
-	return s.getBatch(ctx, fmt.Sprintf(`{"seq":1,"next_by_subj":%q,"batch":%d}`, s.filterOf(prefix), count), visit)
+	return s.direct.Batch(ctx, fmt.Appendf(nil, `{"seq":1,"next_by_subj":%q,"batch":%d}`, s.filterOf(prefix), count), visit)
 }
 
 func (s *natsStore) list(ctx context.Context, prefix int, visit func([]byte)) error {
-	return s.getBatch(ctx, fmt.Sprintf(`{"multi_last":[%q]}`, s.filterOf(prefix)), visit)
-}
-
-// getBatch makes a direct get, whose last response has a status.
-func (s *natsStore) getBatch(ctx context.Context, request string, visit func([]byte)) error {
-	connection := s.client.Conn()
-	inbox, err := connection.SubscribeSync(connection.NewInbox())
-	if err != nil {
-		return err
-	}
-	defer inbox.Unsubscribe()
-	if err := connection.PublishRequest("$JS.API.DIRECT.GET."+s.Topic, inbox.Subject, []byte(request)); err != nil {
-		return err
-	}
-	for {
-		message, err := inbox.NextMsgWithContext(ctx)
-		if err != nil || message.Header.Get("Status") != "" {
-			return err
-		}
-		visit(message.Data)
-	}
+	return s.direct.Batch(ctx, fmt.Appendf(nil, `{"multi_last":[%q]}`, s.filterOf(prefix)), visit)
 }
 
 func (s *natsStore) tail(ctx context.Context, prefix int) (func() error, error) {
