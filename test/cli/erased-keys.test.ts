@@ -4,12 +4,21 @@
 import assert from "node:assert/strict";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
+import { Compactor } from "../../src/topics/cleanup/compactor.ts";
 import { KeyEraser } from "../../src/topics/erasure/key-eraser.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
+import { Several } from "../support/simulated/cluster.ts";
 import { appendAborted } from "../support/simulated/held-transactions.ts";
 import { startNode } from "../support/simulated/node.ts";
 import { toBody } from "../topics/cleanup/mirror.ts";
+
+function writeFiles(dir: string, files: Iterable<[string, Uint8Array]>): void {
+  for (const [path, bytes] of files) {
+    mkdirSync(dirname(join(dir, path)), { recursive: true });
+    writeFileSync(join(dir, path), bytes);
+  }
+}
 
 /** Writes the data directory of a server that has erased the key `ann`. @returns the directory of its topic */
 async function writeStopped(dir: string, aborts: boolean): Promise<string> {
@@ -25,14 +34,11 @@ async function writeStopped(dir: string, aborts: boolean): Promise<string> {
   await write("ann", "new");
   await clock.advance(4_000);
   await node.close();
-  for (const [path, bytes] of fs.dump()) {
-    mkdirSync(dirname(join(dir, path)), { recursive: true });
-    writeFileSync(join(dir, path), bytes);
-  }
+  writeFiles(dir, fs.dump());
   return join(dir, "topics", `${topic.info.id}`);
 }
 
-test("the offline tools return no erased record, whether or not the files were rewritten", async (t) => {
+async function startTarget(t: TestContext) {
   const dir = makeDirectory();
   const server = await LocalServer.start(join(dir, "target"));
   t.after(async () => {
@@ -44,6 +50,11 @@ test("the offline tools return no erased record, whether or not the files were r
     assert.equal(code, 0, stderr);
     return stdout + stderr;
   };
+  return { dir, run };
+}
+
+test("the offline tools return no erased record, whether or not the files were rewritten", async (t) => {
+  const { dir, run } = await startTarget(t);
   const valuesOf = async (topic: string) =>
     (await run(`consume ${topic}`)).match(/secret|kept|new/g);
   for (const name of ["rewritten", "pending", "lost"]) {
@@ -62,5 +73,53 @@ test("the offline tools return no erased record, whether or not the files were r
     const said = await run(`log import ${topicDir} ${name}`);
     assert.equal(/erased deleted keys but/.test(said), name !== "lost");
     assert.deepEqual(await valuesOf(name), ["kept", "new"]);
+  }
+});
+
+test("an import leaves out a key's erased records if its tombstone was compacted away", async (t) => {
+  const { dir, run } = await startTarget(t);
+  const [lagMs, options] = [8_000, { settings: { retentionIntervalMs: 1_000 } }];
+  const cluster = await Several.three(1, options);
+  t.after(() => cluster.closeAll());
+  const eager = { "segment.ms": "500", "min.cleanable.dirty.ratio": "0", conflictWindowRecords: 1 };
+  await cluster.create("t", { ...eager, compaction: 1, compactionMaxLagMs: lagMs });
+  await cluster.until(() => cluster.isReplicated("t"));
+  await cluster.lead("t", "a");
+  const { topics } = cluster.node("a");
+  const id = cluster.topicId("t");
+  const write = (key: string, value?: string) =>
+    cluster.run(topics.topic("t").produce({ records: [toBody({ key, value })] }));
+  await write("ann", "secret");
+  await write("bob", "old");
+  await cluster.clock.advance(1_000);
+  await cluster.stop("c");
+  await write("ann");
+  await write("ann", "new");
+  await write("cy");
+  // This one is in the conflict window, where compaction ends.
+  await write("bob", "last");
+  await cluster.clock.advance(2 * lagMs);
+  await cluster.run(topics.update("t", { eraseDeletedKeys: 1 }, []));
+  await cluster.clock.advance(lagMs);
+  // After a restart, they have no entries to send, so the third server copies their files.
+  for (const name of ["a", "b"]) await cluster.stop(name);
+  t.mock.method(Compactor.prototype, "run", async () => {});
+  t.mock.method(KeyEraser.prototype, "run", async () => {});
+  const starts = ["a", "b", "c"].map((name) => cluster.begin(name, options));
+  await Promise.all(starts.map((start) => cluster.run(start)));
+  await cluster.clock.advance(lagMs);
+  await cluster.stop("c");
+  writeFiles(join(dir, "c"), cluster.server("c").fs.dump());
+
+  const topicDir = join(dir, "c", "topics", `${id}`);
+  for (const [name, flags, values] of [
+    ["raw", " --raw", ["secret", "old", "new", "last"]],
+    ["behind", "", ["old", "new", "last"]],
+    ["lost", "", ["old", "new", "last"]],
+  ] as const) {
+    if (name === "lost") rmSync(join(topicDir, "checkpoint"));
+    await run(`topic create ${name}`);
+    await run(`log import ${topicDir} ${name}${flags}`);
+    assert.deepEqual((await run(`consume ${name}`)).match(/secret|old|new|last/g), values, name);
   }
 });

@@ -8,7 +8,6 @@ import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
 import type { FileSystem } from "../../platform/file-system.ts";
 import { type Checkpoint, readCheckpoint } from "../../storage/checkpoint.ts";
 import type { DirectoryLock } from "../../storage/directory-lock.ts";
-import { readErased } from "../../storage/erased-file.ts";
 import { checkFrame, decodeRecord } from "../../storage/frame.ts";
 import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
@@ -20,7 +19,7 @@ import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
 import type { CommandContext } from "../context.ts";
 import { exitCodeOf, InterruptedError, withFix } from "../errors.ts";
-import { ErasedKeys } from "../import/erased-keys.ts";
+import { ErasedKeys, pendingErasureOf } from "../import/erased-keys.ts";
 import { decidedEndByJournal, decidedEndOf, describeUndecided } from "../import/outcomes.ts";
 import type { ImportedRecord } from "../import/target.ts";
 import { ImportTopic } from "../import/topic.ts";
@@ -274,10 +273,9 @@ async function openTopicLog(
   const log = await openPastDamage(fs, known?.nextOffset ?? 0);
   const found: FoundCopy = { originalOffset: 0, start: 0 };
   const start = Math.max(log.firstOffset, known?.startOffset ?? 0);
-  const point = state?.keyErasure ?? (await readErased(fs, ""));
   const erased = await ErasedKeys.read(log, {
-    from: Math.max(start, known?.extent.compacted?.keysErasedOffset ?? 0),
-    before: Math.min(typeof point === "object" ? point.endOffset : 0, log.nextOffset),
+    ...(await pendingErasureOf(fs, state, known?.extent.compacted)),
+    start,
     isAborted: (offset) => state?.transactions.aborted.has(offset) === true,
     nextReadable: (from, end) => nextReadable(log, from, end),
   });

@@ -2,14 +2,43 @@
 
 import { hasReason } from "../../base/errors.ts";
 import { toOffset } from "../../base/units.ts";
+import type { FileSystem } from "../../platform/file-system.ts";
+import { readErased } from "../../storage/erased-file.ts";
 import { decodeRecord } from "../../storage/frame.ts";
 import type { Log } from "../../storage/log.ts";
+import type { CompactedExtent } from "../../storage/log-types.ts";
 import { LatestOffsets } from "../../topics/cleanup/latest-offsets.ts";
+import { supersededEndOf } from "../../topics/erasure/superseded-records.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 
-interface TombstoneRange {
+/** The tombstones in [from, before) erase the earlier records of their keys. */
+interface PendingErasure {
   readonly from: number;
   readonly before: number;
+  /** So do all records below this offset: see `SupersededRecords`. */
+  readonly supersededEnd: number;
+}
+
+/** @param state that of the topic's checkpoint, if it can be read @param done from the same checkpoint */
+export async function pendingErasureOf(
+  fs: FileSystem,
+  state: PartitionState | undefined,
+  done: CompactedExtent | undefined,
+): Promise<PendingErasure> {
+  const from = done?.keysErasedOffset ?? 0;
+  if (state !== undefined) {
+    const before = state.keyErasure.endOffset;
+    return { from, before, supersededEnd: before > 0 ? supersededEndOf(state, done) : 0 };
+  }
+  const saved = await readErased(fs, "");
+  if (typeof saved !== "object") return { from, before: 0, supersededEnd: 0 };
+  return { from, before: saved.endOffset, supersededEnd: saved.compactedTo };
+}
+
+interface ErasingRange extends PendingErasure {
+  /** The first offset that is not trimmed. */
+  readonly start: number;
   isAborted(offset: number): boolean;
   /** The first offset from `from` on that can be read, or `end`. */
   nextReadable(from: number, end: number): Promise<number>;
@@ -17,37 +46,42 @@ interface TombstoneRange {
 
 export class ErasedKeys {
   readonly #tombstones = new LatestOffsets(Number.POSITIVE_INFINITY, 0);
+  readonly #superseding = new LatestOffsets(Number.POSITIVE_INFINITY, 0);
   readonly #key: RecordKey = { start: 0, end: 0, isDeletion: false };
 
-  /** Reads the tombstones of a range. It skips corrupt records, which the import itself reports. */
-  static async read(log: Log, range: TombstoneRange): Promise<ErasedKeys> {
+  /** Reads the records that erase others. It skips corrupt records, which the import itself reports. */
+  static async read(log: Log, range: ErasingRange): Promise<ErasedKeys> {
     const erased = new ErasedKeys();
-    for (let next = range.from; next < range.before; ) {
+    const end = Math.min(Math.max(range.before, range.supersededEnd), log.nextOffset);
+    for (let next = Math.max(range.start, range.from); next < end; ) {
       try {
         for await (const { offset, data } of log.scan(toOffset(next))) {
-          if (offset >= range.before) break;
+          if (offset >= end) break;
           const record = decodeRecord(data, offset);
           if (record.kind === "record" && !range.isAborted(offset))
-            erased.#note(record.body, offset);
+            erased.#note(record.body, offset, range);
           next = offset + 1;
         }
         break;
       } catch (error) {
         if (!hasReason(error, "STORE_CORRUPT")) throw error;
-        next = await range.nextReadable(next + 1, range.before);
+        next = await range.nextReadable(next + 1, end);
       }
     }
     return erased;
   }
 
-  #note(body: Uint8Array, offset: number): void {
+  #note(body: Uint8Array, offset: number, { before, supersededEnd }: PendingErasure): void {
     const key = this.#key;
-    if (findKey(body, 0, body.length, key) && key.isDeletion)
-      this.#tombstones.set(body, key, offset);
+    if (!findKey(body, 0, body.length, key)) return;
+    if (key.isDeletion && offset < before) this.#tombstones.set(body, key, offset);
+    if (offset < supersededEnd) this.#superseding.set(body, key, offset);
   }
 
   erases(body: Uint8Array, offset: number): boolean {
     const key = this.#key;
-    return findKey(body, 0, body.length, key) && this.#tombstones.get(body, key) > offset;
+    if (!findKey(body, 0, body.length, key)) return false;
+    if (this.#tombstones.get(body, key) > offset) return true;
+    return !key.isDeletion && this.#superseding.get(body, key) > offset;
   }
 }

@@ -269,8 +269,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     if (!isSynced) return false;
     await this.#syncJournal(appliedIndex);
     const checkpoint = this.#checkpointOf(captured, appliedIndex, appliedTerm, conf);
-    if (captured.usesTransactions) await markTransactions(fs, this.#dir);
-    if (captured.erased !== undefined) await saveErased(fs, this.#dir, captured.erased);
+    await this.#saveRepeated(captured);
     const isPart = captured.isPart === true;
     this.#hasSecond ||= isPart;
     // The journal has the entries after either, until its mark.
@@ -293,6 +292,12 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     // There was room for a checkpoint: refill the reserve if it was used.
     await reserve.fill();
     return true;
+  }
+
+  /** Saves what must be known even if the checkpoint is lost. Call it before that is written. */
+  async #saveRepeated({ usesTransactions, erased }: Captured): Promise<void> {
+    if (usesTransactions) await markTransactions(this.#context.fs, this.#dir);
+    if (erased !== undefined) await saveErased(this.#context.fs, this.#dir, erased);
   }
 
   #checkpointOf(
@@ -407,7 +412,7 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
       await writeCopiedIndex(this.#context.fs, this.partitionId, index);
     }
     const checkpoint = this.#checkpointOf(captured, index, term, conf);
-    if (captured.usesTransactions) await markTransactions(this.#context.fs, this.#dir);
+    await this.#saveRepeated(captured);
     await writeCheckpoint(this.#context.fs, this.#dir, checkpoint, CHECKPOINT_PENDING_NAME);
     this.#prepared = { index, captured };
   }

@@ -118,24 +118,11 @@ export class Compactor {
     return this.done.cleanOffset < endOffset || this.done.marksBefore < marksBefore;
   }
 
-  /**
-   * A lost checkpoint, or a restore below feature level 12, sets the point after the last gap. That may be a quarantined
-   * record of a topic without compaction.
-   */
-  get #isUnwanted(): boolean {
-    const { compaction, settings } = this.#topic.state;
-    return compaction.endTimeUs === 0 && settings.compaction !== 1;
-  }
-
-  /** The offset up to which the files are still to be compacted; 0 if they have no superseded records to remove. */
-  get pendingEnd(): number {
-    const { endOffset } = this.#topic.state.compaction;
-    return this.done.cleanOffset < endOffset && !this.#isUnwanted ? endOffset : 0;
-  }
-
   /** True when {@link run} has something to do. */
   get isDue(): boolean {
-    return (this.#isBehind || this.isErasing) && !this.#isUnwanted && this.#mayReplace();
+    return (
+      (this.#isBehind || this.isErasing) && wantsCompaction(this.#topic.state) && this.#mayReplace()
+    );
   }
 
   /**
@@ -587,4 +574,12 @@ async function countedBytesBefore(
   const counted =
     estimateBytes(sizes, startOffset, end) + (await meter.diskBytesBetween(recordedEnd, end));
   return Math.min(counted, await meter.diskBytesBetween(startOffset, end));
+}
+
+/**
+ * Whether the files are to be compacted up to the topic's point. A lost checkpoint, or a restore below feature level 12, sets
+ * the point after the last gap. That may be a quarantined record of a topic without compaction.
+ */
+export function wantsCompaction({ compaction, settings }: PartitionState): boolean {
+  return compaction.endTimeUs !== 0 || settings.compaction === 1;
 }

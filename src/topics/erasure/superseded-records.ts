@@ -1,14 +1,24 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import type { Compactor } from "../cleanup/compactor.ts";
+import type { Log } from "../../storage/log.ts";
+import { type CompactedExtent, NOT_COMPACTED } from "../../storage/log-types.ts";
+import { wantsCompaction } from "../cleanup/compactor.ts";
 import { recordsOfKey } from "../keys/key-format.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT } from "../keys/key-query.ts";
 import type { RecordKey } from "../records/key-hash.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { findErasable, NOT_ERASABLE } from "../state/erasure-point.ts";
+import type { PartitionState } from "../state/partition-state.ts";
 
 type Records = Pick<RecordRun, "bytes" | "starts" | "ends" | "offsets" | "count">;
+
+/** See {@link SupersededRecords.endOffset}. @param done how far the replica's files are compacted and erased */
+export function supersededEndOf(state: PartitionState, done: CompactedExtent = NOT_COMPACTED) {
+  const { endOffset } = state.compaction;
+  const isPending = done.cleanOffset < endOffset && wantsCompaction(state);
+  return isPending && (done.keysErasedOffset ?? 0) === 0 ? endOffset : 0;
+}
 
 /**
  * Finds the records whose tombstones a replica may lack.
@@ -19,16 +29,18 @@ type Records = Pick<RecordRun, "bytes" | "starts" | "ends" | "offsets" | "count"
  */
 export class SupersededRecords {
   readonly #index: KeyIndex;
-  readonly #compactor: Compactor;
+  readonly #log: Pick<Log, "compacted">;
+  readonly #state: PartitionState;
 
-  constructor(index: KeyIndex, compactor: Compactor) {
+  constructor(index: KeyIndex, log: Pick<Log, "compacted">, state: PartitionState) {
     this.#index = index;
-    this.#compactor = compactor;
+    this.#log = log;
+    this.#state = state;
   }
 
   /** The erasure includes what the records below this offset supersede; 0: nothing. */
   get endOffset(): number {
-    return (this.#compactor.done.keysErasedOffset ?? 0) > 0 ? 0 : this.#compactor.pendingEnd;
+    return supersededEndOf(this.#state, this.#log.compacted);
   }
 
   /** The offsets of those that a record below `before` supersedes. Tombstones stay, because an archive may need them. */

@@ -201,7 +201,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const mayReplace = () => this.mayReplaceFiles;
     const { keys, tombstones } = this;
     this.compactor = new Compactor(options, mayReplace);
-    this.superseded = new SupersededRecords(keys, this.compactor);
+    this.superseded = new SupersededRecords(keys, log, state);
     const { superseded } = this;
     this.keyEraser = new KeyEraser(options, { keys, tombstones, superseded, mayReplace });
     this.compressor = new Compressor(options, mayReplace);
@@ -546,18 +546,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (startOffset === nextOffset) this.#log.roll();
     const extent = extentFrom(this.#log.extent(), toOffset(startOffset));
     this.#captured = { replaced: this.#log.replaced, compacted: this.#log.compacted };
-    const { isRestoring: isPart, usesTransactions, keyErasure, compaction } = this.state;
-    return {
-      startOffset,
-      nextOffset,
-      extent,
-      state: this.state.encode(),
-      isPart,
-      usesTransactions,
-      ...(keyErasure.endOffset > 0 && {
-        erased: { ...keyErasure, compactedTo: compaction.endOffset },
-      }),
-    };
+    const [state, isPart] = [this.state.encode(), this.state.isRestoring];
+    return { startOffset, nextOffset, extent, state, isPart, ...repeatedOf(this.state) };
   }
 
   get usesTransactions(): boolean {
@@ -668,14 +658,14 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   async prepare(bytes: Uint8Array, source: CopySource): Promise<Captured> {
     const state = PartitionState.decode(bytes);
-    const { startOffset, nextOffset, settings, usesTransactions } = state;
+    const { startOffset, nextOffset, settings } = state;
     // Should the copy be given up, the last checkpoint must find its files.
     if (this.#log.replaced.length > 0) throw compactionUnsaved(this.#options.name);
     this.#captured = undefined;
     // Retention removes whole segments, so the copy must already have the topic's segment size.
     this.#configure(settings);
     const extent = await this.#received.receive({ startOffset, nextOffset }, source);
-    const captured = { startOffset, nextOffset, extent, state: bytes, usesTransactions };
+    const captured = { startOffset, nextOffset, extent, state: bytes, ...repeatedOf(state) };
     this.#prepared.set(captured, state);
     return captured;
   }
@@ -814,4 +804,10 @@ function compactionUnsaved(topic: string): ProglogError {
     `Cannot install a snapshot of topic "${topic}": its compacted files have not been checkpointed yet`,
     { metadata: { topic } },
   );
+}
+
+/** What is saved outside the checkpoint too, for the case that it is lost. */
+function repeatedOf({ usesTransactions, keyErasure, compaction }: PartitionState) {
+  const erased = { ...keyErasure, compactedTo: compaction.endOffset };
+  return { usesTransactions, ...(keyErasure.endOffset > 0 && { erased }) };
 }
