@@ -21,6 +21,8 @@ export interface KeyMatches {
   readonly resumeOffset: number;
   /** Set if the search has stopped at work that continues in the background. It can continue when this has resolved. */
   readonly indexing?: Promise<void> | undefined;
+  /** What {@link indexing} does. A search may need each of these at one offset. */
+  readonly work?: "repair" | "keys" | "search" | undefined;
 }
 
 /** The search has stopped, because the records are not indexed yet. */

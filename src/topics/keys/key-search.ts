@@ -65,7 +65,8 @@ export class KeySearch {
     const { newestFirst, latestBefore, max } = query;
     const offsets: number[] = [];
     let { from, before } = query;
-    let indexing: Promise<void> | undefined;
+    let indexing: KeyMatches["indexing"];
+    let work: KeyMatches["work"];
     while (offsets.length < max && from < before && indexing === undefined) {
       // The record to be searched next.
       const next = newestFirst ? before - 1 : from;
@@ -78,8 +79,8 @@ export class KeySearch {
       const part = parts.partAt(next);
       if (corrupt && next < corrupt.before) {
         if (offsets.length > 0) break;
-        indexing = parts.indexAgain(corrupt.from);
-      } else if (part === undefined) indexing = parts.index(next);
+        [indexing, work] = [parts.indexAgain(corrupt.from), "repair"];
+      } else if (part === undefined) [indexing, work] = [parts.index(next), "keys"];
       else {
         const low = Math.max(from, part.first, corrupt ? corrupt.before : 0);
         const high = Math.min(before, part.end);
@@ -89,14 +90,14 @@ export class KeySearch {
           const found = await this.#findIn(part, range, { ...rest, newestFirst, latestBefore });
           if (found === undefined) continue;
           for (const offset of found.offsets) offsets.push(offset);
-          ({ resumeOffset, indexing } = found);
+          ({ resumeOffset, indexing, work } = found);
         }
         if (newestFirst) before = resumeOffset;
         else from = resumeOffset;
       }
     }
     indexing?.catch(() => {}); // a search that waits for it gets the error
-    const matches = { offsets, resumeOffset: newestFirst ? before : from, indexing };
+    const matches = { offsets, resumeOffset: newestFirst ? before : from, indexing, work };
     return latestBefore === undefined ? parts.unindexed.addTo(matches, query) : matches;
   }
 

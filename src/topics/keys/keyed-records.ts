@@ -257,7 +257,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const offsets: number[] = [];
     const start = newestFirst ? query.before : query.from;
     let resumeOffset = start;
-    for (let waitedAt = -1; ; waitedAt = resumeOffset) {
+    // Work that is needed again at the same offset has been in vain, and might be so forever.
+    for (let awaited: KeyMatches["work"][] = []; ; ) {
       const rest = newestFirst ? { before: resumeOffset } : { from: resumeOffset };
       const matches = await this.#find(
         { ...query, ...rest, max: query.max - offsets.length },
@@ -265,9 +266,11 @@ export class PartitionKeyedRecords implements KeyedRecords {
       );
       if (matches === undefined) break;
       offsets.push(...matches.offsets);
+      if (matches.resumeOffset !== resumeOffset) awaited = [];
       resumeOffset = matches.resumeOffset;
       if (matches.indexing === undefined) return { offsets, resumeOffset };
-      if (resumeOffset === waitedAt) break;
+      if (awaited.includes(matches.work)) break;
+      awaited.push(matches.work);
       if (!(await this.#waitForIndex(matches.indexing, waiter, dueMs))) break;
     }
     return resumeOffset === start ? undefined : { offsets, resumeOffset };

@@ -79,7 +79,7 @@ export class PrefixSearches {
     if (this.#long.has(search)) {
       search.askedMs = this.#clock.monotonicMs();
       if (search.offsets === undefined)
-        return { offsets: [], resumeOffset: start, indexing: search.running };
+        return { offsets: [], resumeOffset: start, indexing: search.running, work: "search" };
       this.#keep(search);
     }
     return search.offsets && matchesOf(search.offsets, search.selection, query);

@@ -8,6 +8,7 @@ import { toPosition } from "../../../src/base/units.ts";
 import { splitFrames } from "../../../src/storage/stored-runs.ts";
 import { SimClock } from "../../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../../src/testing/sim-file-system.ts";
+import type { KeyMatches } from "../../../src/topics/keys/key-query.ts";
 import type { KeyedRecords, ReadLimits } from "../../../src/topics/records/reads.ts";
 import { flipBit, readFile } from "../../storage/fixture.ts";
 import { makeRandom, seedsFromEnv } from "../../support/prng.ts";
@@ -107,6 +108,35 @@ test("the first read by key waits for several key files, and returns a whole pag
     assert.deepEqual([run.count, run.resumeOffset], [10, isNewestFirst ? 0 : 100]);
     await topic.replica.close();
   }
+});
+
+test("a read waits for a key file and then for a long search in it, and returns a whole page", async () => {
+  const keys = Array.from({ length: 2_048 }, (_, at) => `a/${at}/`.padEnd(200, "x"));
+  for (const latestBefore of [undefined, keys.length]) {
+    const options = { fileRecords: keys.length, segmentRecords: 4_096, keyBytesMax: 5_000_000 };
+    const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), options);
+    topic.append(keys);
+    await topic.save();
+    const records = topic.select({ key: Buffer.from("a/"), isPrefix: true, latestBefore });
+    const run = await records.readBack(keys.length, MANY);
+    assert.deepEqual([run.count, run.resumeOffset], [1_000, keys.length - 1_000]);
+    await topic.replica.close();
+  }
+});
+
+test("a read ends if the work that it has waited for is needed again", async (t) => {
+  const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), { fileRecords: 8 });
+  topic.append(["a"]);
+  let searchCount = 0;
+  t.mock.method(topic.replica.keys, "find", async (): Promise<KeyMatches> => {
+    searchCount += 1;
+    assert.ok(searchCount < 50, "The search makes no progress");
+    const work = searchCount % 2 === 0 ? "search" : "keys";
+    return { offsets: [], resumeOffset: 0, indexing: Promise.resolve(), work };
+  });
+  const { count, resumeOffset } = await topic.ofKey("a").readRun(0, MANY);
+  assert.deepEqual([count, resumeOffset, searchCount], [0, 0, 3]);
+  await topic.replica.close();
 });
 
 test("a reader that waits for a key is woken by its records only", async () => {
