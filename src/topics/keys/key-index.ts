@@ -328,15 +328,17 @@ export class KeyIndex implements Evictable, Parts {
   /**
    * For each of these single keys, the last committed offset that is listed within `offsets`, or -1. It reads no record, and
    * ignores {@link unindexed}.
+   * @param common a key that is listed wherever one of `keys` is. Files without it are skipped
    * @throws DRAINING
    */
   async findLast(
     keys: readonly KeyRange[],
     offsets: OffsetRange,
     wait: WaitForIndex,
+    common?: KeyRange,
   ): Promise<number[] | typeof UNKNOWN> {
     if (!this.#files.isLoaded) await this.#files.load();
-    return await this.#search.findLast(keys, offsets, wait);
+    return await this.#search.findLast(keys, offsets, wait, common);
   }
 
   partAt(offset: number): Part | undefined {

@@ -27,8 +27,21 @@ import type { UnindexedOffsets } from "./unindexed-offsets.ts";
 const CHECKED_KEYS_MIN = 128;
 const CHECKED_KEYS_MAX = 4_096;
 
+/** A list remembers this many keys. It need not look those up again when it finds them in older parts. */
+const REMEMBERED_KEYS_MAX = 256;
+
+/** Keys with the offset of one of their committed records, by the hash of the key. */
+type RememberedKeys = Map<number, Pick<Last, "key" | "value">>;
+
 /** The keys of a range of offsets. */
 export type Part = StoredKeyFile | KeyBuffer;
+
+/** The search of a list in one part. See `SearchWork`. */
+interface Listing {
+  readonly selection: Selection;
+  readonly detach: () => void;
+  readonly remembered: RememberedKeys;
+}
 
 /** What a search needs of its index. */
 export interface Parts {
@@ -64,6 +77,7 @@ export class KeySearch {
     const parts = this.#parts;
     const { newestFirst, latestBefore, max } = query;
     const offsets: number[] = [];
+    const remembered: RememberedKeys = new Map();
     let { from, before } = query;
     let indexing: KeyMatches["indexing"];
     let work: KeyMatches["work"];
@@ -86,8 +100,9 @@ export class KeySearch {
         const high = Math.min(before, part.end);
         let resumeOffset = newestFirst ? low : high;
         if (!part.rulesOut(range)) {
-          const rest = { from: low, before: high, max: max - offsets.length };
-          const found = await this.#findIn(part, range, { ...rest, newestFirst, latestBefore });
+          const left = max - offsets.length;
+          const rest = { from: low, before: high, max: left, newestFirst, latestBefore };
+          const found = await this.#findIn(part, range, rest, remembered);
           if (found === undefined) continue;
           for (const offset of found.offsets) offsets.push(offset);
           ({ resumeOffset, indexing, work } = found);
@@ -102,13 +117,18 @@ export class KeySearch {
   }
 
   /** @returns undefined if a part was dropped */
-  async #findIn(part: Part, range: KeyRange, query: KeyQuery): Promise<KeyMatches | undefined> {
+  async #findIn(
+    part: Part,
+    range: KeyRange,
+    query: KeyQuery,
+    remembered: RememberedKeys,
+  ): Promise<KeyMatches | undefined> {
     const select = (selection: Selection) =>
       this.#parts.use(part, false, (keys) => keys.select(range, selection));
     const { from, before, max, newestFirst, latestBefore } = query;
     if (latestBefore !== undefined) {
       return await this.prefixes.find(range, query, (selection, detach) =>
-        this.#selectLatest(part, range, latestBefore, selection, detach),
+        this.#selectLatest(part, range, latestBefore, { selection, detach, remembered }),
       );
     }
     if (range.isPrefix) return await this.prefixes.find(range, query, select);
@@ -121,8 +141,7 @@ export class KeySearch {
     part: Part,
     range: KeyRange,
     before: number,
-    selection: Selection,
-    detach: () => void,
+    { selection, detach, remembered }: Listing,
   ): Promise<boolean> {
     const parts = this.#parts;
     const wait: WaitForIndex = (indexing) => {
@@ -134,9 +153,15 @@ export class KeySearch {
       const keys = lasts.map(({ key }) => key);
       const found = await this.findLast(keys, { from, before }, wait);
       for (let at = 0; at < lasts.length; at += 1) {
-        const { value } = lasts[at]!;
-        if ((found[at] as number) <= value && selection.wants(value)) selection.add(value);
+        const [{ key, value }, newer] = [lasts[at]!, found[at] as number];
+        if (newer <= value && selection.wants(value)) selection.add(value);
+        if (remembered.size < REMEMBERED_KEYS_MAX) remembered.set(key.hash, { key, value });
       }
+    };
+    const mayBeLatest = ({ key, value }: Last) => {
+      const known = remembered.get(key.hash);
+      if (known === undefined || known.value <= value) return true;
+      return known.key.locate(key.bytes, key.start, key.end) !== 0;
     };
     const check = async () => {
       const lasts = pending.splice(0);
@@ -150,12 +175,14 @@ export class KeySearch {
       const aborted = parts.removals.abortedIn(part.facts!);
       const isHidden = aborted.rangeCount > 0 ? aborted.has.bind(aborted) : undefined;
       await keys.forEachLast(range, selection, { before, isHidden }, async (lasts) => {
-        if (pending.push(...lasts) < countMax) return;
+        if (pending.push(...lasts.filter(mayBeLatest)) < countMax) return;
         countMax = Math.min(2 * countMax, CHECKED_KEYS_MAX);
         await check();
       });
       await check();
     });
+    // The part may have listed aborted records.
+    if (!isValid) remembered.clear();
     // Indexing a newer part may have met a corrupt record.
     const { aborted } = this.#state.transactions;
     return isValid && parts.unindexed.lastBetween(part.end, before, aborted) === undefined;
@@ -166,6 +193,7 @@ export class KeySearch {
     keys: readonly KeyRange[],
     { from, before }: OffsetRange,
     wait: WaitForIndex,
+    common = keys.length === 1 ? keys[0] : undefined,
   ): Promise<number[] | typeof UNKNOWN> {
     const [parts, state] = [this.#parts, this.#state];
     const found = keys.map(() => NONE);
@@ -179,7 +207,7 @@ export class KeySearch {
         return UNKNOWN;
       }
       const [low, high] = [Math.max(from, part.first, state.startOffset), end];
-      if (keys.length > 1 || !part.rulesOut(keys[0]!)) {
+      if (common === undefined || !part.rulesOut(common)) {
         let lasts: number[] = [];
         const search = async (sorted: SortedKeys) => {
           const wanted = missing.map((at) => keys[at]!);

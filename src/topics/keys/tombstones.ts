@@ -55,7 +55,8 @@ export class Tombstones {
     offsets: readonly number[],
     range: OffsetRange,
   ): Promise<boolean[]> {
-    const found = await this.#index.findLast(tombstonesOfKeys(keys), range, ALWAYS_WAIT);
+    const wanted = tombstonesOfKeys(keys);
+    const found = await this.#index.findLast(wanted, range, ALWAYS_WAIT, ALL_TOMBSTONES);
     const results: boolean[] = [];
     const isComplete = this.#isCertain(NONE, range);
     for (let at = 0; at < keys.count; at += 1) {

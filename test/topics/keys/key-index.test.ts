@@ -258,6 +258,37 @@ test("a list reads only the records that it returns, and few leaves of a long hi
   await topic.replica.close();
 });
 
+test("a list looks each key up once, however many files have it", async (t) => {
+  const keys = Array.from({ length: 1_200 }, (_, at) => `ann/${at % 10}`);
+  const { topic } = await indexed(keys, 100);
+  topic.appendRecords(encode([{ key: "ann/9", isTombstone: true }]));
+  const lookUps = t.mock.method(SortedRun.prototype, "findLast");
+  const latest = Array.from({ length: 9 }, (_, at) => 1_198 - at);
+  assert.deepEqual(await list(topic, "ann/", 100), latest);
+  assert.equal(lookUps.mock.callCount(), 0);
+  await topic.replica.close();
+});
+
+test("the filter of an erasure skips the key files that have no tombstones", async (t) => {
+  const keys = Array.from({ length: 1_000 }, (_, at) => `k${at}`);
+  const { topic } = await indexed(keys, 100);
+  topic.appendRecords(encode(keys.slice(0, 100).map((key) => ({ key, isTombstone: key < "k2" }))));
+  topic.append(keys.slice(0, 100));
+  await topic.catchUp();
+  const wanted = spansOf(["k0", "k1", ...keys.slice(500, 520)].map((key) => Buffer.from(key)));
+  const offsets = Array.from({ length: wanted.count }, () => 0);
+  const follow = () => topic.replica.tombstones.follow(wanted, offsets, { from: 0, before: 1_200 });
+  // This reads the files' filters.
+  await follow();
+  const lookUps = t.mock.method(SortedRun.prototype, "findLast");
+  assert.deepEqual(
+    await follow(),
+    offsets.map((_, at) => at < 2),
+  );
+  assert.equal(lookUps.mock.callCount(), 1);
+  await topic.replica.close();
+});
+
 test("the pages of many keys share a few searches, which hold no reservation", async (t) => {
   const keys = Array.from({ length: 32_000 }, (_, at) => `k${(at * 7_919) % 32_000}`.padEnd(40));
   const { topic } = await indexed(keys, 2_000);
