@@ -257,6 +257,7 @@ test("JSON that spans lines and CSV are recognized, and other text is not", asyn
     "Dear Ann, hello\nwe meet at, 10\nin the usual place\n",
     '"It was the best of times,\nit was the worst of times"\n"Come\nhere", he said\n',
     "name,total\n",
+    '\0\x01,"\x02\n\x03",\x04',
   ]) {
     assert.equal(await formatOf(text), undefined, text);
   }

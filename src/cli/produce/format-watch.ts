@@ -41,7 +41,9 @@ export class FormatWatch {
     if (this.#leftBytes === 0) return;
     const examined = chunk.subarray(0, this.#leftBytes);
     this.#leftBytes -= examined.length;
-    await this.#splitter.push(examined);
+    // Binary data resembles a quoted field by chance.
+    if (examined.includes(0)) this.#leftBytes = 0;
+    else await this.#splitter.push(examined);
     if (this.#mayBeTable) this.#refuseTable(examined.toString());
     this.#mayBeTable = false;
   }
