@@ -9,8 +9,8 @@ const [EVENTS, KEYED, BULK, JOBS] = ["events", "keyed", "bulk", "jobs"].map(
 const JSON_OUTPUT = "--output=json";
 /** Only a read from the end is sure to see the caller's own writes on a follower. */
 const ALL_RECORDS = "--offset=-100 --format=json";
-/** The upgrade notes announce new defaults for these. */
-const QUEUE_SETTINGS =
+/** With these flags of the upgrade notes, a queue has the same settings in both versions. */
+const NEW_DEFAULTS =
   "--holds-retention=on --retry-for=1d --max-open-records=10000 --decode-grace=15m";
 
 export async function useRecords(visit: Visit): Promise<void> {
@@ -57,7 +57,10 @@ export async function useQueue(visit: Visit): Promise<void> {
   const queue = `${JOBS} ${GROUP}`;
   const status = { varying: ["activity", "activeMembers"] };
   const failing = `0-${3 * visit.server + 1}`;
-  if (visit.server === 0) await command(visit, "owner", `queue create ${queue} ${QUEUE_SETTINGS}`);
+  if (visit.server === 0) {
+    await command(visit, "owner", `queue create ${queue}`);
+    await command(visit, "owner", `queue update ${queue} ${NEW_DEFAULTS}`);
+  }
   const input = "ann=first\nbob=bad\nann=second\n";
   await command(visit, "writer", `produce ${JOBS} --key-separator==`, { input });
   const script = `read -r value; echo "$PROGLOG_JOB $PROGLOG_KEY $PROGLOG_ATTEMPT $value"; [ "$value" != bad ] || exit 9`;

@@ -170,7 +170,8 @@ async function useQueue(app: Application): Promise<void> {
     await app.call("operator", "waitForJob", job(at), { varying: ["reason"] });
   worker.cancel();
   await worker.finish();
-  await app.call("operator", "getGroup", queue);
+  // The upgrade notes announce a new default number of attempts.
+  await app.call("operator", "getGroup", queue, { varying: ["maxAttempts"] });
   if (!app.visit.isOpen) await app.call("writer", "cancelJob", job(1), { fails: true });
   await app.call("operator", "cancelJob", job(1));
   await app.call("worker", "jobStatus", job(1));
