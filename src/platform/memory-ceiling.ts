@@ -66,7 +66,7 @@ export class MemoryCeiling {
 }
 
 /** The resident memory without mapped files, such as the executable, whose pages the kernel can evict. Linux only. */
-function anonymousBytes(): number | undefined {
+export function anonymousBytes(): number | undefined {
   if (process.platform !== "linux") return undefined;
   try {
     const kibibytes = /^RssAnon:\s*(\d+)/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1];

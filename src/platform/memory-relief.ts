@@ -1,7 +1,7 @@
 import type { Clock } from "../base/environment.ts";
 import { MIB } from "../base/units.ts";
 import { watchAllocations } from "./allocations.ts";
-import type { MemoryCeiling } from "./memory-ceiling.ts";
+import { anonymousBytes, type MemoryCeiling } from "./memory-ceiling.ts";
 import { BUN } from "./runtime.ts";
 
 /** Interval of the checks. */
@@ -19,12 +19,15 @@ const WAITED_GROWTH_BYTES_MAX = 64 * MIB;
  */
 const GROWTH_MS_MAX = 5_000;
 
-/** Above this part of its memory limit, a process that grows at all is collected synchronously, and checked more often. */
+/**
+ * Above this part of its memory limit, a process is checked more often. If it is so large even without mapped files, it is
+ * collected synchronously when it grows at all. The executable alone takes a quarter of the smallest limit.
+ */
 const TIGHT_PART = 0.7;
 const TIGHT_GROWTH_BYTES_MAX = 4 * MIB;
 const TIGHT_INTERVAL_MS = 20;
 
-/** Above this part of its memory limit, a process is also checked while it allocates. */
+/** Above this part of its memory limit, mapped files count too, and a process is also checked while it allocates. */
 const URGENT_PART = 0.8;
 
 /** A process is not expected to grow by more than this between two timed checks. */
@@ -33,6 +36,8 @@ const BURST_BYTES_MAX = 256 * MIB;
 /** What is used of the runtime; replaced in tests. */
 interface MemorySource {
   rssBytes(): number;
+  /** The same without mapped files, where that is known. */
+  anonymousBytes?(): number | undefined;
   /** Collects garbage: synchronously, or soon. Undefined where the runtime does that in time by itself. */
   readonly collect: ((waits: boolean) => void) | undefined;
 }
@@ -64,6 +69,9 @@ export function relieveMemory(
   /** When the growth from `waitedBytes` began. */
   let sinceMs = clock.monotonicMs();
   let isTight = false;
+  const isPressed = (bytes: number) =>
+    bytes > URGENT_PART * limitBytes ||
+    (source.anonymousBytes?.() ?? bytes) > TIGHT_PART * limitBytes;
   const look = () => {
     const bytes = source.rssBytes();
     askedBytes = Math.min(askedBytes, bytes);
@@ -71,8 +79,10 @@ export function relieveMemory(
     const nowMs = clock.monotonicMs();
     if (bytes <= waitedBytes || (!isTight && nowMs - sinceMs > GROWTH_MS_MAX))
       [waitedBytes, sinceMs] = [bytes, nowMs];
+    const grownBytes = bytes - waitedBytes;
     const waits =
-      bytes - waitedBytes >= (isTight ? TIGHT_GROWTH_BYTES_MAX : WAITED_GROWTH_BYTES_MAX);
+      grownBytes >= WAITED_GROWTH_BYTES_MAX ||
+      (isTight && grownBytes >= TIGHT_GROWTH_BYTES_MAX && isPressed(bytes));
     if (waits || bytes - askedBytes >= GROWTH_BYTES_MAX) {
       collect(waits);
       askedBytes = source.rssBytes();
@@ -112,6 +122,7 @@ function runtimeMemory(): MemorySource {
         return 0;
       }
     },
+    anonymousBytes,
     collect: BUN && ((waits) => BUN?.gc(waits)),
   };
 }

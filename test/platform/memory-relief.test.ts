@@ -122,6 +122,23 @@ test("near its memory limit a process is collected after little growth, and sync
   end();
 });
 
+test("the pages of the executable cause synchronous collections only close to the limit", async (t) => {
+  for (const [fileMib, rssMib, waited] of [
+    [60, 200, 0],
+    [60, 210, 1],
+    [10, 200, 1],
+  ] as const) {
+    const clock = new SimClock();
+    const { memory, source } = fakeProcess();
+    [memory.rss, memory.needed] = [185 * MIB, 185 * MIB];
+    const anonymousBytes = () => memory.rss - fileMib * MIB;
+    t.after(relieveMemory(clock, { ...source, anonymousBytes }, 256 * MIB));
+    memory.rss = rssMib * MIB;
+    await clock.advance(1_000);
+    assert.equal(memory.waited, waited, `${rssMib} MiB, of which ${fileMib} are of files`);
+  }
+});
+
 test("garbage of reads that leave no time for timers is collected before it reaches the limit", (t) => {
   const { memory, source } = fakeProcess();
   [memory.rss, memory.needed] = [170 * MIB, 170 * MIB];
