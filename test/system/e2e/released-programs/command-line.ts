@@ -9,9 +9,9 @@ const [EVENTS, KEYED, BULK, JOBS] = ["events", "keyed", "bulk", "jobs"].map(
 const JSON_OUTPUT = "--output=json";
 /** Only a read from the end is sure to see the caller's own writes on a follower. */
 const ALL_RECORDS = "--offset=-100 --format=json";
-/** With these flags of the upgrade notes, a queue has the same settings in both versions. */
+/** With these flags, a queue stores the same settings in both versions. */
 const NEW_DEFAULTS =
-  "--holds-retention=on --retry-for=1d --max-open-records=10000 --decode-grace=15m";
+  "--holds-retention=on --retry-for=1d --retry-delay=1s --max-open-records=10000 --decode-grace=15m";
 
 export async function useRecords(visit: Visit): Promise<void> {
   const { server } = visit;
