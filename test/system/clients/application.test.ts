@@ -13,6 +13,7 @@ import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {
   makeDirectory,
   removeDirectory,
+  runCommand,
   ServerProcess,
 } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
@@ -58,6 +59,7 @@ test("on plain HTTP a page appends, follows and works, also after the server was
       assert.equal(await tab.evaluate(`append("${url}", "c")`), 2);
       await tab.waitForFunction("seen.length >= 3");
       assert.deepEqual(await tab.evaluate("seen"), ["a", "b", "c"]);
+      await runCommand(["group", "create", "default", "pages", "--offset=end", `--server=${url}`]);
       await tab.evaluate(`work("${url}")`);
       await haveCalls(url, "GroupService/Receive", 1);
       assert.equal(await tab.evaluate(`append("${url}", "d")`), 3);

@@ -47,7 +47,7 @@ export class KeyedFlow {
   }
 
   startWorkers(count: number): void {
-    const options = { from: "start", concurrency: 100, signal: this.#stop.signal } as const;
+    const options = { concurrency: 100, signal: this.#stop.signal };
     for (let worker = 0; worker < count; worker += 1) {
       this.#handledByWorker.push(0);
       const group = this.#newClient().topic(this.#topic).group(GROUP);

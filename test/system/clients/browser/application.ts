@@ -24,9 +24,8 @@ export const application = {
   },
   /** Eight members of a group wait for records. */
   work(url: string): void {
-    const options = { from: "end", concurrency: 8 } as const;
     const group = connect(url).topic("default").group("pages");
-    void group.run((record) => void seen.push(`${record.text()} is done`), options);
+    void group.run((record) => void seen.push(`${record.text()} is done`), { concurrency: 8 });
   },
   async append(url: string, value: string): Promise<number> {
     return (await connect(url).topic("default").append(value)).offset;

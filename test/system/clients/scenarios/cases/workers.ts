@@ -147,7 +147,7 @@ export const WORKERS: readonly Scenario[] = [
     steps: [
       { given: JOBS },
       { op: "work", error: { code: "not_found", reason: "GROUP_NOT_FOUND" } },
-      { op: "work", concurrency: 4, from: "start", start: "worker" },
+      { op: "work", concurrency: 4, start: "worker" },
       { next: "worker", event: { attempt: 1 } },
       ...Array(3).fill({ next: "worker" }),
       { pauseMs: 500 },
