@@ -228,7 +228,7 @@ export const JOBS: readonly Scenario[] = [
           ok: { jobs: [{ offset: 0, value: "a1", reason: { contains: op } }] },
           repeats: true,
         },
-        { op, job: "0-0", ok: { isInTime: true } },
+        { op, job: "0-0", ok: op === "cancelJob" ? { isInTime: true } : { isEnded: false } },
       ]),
       { given: keyed("a2") },
       { next: "worker", event: job("a2", 1) },
