@@ -53,6 +53,12 @@ const ReasonTopicExists Reason = "TOPIC_EXISTS"
 // ReasonTopicReserved: The topic is `default` or an internal topic, and cannot be deleted.
 const ReasonTopicReserved Reason = "TOPIC_RESERVED"
 
+// ReasonErasureOff: An erasure was requested, but the topic keeps the histories of deleted keys.
+const ReasonErasureOff Reason = "ERASURE_OFF"
+
+// ReasonErasurePending: The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the servers that the error names.
+const ReasonErasurePending Reason = "ERASURE_PENDING"
+
 // ReasonTopicRestoring: The topic is being restored from an archive and does not have all of its records yet.
 const ReasonTopicRestoring Reason = "TOPIC_RESTORING"
 
@@ -384,6 +390,7 @@ func (r Reason) code() string {
 		return "not_found"
 	case ReasonPartitionRequired,
 		ReasonTopicReserved,
+		ReasonErasureOff,
 		ReasonTopicNotEmpty,
 		ReasonArchiveIncomplete,
 		ReasonArchiveInexact,
@@ -427,7 +434,8 @@ func (r Reason) code() string {
 		ReasonServerIDTaken,
 		ReasonTokenExists:
 		return "already_exists"
-	case ReasonTopicRestoring,
+	case ReasonErasurePending,
+		ReasonTopicRestoring,
 		ReasonTransactionPending,
 		ReasonArchiveUnavailable,
 		ReasonStarting,
@@ -510,6 +518,7 @@ func (r Reason) retry() string {
 		ReasonWrongPartition,
 		ReasonTopicExists,
 		ReasonTopicReserved,
+		ReasonErasureOff,
 		ReasonTopicNotEmpty,
 		ReasonArchiveDamaged,
 		ReasonArchiveIncomplete,
@@ -591,7 +600,8 @@ func (r Reason) retry() string {
 		ReasonMetadataDiverged,
 		ReasonJournalCorrupt:
 		return "no"
-	case ReasonTopicRestoring,
+	case ReasonErasurePending,
+		ReasonTopicRestoring,
 		ReasonGroupMembersFull,
 		ReasonTransactionPending,
 		ReasonTransactionLimit,
@@ -621,7 +631,8 @@ func (r Reason) retry() string {
 // isRetryable reports whether the same call may succeed later.
 func (r Reason) isRetryable() bool {
 	switch r {
-	case ReasonTopicRestoring,
+	case ReasonErasurePending,
+		ReasonTopicRestoring,
 		ReasonGroupMembersFull,
 		ReasonTransactionPending,
 		ReasonTransactionLimit,

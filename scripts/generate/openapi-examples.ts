@@ -75,6 +75,7 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "ClusterService/GetLoadHistory": { any: { topic } },
   "ClusterService/Rebalance": { any: { validateOnly: true } },
 
+  "TopicService/EraseDeletedKeys": { any: { topic } },
   "TopicService/TrimTopic": inOnePartition({ topic, beforeOffset: "1" }),
   "GroupService/DeleteGroup": { any: inGroup },
   "TopicService/DeleteTopic": { any: { topic } },

@@ -131,6 +131,19 @@ const TABLE = {
     fix: "To remove its records, trim it instead.",
     metadata: ["topic"],
   },
+  ERASURE_OFF: {
+    code: "failed_precondition",
+    when: "An erasure was requested, but the topic keeps the histories of deleted keys.",
+    fix: "Turn on the topic's setting `erase-deleted-keys`, which also erases the keys that were deleted earlier.",
+    metadata: ["topic"],
+  },
+  ERASURE_PENDING: {
+    code: "unavailable",
+    retry: "after-backoff",
+    when: "The erasure of deleted keys has not finished within the time of the call. It waits for the key index, an open transaction, the archive, or the servers that the error names.",
+    fix: "Repeat the call with a longer deadline. Start or replace any server that is down.",
+    metadata: ["topic", "waitingFor", "servers"],
+  },
   TOPIC_RESTORING: {
     code: "unavailable",
     retry: "after-backoff",

@@ -161,6 +161,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.TopicService/AddPartitions": MANAGE,
   "proglog.v1.TopicService/DeleteTopic": MANAGE,
   "proglog.v1.TopicService/TrimTopic": MANAGE,
+  "proglog.v1.TopicService/EraseDeletedKeys": MANAGE,
   "proglog.v1.TopicService/FindOffset": READ,
   "proglog.v1.TopicService/GetSchema": CONSUME,
 

@@ -1831,6 +1831,94 @@ func (x *TrimTopicResponse) GetFirstOffset() uint64 {
 	return 0
 }
 
+type EraseDeletedKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	TopicId       uint64                 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseDeletedKeysRequest) Reset() {
+	*x = EraseDeletedKeysRequest{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseDeletedKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseDeletedKeysRequest) ProtoMessage() {}
+
+func (x *EraseDeletedKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseDeletedKeysRequest.ProtoReflect.Descriptor instead.
+func (*EraseDeletedKeysRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *EraseDeletedKeysRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *EraseDeletedKeysRequest) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+type EraseDeletedKeysResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseDeletedKeysResponse) Reset() {
+	*x = EraseDeletedKeysResponse{}
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseDeletedKeysResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseDeletedKeysResponse) ProtoMessage() {}
+
+func (x *EraseDeletedKeysResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseDeletedKeysResponse.ProtoReflect.Descriptor instead.
+func (*EraseDeletedKeysResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
+}
+
 type FindOffsetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Topic string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -1846,7 +1934,7 @@ type FindOffsetRequest struct {
 
 func (x *FindOffsetRequest) Reset() {
 	*x = FindOffsetRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +1946,7 @@ func (x *FindOffsetRequest) String() string {
 func (*FindOffsetRequest) ProtoMessage() {}
 
 func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[24]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +1959,7 @@ func (x *FindOffsetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetRequest.ProtoReflect.Descriptor instead.
 func (*FindOffsetRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{24}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FindOffsetRequest) GetTopic() string {
@@ -1943,7 +2031,7 @@ type FindOffsetResponse struct {
 
 func (x *FindOffsetResponse) Reset() {
 	*x = FindOffsetResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1955,7 +2043,7 @@ func (x *FindOffsetResponse) String() string {
 func (*FindOffsetResponse) ProtoMessage() {}
 
 func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[25]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1968,7 +2056,7 @@ func (x *FindOffsetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindOffsetResponse.ProtoReflect.Descriptor instead.
 func (*FindOffsetResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{25}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FindOffsetResponse) GetOffset() uint64 {
@@ -2023,7 +2111,7 @@ type GetSchemaRequest struct {
 
 func (x *GetSchemaRequest) Reset() {
 	*x = GetSchemaRequest{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2035,7 +2123,7 @@ func (x *GetSchemaRequest) String() string {
 func (*GetSchemaRequest) ProtoMessage() {}
 
 func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[26]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2048,7 +2136,7 @@ func (x *GetSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaRequest.ProtoReflect.Descriptor instead.
 func (*GetSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{26}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetSchemaRequest) GetTopic() string {
@@ -2074,7 +2162,7 @@ type GetSchemaResponse struct {
 
 func (x *GetSchemaResponse) Reset() {
 	*x = GetSchemaResponse{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2086,7 +2174,7 @@ func (x *GetSchemaResponse) String() string {
 func (*GetSchemaResponse) ProtoMessage() {}
 
 func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[27]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2099,7 +2187,7 @@ func (x *GetSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSchemaResponse.ProtoReflect.Descriptor instead.
 func (*GetSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{27}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *GetSchemaResponse) GetSchema() *RegistryEntry {
@@ -2120,7 +2208,7 @@ type RegistryEntry struct {
 
 func (x *RegistryEntry) Reset() {
 	*x = RegistryEntry{}
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2220,7 @@ func (x *RegistryEntry) String() string {
 func (*RegistryEntry) ProtoMessage() {}
 
 func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_topic_service_proto_msgTypes[28]
+	mi := &file_proglog_go_topic_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2233,7 @@ func (x *RegistryEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegistryEntry.ProtoReflect.Descriptor instead.
 func (*RegistryEntry) Descriptor() ([]byte, []int) {
-	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{28}
+	return file_proglog_go_topic_service_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RegistryEntry) GetType() string {
@@ -2339,7 +2427,11 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\rbefore_offset\x18\x02 \x01(\x04R\fbeforeOffset\x12\x19\n" +
 	"\btopic_id\x18\x03 \x01(\x04R\atopicId\"6\n" +
 	"\x11TrimTopicResponse\x12!\n" +
-	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\"\xc7\x01\n" +
+	"\ffirst_offset\x18\x01 \x01(\x04R\vfirstOffset\"J\n" +
+	"\x17EraseDeletedKeysRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x19\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\x1a\n" +
+	"\x18EraseDeletedKeysResponse\"\xc7\x01\n" +
 	"\x11FindOffsetRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12#\n" +
 	"\flast_records\x18\x03 \x01(\x04H\x00R\vlastRecords\x12/\n" +
@@ -2380,7 +2472,7 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\x16KEY_ERASURE_WAIT_INDEX\x10\x02\x12\x1d\n" +
 	"\x19KEY_ERASURE_WAIT_DUE_TIME\x10\x03\x12 \n" +
 	"\x1cKEY_ERASURE_WAIT_TRANSACTION\x10\x04\x12\x1c\n" +
-	"\x18KEY_ERASURE_WAIT_ARCHIVE\x10\x052\xe7\x05\n" +
+	"\x18KEY_ERASURE_WAIT_ARCHIVE\x10\x052\xcb\x06\n" +
 	"\fTopicService\x12N\n" +
 	"\vCreateTopic\x12\x1e.proglog_go.CreateTopicRequest\x1a\x1f.proglog_go.CreateTopicResponse\x12J\n" +
 	"\bGetTopic\x12\x1b.proglog_go.GetTopicRequest\x1a\x1c.proglog_go.GetTopicResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -2389,7 +2481,8 @@ const file_proglog_go_topic_service_proto_rawDesc = "" +
 	"\vUpdateTopic\x12\x1e.proglog_go.UpdateTopicRequest\x1a\x1f.proglog_go.UpdateTopicResponse\x12Y\n" +
 	"\rAddPartitions\x12 .proglog_go.AddPartitionsRequest\x1a!.proglog_go.AddPartitionsResponse\"\x03\x90\x02\x02\x12N\n" +
 	"\vDeleteTopic\x12\x1e.proglog_go.DeleteTopicRequest\x1a\x1f.proglog_go.DeleteTopicResponse\x12M\n" +
-	"\tTrimTopic\x12\x1c.proglog_go.TrimTopicRequest\x1a\x1d.proglog_go.TrimTopicResponse\"\x03\x90\x02\x02\x12P\n" +
+	"\tTrimTopic\x12\x1c.proglog_go.TrimTopicRequest\x1a\x1d.proglog_go.TrimTopicResponse\"\x03\x90\x02\x02\x12b\n" +
+	"\x10EraseDeletedKeys\x12#.proglog_go.EraseDeletedKeysRequest\x1a$.proglog_go.EraseDeletedKeysResponse\"\x03\x90\x02\x02\x12P\n" +
 	"\n" +
 	"FindOffset\x12\x1d.proglog_go.FindOffsetRequest\x1a\x1e.proglog_go.FindOffsetResponse\"\x03\x90\x02\x01\x12M\n" +
 	"\tGetSchema\x12\x1c.proglog_go.GetSchemaRequest\x1a\x1d.proglog_go.GetSchemaResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
@@ -2407,82 +2500,84 @@ func file_proglog_go_topic_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_topic_service_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_proglog_go_topic_service_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_proglog_go_topic_service_proto_goTypes = []any{
-	(KeyIndexMode)(0),             // 0: proglog_go.KeyIndexMode
-	(Partitioning)(0),             // 1: proglog_go.Partitioning
-	(KeyErasureWait)(0),           // 2: proglog_go.KeyErasureWait
-	(*Topic)(nil),                 // 3: proglog_go.Topic
-	(*TopicSettings)(nil),         // 4: proglog_go.TopicSettings
-	(*PartitionStatus)(nil),       // 5: proglog_go.PartitionStatus
-	(*TopicStatus)(nil),           // 6: proglog_go.TopicStatus
-	(*KeyErasureStatus)(nil),      // 7: proglog_go.KeyErasureStatus
-	(*TransactionSummary)(nil),    // 8: proglog_go.TransactionSummary
-	(*ArchiveVerification)(nil),   // 9: proglog_go.ArchiveVerification
-	(*DamagedRange)(nil),          // 10: proglog_go.DamagedRange
-	(*DeduplicationStatus)(nil),   // 11: proglog_go.DeduplicationStatus
-	(*CompactionStatus)(nil),      // 12: proglog_go.CompactionStatus
-	(*CreateTopicRequest)(nil),    // 13: proglog_go.CreateTopicRequest
-	(*CreateTopicResponse)(nil),   // 14: proglog_go.CreateTopicResponse
-	(*GetTopicRequest)(nil),       // 15: proglog_go.GetTopicRequest
-	(*GetTopicResponse)(nil),      // 16: proglog_go.GetTopicResponse
-	(*ListTopicsRequest)(nil),     // 17: proglog_go.ListTopicsRequest
-	(*ListTopicsResponse)(nil),    // 18: proglog_go.ListTopicsResponse
-	(*UpdateTopicRequest)(nil),    // 19: proglog_go.UpdateTopicRequest
-	(*UpdateTopicResponse)(nil),   // 20: proglog_go.UpdateTopicResponse
-	(*AddPartitionsRequest)(nil),  // 21: proglog_go.AddPartitionsRequest
-	(*AddPartitionsResponse)(nil), // 22: proglog_go.AddPartitionsResponse
-	(*DeleteTopicRequest)(nil),    // 23: proglog_go.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),   // 24: proglog_go.DeleteTopicResponse
-	(*TrimTopicRequest)(nil),      // 25: proglog_go.TrimTopicRequest
-	(*TrimTopicResponse)(nil),     // 26: proglog_go.TrimTopicResponse
-	(*FindOffsetRequest)(nil),     // 27: proglog_go.FindOffsetRequest
-	(*FindOffsetResponse)(nil),    // 28: proglog_go.FindOffsetResponse
-	(*GetSchemaRequest)(nil),      // 29: proglog_go.GetSchemaRequest
-	(*GetSchemaResponse)(nil),     // 30: proglog_go.GetSchemaResponse
-	(*RegistryEntry)(nil),         // 31: proglog_go.RegistryEntry
-	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 33: google.protobuf.Duration
-	(*LeaderHint)(nil),            // 34: proglog_go.LeaderHint
-	(ReadConsistency)(0),          // 35: proglog_go.ReadConsistency
-	(*fieldmaskpb.FieldMask)(nil), // 36: google.protobuf.FieldMask
+	(KeyIndexMode)(0),                // 0: proglog_go.KeyIndexMode
+	(Partitioning)(0),                // 1: proglog_go.Partitioning
+	(KeyErasureWait)(0),              // 2: proglog_go.KeyErasureWait
+	(*Topic)(nil),                    // 3: proglog_go.Topic
+	(*TopicSettings)(nil),            // 4: proglog_go.TopicSettings
+	(*PartitionStatus)(nil),          // 5: proglog_go.PartitionStatus
+	(*TopicStatus)(nil),              // 6: proglog_go.TopicStatus
+	(*KeyErasureStatus)(nil),         // 7: proglog_go.KeyErasureStatus
+	(*TransactionSummary)(nil),       // 8: proglog_go.TransactionSummary
+	(*ArchiveVerification)(nil),      // 9: proglog_go.ArchiveVerification
+	(*DamagedRange)(nil),             // 10: proglog_go.DamagedRange
+	(*DeduplicationStatus)(nil),      // 11: proglog_go.DeduplicationStatus
+	(*CompactionStatus)(nil),         // 12: proglog_go.CompactionStatus
+	(*CreateTopicRequest)(nil),       // 13: proglog_go.CreateTopicRequest
+	(*CreateTopicResponse)(nil),      // 14: proglog_go.CreateTopicResponse
+	(*GetTopicRequest)(nil),          // 15: proglog_go.GetTopicRequest
+	(*GetTopicResponse)(nil),         // 16: proglog_go.GetTopicResponse
+	(*ListTopicsRequest)(nil),        // 17: proglog_go.ListTopicsRequest
+	(*ListTopicsResponse)(nil),       // 18: proglog_go.ListTopicsResponse
+	(*UpdateTopicRequest)(nil),       // 19: proglog_go.UpdateTopicRequest
+	(*UpdateTopicResponse)(nil),      // 20: proglog_go.UpdateTopicResponse
+	(*AddPartitionsRequest)(nil),     // 21: proglog_go.AddPartitionsRequest
+	(*AddPartitionsResponse)(nil),    // 22: proglog_go.AddPartitionsResponse
+	(*DeleteTopicRequest)(nil),       // 23: proglog_go.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),      // 24: proglog_go.DeleteTopicResponse
+	(*TrimTopicRequest)(nil),         // 25: proglog_go.TrimTopicRequest
+	(*TrimTopicResponse)(nil),        // 26: proglog_go.TrimTopicResponse
+	(*EraseDeletedKeysRequest)(nil),  // 27: proglog_go.EraseDeletedKeysRequest
+	(*EraseDeletedKeysResponse)(nil), // 28: proglog_go.EraseDeletedKeysResponse
+	(*FindOffsetRequest)(nil),        // 29: proglog_go.FindOffsetRequest
+	(*FindOffsetResponse)(nil),       // 30: proglog_go.FindOffsetResponse
+	(*GetSchemaRequest)(nil),         // 31: proglog_go.GetSchemaRequest
+	(*GetSchemaResponse)(nil),        // 32: proglog_go.GetSchemaResponse
+	(*RegistryEntry)(nil),            // 33: proglog_go.RegistryEntry
+	(*timestamppb.Timestamp)(nil),    // 34: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 35: google.protobuf.Duration
+	(*LeaderHint)(nil),               // 36: proglog_go.LeaderHint
+	(ReadConsistency)(0),             // 37: proglog_go.ReadConsistency
+	(*fieldmaskpb.FieldMask)(nil),    // 38: google.protobuf.FieldMask
 }
 var file_proglog_go_topic_service_proto_depIdxs = []int32{
-	32, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
+	34, // 0: proglog_go.Topic.create_time:type_name -> google.protobuf.Timestamp
 	4,  // 1: proglog_go.Topic.settings:type_name -> proglog_go.TopicSettings
 	4,  // 2: proglog_go.Topic.effective_settings:type_name -> proglog_go.TopicSettings
-	33, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
-	33, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
-	33, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
-	33, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
-	33, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
-	33, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
+	35, // 3: proglog_go.TopicSettings.retention_age:type_name -> google.protobuf.Duration
+	35, // 4: proglog_go.TopicSettings.compaction_min_lag:type_name -> google.protobuf.Duration
+	35, // 5: proglog_go.TopicSettings.compaction_max_lag:type_name -> google.protobuf.Duration
+	35, // 6: proglog_go.TopicSettings.deletion_retention:type_name -> google.protobuf.Duration
+	35, // 7: proglog_go.TopicSettings.deduplication_window:type_name -> google.protobuf.Duration
+	35, // 8: proglog_go.TopicSettings.max_delay:type_name -> google.protobuf.Duration
 	1,  // 9: proglog_go.TopicSettings.partitioning:type_name -> proglog_go.Partitioning
 	0,  // 10: proglog_go.TopicSettings.key_index:type_name -> proglog_go.KeyIndexMode
 	6,  // 11: proglog_go.PartitionStatus.status:type_name -> proglog_go.TopicStatus
-	34, // 12: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
+	36, // 12: proglog_go.TopicStatus.leader:type_name -> proglog_go.LeaderHint
 	12, // 13: proglog_go.TopicStatus.compaction:type_name -> proglog_go.CompactionStatus
 	11, // 14: proglog_go.TopicStatus.deduplication:type_name -> proglog_go.DeduplicationStatus
 	9,  // 15: proglog_go.TopicStatus.archive_verification:type_name -> proglog_go.ArchiveVerification
 	8,  // 16: proglog_go.TopicStatus.open_transactions:type_name -> proglog_go.TransactionSummary
 	7,  // 17: proglog_go.TopicStatus.key_erasure:type_name -> proglog_go.KeyErasureStatus
 	2,  // 18: proglog_go.KeyErasureStatus.waiting_for:type_name -> proglog_go.KeyErasureWait
-	33, // 19: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
+	35, // 19: proglog_go.TransactionSummary.oldest_age:type_name -> google.protobuf.Duration
 	10, // 20: proglog_go.ArchiveVerification.damaged_ranges:type_name -> proglog_go.DamagedRange
-	33, // 21: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
+	35, // 21: proglog_go.DeduplicationStatus.shortened_window:type_name -> google.protobuf.Duration
 	4,  // 22: proglog_go.CreateTopicRequest.settings:type_name -> proglog_go.TopicSettings
 	3,  // 23: proglog_go.CreateTopicResponse.topic:type_name -> proglog_go.Topic
-	35, // 24: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
+	37, // 24: proglog_go.GetTopicRequest.consistency:type_name -> proglog_go.ReadConsistency
 	3,  // 25: proglog_go.GetTopicResponse.topic:type_name -> proglog_go.Topic
 	6,  // 26: proglog_go.GetTopicResponse.status:type_name -> proglog_go.TopicStatus
 	5,  // 27: proglog_go.GetTopicResponse.partitions:type_name -> proglog_go.PartitionStatus
 	3,  // 28: proglog_go.ListTopicsResponse.topics:type_name -> proglog_go.Topic
 	4,  // 29: proglog_go.UpdateTopicRequest.settings:type_name -> proglog_go.TopicSettings
-	36, // 30: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
+	38, // 30: proglog_go.UpdateTopicRequest.update_mask:type_name -> google.protobuf.FieldMask
 	3,  // 31: proglog_go.UpdateTopicResponse.topic:type_name -> proglog_go.Topic
 	1,  // 32: proglog_go.AddPartitionsRequest.partitioning:type_name -> proglog_go.Partitioning
-	35, // 33: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
-	31, // 34: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
+	37, // 33: proglog_go.FindOffsetRequest.consistency:type_name -> proglog_go.ReadConsistency
+	33, // 34: proglog_go.GetSchemaResponse.schema:type_name -> proglog_go.RegistryEntry
 	13, // 35: proglog_go.TopicService.CreateTopic:input_type -> proglog_go.CreateTopicRequest
 	15, // 36: proglog_go.TopicService.GetTopic:input_type -> proglog_go.GetTopicRequest
 	17, // 37: proglog_go.TopicService.ListTopics:input_type -> proglog_go.ListTopicsRequest
@@ -2490,19 +2585,21 @@ var file_proglog_go_topic_service_proto_depIdxs = []int32{
 	21, // 39: proglog_go.TopicService.AddPartitions:input_type -> proglog_go.AddPartitionsRequest
 	23, // 40: proglog_go.TopicService.DeleteTopic:input_type -> proglog_go.DeleteTopicRequest
 	25, // 41: proglog_go.TopicService.TrimTopic:input_type -> proglog_go.TrimTopicRequest
-	27, // 42: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
-	29, // 43: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
-	14, // 44: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
-	16, // 45: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
-	18, // 46: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
-	20, // 47: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
-	22, // 48: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
-	24, // 49: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
-	26, // 50: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
-	28, // 51: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
-	30, // 52: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
-	44, // [44:53] is the sub-list for method output_type
-	35, // [35:44] is the sub-list for method input_type
+	27, // 42: proglog_go.TopicService.EraseDeletedKeys:input_type -> proglog_go.EraseDeletedKeysRequest
+	29, // 43: proglog_go.TopicService.FindOffset:input_type -> proglog_go.FindOffsetRequest
+	31, // 44: proglog_go.TopicService.GetSchema:input_type -> proglog_go.GetSchemaRequest
+	14, // 45: proglog_go.TopicService.CreateTopic:output_type -> proglog_go.CreateTopicResponse
+	16, // 46: proglog_go.TopicService.GetTopic:output_type -> proglog_go.GetTopicResponse
+	18, // 47: proglog_go.TopicService.ListTopics:output_type -> proglog_go.ListTopicsResponse
+	20, // 48: proglog_go.TopicService.UpdateTopic:output_type -> proglog_go.UpdateTopicResponse
+	22, // 49: proglog_go.TopicService.AddPartitions:output_type -> proglog_go.AddPartitionsResponse
+	24, // 50: proglog_go.TopicService.DeleteTopic:output_type -> proglog_go.DeleteTopicResponse
+	26, // 51: proglog_go.TopicService.TrimTopic:output_type -> proglog_go.TrimTopicResponse
+	28, // 52: proglog_go.TopicService.EraseDeletedKeys:output_type -> proglog_go.EraseDeletedKeysResponse
+	30, // 53: proglog_go.TopicService.FindOffset:output_type -> proglog_go.FindOffsetResponse
+	32, // 54: proglog_go.TopicService.GetSchema:output_type -> proglog_go.GetSchemaResponse
+	45, // [45:55] is the sub-list for method output_type
+	35, // [35:45] is the sub-list for method input_type
 	35, // [35:35] is the sub-list for extension type_name
 	35, // [35:35] is the sub-list for extension extendee
 	0,  // [0:35] is the sub-list for field type_name
@@ -2518,7 +2615,7 @@ func file_proglog_go_topic_service_proto_init() {
 	file_proglog_go_topic_service_proto_msgTypes[3].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[4].OneofWrappers = []any{}
 	file_proglog_go_topic_service_proto_msgTypes[6].OneofWrappers = []any{}
-	file_proglog_go_topic_service_proto_msgTypes[24].OneofWrappers = []any{
+	file_proglog_go_topic_service_proto_msgTypes[26].OneofWrappers = []any{
 		(*FindOffsetRequest_LastRecords)(nil),
 		(*FindOffsetRequest_AppendTimeUnixUs)(nil),
 	}
@@ -2528,7 +2625,7 @@ func file_proglog_go_topic_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_topic_service_proto_rawDesc), len(file_proglog_go_topic_service_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

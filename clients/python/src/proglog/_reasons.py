@@ -21,6 +21,8 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "WRONG_PARTITION": ("invalid_argument", "no"),
     "TOPIC_EXISTS": ("already_exists", "no"),
     "TOPIC_RESERVED": ("failed_precondition", "no"),
+    "ERASURE_OFF": ("failed_precondition", "no"),
+    "ERASURE_PENDING": ("unavailable", "after-backoff"),
     "TOPIC_RESTORING": ("unavailable", "after-backoff"),
     "TOPIC_NOT_EMPTY": ("failed_precondition", "no"),
     "ARCHIVE_DAMAGED": ("data_loss", "no"),
@@ -126,6 +128,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
 # Whether the same call may succeed later.
 IS_RETRYABLE: Final = frozenset(
     {
+        "ERASURE_PENDING",
         "TOPIC_RESTORING",
         "GROUP_MEMBERS_FULL",
         "TRANSACTION_PENDING",

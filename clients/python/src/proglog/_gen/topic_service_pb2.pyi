@@ -337,6 +337,18 @@ class TrimTopicResponse(_message.Message):
     first_offset: int
     def __init__(self, first_offset: _Optional[int] = ...) -> None: ...
 
+class EraseDeletedKeysRequest(_message.Message):
+    __slots__ = ("topic", "topic_id")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    topic_id: int
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[int] = ...) -> None: ...
+
+class EraseDeletedKeysResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
 class FindOffsetRequest(_message.Message):
     __slots__ = ("topic", "last_records", "append_time_unix_us", "consistency")
     TOPIC_FIELD_NUMBER: _ClassVar[int]

@@ -572,8 +572,6 @@ pub mod log_service_client {
         /// - ABORTED (KEY_CHANGED): the metadata reports the key's zero-based index as `keyNumber`,
         ///   and the record's `offset`.
         /// - ABORTED (CONDITION_EXPIRED)
-        /// - FAILED_PRECONDITION (FEATURE_LEVEL_LOW): the cluster's feature level is too low for
-        ///   `unchanged_keys`, `unchanged_since`, `fencing_scope` or `record_options`.
         /// - ABORTED (PRODUCER_FENCED)
         pub async fn produce(
             &mut self,
@@ -676,7 +674,6 @@ pub mod log_service_client {
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): only a leader that has confirmed its leadership
         ///   returns this error, so a failover never causes it.
         /// - OUT_OF_RANGE (DELETIONS_MISSED)
-        /// - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW): only with `key_is_prefix`.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoRequest<super::ConsumeRequest>,
@@ -781,7 +778,6 @@ pub mod log_service_client {
         /// Errors:
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): compaction has passed `read_offset`. Start again
         ///   with the first page.
-        /// - FAILED_PRECONDITION (PREFIX_NOT_INDEXED, FEATURE_LEVEL_LOW)
         pub async fn list_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ListKeysRequest>,
@@ -1102,6 +1098,17 @@ pub struct TrimTopicResponse {
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EraseDeletedKeysRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub topic_id: u64,
+}
+#[allow(clippy::all)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EraseDeletedKeysResponse {}
+#[allow(clippy::all)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindOffsetRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
@@ -1398,7 +1405,7 @@ pub mod topic_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// GetTopic returns a topic's settings, offsets, size and leader. For a partitioned topic,
-        /// set `include_partitions` or name one partition.
+        /// the response has `partitions` instead of `status`.
         pub async fn get_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::GetTopicRequest>,
@@ -1569,6 +1576,39 @@ pub mod topic_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("proglog.v1.TopicService", "TrimTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// EraseDeletedKeys erases the histories of the keys that were deleted before the call, without
+        /// waiting for `compaction_max_lag`. It returns when no replica has these records in any file,
+        /// including the journal. For a partitioned topic, it covers all partitions. It waits until
+        /// shortly before its deadline, or for a minute if it has none. It is safe to retry.
+        ///
+        /// Errors:
+        /// - FAILED_PRECONDITION (ERASURE_OFF): the topic keeps the histories of deleted keys.
+        /// - UNAVAILABLE (ERASURE_PENDING): the erasure has not finished in time. The error says what
+        ///   it waits for.
+        pub async fn erase_deleted_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EraseDeletedKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EraseDeletedKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/proglog.v1.TopicService/EraseDeletedKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("proglog.v1.TopicService", "EraseDeletedKeys"));
             self.inner.unary(req, path, codec).await
         }
         /// FindOffset resolves a start position to an offset without reading any records.
