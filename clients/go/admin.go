@@ -39,7 +39,7 @@ type PartitionStatus struct {
 	FirstOffset, NextOffset, DiskBytes int64
 	// Leader is the ID of the server that leads the partition, if one does.
 	Leader string
-	// KeyErasure is nil unless the topic has [TopicSettings.EraseDeletedKeys], or an erasure is unfinished.
+	// KeyErasure is nil until a tombstone erases a key of the partition, unless [TopicSettings.EraseDeletedKeys] is true.
 	KeyErasure *KeyErasure
 }
 

@@ -78,6 +78,11 @@ func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, key
 			message := "cannot read the latest records: the response has the wrong number of results"
 			err = &Error{Code: "internal", Message: message}
 		}
+		if err != nil && err.Reason == ReasonOffsetOutOfRange && request.ReadOffset != nil {
+			// A deletion, compaction or retention has passed the snapshot.
+			found.records, request.ReadOffset = nil, nil
+			continue
+		}
 		if err != nil {
 			return snapshot{}, err.withOutcome(false)
 		}

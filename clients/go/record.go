@@ -33,7 +33,7 @@ type Record struct {
 	Key     []byte
 	Value   []byte
 	Headers []Header
-	// Tombstone marks Key as deleted. Compaction or [TopicSettings.EraseDeletedKeys] then removes its earlier records.
+	// Tombstone deletes Key, and erases its earlier records: see [TopicSettings.EraseDeletedKeys].
 	Tombstone bool
 	// ID deduplicates the record, and has up to 256 characters. If a record with the same key and ID was appended
 	// within the topic's deduplication window, by any process, this one is not appended.
@@ -55,6 +55,8 @@ type remainder struct {
 	nullHeaders map[int]string
 	// isKeylessTombstone permits a tombstone without a key.
 	isKeylessTombstone bool
+	// keepsHistory is true for a tombstone that has not erased its key. Its copy must not count as a new deletion.
+	keepsHistory bool
 }
 
 func (r *remainder) isNull(position int, header Header) bool {
@@ -175,6 +177,9 @@ func (r *Record) appendOtherFields(encoded []byte) ([]byte, *Error) {
 	if r.Tombstone && len(r.Key) == 0 && (r.read == nil || !r.read.isKeylessTombstone) {
 		return nil, invalid("a tombstone needs a key")
 	}
+	if r.Tombstone && r.read != nil && r.read.keepsHistory {
+		message.Erases = new(false)
+	}
 	for position, header := range r.Headers {
 		if slices.Contains(serverHeaders, header.Name) {
 			continue
@@ -237,8 +242,9 @@ func decodeRecord(consumed *pb.ConsumedRecord, partition int) *StoredRecord {
 			}
 		}
 	}
-	if isKeyless := r.Tombstone && len(r.Key) == 0; isKeyless || nullHeaders != nil {
-		r.read = &remainder{nullHeaders, isKeyless}
+	isKeyless, keepsHistory := r.Tombstone && len(r.Key) == 0, r.Tombstone && !content.GetErases()
+	if isKeyless || keepsHistory || nullHeaders != nil {
+		r.read = &remainder{nullHeaders, isKeyless, keepsHistory}
 	}
 	return r
 }

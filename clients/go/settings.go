@@ -86,8 +86,9 @@ type TopicSettings struct {
 	// PrefixDelimiter is one character, such as "/". It turns the key index on. Reads by prefix do not need it.
 	// It is empty by default.
 	PrefixDelimiter *string
-	// EraseDeletedKeys makes a tombstone remove the earlier records of its key within CompactionMaxLag, and no others.
-	// It also applies to the tombstones that the topic already has.
+	// EraseDeletedKeys says which tombstones remove the earlier records of their keys, within CompactionMaxLag. With
+	// true, all do, including those that the topic already has. The default, auto, excludes the null values of Kafka's
+	// producers. It is nil even in [TopicInfo.Effective], and resetting "erase_deleted_keys" selects it.
 	EraseDeletedKeys *bool
 }
 

@@ -7,7 +7,7 @@ const log = connect(PROGLOG_SERVERS.split(","), { token: PROGLOG_TOKEN, waitForS
 const admin = createAdmin(log);
 
 // A tombstone hides the earlier records of its key at once, and the servers remove them from the topic's files within an hour.
-const erasing = { eraseDeletedKeys: true, compactionMaxLag: "1h" };
+const erasing = { compactionMaxLag: "1h" };
 await admin.createTopic("chats", {
   ...erasing,
   retentionAge: "7d",

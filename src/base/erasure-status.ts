@@ -46,7 +46,10 @@ export function describeErasure(
   const waiting = known.filter(({ waitingFor }) => waitingFor !== WAIT.nothing);
   const servers = [...new Set(known.flatMap(({ rewritingServers }) => rewritingServers))].sort();
   const noun = servers.length === 1 ? "server" : "servers";
-  const unknownCount = isOn ? statuses.length - known.length : 0;
+  // With `auto`, a partition reports nothing before its first deletion.
+  const isAuto = topic?.effectiveSettings?.eraseDeletedKeys === undefined;
+  const isUnknown = (one: Status) => (isOn ? !one?.keyErasure : isAuto && one === undefined);
+  const unknownCount = statuses.filter(isUnknown).length;
   const where =
     partitions.length === 0 ? "" : ` in ${unknownCount} of ${statuses.length} partitions`;
   const clauses = [

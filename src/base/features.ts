@@ -19,6 +19,7 @@ export const FEATURES = {
   keptJobs: [25, "Moving a consumer group back keeps its unfinished jobs."],
   wholeTopics: [25, "`GetTopic` accepts a partitioned topic without `include_partitions`."],
   idLookups: [25, "Record IDs hold for their whole window, however many there are."],
+  erasingDeletions: [25, "A deletion erases the history of its key in new topics."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

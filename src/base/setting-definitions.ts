@@ -29,8 +29,10 @@ export interface SettingDefinition {
   readonly orZero?: true;
   /** The default, unless the server's configuration overrides it. */
   readonly fallback: number;
-  /** The default of a new consumer group, which stores it. Only groups from before 0.22.0 then use the fallback. */
+  /** The default of a new topic or consumer group, which stores it. Only those from before 0.22.0 then use the fallback. */
   readonly initial?: number;
+  /** The name of a switch's third state, which is its initial value. In the API, its field is then absent. */
+  readonly unsetWord?: string;
   /** It cannot be changed after creation. */
   readonly isFixed?: true;
   /** A wrong value of this group setting loses records, so the console asks before it saves a change. */
@@ -69,6 +71,11 @@ export function codeOfCharacter(text: string): number | undefined {
 }
 
 const SWITCH = { kind: "switch", min: 0, max: 1 } as const;
+
+/** Values of the setting `eraseDeletedKeys`: no tombstone erases, all do, or those that are marked (`erasing-mark.ts`). */
+export const ERASE_OFF = 0;
+export const ERASE_ON = 1;
+export const ERASE_AUTO = 2;
 
 /** With at most 100,000 days, the sum of a time and an age is always a safe integer. */
 const AGE = { kind: "duration", min: 1_000, max: 100_000 * DAY_MS, orZero: true } as const;
@@ -195,9 +202,12 @@ export const TOPIC_SETTINGS = {
     tag: 21,
     field: "erase_deleted_keys",
     ...SWITCH,
-    fallback: 0,
-    help: "Let a tombstone remove the earlier records of its key, and no others. It also applies to earlier tombstones.",
-    hint: "Let a tombstone remove the earlier records of its key. It also applies to earlier tombstones.",
+    max: ERASE_AUTO,
+    fallback: ERASE_OFF,
+    initial: ERASE_AUTO,
+    unsetWord: "auto",
+    help: "Which tombstones remove the earlier records of their keys. `auto` excludes the null values of Kafka's producers, and `on` includes all, even earlier ones.",
+    hint: "Which tombstones remove the earlier records of their keys. With auto, Kafka's null values do not. With on, all do, even earlier ones.",
   },
   compactionMinLagMs: {
     tag: 9,

@@ -45,7 +45,7 @@ export function describeMissedDeadline(topic: Topic): string | undefined {
     conflictWindowRecords: count = 1,
   } = topic.effectiveSettings ?? {};
   // Erasure also reaches into the conflict window.
-  if (eraseDeletedKeys) return undefined;
+  if (eraseDeletedKeys !== false) return undefined;
   const lagMs = msOf(topic.settings?.compactionMaxLag);
   const configs = Object.fromEntries(topic.kafkaConfigs.map((entry) => entry.split("=", 2)));
   if (!compaction || lagMs === 0 || count <= 1 || hasKafkaSchedule(configs)) return undefined;

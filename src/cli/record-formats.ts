@@ -50,6 +50,7 @@ export function copyOf(original: ConsumedRecord): ConsumedRecord {
     value,
     headers: original.headers(),
     deletion: original.isDeletion(),
+    erases: original.erases(),
     clientTimeUnixUs: clientTimeUsOf(original),
   };
   const copy = new ConsumedRecord();
@@ -167,7 +168,8 @@ function toJson(record: ConsumedRecord): Record<string, unknown> {
   }
   const clientTimeUs = clientTimeUsOf(record);
   if (clientTimeUs !== undefined) json["clientTimeUnixUs"] = String(clientTimeUs);
-  if (record.isDeletion()) json["deletion"] = true;
+  if (record.isDeletion())
+    Object.assign(json, { deletion: true, erases: record.erases() === true });
   return json;
 }
 
@@ -274,6 +276,7 @@ const RECORD_KEYS = [
   "headers",
   "clientTimeUnixUs",
   "deletion",
+  "erases",
   "id",
 ];
 /** Fields that `consume --format json` prints and that are not a part of a new record. */
@@ -325,7 +328,10 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
   const clientTimeUs = readClientTime(fields["clientTimeUnixUs"]);
   const { deletion: isDeletion = false } = fields;
   if (typeof isDeletion !== "boolean") throw new LineError('"deletion" must be true or false');
-  const { id } = fields;
+  // A line with an offset is a copy, which must not erase more than its original has.
+  const { id, erases = "offset" in fields ? false : undefined } = fields;
+  if (erases !== undefined && typeof erases !== "boolean")
+    throw new LineError('"erases" must be true or false');
   if (id !== undefined && (typeof id !== "string" || id === "")) {
     throw new LineError(`"id" must be a string that is not empty${PLAIN_JSON_HINT}`);
   }
@@ -336,6 +342,7 @@ export function parseJsonRecord(line: Uint8Array): JsonRecord {
     headers: readHeaders(fields["headers"]),
     ...(clientTimeUs === undefined ? {} : { clientTimeUs }),
     ...(isDeletion && { isDeletion }),
+    ...(isDeletion && erases !== undefined && { erases }),
   };
 }
 

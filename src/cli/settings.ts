@@ -52,12 +52,31 @@ const CHARACTER: SettingType<string> = {
   print: (text) => text,
 };
 
+/** A switch with a third state, which leaves its field unset. */
+function switchOr(word: string): ValueType {
+  const choices = [word, "on", "off"];
+  const parse = (text: string) => {
+    try {
+      return ON_OFF.parse(text);
+    } catch {
+      return choice(...choices).parse(text);
+    }
+  };
+  const print = (value: unknown) => (value === word ? word : ON_OFF.print(value === true));
+  return {
+    type: { choices, placeholder: choices.join("|"), parse, print },
+    toField: (value) => (value === word ? undefined : value),
+    fromField: Boolean,
+  };
+}
+
 function valueTypeOf(definition: SettingDefinition, field: DescField, limits: Limits): ValueType {
   const { kind, choices = [] } = definition;
   switch (kind) {
     case "duration":
       return { type: duration(definition), toField: durationFromMs, fromField: durationMs };
     case "switch":
+      if (definition.unsetWord !== undefined) return switchOr(definition.unsetWord);
       return { type: ON_OFF, toField: same, fromField: Boolean };
     case "choice":
       return {
@@ -87,9 +106,10 @@ function printField(
 }
 
 function printFallback(
-  { kind, choices, fallback, initial = fallback }: SettingDefinition,
+  { kind, choices, fallback, initial = fallback, unsetWord }: SettingDefinition,
   { type }: ValueType,
 ): string {
+  if (unsetWord !== undefined) return unsetWord;
   if (kind === "character") return "none";
   return choices?.[initial] ?? type.print(kind === "switch" ? initial === 1 : initial);
 }
@@ -135,12 +155,24 @@ function settingFlags<D extends DescMessage>(
         .filter(({ field }) => isFieldSet(asked, field))
         .filter(({ field }) => answered === undefined || !isFieldSet(answered, field))
         .map(({ name }) => name),
+    /** The names of switches whose third state was asked for and is not in force. */
+    missingStates: (input: CommandInput, effective: MessageShape<D> | undefined) =>
+      settings
+        .filter(
+          ({ name, definition: { unsetWord }, value }) =>
+            unsetWord !== undefined && input.read(name, value.type) === unsetWord,
+        )
+        .filter(({ field }) => effective === undefined || isFieldSet(effective, field))
+        .map(({ name }) => name),
     /** Each setting with its value in force, for people; the defaults are marked. */
     describe: (own: MessageShape<D> | undefined, effective: MessageShape<D> | undefined) =>
       settings.map(({ name, definition, value, field }) => {
         const found = (effective as Record<string, unknown> | undefined)?.[field.localName];
-        const text = found === undefined ? "-" : printField(definition, value, found);
-        const isOwn = own !== undefined && isFieldSet(own, field);
+        const absent = (effective && definition.unsetWord) ?? "-";
+        const text = found === undefined ? absent : printField(definition, value, found);
+        // An older topic follows the fallback, which is not what a reset selects.
+        const isOlder = definition.unsetWord !== undefined && found !== undefined;
+        const isOwn = isOlder || (own !== undefined && isFieldSet(own, field));
         return [name, isOwn ? text : `${text} (default)`] as const;
       }),
   };

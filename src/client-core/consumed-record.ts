@@ -8,6 +8,7 @@ import {
   HEADER_VALUE_TAG,
   RECORD_CLIENT_TIME_UNIX_US_TAG,
   RECORD_DELETION_TAG,
+  RECORD_ERASES_NUMBER,
   RECORD_HEADERS_TAG,
   RECORD_KEY_TAG,
   RECORD_VALUE_TAG,
@@ -100,6 +101,14 @@ export class ConsumedRecord {
     let found = false;
     const cursor = this.#recordCursor();
     while (cursor.next()) if (cursor.tag === RECORD_DELETION_TAG) found = cursor.isTrue();
+    return found;
+  }
+
+  /** See `Record.erases` in record.proto. */
+  erases(): boolean | undefined {
+    let found: boolean | undefined;
+    const cursor = this.#recordCursor();
+    while (cursor.next()) if (cursor.tag === RECORD_ERASES_NUMBER * 8) found = cursor.isTrue();
     return found;
   }
 

@@ -6,6 +6,7 @@ import {
   PRODUCE_REQUEST_RECORDS_TAG,
   RECORD_CLIENT_TIME_UNIX_US_TAG,
   RECORD_DELETION_TAG,
+  RECORD_ERASES_NUMBER,
   RECORD_HEADERS_TAG,
   RECORD_KEY_TAG,
   RECORD_VALUE_TAG,
@@ -26,6 +27,8 @@ export interface RecordMeta {
   readonly clientTimeUs?: bigint;
   /** The record deletes its key. */
   readonly isDeletion?: boolean;
+  /** See `Record.erases` in record.proto. It is absent from a new deletion. */
+  readonly erases?: boolean | undefined;
 }
 
 /** A record's encoding before and after its value. Made once for many records with the same. */
@@ -47,7 +50,15 @@ export function encodeFrame(meta: RecordMeta): RecordFrame {
     after.u8(RECORD_CLIENT_TIME_UNIX_US_TAG).raw(encodeInt64(meta.clientTimeUs));
   }
   if (meta.isDeletion === true) after.u8(RECORD_DELETION_TAG).u8(1);
+  if (meta.erases !== undefined) after.raw(encodeErases(meta.erases));
   return { before: before.finish(), after: after.finish() };
+}
+
+export function encodeErases(erases: boolean): Uint8Array {
+  return new ByteWriter()
+    .varint(RECORD_ERASES_NUMBER * 8)
+    .u8(Number(erases))
+    .finish();
 }
 
 function encodeHeader(header: RecordHeader): Uint8Array {

@@ -19,6 +19,7 @@ import {
   topicNotFound,
   topicRestoring,
 } from "../topics/definitions/errors.ts";
+import { initialTopicSettings } from "../topics/definitions/initial-settings.ts";
 import { kafkaConfigsOf } from "../topics/definitions/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/definitions/names.ts";
 import {
@@ -75,7 +76,7 @@ export class TopicRegistry implements Topics {
     this.#node = node;
     this.#view = view;
     this.backups = new ClusterBackups(node, (name, settings, source) =>
-      this.create(name, settings, source),
+      this.#create(name, settings, source),
     );
   }
 
@@ -83,11 +84,21 @@ export class TopicRegistry implements Topics {
     return this.#handle(name, topicId);
   }
 
+  async create(name: string, settings: TopicSettings): Promise<TopicInfo> {
+    const initial = initialTopicSettings(this.#node.hasLevel);
+    return await this.#create(name, settings, "", initial);
+  }
+
   /** @param restoreSource creates the partitions of a partitioned topic unavailable, for the restore that it identifies */
-  async create(name: string, settings: TopicSettings, restoreSource = ""): Promise<TopicInfo> {
+  async #create(
+    name: string,
+    settings: TopicSettings,
+    restoreSource = "",
+    initial: TopicSettings = {},
+  ): Promise<TopicInfo> {
     checkTopicName(name);
 
-    const given = TOPIC_SETTING_TABLE.check(settings);
+    const given = { ...initial, ...TOPIC_SETTING_TABLE.check(settings) };
     const isPartitioned = (given.partitions ?? 1) > 1;
     const checked = isPartitioned ? given : TOPIC_SETTING_TABLE.change(given, {}, FIXED_SETTINGS);
     const entries = await this.#createEntries(name, checked, restoreSource);
@@ -127,7 +138,12 @@ export class TopicRegistry implements Topics {
     const endsCompression = checked.compression === 0 || reset.includes("compression");
     if (endsCompression && checked["compression.type"] === undefined)
       reset.push("compression.type");
-    const info = await handle.update(checked, reset);
+    const initial = initialTopicSettings(this.#node.hasLevel);
+    const restored = reset.filter((setting) => setting in initial);
+    const info = await handle.update(
+      { ...checked, ...Object.fromEntries(restored.map((setting) => [setting, initial[setting]])) },
+      reset.filter((setting) => !restored.includes(setting)),
+    );
     if (changes.replicationFactor !== undefined || cleared.includes("replicationFactor")) {
       const replicationFactor = info.settings.replicationFactor ?? 0;
       await this.#node.catalogue.submit({ kind: "target", topicId: info.id, replicationFactor });

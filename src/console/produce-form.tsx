@@ -60,6 +60,8 @@ export function ProduceForm(props: {
     const isCopied = draft?.deletion && record.key === draft.key && record.value === draft.value;
     if (record.deletion && !isCopied && (record.key.length === 0 || record.value.length > 0))
       throw new RangeError("Cannot append a tombstone: it must have a key and no value.");
+    // A copy must not erase more than its original has.
+    const erases = draft?.deletion && record.deletion ? draft.erases === true : undefined;
     const { text } = value.entry;
     const wasJson = draft !== undefined && !record.deletion && formOf(draft.value) === "json";
     const fault = wasJson && text !== refused ? jsonFault(record.value) : undefined;
@@ -76,7 +78,10 @@ export function ProduceForm(props: {
       ? (parsePartition(`${fields.get("partition")}`, partitionCount) ?? ofKey())
       : undefined;
     const name = chosen === undefined ? topic : partitionName(topic, chosen);
-    const { firstOffset, partition } = await log.produce({ topic: name, records: [record] });
+    const { firstOffset, partition } = await log.produce({
+      topic: name,
+      records: [{ ...record, erases }],
+    });
     setDone(
       `Appended at offset ${firstOffset}${partition === undefined ? "" : ` of partition ${partition}`}.`,
     );
@@ -102,7 +107,7 @@ export function ProduceForm(props: {
       </RecordInput>
       <label>
         <input type="checkbox" name="deletion" defaultChecked={draft?.deletion === true} />{" "}
-        Tombstone, which marks the key as deleted
+        Tombstone, which deletes the key
       </label>
       <p role="status">{done}</p>
     </Form>

@@ -81,7 +81,8 @@ function Field(props: {
   readonly onEdit: (text: string) => void;
 }) {
   const { name, definition, own, effective } = props.setting;
-  const fallback = own === "" ? `${effective} (default)` : "default";
+  const usual = own === "" ? effective : definition.unsetWord;
+  const fallback = usual === undefined ? "default" : `${usual} (default)`;
   const choices = definition.isFixed ? undefined : definition.choices;
   const words = definition.kind === "switch" ? wordsOf(definition) : choices;
   const shared = {

@@ -55,12 +55,14 @@ export function settingsOf(
   effective: Message | undefined,
 ): readonly Setting[] {
   return fieldsOf(schema)
-    .map((setting) => ({
-      name: setting.name,
-      definition: setting.definition,
-      own: print(setting, own),
-      effective: print(setting, effective),
-    }))
+    .map((setting) => {
+      const { name, definition } = setting;
+      const text = print(setting, effective);
+      if (definition.unsetWord === undefined || effective === undefined)
+        return { name, definition, own: print(setting, own), effective: text };
+      // An older topic follows the fallback, which is not what an empty field selects.
+      return { name, definition, own: text, effective: text || definition.unsetWord };
+    })
     .filter((setting) => setting.effective !== "");
 }
 
@@ -77,7 +79,8 @@ export function updateOf<Schema extends DescMessage>(
   const values = edited.flatMap((setting) => {
     const { name, field } = setting;
     const text = edits.get(name)?.trim() ?? "";
-    return text === "" ? [] : [[field.localName, named(name, () => parse(setting, text))]];
+    const isUnset = text === "" || text === setting.definition.unsetWord;
+    return isUnset ? [] : [[field.localName, named(name, () => parse(setting, text))]];
   });
   const settings = create(schema, Object.fromEntries(values) as MessageInitShape<Schema>);
   return { settings, updateMask: { paths: edited.map(({ field }) => field.name) } };

@@ -41,6 +41,7 @@ export const RECORD_CLIENT_TIME_UNIX_US_NUMBER = 4;
 export const RECORD_CLIENT_TIME_UNIX_US_TAG = 0x20;
 export const RECORD_DELETION_NUMBER = 5;
 export const RECORD_DELETION_TAG = 0x28;
+export const RECORD_ERASES_NUMBER = 1700;
 
 // proglog.v1.Header
 export const HEADER_NAME_NUMBER = 1;

@@ -66,8 +66,8 @@ export interface NewRecord<
 }
 
 /**
- * A tombstone: a record that marks its key as deleted. The earlier records of the key are then removed if the topic
- * has `eraseDeletedKeys`, or is compacted. Otherwise they remain.
+ * A tombstone: a record that marks its key as deleted. It erases the earlier records of the key, unless it is delayed or
+ * the topic's `eraseDeletedKeys` is false.
  */
 export interface DeletionMark<
   Headers extends RecordHeaders = Readonly<Record<string, string | Uint8Array>>,
@@ -681,10 +681,10 @@ export interface TopicSettings {
   /** One character, such as `/`, which turns the key index on. Reads by prefix do not need it. By default there is none. */
   readonly prefixDelimiter?: string;
   /**
-   * Makes a tombstone remove the earlier records of its key within `compactionMaxLag`, and no others. It also applies to the
-   * tombstones that the topic already has. The default is false.
+   * Which tombstones remove the earlier records of their keys, within `compactionMaxLag`. The default is `"auto"`, which
+   * excludes the null values of Kafka's producers. With true, all do, including those that the topic already has.
    */
-  readonly eraseDeletedKeys?: boolean;
+  readonly eraseDeletedKeys?: boolean | "auto";
   /** The longest `delay` that a record may have. Defaults to 30 days. */
   readonly maxDelay?: Duration;
   /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */

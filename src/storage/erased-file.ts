@@ -11,11 +11,12 @@ export type ErasedOffsets = {
   /** See `KeyErasure`. */
   readonly endOffset: number;
   readonly recordsEnd: number;
+  readonly markedFrom?: number | undefined;
   /** The end of the topic's compaction; 0 if it was never compacted. */
   readonly compactedTo: number;
 };
 
-const FIELDS = ["endOffset", "recordsEnd", "compactedTo"] as const;
+const FIELDS = ["endOffset", "recordsEnd", "markedFrom", "compactedTo"] as const;
 
 /** Call it before the checkpoint with these offsets is written. @throws DISK_FULL, DISK_FAILED */
 export async function saveErased(
@@ -35,9 +36,10 @@ export async function readErased(
 ): Promise<ErasedOffsets | undefined | "invalid"> {
   const file = await readJson(fs, joinPath(dir, ERASED_NAME));
   if (typeof file !== "object") return file;
-  const { endOffset, recordsEnd, compactedTo } = file;
+  const { endOffset, recordsEnd, markedFrom, compactedTo } = file;
   const isValid = isOffset(endOffset) && isOffset(recordsEnd) && isOffset(compactedTo);
-  return isValid ? { endOffset, recordsEnd, compactedTo } : "invalid";
+  if (!isValid || !(markedFrom === undefined || isOffset(markedFrom))) return "invalid";
+  return { endOffset, recordsEnd, ...(markedFrom !== undefined && { markedFrom }), compactedTo };
 }
 
 function isOffset(value: unknown): value is number {

@@ -4,9 +4,11 @@ import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { elementAt, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HasLevel } from "../base/features.ts";
+import { LEVELS, needLevel } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
 import { RELAY_PRODUCER_PREFIX } from "../base/job-identity.ts";
+import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../base/setting-definitions.ts";
 import { printNames } from "../base/text.ts";
 import { MIB } from "../base/units.ts";
 import type { Replica } from "../raft/replica.ts";
@@ -37,6 +39,7 @@ import { RECORD_IDS_MAX } from "./producers/record-ids.ts";
 import { TemporaryProducers } from "./producers/temporary-producers.ts";
 import type { PartitionReader } from "./reading/reader.ts";
 import type { DeduplicationStatus, KafkaProducerBatch, UnchangedKeys } from "./records/appends.ts";
+import { type MarkedRecords, markTombstones } from "./records/erasing-mark.ts";
 import { hashOfKey, toNumber } from "./records/key-hash.ts";
 import {
   checkKeyBelongs,
@@ -65,6 +68,7 @@ import type { PartitionMachine } from "./replica/partition-machine.ts";
 import { Schedules } from "./schedules/schedules.ts";
 import type { UnchangedHashes } from "./state/batches.ts";
 import type { CommandOf, ProposedAppend, ProposedCommand } from "./state/commands.ts";
+import { waitingRangeOf } from "./state/erasure-point.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch, TopicInfo } from "./topics.ts";
@@ -265,7 +269,7 @@ export class PartitionHandle implements Partition {
     this.#checkReadable();
     const { kafkaProducers, restore } = this.#replica.state;
     const id = kafkaProducers.idAfterRestore(producer.id, restore?.epochFloor ?? 0);
-    const sent = recordsOf(batch);
+    const sent = this.#marked(batch)?.records ?? recordsOf(batch);
     this.#archivedBatches ??= new ArchivedKafkaBatches();
     const batches = this.#archivedBatches;
     const classify = (archived: AppendedBatch) =>
@@ -318,7 +322,9 @@ export class PartitionHandle implements Partition {
     options: Appending,
   ): Promise<Acknowledgement> {
     const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged } = batch;
-    const sent = recordsOf(batch);
+    const marked = this.#marked(batch);
+    const sent = marked?.records ?? recordsOf(batch);
+    let tombstones: ProposedAppend["tombstones"];
     let annotated: AnnotatedBatch | undefined;
     let recordBytes: number;
     const { partition } = this;
@@ -327,6 +333,7 @@ export class PartitionHandle implements Partition {
         checkRecordsBelong(partition, sent);
         for (const key of unchanged?.keys ?? []) checkKeyBelongs(partition, key);
       }
+      tombstones = marked && this.#factsOf(marked);
       annotated = this.#annotate(sent, batch, options.sender);
       recordBytes = this.#check(annotated?.records ?? sent, sent);
       if (producer !== undefined) checkProducerId(producer.id);
@@ -352,6 +359,7 @@ export class PartitionHandle implements Partition {
       fencingScope,
       unchanged: unchanged && hashesOf(unchanged),
       annotations: annotated?.annotations,
+      tombstones,
       kafkaProducer,
       transaction: batch.transaction,
       stored: isKept ? records.stored : undefined,
@@ -378,6 +386,41 @@ export class PartitionHandle implements Partition {
       if (producer === undefined || producer.epoch >= epochFloor) return acknowledge(outcome);
       return confirmRetry(this.uncommitted, producer, sent, outcome).then(acknowledge);
     });
+  }
+
+  /** Says in each tombstone whether it erases its key. @returns undefined if the batch has none, or they need no look */
+  #marked(batch: ProduceBatch): MarkedRecords | undefined {
+    if (batch.mayHaveTombstones === false) return undefined;
+    const mode = this.#replica.state.settings.eraseDeletedKeys;
+    if (batch.isFromKafka)
+      return mode === ERASE_AUTO ? markTombstones(recordsOf(batch), () => false) : undefined;
+    const marks = mode === ERASE_AUTO || (mode === ERASE_ON && this.#knowsMarks);
+    if (!marks) return markTombstones(recordsOf(batch), () => undefined);
+    const nowUs = this.#clock.wallUs();
+    const delayed = batch.options?.filter((one) => one.delayMs || (one.notBeforeUs ?? 0) > nowUs);
+    const indexes = new Set(delayed?.map(({ index }) => index));
+    return markTombstones(recordsOf(batch), (index) => !indexes.has(index));
+  }
+
+  /** Whether all replicas do. This server may learn of the level later than of a setting that needs it. */
+  get #knowsMarks(): boolean {
+    const { eraseDeletedKeys } = this.#replica.state.settings;
+    return eraseDeletedKeys === ERASE_AUTO || this.#hasLevel(LEVELS.erasingDeletions);
+  }
+
+  /** What the replicas must know about the tombstones of a batch, if anything. @throws FEATURE_LEVEL_LOW */
+  #factsOf({ isErasing, isUnmarked }: MarkedRecords): ProposedAppend["tombstones"] {
+    if (!this.#knowsMarks) {
+      if (isErasing)
+        needLevel(
+          this.#hasLevel,
+          LEVELS.erasingDeletions,
+          "append a tombstone with the field erases",
+        );
+      return undefined;
+    }
+    const mayLackSetting = isUnmarked && !this.#raft.isLeaderReady;
+    return isErasing || mayLackSetting ? { isErasing, isUnmarked: mayLackSetting } : undefined;
   }
 
   #proposeInTurn(command: ProposedAppend, bytes: number, options: Appending) {
@@ -435,7 +478,8 @@ export class PartitionHandle implements Partition {
     const isRelay = clientIdOf(producer?.id ?? "").startsWith(RELAY_PRODUCER_PREFIX);
     const annotated = annotateBatch(sent, { options: resolved, writer, isRelay, isStamped });
     checkRoomForCopies(annotated, maxRecordBytes);
-    if (this.#replica.state.settings.eraseDeletedKeys === 1) refuseDelayedTombstones(annotated);
+    const { eraseDeletedKeys: mode = ERASE_OFF } = this.#replica.state.settings;
+    if (mode !== ERASE_OFF) refuseDelayedTombstones(annotated, mode === ERASE_ON);
     return annotated;
   }
 
@@ -567,9 +611,12 @@ export class PartitionHandle implements Partition {
     await this.#propose({ kind: "index-keys" }, "index-keys", { caller });
   }
 
-  /** Makes the tombstones below the offset erase the earlier records of their keys. */
+  /** Makes the tombstones below the offset erase the earlier records of their keys, as far as the settings let them. */
   async eraseKeys(endOffset: number): Promise<void> {
-    await this.#propose({ kind: "erase-keys", endOffset }, "compacted");
+    const { eraseDeletedKeys: mode = ERASE_OFF } = this.#replica.state.settings;
+    if (mode === ERASE_OFF) return;
+    const kind = mode === ERASE_ON ? "erase-keys" : "erase-marked-keys";
+    await this.#propose({ kind, endOffset }, "compacted");
   }
 
   /** Makes all replicas erase copies of delayed records. */
@@ -642,8 +689,7 @@ export class PartitionHandle implements Partition {
   select(selector: KeySelector): KeyedRecords {
     const { key, isPrefix } = selector;
     const searched = this.#searched(this.#replica.reader);
-    if (isPrefix || key.length === 0) return new PartitionKeyedRecords(this, searched, selector);
-    checkKeyBelongs(this.partition, key);
+    if (!isPrefix && key.length > 0) checkKeyBelongs(this.partition, key);
     return new PartitionKeyedRecords(this, { ...searched, history: this.#replica }, selector);
   }
 
@@ -666,6 +712,20 @@ export class PartitionHandle implements Partition {
 
   get erasedKeysOffset(): number {
     return this.#replica.state.keyErasure.endOffset;
+  }
+
+  get mayHideHistories(): boolean {
+    return waitingRangeOf(this.#replica.state) !== undefined;
+  }
+
+  async findDeletedSince(keys: readonly Uint8Array[], offset: number): Promise<boolean[]> {
+    const waiting = waitingRangeOf(this.#replica.state);
+    if (waiting === undefined) return keys.map(() => false);
+    const range = { ...waiting, from: Math.max(waiting.from, offset) };
+    const afters = keys.map(() => offset - 1);
+    return await this.#reading(undefined, () =>
+      this.#replica.tombstones.follow(spansOf(keys), afters, range),
+    );
   }
 
   get outcomes(): Partition["outcomes"] {

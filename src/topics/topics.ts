@@ -82,6 +82,10 @@ export interface TopicInfo {
 
 /** Records to append, all or none, and the conditions for that. */
 export interface ProduceBatch {
+  /** False saves the search for them. */
+  readonly mayHaveTombstones?: boolean | undefined;
+  /** Its tombstones are null values of a Kafka producer. */
+  readonly isFromKafka?: boolean | undefined;
   /**
    * Bytes of valid `proglog.v1.Record` messages, one by one or in one buffer. They must not change until the call has
    * settled. One buffer is cheaper, since it needs no object for each record. A topic with compression stores a
@@ -369,9 +373,13 @@ export interface Partition extends PartitionView {
   readonly compaction: CompactionProgress | undefined;
   /** See `KeyErasure.endOffset`. */
   readonly erasedKeysOffset: number;
+  /** False if no tombstone waits to erase its key, not even in an open transaction. */
+  readonly mayHideHistories: boolean;
+  /** Whether a tombstone from `offset` on waits to erase each of the keys. */
+  findDeletedSince(keys: readonly Uint8Array[], offset: number): Promise<readonly boolean[]>;
   /**
-   * The records that a caller gets for a key or a prefix. Unlike in {@link PartitionView.ofKey}, those of a key begin with
-   * its last tombstone if the topic erases deleted keys.
+   * The records that a caller gets for a key or a prefix. Unlike in {@link PartitionView.ofKey}, those of each key begin
+   * with its last erasing tombstone.
    * @throws WRONG_PARTITION
    */
   select(selector: KeySelector): KeyedRecords;

@@ -50,6 +50,12 @@ test("what is unknown never counts as done", () => {
   assert.match(described([{ waitingTombstones: 4 }]), /^4 tombstones wait for an unknown reason$/);
 });
 
+test("by default, only a partition without a status is unknown", () => {
+  const partitions = [{ status: { keyErasure: DONE } }, { status: {} }, {}];
+  const answer = create(GetTopicResponseSchema, { topic: { effectiveSettings: {} }, partitions });
+  assert.match(describeErasure(answer, String).join(), /^unknown in 1 of 3 partitions/);
+});
+
 test("without the setting, only an unfinished erasure is described", () => {
   assert.equal(described([undefined], false), "");
   assert.equal(

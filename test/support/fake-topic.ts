@@ -181,6 +181,8 @@ export class FakeTopic implements Partition {
   }
 
   readonly erasedKeysOffset = 0;
+  readonly mayHideHistories = false;
+  readonly findDeletedSince = async (keys: readonly Uint8Array[]) => keys.map(() => false);
 
   select({ key, isPrefix }: KeySelector): KeyedRecords {
     if (isPrefix) throw new Error("A fake topic has no prefixes");

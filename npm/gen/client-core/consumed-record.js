@@ -86,6 +86,15 @@ export class ConsumedRecord {
                 found = cursor.isTrue();
         return found;
     }
+    /** See `Record.erases` in record.proto. */
+    erases() {
+        let found;
+        const cursor = this.#recordCursor();
+        while (cursor.next())
+            if (cursor.tag === /* RECORD_ERASES_NUMBER */ 1700 * 8)
+                found = cursor.isTrue();
+        return found;
+    }
     /** The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions. */
     otherFields() {
         const parts = [];

@@ -1,6 +1,6 @@
 import { MalformedBytesError } from "../../base/bytes.ts";
 import type { RecordBlock } from "../../storage/record-block.ts";
-import { type KeyErasure, NO_KEY_ERASURE } from "../../topics/state/erasure-point.ts";
+import { erasesKeys, type KeyErasure, NO_KEY_ERASURE } from "../../topics/state/erasure-point.ts";
 import { PartitionState } from "../../topics/state/partition-state.ts";
 
 /**
@@ -57,7 +57,7 @@ interface RecordOrder {
   readonly keyErasure: KeyErasure;
   /** The offset after the last copy of a delayed record. */
   readonly copiesEnd: number;
-  /** Its settings turn the erasure of deleted keys on. */
+  /** See `erasesKeys`. */
   readonly isErasingKeys: boolean;
   /** Offsets at which append times were set back. Between them they never fall. */
   readonly timeResets: readonly number[];
@@ -85,6 +85,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       settings,
       erasure,
       keyErasure,
+      deletionsEnd,
       restoredEndMax,
       lastAppendTimeUs = 0,
     } = PartitionState.decode(state);
@@ -98,7 +99,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       marksBefore,
       keyErasure,
       copiesEnd: delays.copies.end,
-      isErasingKeys: settings.eraseDeletedKeys === 1,
+      isErasingKeys: erasesKeys({ settings, deletionsEnd }),
       timeResets,
       isRestored,
       lastAppendTimeUs,

@@ -4,6 +4,7 @@
  * the restored topic hides and erases these records as it does for any other restore (`topics/state/erasure-point.ts`).
  */
 
+import { widens } from "../../topics/state/erasure-point.ts";
 import { decodePartitionData, encodePartitionData } from "../../topics/state/partition-data.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
 import type { ArchivedState } from "../format/heads.ts";
@@ -17,6 +18,7 @@ export function withLaterErasure(
   const { keyErasure } = orderOf(later.bytes, later.nextOffset);
   if (keyErasure.endOffset === 0) return state;
   const data = decodePartitionData(state.bytes);
-  if (Math.min(keyErasure.endOffset, endOffset) <= data.keyErasure.endOffset) return state;
+  const isFurther = Math.min(keyErasure.endOffset, endOffset) > data.keyErasure.endOffset;
+  if (!isFurther && !widens(data.keyErasure, keyErasure)) return state;
   return { ...state, bytes: encodePartitionData({ ...data, keyErasure }, "backup") };
 }

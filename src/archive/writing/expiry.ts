@@ -87,8 +87,8 @@ function needsRereading({ state, parts, marksBefore, read }: ArchiveHead): boole
   const order = orderOf(state.bytes, state.nextOffset);
   // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
   const isTrimmed = first.first < state.startOffset;
-  const { endOffset: erasedOffset } = order.keyErasure;
-  if (erasedOffset > (read?.keysErasedOffset ?? 0)) return true;
+  const { endOffset: erasedOffset, isRepeated } = order.keyErasure;
+  if (isRepeated || erasedOffset > (read?.keysErasedOffset ?? 0)) return true;
   if (erasedOffset > 0 && order.isErasingKeys && isTrimmed) return true;
   // A state of a newer release does not show whether the topic is compacted at all.
   if (order.compactedTo === 0 || order.marksBefore === undefined) return false;

@@ -166,7 +166,10 @@ class Rebuilding {
     const isSuperseded = this.#firstRemoved < rangeEnd;
     patch.compacted = [this.#firstRemoved, isSuperseded ? rangeEnd : this.#firstRemoved];
     patch.isLossy ||=
-      !isSuperseded || compactedTo > cleanOffset || keyErasure.endOffset > keysErasedOffset;
+      !isSuperseded ||
+      compactedTo > cleanOffset ||
+      keyErasure.endOffset > keysErasedOffset ||
+      keyErasure.isRepeated === true;
     return patch;
   }
 

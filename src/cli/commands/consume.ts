@@ -100,7 +100,7 @@ export const consumeCommand = serverCommand({
   details: [
     `A pattern can contain these placeholders: ${PATTERN_HELP.join("; ")}. It can also contain the escapes \\n \\t \\r \\0 \\\\. No line feed is added, so end the pattern with \\n.`,
     "On a terminal, control characters in records are escaped, for example as `\\u001b`. Pipes and files receive the bytes unchanged.",
-    "The json format has the fields partition (only for a partitioned topic), offset, time (the append time in RFC 3339), key, value, headers, clientTimeUnixUs, and deletion (true for a tombstone). Data that is not valid UTF-8 is printed in keyBase64 and valueBase64. `produce --input json` reads this format.",
+    "The json format has the fields partition (only for a partitioned topic), offset, time (the append time in RFC 3339), key, value, headers, clientTimeUnixUs, and for a tombstone, deletion and erases (whether a copy of it erases its key). Data that is not valid UTF-8 is printed in keyBase64 and valueBase64. `produce --input json` reads this format.",
     DECODING_HELP,
     "TIME is an RFC 3339 timestamp, a date in UTC, a Unix time in seconds, milliseconds or microseconds, or a relative time such as @-1h30m. A timestamp needs a time zone, such as Z, unless the local one is UTC. The @ is optional for dates and relative times.",
     "With --follow, or with several servers, the command reconnects after a lost connection, reports this on standard error, and resumes where it stopped.",

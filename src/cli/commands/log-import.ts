@@ -2,6 +2,7 @@ import { realpath } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { CommandError, EXIT } from "../../base/command-errors.ts";
 import { hasReason, ProglogError } from "../../base/errors.ts";
+import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { printFirst } from "../../base/text.ts";
 import { toOffset } from "../../base/units.ts";
 import { CATALOGUE_PARTITION_ID } from "../../metadata/catalogue-state.ts";
@@ -14,6 +15,7 @@ import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
 import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
 import { partitionOf } from "../../topics/records/partitioning.ts";
+import { erasesKeys } from "../../topics/state/erasure-point.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
 import { WriteError } from "../client/pipelined-writer.ts";
 import { COUNT, type Command, type CommandInput, flag } from "../command.ts";
@@ -368,6 +370,7 @@ async function copy(
   context: CommandContext,
 ): Promise<void> {
   const { log } = source;
+  const erasesAll = source.state?.settings.eraseDeletedKeys === ERASE_ON;
   const skipsDamaged = input.has("skip-damaged");
   const undecided = Math.max(start, source.decidedEnd);
   const end = input.has("include-undecided") ? source.end : Math.min(source.end, undecided);
@@ -382,7 +385,7 @@ async function copy(
         const record = source.decode(frame);
         if (record !== undefined) {
           const target = topic.targetOf(at, record);
-          while (!target.add(at, record)) await target.send();
+          while (!target.add(at, record, erasesAll)) await target.send();
         }
         at = frame.offset + 1;
       }
@@ -482,7 +485,7 @@ function warningsOf(
       `${topic} is compacted, so only the latest record of each key or stream will be kept`,
     );
   }
-  if (state?.settings.eraseDeletedKeys === 1 && targets.some((target) => !target.erasesKeys)) {
+  if (state !== undefined && erasesKeys(state) && targets.some((target) => !target.erasesKeys)) {
     warnings.push(
       `the source topic erased deleted keys but ${topic} does not, so records whose erasure was still waiting will stay there`,
     );

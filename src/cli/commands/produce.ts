@@ -50,7 +50,7 @@ export const produceCommand = serverCommand({
     "proglog produce orders dump.json --input kcat":
       "Append the records that `kcat -C -e -J` has printed.",
     "proglog produce orders --key order-17 --delete":
-      "Delete a key with a tombstone. In a topic with erase-deleted-keys, this erases its records.",
+      "Delete a key with a tombstone, which erases its records.",
     "proglog produce jobs -m 'send invoice' --id invoice-17":
       "Append a record once, however often the command runs.",
     "proglog produce jobs -m 'send reminder' --delay 10m":
@@ -126,9 +126,9 @@ export const produceCommand = serverCommand({
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. Without --input, the command also rejects JSON that spans several lines, and CSV, which it recognizes by the extension .csv or .tsv, by a header above figures, or by a quoted field that spans lines.",
     "FILE is checked completely before anything is appended, including the sizes of its records. Standard input is appended up to the first invalid line.",
     "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Blank lines are skipped. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",
-    "A tombstone marks its key as deleted. The earlier records of the key stay readable unless the topic has erase-deleted-keys, which removes only those, or compaction, which removes the history of every key. Standard error says so if they stay.",
+    "A tombstone deletes its key, and erases the earlier records of that key unless the topic has erase-deleted-keys off. A null value from kcat, and a copied tombstone that has not erased its key, do so only with erase-deleted-keys on.",
     "A key longer than 1,024 bytes is stored, but `consume --key` and `latest` cannot look it up.",
-    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error.",
+    "With --input json, each line has the form that `consume --format json` prints. Its fields are key, value, headers (an array of objects with name, value, and isNull for the null value of a Kafka producer), clientTimeUnixUs, deletion (true for a tombstone), erases (false if it keeps the history of its key), and id (see --id). Use keyBase64 and valueBase64 for binary data. A null key means that the record has no key. Blank lines and the fields partition, offset and time are ignored; any other field is an error.",
     "With --input ndjson, each line must be valid JSON other than an array of objects, and becomes a value without being reformatted. The field that --key-field names must exist in every line. If it is null or empty, the record has no key.",
     `With --input csv, each row becomes a JSON object that maps the names of the columns to the cells. All cells remain strings. A key is taken without surrounding spaces, and an empty cell means no key. The separator and the header are detected in the first ${SAMPLE_LINES} lines, and the command waits for those. The header is the first row that has several cells. If a later row has more cells and names the key column, that row is the header instead. Titles above it and repeated headers are skipped with a notice. A row with missing or additional cells is an error.`,
     "--input tsv is the same with tabs as separators, and with quotes and backslashes as ordinary characters. In CSV, two stray quotes can join several rows into one. Unless you specify --quoting, a row that may have been joined causes a warning.",

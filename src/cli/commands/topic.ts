@@ -107,6 +107,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       if (settings.partitions === 1) delete settings.partitions;
       if (settings.partitions === undefined) delete settings.partitioning;
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
+      refuseUnknown(name, TOPIC_SETTINGS.missingStates(input, topic?.effectiveSettings));
     },
   }),
   serverCommand({
@@ -178,7 +179,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     flags: [PARTITION_FLAG, OUTPUT_FLAG],
     details: [
       "A replica's LAG is the number of Raft entries that the leader has committed and the replica has not yet confirmed. An entry contains one or more batches. The lag is known only while the topic has a leader.",
-      "With erase-deleted-keys, the lines named erasure show the tombstones that are waiting and why, and the servers that may still have erased records. The JSON has this in `keyErasure` of each status, and omits what is unknown.",
+      "Once a key has been deleted, the lines named erasure show the tombstones that are waiting and why, and the servers that may still have erased records. The JSON has this in `keyErasure` of each status, and omits what is unknown.",
     ],
     async call(server, input, context) {
       const topic = await readAddress(server, input);
@@ -220,8 +221,8 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     summary: "Change the settings of a topic.",
     examples: {
       "proglog topic update orders --retention-age 30d": "Keep records for a month.",
-      "proglog topic update chat --erase-deleted-keys on --compaction-max-lag 1h":
-        "Erase the records of a deleted key within an hour, and keep those of all other keys.",
+      "proglog topic update chat --compaction-max-lag 1h":
+        "Remove the records of a deleted key from the disks within an hour.",
       "proglog topic update orders --reset retention-age":
         "Return to the server's default retention age.",
     },
@@ -243,6 +244,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       if (!input.has("yes")) await confirmRemoval(server, request, context);
       const { topic } = await server.topics.updateTopic(request);
       refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
+      refuseUnknown(name, TOPIC_SETTINGS.missingStates(input, topic?.effectiveSettings));
       context.say(`Updated topic ${name}: ${changed.join(", ")}`);
       context.print(protoJson(TopicSchema, topic));
       if (topic !== undefined && paths.some((path) => DEADLINE_FIELDS.includes(path)))

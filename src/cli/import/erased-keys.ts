@@ -9,6 +9,7 @@ import type { Log } from "../../storage/log.ts";
 import type { CompactedExtent } from "../../storage/log-types.ts";
 import { LatestOffsets } from "../../topics/cleanup/latest-offsets.ts";
 import { supersededEndOf } from "../../topics/erasure/superseded-records.ts";
+import { markOf } from "../../topics/records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
 
@@ -16,6 +17,8 @@ import type { PartitionState } from "../../topics/state/partition-state.ts";
 interface PendingErasure {
   readonly from: number;
   readonly before: number;
+  /** See `KeyErasure.markedFrom`. */
+  readonly markedFrom?: number | undefined;
   /** So do all records below this offset: see `SupersededRecords`. */
   readonly supersededEnd: number;
 }
@@ -28,12 +31,18 @@ export async function pendingErasureOf(
 ): Promise<PendingErasure> {
   const from = done?.keysErasedOffset ?? 0;
   if (state !== undefined) {
-    const before = state.keyErasure.endOffset;
-    return { from, before, supersededEnd: before > 0 ? supersededEndOf(state, done) : 0 };
+    const { endOffset: before, markedFrom } = state.keyErasure;
+    return {
+      from,
+      before,
+      markedFrom,
+      supersededEnd: before > 0 ? supersededEndOf(state, done) : 0,
+    };
   }
   const saved = await readErased(fs, "");
   if (typeof saved !== "object") return { from, before: 0, supersededEnd: 0 };
-  return { from, before: saved.endOffset, supersededEnd: saved.compactedTo };
+  const { endOffset: before, markedFrom, compactedTo } = saved;
+  return { from, before, markedFrom, supersededEnd: compactedTo };
 }
 
 interface ErasingRange extends PendingErasure {
@@ -71,10 +80,12 @@ export class ErasedKeys {
     return erased;
   }
 
-  #note(body: Uint8Array, offset: number, { before, supersededEnd }: PendingErasure): void {
+  #note(body: Uint8Array, offset: number, erasure: PendingErasure): void {
+    const { before, markedFrom = before, supersededEnd } = erasure;
     const key = this.#key;
     if (!findKey(body, 0, body.length, key)) return;
-    if (key.isDeletion && offset < before) this.#tombstones.set(body, key, offset);
+    if (key.isDeletion && offset < before && (offset < markedFrom || markOf(body)))
+      this.#tombstones.set(body, key, offset);
     if (offset < supersededEnd) this.#superseding.set(body, key, offset);
   }
 

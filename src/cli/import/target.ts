@@ -10,6 +10,7 @@ import { SystemClock } from "../../platform/runtime.ts";
 import { KEY_BYTES_MAX } from "../../streams/requests.ts";
 import type { StreamState } from "../../streams/state.ts";
 import { decodeState } from "../../streams/state.ts";
+import { withMark } from "../../topics/records/erasing-mark.ts";
 import { withoutServerHeaders } from "../../topics/records/record.ts";
 import { failureOf } from "../client/failure.ts";
 import { PipelinedWriter, RETRY_MS } from "../client/pipelined-writer.ts";
@@ -40,7 +41,7 @@ const NO_KEY = encodeFrame({ key: EMPTY_BYTES, headers: [] });
 interface FoundTarget {
   readonly topicId: bigint;
   readonly isCompacted: boolean;
-  readonly erasesKeys: boolean;
+  readonly erasesKeys: boolean | "auto";
   readonly nextOffset: number;
   /** Of its topic. */
   readonly partitionCount: number;
@@ -50,7 +51,7 @@ interface FoundTarget {
 export class ImportTarget {
   readonly topic: string;
   readonly isCompacted: boolean;
-  readonly erasesKeys: boolean;
+  readonly erasesKeys: boolean | "auto";
   readonly positions = new ImportPositions();
   readonly streams: ImportedStreams;
   readonly writer: PipelinedWriter;
@@ -116,20 +117,24 @@ export class ImportTarget {
 
   /**
    * Adds the record that has `offset` in the imported log to the batch.
+   * @param erasesAll the unmarked tombstones of the imported log erase their keys too
    * @returns false when the batch is full: {@link send} it, and add the record again
    */
-  add(offset: number, record: ImportedRecord): boolean {
+  add(offset: number, record: ImportedRecord, erasesAll = false): boolean {
     const isAdded =
       "value" in record
         ? this.#encoder.add(NO_KEY, record.value, 0, record.value.length)
-        : this.#addStored(record.body, offset, record.appendTimeUs);
+        : this.#addStored(record.body, offset, record.appendTimeUs, erasesAll);
     if (isAdded) this.positions.add(offset);
     return isAdded;
   }
 
-  #addStored(body: Uint8Array, offset: number, appendTimeUs: number): boolean {
+  #addStored(body: Uint8Array, offset: number, appendTimeUs: number, erasesAll: boolean): boolean {
     const sent = withoutServerHeaders(body);
-    if (!this.#encoder.addEncoded(this.streams.translate(sent, offset, appendTimeUs))) return false;
+    // Such a topic would take an unmarked tombstone for a new deletion.
+    const marked = this.erasesKeys === "auto" ? withMark(sent, erasesAll) : sent;
+    if (!this.#encoder.addEncoded(this.streams.translate(marked, offset, appendTimeUs)))
+      return false;
     if (sent.length === body.length) return true;
     const { headers } = fromBinary(RecordSchema, body.subarray(sent.length));
     this.#batch.set(this.#headers.split(headers).options);

@@ -43,7 +43,7 @@ export class ImportTopic {
     const headers = new CopiedHeaders();
     const targetOf = (target: string, nextOffset = 0n) => {
       const isCompacted = topic?.effectiveSettings?.compaction === true;
-      const erasesKeys = topic?.effectiveSettings?.eraseDeletedKeys === true;
+      const erasesKeys = topic?.effectiveSettings?.eraseDeletedKeys ?? ("auto" as const);
       const found = {
         topicId: topic?.id ?? 0n,
         isCompacted,

@@ -1,4 +1,5 @@
 /* The first pass over a file. It appends nothing, so that the user can correct an error and repeat the whole command. */
+
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { concat } from "../../base/bytes.ts";
 import { CommandError } from "../../base/command-errors.ts";
@@ -7,6 +8,7 @@ import { encodedBytes } from "../../client-core/records.ts";
 import type { TopicSettings } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
+import { markOf } from "../../topics/records/erasing-mark.ts";
 import {
   clientTimeBytesOf,
   findRecordFault,
@@ -109,8 +111,8 @@ function checkRecord(
         "DELAY_TOO_LONG",
       );
     }
-    if (settings.eraseDeletedKeys && isTombstone(frame.after))
-      throw new RecordRefusedError("a topic with erase-deleted-keys accepts no delayed tombstone");
+    if ((settings.eraseDeletedKeys ?? markOf(frame.after)) && isTombstone(frame.after))
+      throw new RecordRefusedError("a tombstone that erases its key cannot be delayed");
   }
   const bytesMax = (settings.maxRecordBytes ?? Number.POSITIVE_INFINITY) - ENVELOPE_BYTES_MAX;
   const sentBytes = encodedBytes(frame, end - start);

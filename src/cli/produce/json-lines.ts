@@ -114,6 +114,7 @@ export function parseKcatLine(line: string): ParsedRecord {
     headers: kcatHeaders(headers ?? []),
     ...(ts >= 0 && { clientTimeUs: BigInt(ts) * 1_000n }),
     isDeletion: payload === null,
+    ...(payload === null && { erases: false }),
   };
 }
 

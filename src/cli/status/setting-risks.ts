@@ -28,7 +28,7 @@ export function compactionRisks(topic: Topic, input: CommandInput): Diagnosis[] 
 }
 
 /**
- * Call it after tombstones were appended.
+ * Call it after tombstones were appended. Only an older topic, or one with `off`, keeps the history.
  * @param topic undefined if its settings could not be read
  */
 export function warnIfHistoryStays(
@@ -38,16 +38,9 @@ export function warnIfHistoryStays(
   context: CommandContext,
 ): void {
   const settings = topic?.effectiveSettings;
-  if (settings?.compaction || settings?.eraseDeletedKeys) return;
-  const stays = "the earlier records of a deleted key stay readable";
-  if (settings === undefined) {
-    context.say(
-      `Cannot check the settings of topic ${name}: without erase-deleted-keys or compaction, ${stays}`,
-    );
-    return;
-  }
+  if (settings?.eraseDeletedKeys !== false || settings.compaction) return;
   const command = printRemedy(input, "topic update", [name], { "erase-deleted-keys": "on" });
-  const what = `a tombstone leaves the history in topic ${name}: ${stays}`;
+  const what = `a tombstone leaves the history in topic ${name}: the earlier records of a deleted key stay readable`;
   warnOf([warning("history", what, `To erase them, and no others, run: ${command}`)], context);
 }
 

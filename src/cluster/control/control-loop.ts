@@ -35,6 +35,7 @@ import { CATALOGUE_PARTITION_ID, CATALOGUE_REPLICA_ID } from "../../metadata/cat
 import { planTopic } from "../../metadata/placement.ts";
 import { isSameRetention } from "../../metadata/retention-defaults.ts";
 import { STORED_LEVELS } from "../../metadata/stored-levels.ts";
+import { initialTopicSettings } from "../../topics/definitions/initial-settings.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { NodeView } from "../node-view.ts";
@@ -306,7 +307,8 @@ export class ControlLoop {
     const { replicationFactor } = this.#node.settings.topicDefaults;
     const places = planTopic(layout, replicationFactor);
     const topicCountMax = Number.MAX_SAFE_INTEGER;
-    const topic = { name: DEFAULT_TOPIC_NAME, topicCountMax, settings: {}, places };
+    const settings = initialTopicSettings(this.#node.hasLevel);
+    const topic = { name: DEFAULT_TOPIC_NAME, topicCountMax, settings, places };
     try {
       const outcome = await this.#node.catalogue.propose({ kind: "create", ...topic });
       if (outcome.kind === "created") await this.#node.replicas.settle(outcome.entry.id);

@@ -7,6 +7,7 @@ import { ifSound } from "../../storage/errors.ts";
 import { ErasedJobs } from "../../topics/jobs/erased-jobs.ts";
 import { UNKNOWN, type WaitForIndex } from "../../topics/keys/key-query.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
+import { erasesKeys, type KeyErasure, waitingRangeOf } from "../../topics/state/erasure-point.ts";
 import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
 import type { KeyErasureStatus } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -19,6 +20,8 @@ const INDEX_WAIT_MS = 200;
 /** What the leader of a topic has found out in its term. */
 interface Known {
   readonly term: number;
+  readonly point: KeyErasure;
+  mode: number | undefined;
   /** No tombstone that waits is older. A topic is therefore searched only when one could be due. */
   oldestUs: number | undefined;
   /** The replicas that have rewritten their files for the erasure up to `endOffset`. */
@@ -42,8 +45,7 @@ export class KeyErasurePlanner {
    * @returns false if something keeps a due erasure waiting
    */
   async plan(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
-    const { settings } = replica.machine.state;
-    const isOn = settings.eraseDeletedKeys === 1;
+    const isOn = erasesKeys(replica.machine.state);
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
     const { endOffset, replicaIds } = this.#knownOf(replica).finished;
     for (const replicaId of this.#unfinishedOthers(replica)) {
@@ -84,8 +86,7 @@ export class KeyErasurePlanner {
   /** Whether no replica needs the tombstones below `offset` for an erasure. */
   async isFinishedBelow(replica: LocalReplica, offset: number): Promise<boolean> {
     const { machine } = replica;
-    const { settings, keyErasure } = machine.state;
-    if (settings.eraseDeletedKeys === 1 && keyErasure.endOffset < offset) {
+    if ((waitingRangeOf(machine.state)?.from ?? offset) < offset) {
       const found = await this.#findWaiting(machine, 1);
       if (found === UNKNOWN || (found[0] ?? offset) < offset) return false;
     }
@@ -98,8 +99,8 @@ export class KeyErasurePlanner {
     if (replica?.raft.isLeaderReady !== true) return undefined;
     const { machine } = replica;
     const { state } = machine;
-    if (state.settings.eraseDeletedKeys !== 1 && state.keyErasure.endOffset === 0) return undefined;
-    const isOn = state.settings.eraseDeletedKeys === 1;
+    const isOn = erasesKeys(state);
+    if (!isOn && state.keyErasure.endOffset === 0) return undefined;
     const found = isOn ? await this.#findWaiting(machine, COUNTED_TOMBSTONES_MAX) : [];
     const first = found === UNKNOWN ? undefined : found[0];
     const timeUs = first === undefined ? undefined : await appendTimeOf(machine, first);
@@ -122,7 +123,7 @@ export class KeyErasurePlanner {
     return first >= this.#archived.of(replica) ? "archive" : "due-time";
   }
 
-  #findWaiting({ state, tombstones }: PartitionMachine, max: number) {
+  async #findWaiting({ state, tombstones }: PartitionMachine, max: number) {
     const { clock } = this.#node;
     const dueMs = clock.monotonicMs() + INDEX_WAIT_MS;
     const wait: WaitForIndex = async (indexing) => {
@@ -131,8 +132,8 @@ export class KeyErasurePlanner {
       const isIndexed = indexing.then(() => true);
       return (await waitFor(clock, leftMs, isIndexed)) === true;
     };
-    const range = { from: state.keyErasure.endOffset, before: state.nextOffset };
-    return tombstones.list(range, max, wait);
+    const range = waitingRangeOf(state);
+    return range === undefined ? [] : await tombstones.list(range, max, wait);
   }
 
   #rewritingNodeIds(replica: LocalReplica): string[] {
@@ -151,14 +152,17 @@ export class KeyErasurePlanner {
 
   #knownOf(replica: LocalReplica): Known {
     const { term } = replica.raft;
-    const { endOffset } = replica.machine.state.keyErasure;
+    const { keyErasure: point, settings } = replica.machine.state;
+    const [{ endOffset }, mode] = [point, settings.eraseDeletedKeys];
     const finished = { endOffset, replicaIds: new Set<number>() };
     let known = this.#known.get(replica);
-    if (known?.term !== term || known.finished.endOffset !== endOffset) {
+    if (known?.term !== term || known.point !== point) {
       const jobs = known?.jobs ?? new ErasedJobs(replica.handle.groups);
-      known = { term, oldestUs: undefined, finished, jobs };
+      known = { term, point, mode, oldestUs: undefined, finished, jobs };
       this.#known.set(replica, known);
     }
+    // With another mode, older tombstones may count.
+    if (known.mode !== mode) Object.assign(known, { mode, oldestUs: undefined });
     return known;
   }
 }

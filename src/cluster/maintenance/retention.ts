@@ -31,6 +31,7 @@ import { segmentBytesOf } from "../../topics/cleanup/retention.ts";
 import { nextErasure } from "../../topics/delays/erasure.ts";
 import { nextErasedEnd } from "../../topics/erasure/aborted-eraser.ts";
 import { isClockSet, TIME_AHEAD_US_MAX } from "../../topics/records/append-times.ts";
+import { erasesKeys } from "../../topics/state/erasure-point.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import { isClockFar } from "../clock-watch.ts";
 import type { LocalNode } from "../local-node.ts";
@@ -127,7 +128,7 @@ export class Retention {
       case "plan":
         return dueIf(raft.isLeaderReady && effectiveSettings.compaction !== 0);
       case "erase":
-        return dueIf(raft.isLeaderReady && effectiveSettings.eraseDeletedKeys !== 0);
+        return dueIf(raft.isLeaderReady && erasesKeys(state));
       case "delete":
         return machine.undeletedOffset;
       case "compact":

@@ -528,6 +528,7 @@ async function withoutCheckpoint(context: NodeContext, entry: LocalEntry): Promi
       ),
     }),
     delays: rebuilt.delays,
+    deletionsEnd: Math.min(rebuilt.deletionsEnd, nextOffset),
   });
   const appliedTerm = journal.termAt(replicaId, appliedIndex) ?? FIRST_TERM;
   const { conf } = beginningOf(entry);

@@ -1,5 +1,6 @@
 import { TRANSACTIONS_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { PartitionMachine } from "../../topics/replica/partition-machine.ts";
+import { erasesKeys } from "../../topics/state/erasure-point.ts";
 import type { LocalReplica, Reconciler } from "./reconciler.ts";
 
 /** Whether a partition uses a feature. Only an applied entry, a snapshot or a first read by key may make a result true. */
@@ -15,7 +16,7 @@ const USES = {
   compaction: ({ state, effectiveSettings }) =>
     effectiveSettings.compaction !== 0 ||
     state.compaction.endOffset > 0 ||
-    state.settings.eraseDeletedKeys === 1 ||
+    erasesKeys(state) ||
     state.keyErasure.endOffset > 0 ||
     state.transactions.erasedEnd > 0 ||
     !state.transactions.isUnused ||

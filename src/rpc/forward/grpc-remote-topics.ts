@@ -1,3 +1,4 @@
+import { ERASE_AUTO } from "../../base/setting-definitions.ts";
 import { Partitioning, type Topic, TopicService } from "../../gen/proglog/v1/topic_service_pb.ts";
 import type { ConsistentRead, TopicRequest } from "../../service/operation.ts";
 import type { RemoteTopics } from "../../service/remote-topics.ts";
@@ -72,7 +73,7 @@ function toInfo({ topic }: { readonly topic?: Topic | undefined }): TopicInfo {
     createTimeUs: toTimeUs(topic.createTime),
     settings: { ...TOPIC_FIELDS.read(topic.settings), ...configs },
     effectiveSettings: effectiveSettings(
-      { ...TOPIC_FIELDS.read(topic.effectiveSettings), ...configs },
+      { eraseDeletedKeys: ERASE_AUTO, ...TOPIC_FIELDS.read(topic.effectiveSettings), ...configs },
       DEFAULT_TOPIC_SETTINGS,
     ),
   };

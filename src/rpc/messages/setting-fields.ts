@@ -57,7 +57,9 @@ class SettingFields<N extends string, D extends DescMessage> {
     const message: Record<string, unknown> = {};
     for (const setting of this.#settings) {
       const value = values[setting.name];
-      if (value !== undefined) message[setting.field.localName] = toField(setting, value);
+      const { initial, unsetWord } = setting.definition;
+      if (value === undefined || (unsetWord !== undefined && value === initial)) continue;
+      message[setting.field.localName] = toField(setting, value);
     }
     return message as MessageInitShape<D>;
   }

@@ -52,6 +52,11 @@ const CHARACTER: Codec = {
   decode: (json) => json || undefined,
 };
 const FLAG: Codec = { encode: toFlag, decode: Boolean };
+/** The API has "auto" as an absent field. */
+const FLAG_OR_AUTO: Codec = {
+  ...FLAG,
+  encode: (value, name) => (value === "auto" ? undefined : toFlag(value, name)),
+};
 const DURATION: Codec = { encode: encodeDuration, decode: decodeDuration };
 const ORDER: Codec = {
   encode: (value, name) =>
@@ -94,7 +99,7 @@ export const TOPIC_FIELDS: Fields<TopicSettings> = {
   transactions: [FLAG],
   keyIndex: [KEY_INDEX],
   prefixDelimiter: [CHARACTER],
-  eraseDeletedKeys: [FLAG],
+  eraseDeletedKeys: [FLAG_OR_AUTO],
   maxDelay: [DURATION],
   partitions: [COUNT],
   partitioning: [PARTITIONING],
@@ -201,7 +206,7 @@ export function decodeTopic(json: unknown): TopicInfo {
     name: `${name}`,
     id: Number(id),
     createTime: timeOf(createTime),
-    settings: decodeFields(TOPIC_FIELDS, effectiveSettings),
+    settings: { eraseDeletedKeys: "auto", ...decodeFields(TOPIC_FIELDS, effectiveSettings) },
     ownSettings: decodeFields(TOPIC_FIELDS, settings),
   };
 }

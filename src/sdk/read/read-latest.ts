@@ -55,9 +55,16 @@ export async function readLatest(
   const retry = retrier(sender, signal);
   while (latest.records.length < keys.length) {
     const request = encodeRequest(name, keys, latest);
-    await retry(async () =>
-      addAnswer(latest, await calls.call("LogService/GetLatest", request, signal)),
-    );
+    try {
+      await retry(async () =>
+        addAnswer(latest, await calls.call("LogService/GetLatest", request, signal)),
+      );
+    } catch (thrown) {
+      const isOutdated = thrown instanceof LogError && thrown.reason === "OFFSET_OUT_OF_RANGE";
+      if (!isOutdated || latest.readOffset === undefined) throw thrown;
+      // A deletion, compaction or retention has passed the snapshot.
+      Object.assign(latest, { records: [], timesUs: [], readOffset: undefined });
+    }
   }
   return latest;
 }

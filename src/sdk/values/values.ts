@@ -2,6 +2,7 @@ import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.ts
 import { type Names, suggestion } from "../../base/option-names.ts";
 import type { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import type { RecordHeader } from "../../client-core/records.ts";
+import { encodeErases } from "../../client-core/records.ts";
 import {
   HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
@@ -269,7 +270,10 @@ export class Received implements LogRecord {
     this.key = record.key as Bytes;
     this.value = record.value as Bytes;
     this.isDeletion = record.isDeletion();
-    const otherFields = record.otherFields();
+    let otherFields = record.otherFields();
+    // Without the field, a copy would count as a new deletion, and erase a history that this tombstone has kept.
+    if (this.isDeletion && record.erases() === undefined)
+      otherFields = concat([otherFields, encodeErases(false)]);
     const headers: RecordHeader[] = [];
     for (const header of record.headers()) {
       if (!header.name.startsWith(RESERVED_PREFIX)) {

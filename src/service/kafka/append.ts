@@ -71,13 +71,14 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
     const { span } = context;
     const owner = context.access.producerOwner;
     const options = { caller: context, span, sender: context, owner };
+    const batch = { ...request, isFromKafka: true };
     const append = () =>
       claim === undefined
-        ? topic.produce(request, options)
+        ? topic.produce(batch, options)
         : node.view.transactions.enlist(
             topic.info.id,
             { ...claim, owner: ownerOf(context) },
-            (transaction) => appendEnlisted(topic, { ...request, transaction }, options),
+            (transaction) => appendEnlisted(topic, { ...batch, transaction }, options),
           );
     const { appendTimeUs, firstOffset } = await (request.kafkaProducer === undefined
       ? append()

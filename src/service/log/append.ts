@@ -6,6 +6,7 @@ import { KeptBatch } from "../../storage/batches/kept-batch.ts";
 import { RECORD_ID_LENGTH_MAX } from "../../topics/definitions/names.ts";
 import type { RecordOptions } from "../../topics/records/appends.ts";
 import {
+  checked,
   dropServerHeaders,
   findRecordFault,
   HAS_SERVER_HEADER,
@@ -24,6 +25,8 @@ import { delayConflict } from "./stable-offset.ts";
 export interface AppendRequest extends TopicRequest, ProduceBatch {
   /** Stored records (`topics/records/record.ts`), which have not been validated yet. {@link checkAppend} may replace them. */
   records: RecordSpans;
+  /** {@link checkAppend} sets it. */
+  mayHaveTombstones?: boolean;
   /** The pooled buffer of a stream's records. The batch holds it, and releases it when it has been acknowledged. */
   readonly buffer?: PooledBuffer | undefined;
   /**
@@ -101,12 +104,16 @@ export const OPEN_PRODUCER = operation(
 export function checkAppend(request: AppendRequest, limits: RequestLimits): number {
   if (request.invalid !== undefined) throw request.invalid;
   checkConditions(request);
+  const { deletionCount } = checked;
   let { byteCount, fault } = survey(request.records);
   if (fault?.text === HAS_SERVER_HEADER) {
     request.records = dropServerHeaders(request.records);
     ({ byteCount, fault } = survey(request.records));
   }
-  const { count } = request.records;
+  const { records } = request;
+  const { count } = records;
+  request.mayHaveTombstones =
+    records instanceof KeptBatch ? records.hasNullValue : checked.deletionCount !== deletionCount;
   checkBatchSize(request.oversize ?? { byteCount, recordCount: count }, limits);
   if (fault !== undefined) throw recordInvalid(fault.recordNumber, fault.text);
   if (request.options !== undefined) checkOptions(request.options, count);

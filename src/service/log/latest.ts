@@ -52,6 +52,9 @@ export const LOOK_UP = operation(
         ? topic.status().nextOffset
         : await topic.resolve({ at: "offset", offset: toOffset(topic, request.readOffset) });
     await requireDecided(topic, { keys: request.keys, before: readOffset }, context);
+    // This comes first, because an erasure during the search ends the wait of its tombstones.
+    const isOfPast = request.readOffset !== undefined && topic.mayHideHistories;
+    const isDeleted = isOfPast ? await topic.findDeletedSince(request.keys, readOffset) : [];
     const max = context.responseBytesMax(request.sizes.answerBytesMax);
     const bytesMax = toCount(request.bytesMax, { fallback: max, max });
     const limits = { recordsMax: 1, bytesMax, measure: request.sizes.measure };
@@ -62,6 +65,8 @@ export const LOOK_UP = operation(
       traceDelivery(context, slice);
       if (slice.recordCount === 0) checkNotRemoved(topic, readOffset);
     }
+    if (slices.some(({ recordCount }, at) => recordCount > 0 && isDeleted[at]))
+      throw removedError(topic, readOffset, "one of them was deleted later");
     return { slices, readOffset, topicId: topic.info.id, partition: topic.partition?.index };
   },
 );
@@ -82,10 +87,19 @@ export const READ_LATEST: Operation<LatestRequest, LatestResult> = {
 function checkNotRemoved(topic: Partition, readOffset: number): void {
   const compactedTo = Math.max(topic.compaction?.endOffset ?? 0, topic.erasedKeysOffset);
   if (readOffset >= compactedTo) return;
+  const cause = topic.compaction ? "compaction" : "erasure";
+  throw removedError(
+    topic,
+    readOffset,
+    `${cause} has removed older records up to offset ${compactedTo}`,
+  );
+}
+
+function removedError(topic: Partition, readOffset: number, why: string): ProglogError {
   const { firstOffset, nextOffset } = topic.status();
-  throw new ProglogError(
+  return new ProglogError(
     "OFFSET_OUT_OF_RANGE",
-    `Cannot read keys of topic "${topic.info.name}" as of offset ${readOffset}: ${topic.compaction ? "compaction" : "erasure"} has removed older records up to offset ${compactedTo}; read the keys again without read_offset`,
+    `Cannot read keys of topic "${topic.info.name}" as of offset ${readOffset}: ${why}; read the keys again without read_offset`,
     { metadata: { offset: readOffset, firstOffset, nextOffset } },
   );
 }

@@ -6,7 +6,7 @@ import type { ConsistentRead, Operation } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
 import { type PageOptions, readKeyPage } from "./key-page.ts";
-import { resolveStart } from "./selection.ts";
+import { mayDelete, resolveStart } from "./selection.ts";
 import type { RecordSlice, ResponseSizes } from "./slices.ts";
 
 /** Where a list continues. */
@@ -46,6 +46,8 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
     const topic = node.topicOf(request);
     const partition = topic.partition?.index;
     const { prefix, position, omitsValues } = request;
+    if (position !== undefined && request.consistency !== "replica" && mayDelete(topic))
+      await topic.confirm({ caller: context });
     const start = position && ({ at: "offset", offset: position.readOffset } as const);
     const end = await resolveStart(
       topic,

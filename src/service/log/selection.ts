@@ -1,4 +1,5 @@
 import { ProglogError } from "../../base/errors.ts";
+import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
 import type { RecordSource, StartPlace } from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
@@ -63,6 +64,14 @@ export function sourceOf(topic: Partition, { key, isPrefix }: Partial<Selection>
 }
 
 /**
+ * Whether a follower may have a history whose deletion was acknowledged. Even a tail or a later page must then begin with
+ * a linearizable read, since the follower may not know of the topic's first deletion yet.
+ */
+export function mayDelete({ info }: Partition): boolean {
+  return info.effectiveSettings.eraseDeletedKeys !== ERASE_OFF;
+}
+
+/**
  * Returns the offset at which a request begins to read.
  * @param need with "leader", the read sees everything that was acknowledged before. If a long Kafka transaction prevents
  *   that, a request that has asked for this consistency fails, and any other takes the stable offset as the end of the topic.
@@ -79,13 +88,12 @@ export async function resolveStart(
   const { consistency, endOffset, isNewestFirst = false, isPrefix, key, start } = request;
   const source = sourceOf(topic, request);
   const keys = isPrefix ? undefined : key && [key];
-  const isOfKey = keys !== undefined && key?.length !== 0;
-  // A tail or a page must not return a history whose deletion was acknowledged before.
-  const mustSeeTombstones =
-    isOfKey && consistency === undefined && topic.info.effectiveSettings.eraseDeletedKeys === 1;
-  const seesAll = mustSeeAll || mustSeeTombstones;
-  if (need === "leader" || seesAll) await topic.confirm({ caller: context });
-  if (seesAll) await requireNative(topic, { keys }, context);
+  const isSearch = key !== undefined && key.length > 0;
+  const mustSeeTombstones = isSearch && consistency === undefined && mayDelete(topic);
+  if (need === "leader" || mustSeeAll || mustSeeTombstones)
+    await topic.confirm({ caller: context });
+  if (mustSeeAll || (mustSeeTombstones && topic.mayHideHistories))
+    await requireNative(topic, { keys }, context);
   if (need === "leader") {
     const wanted = { keys, before: isNewestFirst ? undefined : endOffset };
     const hasOffset = start?.at === "offset";

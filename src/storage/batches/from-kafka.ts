@@ -43,6 +43,7 @@ export interface CheckedRecords {
   readonly records: Omit<RecordSpans<Uint32Array>, "bytes">;
   readonly recordBytes: number;
   readonly hasNullKey: boolean;
+  readonly hasNullValue: boolean;
   readonly maxTimeMs: number;
   /**
    * Every consumer would read the same records from the original bytes: each has a timestamp and the offset delta of its
@@ -94,6 +95,7 @@ function checkCount({ count }: BatchFields, body: Uint8Array): void {
 
 class Converter {
   #hasNullKey = false;
+  #hasNullValue = false;
   #isStandard = true;
   #maxTimeMs = 0;
   /** The size of the output so far. */
@@ -127,6 +129,7 @@ class Converter {
       records: { bytes: this.#target?.subarray(0, this.#size) ?? EMPTY_BYTES, starts, ends, count },
       recordBytes: this.#size,
       hasNullKey: this.#hasNullKey,
+      hasNullValue: this.#hasNullValue,
       maxTimeMs: this.#maxTimeMs,
       isStandard: this.#isStandard && baseTimeMs >= 0 && baseTimeMs <= TIME_MS_MAX,
     };
@@ -155,7 +158,10 @@ class Converter {
     if (this.#at !== this.#end)
       throw invalidBatch("the length of a record does not match its fields");
     if (timeMs !== NO_TIME) this.#writeTime(timeMs);
-    if (valueLength < 0) this.#writeNumber(RECORD_DELETION_TAG, 1);
+    if (valueLength < 0) {
+      this.#writeNumber(RECORD_DELETION_TAG, 1);
+      this.#hasNullValue = true;
+    }
     if (this.#size > this.#bytesMax) throw tooLarge(this.#bytesMax);
   }
 

@@ -40,7 +40,7 @@ interface ProducedBatch {
  */
 export function keepBatch(
   { baseTimeMs, bodyBytes, buffer, bytes, codec }: ProducedBatch,
-  { isStandard, maxTimeMs, recordBytes, records }: CheckedRecords,
+  { hasNullValue, isStandard, maxTimeMs, recordBytes, records }: CheckedRecords,
   pool?: BufferPool,
 ): KeptBatch | undefined {
   const { count } = records;
@@ -57,7 +57,7 @@ export function keepBatch(
   if (buffer === undefined) stored.set(bytes, head.length);
   const kafka = Buffer.from(stored.buffer, stored.byteOffset + head.length, bytes.length);
   replaceHeader(kafka, { baseOffset: 0, endOffset: count, count, baseTimeMs, maxTimeMs }, codec);
-  return new KeptBatch(readStoredBatch(stored), records, buffer, pool);
+  return new KeptBatch(readStoredBatch(stored), { ...records, hasNullValue }, buffer, pool);
 }
 
 /** Valid records in the form in which they can be stored. They are converted only if a feature reads {@link bytes}. */
@@ -66,6 +66,7 @@ export class KeptBatch implements RecordSpans<Uint32Array> {
   readonly starts: Uint32Array;
   readonly ends: Uint32Array;
   readonly count: number;
+  readonly hasNullValue: boolean;
   /** The buffer that ends with {@link stored}, while its headroom is unused. */
   #received: PooledBuffer | undefined;
   #pool: BufferPool | undefined;
@@ -74,7 +75,12 @@ export class KeptBatch implements RecordSpans<Uint32Array> {
 
   constructor(
     stored: StoredBatch,
-    { starts, ends, count }: CheckedRecords["records"],
+    {
+      starts,
+      ends,
+      count,
+      hasNullValue,
+    }: CheckedRecords["records"] & Pick<CheckedRecords, "hasNullValue">,
     received?: PooledBuffer,
     pool?: BufferPool,
   ) {
@@ -82,6 +88,7 @@ export class KeptBatch implements RecordSpans<Uint32Array> {
     this.starts = starts;
     this.ends = ends;
     this.count = count;
+    this.hasNullValue = hasNullValue;
     this.#received = received;
     this.#pool = pool;
   }

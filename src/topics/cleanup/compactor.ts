@@ -13,6 +13,7 @@ import { type FoundCopy, findCopy } from "../delays/copies.ts";
 import { OrphanFinder } from "../delays/erasure.ts";
 import type { PartitionReader, StoredPartition } from "../reading/reader.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
+import { erasesKeys } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import { estimateBytes } from "../state/record-sizes.ts";
 import type { VisitKey } from "./entries.ts";
@@ -140,9 +141,10 @@ export class Compactor {
         await this.#eraseCopies(host);
         continue;
       }
-      const { compaction, keyErasure, settings } = this.#topic.state;
+      const { state } = this.#topic;
+      const { compaction, keyErasure } = state;
       const { endOffset, marksBefore } = compaction;
-      const keepsMarks = settings.eraseDeletedKeys === 1 || keyErasure.endOffset > 0;
+      const keepsMarks = erasesKeys(state) || keyErasure.endOffset > 0;
       // The open segment takes appends. Others can be rewritten.
       if ((this.#log.segments().at(-1)?.base ?? endOffset) < endOffset) this.#log.roll();
       this.#log.repairedFrom = Number.POSITIVE_INFINITY;

@@ -2,6 +2,7 @@ import { elementAt, ProglogError } from "../../base/errors.ts";
 import { printDuration } from "../../base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../storage/frame.ts";
 import type { RecordOptions } from "../records/appends.ts";
+import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { type AnnotatedBatch, COPY_OVERHEAD_BYTES } from "../records/server-headers.ts";
 
@@ -73,16 +74,21 @@ export function checkRoomForCopies(
 
 /**
  * A delay holds a record back only from consumer groups, so a delayed tombstone would erase its key before it is due.
+ * @param erasesAll unmarked tombstones erase too
  * @throws FIELD_INVALID
  */
-export function refuseDelayedTombstones({ records, annotations }: AnnotatedBatch): void {
+export function refuseDelayedTombstones(
+  { records, annotations }: AnnotatedBatch,
+  erasesAll: boolean,
+): void {
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
   for (const { index } of annotations.dueTimes) {
     const [start, end] = [elementAt(records.starts, index), elementAt(records.ends, index)];
     if (!findKey(records.bytes, start, end, key) || !key.isDeletion) continue;
+    if (!erasesAll && markOf(records.bytes, start, end) !== true) continue;
     throw new ProglogError(
       "FIELD_INVALID",
-      `Cannot append record ${index}: a tombstone cannot be delayed in a topic with erase_deleted_keys, because it would erase its key before it is due. Delay a job that appends the tombstone instead`,
+      `Cannot append record ${index}: a tombstone that erases its key cannot be delayed, because it would do so before it is due. Delay a job that appends the tombstone instead`,
       { metadata: { field: "records" } },
     );
   }

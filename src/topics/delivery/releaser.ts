@@ -1,6 +1,7 @@
 import type { Clock } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
+import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { cancellationOf, copyOf, newTimeOf } from "../delays/copies.ts";
@@ -11,6 +12,7 @@ import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { RecordRun, StoredRecord } from "../records/reads.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
 import type { ProposedCommand } from "../state/commands.ts";
+import { erasesKeys, unmarkedEndOf } from "../state/erasure-point.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
 import { placeOf, readRecord } from "./received.ts";
 
@@ -262,7 +264,7 @@ export class Releaser implements PartitionDelays {
         continue;
       }
       const original = run.bytes.subarray(run.starts[place], run.ends[place]);
-      const erases = this.#replica.state.settings.eraseDeletedKeys === 1;
+      const erases = erasesKeys(this.#replica.state);
       const copy =
         erases && (await this.#isDeleted(original, offset))
           ? cancellationOf(offset)
@@ -274,12 +276,14 @@ export class Releaser implements PartitionDelays {
     return { copies, lost };
   }
 
-  /** Whether a tombstone of its key follows the original at `offset`. */
+  /** Whether an erasing tombstone of its key follows the original at `offset`. */
   async #isDeleted(original: Uint8Array, offset: number): Promise<boolean> {
     const { state, tombstones } = this.#replica;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     if (!findKey(original, 0, original.length, key)) return false;
-    const range = { from: offset + 1, before: state.nextOffset };
+    const isAll = state.settings.eraseDeletedKeys === ERASE_ON;
+    const markedFrom = isAll ? undefined : unmarkedEndOf(state.keyErasure);
+    const range = { from: offset + 1, before: state.nextOffset, markedFrom };
     return (await tombstones.lastOf(original.subarray(key.start, key.end), range)) !== undefined;
   }
 

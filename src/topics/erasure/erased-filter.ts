@@ -21,6 +21,8 @@ export interface DeletedKeys {
   readonly deleted: LatestOffsets;
   readonly firstOffset: number;
   readonly endOffset: number;
+  /** See `KeyErasure.markedFrom`. */
+  readonly markedFrom: number | undefined;
 }
 
 /** Where a replica finds its tombstones. */
@@ -99,12 +101,14 @@ export class ErasedFilter implements ErasedRecords {
 
   async #apply(run: RecordRun, from: number): Promise<RecordRun> {
     const { bytes, starts, ends, offsets, count } = run;
-    const { endOffset: before, recordsEnd } = this.#state.keyErasure;
+    const { endOffset: before, recordsEnd, markedFrom } = this.#state.keyErasure;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     const keys = { bytes, starts: [] as number[], ends: [] as number[], count: 0 };
     const [afters, places] = [[] as number[], [] as number[]];
     const { deletedKeys } = this.#sources.keyEraser;
-    const known = deletedKeys && deletedKeys.firstOffset <= from ? deletedKeys : undefined;
+    const isUsable =
+      deletedKeys && deletedKeys.firstOffset <= from && deletedKeys.markedFrom === markedFrom;
+    const known = isUsable ? deletedKeys : undefined;
     const unknownFrom = Math.max(from, known?.endOffset ?? 0);
     const isErased = new Uint8Array(count);
     let lowest = before;
@@ -120,7 +124,7 @@ export class ErasedFilter implements ErasedRecords {
         lowest = Math.min(lowest, after);
       }
     }
-    const range = { from: Math.max(unknownFrom, lowest + 1), before };
+    const range = { from: Math.max(unknownFrom, lowest + 1), before, markedFrom };
     const follows = await this.#sources.tombstones.follow(keys, afters, range);
     for (let at = 0; at < follows.length; at += 1) if (follows[at]) isErased[places[at]!] = 1;
     if (!isErased.includes(1)) return run;

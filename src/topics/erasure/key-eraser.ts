@@ -13,7 +13,7 @@ import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
 import type { Tombstones } from "../keys/tombstones.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import type { RecordKey } from "../records/key-hash.ts";
-import { findErasable } from "../state/erasure-point.ts";
+import { findErasable, type KeyErasure, widens } from "../state/erasure-point.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
 import type { DeletedKeys } from "./erased-filter.ts";
 import type { SupersededRecords } from "./superseded-records.ts";
@@ -69,6 +69,13 @@ export class KeyEraser {
     return this.#doneOffset < this.#topic.state.keyErasure.endOffset && this.#options.mayReplace();
   }
 
+  /** Must be called when the state `widens` the erasure. The replica then starts again from its first tombstone. */
+  forgetProgress(): void {
+    const { log } = this.#topic;
+    if (this.#doneOffset > 0)
+      log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset: 0 };
+  }
+
   /**
    * Does all that is due.
    * @throws as `Compactor.run`
@@ -79,9 +86,10 @@ export class KeyEraser {
     // The key index may lack the records that a repair has brought back.
     let mayUseIndex = log.compacted?.keysErasedOffset !== 0;
     while (this.isDue) {
-      const { endOffset, recordsEnd: erasedEnd } = state.keyErasure;
+      const point = state.keyErasure;
+      const { endOffset, recordsEnd: erasedEnd } = point;
       log.repairedFrom = Number.POSITIVE_INFINITY;
-      const pass = await this.#collect(endOffset, mayUseIndex, host);
+      const pass = await this.#collect(point, mayUseIndex, host);
       const recordsEnd = Math.max(erasedEnd, pass.supersededEnd);
       this.deletedKeys = pass;
       try {
@@ -96,7 +104,7 @@ export class KeyEraser {
         this.deletedKeys = undefined;
       }
       const isRepaired = log.repairedFrom !== Number.POSITIVE_INFINITY;
-      const keysErasedOffset = isRepaired ? 0 : pass.endOffset;
+      const keysErasedOffset = isRepaired || widens(point, state.keyErasure) ? 0 : pass.endOffset;
       log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
       await host.save();
       mayUseIndex &&= !isRepaired && pass.endOffset === endOffset;
@@ -104,17 +112,22 @@ export class KeyEraser {
   }
 
   /** Reads as many of the next tombstones as fit into memory. */
-  async #collect(end: number, mayUseIndex: boolean, host: CompactionHost): Promise<Pass> {
+  async #collect(point: KeyErasure, mayUseIndex: boolean, host: CompactionHost): Promise<Pass> {
+    const { endOffset: end, markedFrom } = point;
     const { tombstones } = this.#options;
     const deleted = new LatestOffsets(host.keyBytesMax, host.seed);
     const firstOffset = this.#doneOffset;
     let [from, count] = [firstOffset, 0];
     while (from < end && !deleted.isFull) {
-      let offsets = await tombstones.list({ from, before: end }, LISTED_MAX, ALWAYS_WAIT);
+      let offsets = await tombstones.list(
+        { from, before: end, markedFrom },
+        LISTED_MAX,
+        ALWAYS_WAIT,
+      );
       if (offsets === UNKNOWN || offsets.length === 0) from = end;
       else
         while (offsets.length > 0 && !deleted.isFull) {
-          const keys = await tombstones.firstKeysAt(offsets);
+          const keys = await tombstones.firstKeysAt(offsets, markedFrom);
           let keyBytes = 0;
           for (const [at, key] of keys.entries()) {
             if (deleted.isFull) break;
@@ -132,7 +145,7 @@ export class KeyEraser {
     if (supersededEnd === 0 && count === 0) candidates = new Float64Array(0);
     else if (supersededEnd === 0 && mayUseIndex && isFew)
       candidates = await this.#findCandidates(deleted);
-    return { deleted, firstOffset, endOffset: from, candidates, supersededEnd };
+    return { deleted, firstOffset, endOffset: from, markedFrom, candidates, supersededEnd };
   }
 
   /** @returns undefined if a scan costs less, or the key index is incomplete */

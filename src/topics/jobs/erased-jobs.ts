@@ -9,7 +9,8 @@ import type { SkippingGroups } from "./bulk-cancellation.ts";
 const LETTERS_MAX = 1_000;
 
 /** How far the records of one consumer group have been checked for one erasure. */
-interface Search extends KeyErasure {
+interface Search {
+  readonly point: KeyErasure;
   /** Open records that may be erased. One that is leased can still fail, so it stays until it is finished. */
   readonly open: Set<number>;
   /** The dead letters from this offset on are not checked yet. */
@@ -35,7 +36,7 @@ export class ErasedJobs {
     if (keyErasure.endOffset === 0) return;
     for (const { name, state } of [...led.table.all()]) {
       const search = this.#searchOf(state, keyErasure);
-      const { recordsEnd } = search;
+      const { recordsEnd } = search.point;
       const letters =
         search.lettersFrom < recordsEnd
           ? listDeadLetters(state, search.lettersFrom, LETTERS_MAX).map(({ offset }) => offset)
@@ -55,18 +56,18 @@ export class ErasedJobs {
   }
 
   /** A search ends before the next one begins, so that frequent erasures cannot keep it from the last dead letters. */
-  #searchOf(state: GroupState, { endOffset, recordsEnd }: KeyErasure): Search {
+  #searchOf(state: GroupState, point: KeyErasure): Search {
+    const { recordsEnd } = point;
     let search = this.#searches.get(state);
     if (
       search === undefined ||
-      (search.endOffset < endOffset && search.lettersFrom >= search.recordsEnd)
+      (search.point !== point && search.lettersFrom >= search.point.recordsEnd)
     ) {
       const open = state
         .openRecords()
         .filter(({ offset, status }) => offset < recordsEnd && status !== DEAD_LETTER);
       search = {
-        endOffset,
-        recordsEnd,
+        point,
         open: new Set(open.map(({ offset }) => offset)),
         lettersFrom: 0,
       };

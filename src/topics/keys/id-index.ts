@@ -29,6 +29,7 @@ function idListerOf(state: PartitionState): AddRecord {
 class IdWindow implements IndexedState {
   readonly settings = { keyIndex: KEY_INDEX_OFF };
   isReadByKey = false;
+  readonly deletionsEnd = 0;
   readonly #state: PartitionState;
 
   constructor(state: PartitionState) {

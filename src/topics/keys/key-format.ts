@@ -7,6 +7,7 @@
  *     [1][key]         the records of a key. Tombstones are marked
  *     [2][key]         the tombstones of a key
  *     [3]              all tombstones
+ *     [4][key], [5]    as 2 and 3, for the tombstones that are marked as erasing
  */
 
 import { ByteReader, ByteWriter, EMPTY_BYTES, type RecordSpans, viewOf } from "../../base/bytes.ts";
@@ -17,12 +18,29 @@ import { RunWriter } from "../../storage/sorted-runs/run-writer.ts";
 import type { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
 import type { SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
 import { type FoundCopy, findCopy } from "../delays/copies.ts";
+import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 
 const COPIES = 0;
 const RECORDS = 1;
-const KEY_TOMBSTONES = 2;
+
+/** The two listings of one kind of tombstones. */
+export interface TombstoneListing {
+  readonly ofKey: number;
+  readonly all: KeyRange;
+}
+
 const TOMBSTONES = 3;
+const MARKED_TOMBSTONES = 5;
+
+export const EVERY_TOMBSTONE: TombstoneListing = {
+  ofKey: 2,
+  all: rangeOf(TOMBSTONES, EMPTY_BYTES),
+};
+export const MARKED_TOMBSTONE: TombstoneListing = {
+  ofKey: 4,
+  all: rangeOf(MARKED_TOMBSTONES, EMPTY_BYTES),
+};
 
 /** A longer key is listed by this many bytes, and the beginning of its SHA-256. */
 export const INDEXED_KEY_BYTES_MAX = 240;
@@ -78,8 +96,11 @@ export function addRecord(
     const keyEnd = isLong ? key.length : found.end;
     buffer.add(RECORDS, key, keyStart, keyEnd, offset, found.isDeletion);
     if (!found.isDeletion) return;
-    buffer.add(KEY_TOMBSTONES, key, keyStart, keyEnd, offset);
+    buffer.add(EVERY_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(TOMBSTONES, key, 0, 0, offset);
+    if (markOf(bytes, start, end) !== true) return;
+    buffer.add(MARKED_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
+    buffer.add(MARKED_TOMBSTONES, key, 0, 0, offset);
   } else if (findCopy(bytes, start, end, copy)) {
     offsetView.setFloat64(0, copy.originalOffset);
     buffer.add(COPIES, offsetBytes, 0, offsetBytes.length, offset);
@@ -95,12 +116,15 @@ export function recordsOfPrefix(prefix: Uint8Array): KeyRange {
   return rangeOf(RECORDS, prefix.subarray(0, INDEXED_KEY_BYTES_MAX), true);
 }
 
-export function tombstonesOfKey(key: Uint8Array): KeyRange {
-  return rangeOf(KEY_TOMBSTONES, shortened(key));
+export function tombstonesOfKey(key: Uint8Array, listing = EVERY_TOMBSTONE): KeyRange {
+  return rangeOf(listing.ofKey, shortened(key));
 }
 
 /** As {@link tombstonesOfKey}, for many keys. */
-export function tombstonesOfKeys({ bytes, starts, ends, count }: RecordSpans): KeyRange[] {
+export function tombstonesOfKeys(
+  { bytes, starts, ends, count }: RecordSpans,
+  listing = EVERY_TOMBSTONE,
+): KeyRange[] {
   let size = count;
   for (let at = 0; at < count; at += 1)
     size += Math.min(ends[at]! - starts[at]!, INDEXED_KEY_BYTES_MAX);
@@ -111,9 +135,9 @@ export function tombstonesOfKeys({ bytes, starts, ends, count }: RecordSpans): K
     const end = ends[at]!;
     const first = to;
     if (end - start > INDEXED_KEY_BYTES_MAX)
-      ranges.push(tombstonesOfKey(bytes.subarray(start, end)));
+      ranges.push(tombstonesOfKey(bytes.subarray(start, end), listing));
     else {
-      all[to] = KEY_TOMBSTONES;
+      all[to] = listing.ofKey;
       to += 1;
       for (let from = start; from < end; from += 1, to += 1) all[to] = bytes[from]!;
       ranges.push(new KeyRange(all, false, first, to));
@@ -121,8 +145,6 @@ export function tombstonesOfKeys({ bytes, starts, ends, count }: RecordSpans): K
   }
   return ranges;
 }
-
-export const ALL_TOMBSTONES = rangeOf(TOMBSTONES, EMPTY_BYTES);
 
 /** A copy has no key. This finds a job by the offset that its producer got. */
 export function copiesOf(originalOffset: number): KeyRange {

@@ -18,6 +18,7 @@ import { KeyWaiters } from "../reading/key-waiters.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
+import { erasesKeys } from "../state/erasure-point.ts";
 
 import { factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
 import { type AddRecord, labelOf, writerOf } from "./key-format.ts";
@@ -119,7 +120,7 @@ export class KeyIndex implements Evictable, Parts {
 
   /**
    * Deletes the index if the topic has turned it off, and the cache of its searches when that ends. It must be called after
-   * every change of the settings, of the flag `isReadByKey`, or of the result of `hasErasedRecords`.
+   * every change of the settings, of the flag `isReadByKey`, or of the result of `erasesKeys` or `hasErasedRecords`.
    * @returns whether the deletion has begun
    */
   followState(): boolean {
@@ -136,8 +137,8 @@ export class KeyIndex implements Evictable, Parts {
 
   /** Whether every replica keeps the index. An erasure needs it for its tombstones. */
   get isKept(): boolean {
-    const { settings, isReadByKey } = this.#state;
-    return isReadByKey || settings.eraseDeletedKeys === 1 || this.#options.hasErasedRecords();
+    const state = this.#state;
+    return state.isReadByKey || erasesKeys(state) || this.#options.hasErasedRecords();
   }
 
   /** Whether only this replica knows that the topic is read by key. */

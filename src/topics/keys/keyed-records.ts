@@ -33,7 +33,9 @@ import type {
 } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
 import type { PartitionUsage } from "../records/usage.ts";
+import { waitingRangeOf } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
+import { findDeleted, type WaitingTombstones } from "./deleted-records.ts";
 import { INDEXED_KEY_BYTES_MAX, recordsOfKey, recordsOfPrefix } from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
 import { type KeyMatches, type KeyQuery, UNKNOWN } from "./key-query.ts";
@@ -63,7 +65,7 @@ export interface SearchedPartition {
   readonly reader: PartitionReader;
   readonly index: KeyIndex;
   readonly clock: Clock;
-  /** If it is set, the records of a key begin with its last tombstone while the topic erases deleted keys. */
+  /** If it is set, the records of each key begin with its last erasing tombstone. */
   readonly history?: { readonly state: PartitionState; readonly tombstones: Tombstones };
 }
 
@@ -138,35 +140,49 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const from = offset < waited.from ? offset : Math.max(offset, Math.min(waited.to, nextOffset));
     await this.#topic.resolve({ at: "offset", offset: from }); // throws when it is out of range
     const before = Math.min(limits.endOffset ?? nextOffset, nextOffset);
-    const first = this.#hidesDeleted ? await this.#historyStart(from, limits) : from;
+    const waiting = this.#waitingFrom(from);
+    const first = waiting ? await this.#historyStart(from, waiting, limits) : from;
     if (first === UNKNOWN) return emptyRun(from);
     const range = { from: Math.max(from, Math.min(first, before)), before, newestFirst: false };
-    return await this.#read(range, limits);
+    return await this.#read(range, limits, waiting);
   }
 
   async readBack(before: number, limits: ReadLimits): Promise<RecordRun> {
     const { firstOffset, nextOffset } = this.status();
     const oldest = Math.max(firstOffset, limits.endOffset ?? 0);
-    const from = this.#hidesDeleted ? await this.#historyStart(oldest, limits) : oldest;
+    const waiting = this.#waitingFrom(oldest);
+    const from = waiting ? await this.#historyStart(oldest, waiting, limits) : oldest;
     if (from === UNKNOWN) return emptyRun(before);
     const range = { from, before: Math.min(before, nextOffset), newestFirst: true };
-    const run = await this.#read(range, limits);
+    const run = await this.#read(range, limits, waiting);
     return run.resumeOffset <= from ? { ...run, resumeOffset: 0 } : run;
   }
 
-  get #hidesDeleted(): boolean {
-    return this.#partition.history?.state.settings.eraseDeletedKeys === 1;
+  /** The tombstones that hide records from `from` on. Earlier erasures have left nothing to hide. */
+  #waitingFrom(from: number): WaitingTombstones | undefined {
+    const { history } = this.#partition;
+    if (history === undefined || this.#range === undefined) return undefined;
+    const range = waitingRangeOf(history.state);
+    if (range === undefined || range.before <= from) return undefined;
+    return {
+      tombstones: history.tombstones,
+      range: { ...range, from: Math.max(from, range.from) },
+    };
   }
 
-  /** The offset of the key's last tombstone from `from` on, or else `from`. Earlier erasures have left nothing to skip. */
-  async #historyStart(from: number, { waiter, dueMs }: ReadLimits) {
-    const { history } = this.#partition;
-    if (history === undefined) return from;
-    const { keyErasure, nextOffset } = history.state;
-    const range = { from: Math.max(from, keyErasure.endOffset), before: nextOffset };
+  /**
+   * The offset of the key's last tombstone among `waiting`, or else `from`. For a prefix, it only indexes the tombstones,
+   * because a read must hold no records while it waits for that.
+   */
+  async #historyStart(
+    from: number,
+    { tombstones, range }: WaitingTombstones,
+    { waiter, dueMs }: ReadLimits,
+  ) {
     const untilMs = dueMs ?? this.#clock.monotonicMs() + SEARCH_MS_MAX;
     const wait = (indexing: Promise<void>) => this.#waitForIndex(indexing, waiter, untilMs);
-    return (await history.tombstones.lastOf(this.#selector.key, range, wait)) ?? from;
+    if (this.#selector.isPrefix) return (await tombstones.prepare(range, wait)) ? from : UNKNOWN;
+    return (await tombstones.lastOf(this.#selector.key, range, wait)) ?? from;
   }
 
   mayHaveFrom(offset: number): boolean {
@@ -195,8 +211,13 @@ export class PartitionKeyedRecords implements KeyedRecords {
     };
   }
 
-  async #read(range: Omit<KeyQuery, "max">, limits: ReadLimits): Promise<RecordRun> {
+  async #read(
+    range: Omit<KeyQuery, "max">,
+    limits: ReadLimits,
+    waiting: WaitingTombstones | undefined,
+  ): Promise<RecordRun> {
     const { from, before, newestFirst } = range;
+    const hiding = this.#selector.isPrefix ? waiting : undefined;
     const { firstOffset, logEndOffset, decodedBytes } = this.status();
     const averageBytes = decodedBytes / Math.max(1, logEndOffset - firstOffset);
     const result = new KeyedRun(this.#selector, limits, newestFirst, averageBytes);
@@ -225,12 +246,13 @@ export class PartitionKeyedRecords implements KeyedRecords {
         if (matches === undefined) break;
         const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
         missedCount += matches.offsets.length - offsets.length;
-        await this.#collect(offsets, newestFirst, result);
+        const hiddenCount = await this.#collect(offsets, newestFirst, result, hiding);
         const isShort = result.count - count < matches.offsets.length && result.count < max;
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
-        if (this.#range?.isPrefix && this.#selector.key.length > INDEXED_KEY_BYTES_MAX) {
-          // Most of these records may have other prefixes, and those in memory need no I/O.
+        const isLong = this.#range?.isPrefix && this.#selector.key.length > INDEXED_KEY_BYTES_MAX;
+        if (isLong || hiddenCount > 0) {
+          // Most of these records may have other prefixes or deleted keys, and those in memory need no I/O.
           missedCount += offsets.length - (result.count - count);
           if (offsets.length >= TURN_RECORDS) await pause(this.#clock, 0);
           if (this.#clock.monotonicMs() >= dueMs) break;
@@ -298,20 +320,29 @@ export class PartitionKeyedRecords implements KeyedRecords {
     return await waitFor(this.#clock, Math.max(0, dueMs - this.#clock.monotonicMs()), finding);
   }
 
-  /** Reads the records at `offsets`, and adds those that have the key. */
-  async #collect(offsets: readonly number[], newestFirst: boolean, result: KeyedRun) {
+  /** Reads the records at `offsets`, and adds those that have the key. @returns the number that `hiding` has hidden */
+  async #collect(
+    offsets: readonly number[],
+    newestFirst: boolean,
+    result: KeyedRun,
+    hiding: WaitingTombstones | undefined,
+  ) {
+    let hiddenCount = 0;
     try {
       for (let at = 0; at < offsets.length && !result.isFull; ) {
         const bytesMax = Math.min(READ_BYTES, result.bytesLeft);
         const some = offsets.slice(at, at + result.recordsFor(bytesMax));
         const { run, doneCount } = await this.#reader.readScattered(some, { bytesMax });
-        result.add(run);
+        const deleted = hiding && (await findDeleted(run, hiding));
+        hiddenCount += deleted?.size ?? 0;
+        result.add(run, deleted);
         at += doneCount;
       }
     } catch (error) {
       // Newest first, what was trimmed meanwhile is the end.
       if (!(newestFirst && hasReason(error, "OFFSET_OUT_OF_RANGE"))) result.fail(error);
     }
+    return hiddenCount;
   }
 }
 

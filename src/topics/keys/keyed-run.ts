@@ -50,8 +50,8 @@ export class KeyedRun {
     return 1 + Math.ceil((bytes * this.#seenCount) / Math.max(1, this.#seenBytes));
   }
 
-  /** @param run in the order of the result, in memory of its own */
-  add(run: RecordRun): void {
+  /** @param run in the order of the result, in memory of its own @param hidden positions in it */
+  add(run: RecordRun, hidden?: ReadonlySet<number>): void {
     const { bytes, starts, ends, count } = run;
     const places: number[] = [];
     for (let at = 0; at < count && !this.isFull; at += 1) {
@@ -59,7 +59,7 @@ export class KeyedRun {
       const end = ends[at]!;
       this.#seenCount += 1;
       this.#seenBytes += end - start;
-      if (!this.#isWanted(bytes, start, end)) {
+      if (hidden?.has(at) || !this.#isWanted(bytes, start, end)) {
         this.#unwantedBytes += end - start;
         continue;
       }

@@ -19,6 +19,7 @@ export type IndexedState = Pick<
   | "transactions"
   | "settings"
   | "isReadByKey"
+  | "deletionsEnd"
 >;
 
 export interface Source {

@@ -4,9 +4,17 @@ import { KIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { NONE } from "../../storage/sorted-runs/selection.ts";
 import type { PartitionReader } from "../reading/reader.ts";
+import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
+import type { TombstoneRange } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
-import { ALL_TOMBSTONES, tombstonesOfKey, tombstonesOfKeys } from "./key-format.ts";
+import {
+  EVERY_TOMBSTONE,
+  MARKED_TOMBSTONE,
+  type TombstoneListing,
+  tombstonesOfKey,
+  tombstonesOfKeys,
+} from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
 import { ALWAYS_WAIT, type OffsetRange, UNKNOWN, type WaitForIndex } from "./key-query.ts";
 
@@ -19,6 +27,20 @@ const READ_BYTES = 256 * KIB;
 
 /** No record has an empty key, so a search for it passes all parts of the index. */
 const NO_TOMBSTONES = tombstonesOfKey(EMPTY_BYTES);
+
+/** A range in which one listing has the wanted tombstones. */
+interface ListedRange extends TombstoneRange {
+  readonly listing: TombstoneListing;
+}
+
+/** Ascending, and without empty ranges. */
+function byListing({ from, before, markedFrom = before }: TombstoneRange): ListedRange[] {
+  const ranges = [
+    { from, before: Math.min(before, markedFrom), listing: EVERY_TOMBSTONE },
+    { from: Math.max(from, markedFrom), before, markedFrom, listing: MARKED_TOMBSTONE },
+  ];
+  return ranges.filter((range) => range.from < range.before);
+}
 
 /** Finds the committed tombstones of one replica through its key index. They may follow an open transaction. */
 export class Tombstones {
@@ -39,10 +61,18 @@ export class Tombstones {
    */
   async lastOf(
     key: Uint8Array,
-    range: OffsetRange,
+    range: TombstoneRange,
     wait = ALWAYS_WAIT,
   ): Promise<number | undefined | typeof UNKNOWN> {
-    const found = await this.#index.findLast([tombstonesOfKey(key)], range, wait);
+    for (const listed of byListing(range).reverse()) {
+      const last = await this.#lastIn(key, listed, wait);
+      if (last !== undefined) return last;
+    }
+    return undefined;
+  }
+
+  async #lastIn(key: Uint8Array, range: ListedRange, wait: WaitForIndex) {
+    const found = await this.#index.findLast([tombstonesOfKey(key, range.listing)], range, wait);
     if (found === UNKNOWN) return UNKNOWN;
     const last = elementAt(found, 0);
     if (!this.#isCertain(last, range)) return await this.#verifiedLastOf(key, range, wait);
@@ -53,10 +83,19 @@ export class Tombstones {
   async follow(
     keys: RecordSpans,
     offsets: readonly number[],
-    range: OffsetRange,
+    range: TombstoneRange,
   ): Promise<boolean[]> {
-    const wanted = tombstonesOfKeys(keys);
-    const found = await this.#index.findLast(wanted, range, ALWAYS_WAIT, ALL_TOMBSTONES);
+    let results = offsets.map(() => false);
+    for (const listed of byListing(range)) {
+      const found = await this.#followIn(keys, offsets, listed);
+      results = results.map((follows, at) => follows || elementAt(found, at));
+    }
+    return results;
+  }
+
+  async #followIn(keys: RecordSpans, offsets: readonly number[], range: ListedRange) {
+    const wanted = tombstonesOfKeys(keys, range.listing);
+    const found = await this.#index.findLast(wanted, range, ALWAYS_WAIT, range.listing.all);
     const results: boolean[] = [];
     const isComplete = this.#isCertain(NONE, range);
     for (let at = 0; at < keys.count; at += 1) {
@@ -65,7 +104,7 @@ export class Tombstones {
         results.push(last > offset);
       else {
         const key = keys.bytes.subarray(keys.starts[at], keys.ends[at]);
-        const rest = { from: Math.max(range.from, offset + 1), before: range.before };
+        const rest = { ...range, from: Math.max(range.from, offset + 1) };
         results.push((await this.#verifiedLastOf(key, rest)) !== undefined);
       }
     }
@@ -78,16 +117,17 @@ export class Tombstones {
     return !this.#index.unindexed.hasAnyBetween(Math.max(from, last), before);
   }
 
-  async #verifiedLastOf(key: Uint8Array, { from, before }: OffsetRange, wait = ALWAYS_WAIT) {
+  async #verifiedLastOf(key: Uint8Array, range: ListedRange, wait = ALWAYS_WAIT) {
+    const { from, before, markedFrom, listing } = range;
     for (let at = before; at > Math.max(from, this.#state.startOffset); ) {
       const query = { from, before: at, newestFirst: true, max: CANDIDATES_MAX };
       const { offsets, resumeOffset, indexing } = await this.#index.find(
-        tombstonesOfKey(key),
+        tombstonesOfKey(key, listing),
         query,
       );
       for (const offset of offsets) {
         if (!this.#isCommitted(offset)) continue;
-        const [deleted] = (await ifSound(this.firstKeysAt([offset]))) ?? [];
+        const [deleted] = (await ifSound(this.firstKeysAt([offset], markedFrom))) ?? [];
         if (deleted && bytesEqual(deleted, key)) return offset;
       }
       if (indexing !== undefined && !(await wait(indexing))) return UNKNOWN;
@@ -103,29 +143,34 @@ export class Tombstones {
 
   /** The offsets of the first tombstones in the range, ascending, with those of open transactions. Corrupt records are among them. */
   async list(
-    { from, before }: OffsetRange,
+    range: TombstoneRange,
     max: number,
     wait: WaitForIndex,
   ): Promise<number[] | typeof UNKNOWN> {
     const state = this.#state;
     const found: number[] = [];
-    for (let at = Math.max(from, state.startOffset); at < before && found.length < max; ) {
-      const query = { from: at, before, newestFirst: false, max };
-      const { offsets, resumeOffset, indexing } = await this.#index.find(ALL_TOMBSTONES, query);
-      found.push(...offsets.filter((offset) => !state.transactions.aborted.has(offset)));
-      if (indexing !== undefined && found.length < max && !(await wait(indexing))) return UNKNOWN;
-      at = Math.max(resumeOffset, state.startOffset);
-    }
+    for (const { from, before, listing } of byListing(range))
+      for (let at = Math.max(from, state.startOffset); at < before && found.length < max; ) {
+        const query = { from: at, before, newestFirst: false, max };
+        const { offsets, resumeOffset, indexing } = await this.#index.find(listing.all, query);
+        found.push(...offsets.filter((offset) => !state.transactions.aborted.has(offset)));
+        if (indexing !== undefined && found.length < max && !(await wait(indexing))) return UNKNOWN;
+        at = Math.max(resumeOffset, state.startOffset);
+      }
     return found.slice(0, max);
   }
 
   /**
    * Reads the first of these tombstones, and those that closely follow it.
    * @param offsets ascending, and not empty
-   * @returns the keys of at least the first one, in order. A key is undefined if its record is no tombstone, or is gone
+   * @param markedFrom see {@link TombstoneRange}
+   * @returns the keys of at least the first one, in order. A key is undefined if its record is no such tombstone, or is gone
    * @throws STORE_CORRUPT for the first one
    */
-  async firstKeysAt(offsets: readonly number[]): Promise<(Uint8Array | undefined)[]> {
+  async firstKeysAt(
+    offsets: readonly number[],
+    markedFrom = Number.POSITIVE_INFINITY,
+  ): Promise<(Uint8Array | undefined)[]> {
     const first = elementAt(offsets, 0);
     let last = first;
     for (const offset of offsets) {
@@ -138,9 +183,16 @@ export class Tombstones {
     const { bytes, starts, ends, count } = run;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     const keys = new Map<number, Uint8Array>();
-    for (let at = 0; at < count; at += 1)
-      if (findKey(bytes, elementAt(starts, at), elementAt(ends, at), key) && key.isDeletion)
-        keys.set(elementAt(run.offsets, at), bytes.subarray(key.start, key.end));
+    for (let at = 0; at < count; at += 1) {
+      const [start, end, offset] = [
+        elementAt(starts, at),
+        elementAt(ends, at),
+        elementAt(run.offsets, at),
+      ];
+      if (!findKey(bytes, start, end, key) || !key.isDeletion) continue;
+      if (offset < markedFrom || markOf(bytes, start, end))
+        keys.set(offset, bytes.subarray(key.start, key.end));
+    }
     const end = Math.max(first + 1, Math.min(run.resumeOffset, last + 1));
     return offsets.filter((offset) => offset < end).map((offset) => keys.get(offset));
   }

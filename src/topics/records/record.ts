@@ -13,6 +13,7 @@ import {
   RECORD_CLIENT_TIME_UNIX_US_TAG,
   RECORD_DELETION_NUMBER,
   RECORD_DELETION_TAG,
+  RECORD_ERASES_NUMBER,
   RECORD_HEADERS_NUMBER,
   RECORD_HEADERS_TAG,
   RECORD_KEY_NUMBER,
@@ -76,6 +77,9 @@ export function findRecordFault(bytes: Uint8Array, start: number, end: number): 
   }
   return findFault(bytes, start, end, "record");
 }
+
+/** How often {@link findRecordFault} has met the field `deletion`. If it stays the same, the checked records have no tombstone. */
+export const checked = { deletionCount: 0 };
 
 /**
  * The error for a batch with an invalid record. `recordNumber` counts from 0, and `fault` is from
@@ -336,6 +340,8 @@ function findFault(
     let fault: string | undefined;
     if (kind === "record" && number === RECORD_HEADERS_NUMBER) {
       fault = findFault(bytes, field.start, at, "header");
+    } else if (kind === "record" && number === RECORD_DELETION_NUMBER) {
+      checked.deletionCount += 1;
     } else if (kind === "header" && number === HEADER_NAME_NUMBER) {
       fault = findNameFault(bytes, field.start, at);
     }
@@ -358,6 +364,7 @@ function wireTypeOf(kind: "record" | "header", number: number): number | undefin
       return LENGTH_DELIMITED;
     case RECORD_CLIENT_TIME_UNIX_US_NUMBER:
     case RECORD_DELETION_NUMBER:
+    case RECORD_ERASES_NUMBER:
       return VARINT;
     default:
       return undefined;

@@ -62,6 +62,7 @@ import {
   type ProposedCommand,
 } from "../state/commands.ts";
 import { EntryDecoder } from "../state/entry-decoder.ts";
+import { widens } from "../state/erasure-point.ts";
 import { Fingerprints } from "../state/fingerprints.ts";
 import { refusalOfCommand } from "../state/levels.ts";
 import { decodePartitionData } from "../state/partition-data.ts";
@@ -309,6 +310,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const accepted = new AcceptedRecords(records, this.#options.buffers);
     const conflicts = this.conflicts;
     const waitingCount = this.state.delays.waiting.count;
+    const { keyErasure, deletionsEnd } = this.state;
     const wasPlain = this.state.transactions.lastUseUs === 0;
     for (const command of commands) {
       if (command.kind === "append" && command.unchanged !== undefined)
@@ -331,6 +333,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     if (accepted.parts.length > 0) this.#append(accepted.parts, index, held);
     accepted.release();
     this.#followIds();
+    if (widens(keyErasure, this.state.keyErasure)) this.#eraseAgain();
+    if (deletionsEnd === 0 && this.state.deletionsEnd > 0) this.keys.followState();
     this.fingerprints.afterEntry(index, outcomes);
     this.#wakeReaders();
     this.onApplied?.();
@@ -341,8 +345,13 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
 
   #removalPlanned({ kind }: PartitionCommand, index: number): void {
     this.copies.removalPlanned(index);
-    if (kind !== "erase-keys") return;
+    if (kind !== "erase-keys" && kind !== "erase-marked-keys") return;
     this.compactor.dropFromMemory(this.state.keyErasure.recordsEnd);
+    this.keys.followState();
+  }
+
+  #eraseAgain(): void {
+    this.keyEraser.forgetProgress();
     this.keys.followState();
   }
 
@@ -664,7 +673,12 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.#captured = undefined;
     // Retention removes whole segments, so the copy must already have the topic's segment size.
     this.#configure(settings);
-    const extent = await this.#received.receive({ startOffset, nextOffset }, source);
+    const received = await this.#received.receive({ startOffset, nextOffset }, source);
+    const { compacted } = received;
+    const extent =
+      compacted && widens(this.state.keyErasure, state.keyErasure)
+        ? { ...received, compacted: { ...compacted, keysErasedOffset: 0 } }
+        : received;
     const captured = { startOffset, nextOffset, extent, state: bytes, ...repeatedOf(state) };
     this.#prepared.set(captured, state);
     return captured;
@@ -673,7 +687,9 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   adopt(captured: Captured): void {
     this.cutHooks.beforeChange();
     this.#received.adopt();
+    const { keyErasure } = this.state;
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
+    if (widens(keyErasure, this.state.keyErasure)) this.keyEraser.forgetProgress();
     this.effectiveSettings = this.#configure();
     this.copies.stateReplaced();
     this.fingerprints.reset();
@@ -794,7 +810,7 @@ async function findDifference(own: History, other: History): Promise<number | un
 /** Whether the command lets compaction or erasure remove more records. */
 function plansRemoval(command: PartitionCommand): boolean {
   if (command.kind === "transaction") return command.command.kind === "erase-aborted";
-  return ["compact", "erase-copies", "erase-keys"].includes(command.kind);
+  return ["compact", "erase-copies", "erase-keys", "erase-marked-keys"].includes(command.kind);
 }
 
 /** The error for a snapshot that comes while the disk has no room for a checkpoint of compacted files. */
@@ -808,6 +824,7 @@ function compactionUnsaved(topic: string): ProglogError {
 
 /** What is saved outside the checkpoint too, for the case that it is lost. */
 function repeatedOf({ usesTransactions, keyErasure, compaction }: PartitionState) {
-  const erased = { ...keyErasure, compactedTo: compaction.endOffset };
+  const { isRepeated, ...offsets } = keyErasure;
+  const erased = { ...offsets, compactedTo: compaction.endOffset };
   return { usesTransactions, ...(keyErasure.endOffset > 0 && { erased }) };
 }

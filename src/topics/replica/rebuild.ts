@@ -8,6 +8,7 @@ import type { LogExtent, SegmentExtent, SegmentInfo } from "../../storage/log-ty
 import { HEADER_BYTES } from "../../storage/scan.ts";
 import { isCopy, isDelayed } from "../delays/copies.ts";
 import { DelayTable } from "../delays/table.ts";
+import { isMarkedTombstone } from "../records/erasing-mark.ts";
 
 /** What a topic's files say without a checkpoint. */
 interface Rebuilt {
@@ -25,6 +26,8 @@ interface Rebuilt {
   /** Offsets whose append time is before that of the record in front. */
   readonly timeResets: readonly number[];
   readonly delays: DelayTable;
+  /** See `ErasingState.deletionsEnd`. */
+  readonly deletionsEnd: number;
   /** The end of the removed records that only copies follow; 0 if there are none. They may have been copies too. */
   readonly erasedEnd: number;
   /** The end of the last sparse segment with removed records, which compaction may have written; 0 if there is none. */
@@ -68,7 +71,7 @@ async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
   /** The last record whose entry a repair has only guessed. */
   let guessed: DecodedRecord | undefined;
   let damage: ProglogError | undefined;
-  let [keptEnd, removedEnd] = [0, 0];
+  let [keptEnd, removedEnd, deletionsEnd] = [0, 0, 0];
   try {
     for await (const { offset, data } of log.scan(log.firstOffset)) {
       const record = decodeRecord(data, offset);
@@ -80,6 +83,7 @@ async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
       sum.add(record, data.length);
       if (record.kind === "record" && !isCopy(record.body)) keptEnd = offset + 1;
       else if (record.kind === "removed") removedEnd = offset + 1;
+      if (isMarkedTombstone(record.body)) deletionsEnd = offset + 1;
       if (isDelayed(record.body)) unfinished.set(offset, record.body.slice());
       if (!record.lastOfEntry) continue;
       for (const [at, bytes] of unfinished) delays.note(bytes, 0, bytes.length, at);
@@ -105,6 +109,7 @@ async function readEntries(log: Log, lastIndex: number): Promise<Rebuilt> {
     lastAppendTimeUs: (lastWhole ?? next)?.appendTimeUs,
     timeResets: sum.timeResets,
     delays,
+    deletionsEnd,
     erasedEnd: removedEnd > keptEnd ? removedEnd : 0,
     damage,
   };

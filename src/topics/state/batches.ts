@@ -13,7 +13,7 @@ import {
   varintSize,
   writeVarint,
 } from "../../base/bytes.ts";
-import type { Codec } from "../../base/codec.ts";
+import { type Codec, type Decoded, FLAG, struct } from "../../base/codec.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import type { AllocatePayload } from "../../raft/payloads.ts";
 import { KeptBatch } from "../../storage/batches/kept-batch.ts";
@@ -32,6 +32,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [253 u8][its tombstones: see TOMBSTONE_FACTS]?
  *     [254 u8][look-up of its record IDs: see ID_LOOKUP]?
  *     [255 u8][transaction: see ENLISTMENT]?
  *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
@@ -61,6 +62,8 @@ const TRANSACTION_PREFIX = 255;
 /** It is introduced in the same way. */
 const HAS_LOOKUP = 512;
 const LOOKUP_PREFIX = 254;
+const HAS_TOMBSTONES = 1_024;
+const TOMBSTONES_PREFIX = 253;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -74,7 +77,10 @@ export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 /** The conditions that are allowed in entries of kind 28. */
 export const CONDITIONS_OF_TRANSACTIONS = CONDITIONS_OF_STORED | HAS_TRANSACTION;
 /** The conditions that are allowed in entries of kind 48. */
-export const CONDITIONS_ALL = CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP;
+export const CONDITIONS_ALL = CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP | HAS_TOMBSTONES;
+
+/** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
+const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
 
 const NO_CONDITIONS = Uint8Array.of(0);
 
@@ -92,6 +98,7 @@ interface AppendConditions {
   readonly annotations?: BatchAnnotations | undefined;
   /** Only a batch with record IDs has one. */
   readonly lookup?: IdLookup | undefined;
+  readonly tombstones?: Decoded<typeof TOMBSTONE_FACTS> | undefined;
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
   /** The entry has this instead of the records. Such a batch has no annotations. */
   readonly stored?: StoredBatch | undefined;
@@ -197,7 +204,7 @@ function writeRecords(target: Uint8Array, start: number, records: RecordSpans): 
 function encodeConditions(batch: AppendConditions): Uint8Array {
   const { expectedNextOffset, producer, fencingToken, fencingScope, unchanged, annotations } =
     batch;
-  const { kafkaProducer, stored, transaction, lookup } = batch;
+  const { kafkaProducer, stored, transaction, lookup, tombstones } = batch;
   const conditions =
     (expectedNextOffset === undefined ? 0 : HAS_EXPECTED_OFFSET) |
     (producer === undefined ? 0 : HAS_PRODUCER) |
@@ -207,8 +214,10 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (annotations === undefined ? 0 : HAS_ANNOTATIONS) |
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
-  if (conditions === 0 && transaction === undefined) return NO_CONDITIONS;
+  if (conditions === 0 && transaction === undefined && tombstones === undefined)
+    return NO_CONDITIONS;
   const writer = new ByteWriter();
+  if (tombstones !== undefined) TOMBSTONE_FACTS.write(writer.u8(TOMBSTONES_PREFIX), tombstones);
   if (lookup !== undefined) ID_LOOKUP.write(writer.u8(LOOKUP_PREFIX), lookup);
   if (transaction !== undefined) ENLISTMENT.write(writer.u8(TRANSACTION_PREFIX), transaction);
   writer.u8(conditions);
@@ -281,6 +290,7 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
+    const tombstones = this.#prefixed(HAS_TOMBSTONES, TOMBSTONES_PREFIX, TOMBSTONE_FACTS);
     const lookup = this.#prefixed(HAS_LOOKUP, LOOKUP_PREFIX, ID_LOOKUP);
     const transaction = this.#prefixed(HAS_TRANSACTION, TRANSACTION_PREFIX, ENLISTMENT);
     const conditions = this.#byte();
@@ -310,6 +320,7 @@ export class BatchReader {
       unchanged,
       annotations,
       lookup,
+      tombstones,
       kafkaProducer,
       stored,
       transaction,

@@ -68,7 +68,7 @@ import { RECORD_SIZES } from "./record-sizes.ts";
  *                 [entry of another kind], from feature level 12 on
  *    27 appends   as kind 17, and with stored batches (128), whose records are not in the count, from feature level 13 on
  *    28 appends   as kind 27, and with transactions, from feature level 15 on
- *    48 appends   as kind 28, and with look-ups of record IDs, from feature level 25 on
+ *    48 appends   as kind 28, and with look-ups of record IDs and facts about tombstones, from feature level 25 on
  *
  * Kinds 5 and 7 are several commands of kind 1 that came while an entry was being journalled: each is
  * judged by itself, one after the other, as if it had an entry of its own. Kind 7 is used only when a batch
@@ -227,6 +227,8 @@ const SINGLE_COMMANDS = {
   ],
   /** Makes the tombstones below `endOffset` erase the earlier records of their keys (`erasure-point.ts`). */
   "erase-keys": [34, struct({ endOffset: INTEGER })],
+  /** As `erase-keys`, for the tombstones that are marked as erasing. */
+  "erase-marked-keys": [49, struct({ endOffset: INTEGER })],
 } as const satisfies CommandFormats;
 
 type SingleCommand = OfKind<typeof SINGLE_COMMANDS>;
@@ -458,7 +460,7 @@ function kindOfAppends(batches: readonly ProposedAppend[]): number {
 }
 
 function kindOfAppend(batch: ProposedAppend): number {
-  if (batch.lookup !== undefined) return KIND_LOOKED_UP_APPENDS;
+  if (batch.lookup !== undefined || batch.tombstones !== undefined) return KIND_LOOKED_UP_APPENDS;
   if (batch.transaction !== undefined) return KIND_TRANSACTIONAL_APPENDS;
   if (batch.stored !== undefined) return KIND_STORED_APPENDS;
   if (batch.kafkaProducer !== undefined) return KIND_KAFKA_APPENDS;

@@ -2,7 +2,9 @@
 
 import type { ProglogError } from "../../base/errors.ts";
 import { type HasLevel, LEVELS, levelRefusal, needLevel } from "../../base/features.ts";
+import { ERASE_AUTO } from "../../base/setting-definitions.ts";
 import type { ProposedCommand } from "./commands.ts";
+import { hasMarking } from "./erasure-point.ts";
 import type { PartitionState } from "./partition-state.ts";
 
 /** See `StateMachine.levelRefusal`. */
@@ -18,6 +20,9 @@ export function refusalOfCommand(
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
   if (archived.ids.evicted !== undefined)
     needLevel(hasLevel, LEVELS.idLookups, "restore a topic with these record IDs");
+  const { settings, deletionsEnd, keyErasure } = archived;
+  if (settings.eraseDeletedKeys === ERASE_AUTO || deletionsEnd > 0 || hasMarking(keyErasure))
+    needLevel(hasLevel, LEVELS.erasingDeletions, "restore a topic in which deletions erase");
   if (hasLevel(LEVELS.keptJobs)) return;
   if ([...archived.groups.all()].some(({ state }) => state.save().sections?.rewind !== undefined))
     needLevel(hasLevel, LEVELS.keptJobs, "restore a topic with these consumer groups");

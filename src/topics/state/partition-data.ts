@@ -115,6 +115,8 @@ interface SectionData {
   isReadByKey: boolean;
   /** Invariant: `endOffset <= recordsEnd <= nextOffset`. */
   keyErasure: KeyErasure;
+  /** See `ErasingState.deletionsEnd`. */
+  deletionsEnd: number;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -154,6 +156,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     staged: new StagedEffects(),
     isReadByKey: needsKeyIndex(extent.settings),
     keyErasure: NO_KEY_ERASURE,
+    deletionsEnd: 0,
   };
 }
 
@@ -310,6 +313,11 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     tag: 27,
     codec: KEY_ERASURE,
     isUsed: ({ endOffset }) => endOffset > 0,
+  },
+  deletionsEnd: {
+    tag: 30,
+    codec: INTEGER,
+    isUsed: (end) => end > 0,
   },
 };
 

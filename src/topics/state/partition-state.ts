@@ -1,6 +1,6 @@
 import { assert, InvariantError } from "../../base/errors.ts";
 import { hasKafkaSchedule } from "../../base/kafka-schedule.ts";
-import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
+import { ERASE_AUTO, TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { type Refusal, refuse } from "../definitions/errors.ts";
 import {
   KEY_INDEX_OFF,
@@ -102,6 +102,7 @@ interface KnownExtent extends PartitionExtent {
   /** Compaction was there, and may have removed tombstones below this offset. */
   readonly compactedTo?: number;
   readonly keyErasure?: KeyErasure;
+  readonly deletionsEnd?: number;
   readonly delays?: DelayTable;
 }
 
@@ -137,6 +138,7 @@ export class PartitionState {
     data.conflictFloor = known.conflictFloor ?? 0;
     data.delays = known.delays ?? data.delays;
     data.keyErasure = known.keyErasure ?? data.keyErasure;
+    data.deletionsEnd = known.deletionsEnd ?? 0;
     // A compacted segment may extend beyond the point, which never passes a waiting record.
     const end = Math.min(known.compactedTo ?? 0, data.delays.waiting.oldestOffset);
     if (end === 0) return;
@@ -270,6 +272,11 @@ export class PartitionState {
 
   get keyErasure(): KeyErasure {
     return this.#data.keyErasure;
+  }
+
+  /** See `ErasingState.deletionsEnd`. */
+  get deletionsEnd(): number {
+    return this.#data.deletionsEnd;
   }
 
   get producerCount(): number {
@@ -454,13 +461,10 @@ export class PartitionState {
         data.erasure = erasureAfter(this, command, raftIndex);
         return { kind: "compacted" };
       case "erase-keys":
+      case "erase-marked-keys":
         if (command.endOffset > removableEndOf(data))
           return refuse("OFFSET_OUT_OF_RANGE", { offset: command.endOffset });
-        data.keyErasure = keyErasureAfter(
-          data.keyErasure,
-          command.endOffset,
-          data.delays.copies.end,
-        );
+        data.keyErasure = keyErasureAfter(data.keyErasure, command, data.delays.copies.end);
         return { kind: "compacted" };
       case "release":
         return this.#release(command);
@@ -621,8 +625,10 @@ export class PartitionState {
     const { expectedNextOffset, unchanged, annotations } = command;
     const fenced = this.#fenced(command);
     if (fenced !== undefined) return fenced;
-    // A new leader can propose a batch before it has applied the setting. The service retries after this reason.
+    // A new leader can propose a batch before it has applied these settings. The service retries after this reason.
     if (this.#data.settings.stampWriter === 1 && !annotations?.isStamped)
+      return refuse("NOT_LEADER", {});
+    if (command.tombstones?.isUnmarked && this.#data.settings.eraseDeletedKeys === ERASE_AUTO)
       return refuse("NOT_LEADER", {});
     if (expectedNextOffset !== undefined && !this.#endsAt(expectedNextOffset)) {
       return refuse("OFFSET_MISMATCH", { expectedNextOffset, nextOffset: this.#data.nextOffset });
@@ -662,6 +668,7 @@ export class PartitionState {
     const appendTimeUs = Math.max(command.clockUs, data.lastAppendTimeUs ?? 0);
     data.nextOffset += recordCount;
     data.lastAppendTimeUs = appendTimeUs;
+    if (command.tombstones?.isErasing) data.deletionsEnd = data.nextOffset;
     this.#useToken(command);
     if (command.transaction !== undefined)
       data.transactions.appended(

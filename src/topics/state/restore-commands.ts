@@ -2,12 +2,15 @@
  * Applies the commands of a restore to a topic's state: first the blocks of records, then the pieces of the archived state
  * if it is too large for one entry, and then the end. Like all of `PartitionState.apply`, this is deterministic.
  */
+
 import { elementAt } from "../../base/errors.ts";
+import { ERASE_AUTO } from "../../base/setting-definitions.ts";
 import type { RecordBlock } from "../../storage/record-block.ts";
 import { type Refusal, refuse } from "../definitions/errors.ts";
 import { idBaseAfter } from "../definitions/id-base.ts";
 import { restoredErasure } from "../delays/erasure.ts";
 import { TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
+import { hasMarkedTombstone } from "../records/erasing-mark.ts";
 import { mayHaveReservedHeaders } from "../records/record.ts";
 import { storedIdsOf } from "../records/server-headers.ts";
 import type { CommandOf } from "./commands.ts";
@@ -49,11 +52,24 @@ export function restoreBlock(
   }
   if (data.delays.waiting.count > WAITING_RECORDS_MAX) return TOO_MANY_DELAYED;
   if (mayHaveReservedHeaders(block.bytes)) noteServerHeaders(data, block);
+  if (notesDeletions(data) && hasMarkedTombstone(block)) data.deletionsEnd = endOffset;
   data.nextOffset = endOffset;
   if (count > 0) data.lastAppendTimeUs = elementAt(appendTimesUs, count - 1);
   const hasGap = count < endOffset - firstOffset;
   if (hasGap) data.restore = { ...data.restore, gapEnd: endOffset };
   return { kind: "restored", nextOffset: endOffset, isDone, block };
+}
+
+/** Only this setting proves that all replicas know of marked tombstones. */
+function notesDeletions({ settings }: PartitionData): boolean {
+  return settings.eraseDeletedKeys === ERASE_AUTO;
+}
+
+function restoredDeletionsEnd({ own, archived }: RestoreEnd): number {
+  const { nextOffset } = own;
+  if (notesDeletions(own)) return own.deletionsEnd;
+  const mayLackSome = notesDeletions(archived) && archived.nextOffset < nextOffset;
+  return mayLackSome ? nextOffset : Math.min(archived.deletionsEnd, nextOffset);
 }
 
 function noteServerHeaders(data: PartitionData, block: RecordBlock): void {
@@ -157,6 +173,7 @@ function merged(end: RestoreEnd): PartitionData {
     schedules: archived.schedules.restored(nextOffset),
     isReadByKey: archived.isReadByKey,
     keyErasure: restoredKeyErasure(archived.keyErasure, nextOffset),
+    deletionsEnd: restoredDeletionsEnd(end),
     archived: own.archived,
     sizes: own.sizes,
     jobRequests: own.jobRequests,

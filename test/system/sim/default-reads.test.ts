@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { createClient } from "@connectrpc/connect";
 import { LogService } from "../../../src/gen/proglog/v1/log_service_pb.ts";
 import { ReadConsistency } from "../../../src/gen/proglog/v1/record_pb.ts";
-import { keyIn, type PartitionedClients, simulated } from "./partitioned-clients.ts";
+import { keyIn, keysIn, type PartitionedClients, simulated } from "./partitioned-clients.ts";
 
 // Goal: a read that names no consistency never reports the end while an acknowledged record is missing.
 // Method: the disk of the follower that serves the reads is held up while the other two servers acknowledge an append.
@@ -34,7 +34,7 @@ async function followerBehind(world: PartitionedClients) {
   assert.ok(atLeader && log);
   const release = follower.disk.hold({ op: "write" });
   await atLeader.produce({ topic, records: [{ key }] });
-  return { log, release };
+  return { log, release, atLeader, follower };
 }
 
 test("a follower that is behind waits for the acknowledged records", () =>
@@ -60,4 +60,32 @@ test("a follower that is behind waits for the acknowledged records", () =>
     assert.deepEqual(pages.map(offsetsOf), [...Array(5).fill([0, 1, 2, 3]), [3]]);
     const full = await log.consume({ topic, maxRecords: 3 });
     assert.deepEqual([full.resumeOffset, full.highWatermark], [3n, 4n]);
+  }));
+
+test("a follower that is behind returns nothing of a key whose deletion was acknowledged", () =>
+  simulated(1, 3, async (world) => {
+    const { log, release, atLeader, follower } = await followerBehind(world);
+    release();
+    await atLeader.produce({
+      topic,
+      records: [{ key: Buffer.from(keysIn(0).find((one) => !one.startsWith(keyIn(0))) ?? "") }],
+    });
+    const { nextPageToken: pageToken } = await log.listKeys({ topic, pageSize: 1 });
+    await world.sleep(1_000);
+    const resume = follower.disk.hold({ op: "write" });
+    await atLeader.produce({ topic, records: [{ key, deletion: true }] });
+
+    world.cluster.clock.schedule(500, resume);
+    const tail = async (keyIsPrefix: boolean) => {
+      for await (const one of log.consumeStream({ topic, key, keyIsPrefix }))
+        if (one.records.length > 0) return one;
+      return assert.fail();
+    };
+    const pages = await Promise.all([
+      log.consume({ topic, key, keyIsPrefix: true, maxRecords: 1 }),
+      tail(false),
+      tail(true),
+      log.listKeys({ topic, pageToken }),
+    ]);
+    assert.deepEqual(pages.map(offsetsOf), [[5], [5], [5], []]);
   }));

@@ -50,6 +50,7 @@ const TOPIC_COMMANDS: { readonly [K in ProposedCommand["kind"]]: ProposedCommand
   clock: { kind: "clock" },
   "erase-copies": { kind: "erase-copies", endOffset: 0, kept: [1] },
   "erase-keys": { kind: "erase-keys", endOffset: 1 },
+  "erase-marked-keys": { kind: "erase-marked-keys", endOffset: 1 },
   "reset-id-times": { kind: "reset-id-times" },
   group: {
     kind: "group",

@@ -60,6 +60,7 @@ export class TopicTwin {
       case "sizes":
       case "index-keys":
       case "erase-keys":
+      case "erase-marked-keys":
       case "compact":
       case "restore":
       case "restore-state":

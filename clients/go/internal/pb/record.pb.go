@@ -178,6 +178,7 @@ type Record struct {
 	Headers          []*Header              `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
 	ClientTimeUnixUs *int64                 `protobuf:"varint,4,opt,name=client_time_unix_us,json=clientTimeUnixUs,proto3,oneof" json:"client_time_unix_us,omitempty"`
 	Deletion         bool                   `protobuf:"varint,5,opt,name=deletion,proto3" json:"deletion,omitempty"`
+	Erases           *bool                  `protobuf:"varint,1700,opt,name=erases,proto3,oneof" json:"erases,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -243,6 +244,13 @@ func (x *Record) GetClientTimeUnixUs() int64 {
 func (x *Record) GetDeletion() bool {
 	if x != nil {
 		return x.Deletion
+	}
+	return false
+}
+
+func (x *Record) GetErases() bool {
+	if x != nil && x.Erases != nil {
+		return *x.Erases
 	}
 	return false
 }
@@ -432,14 +440,16 @@ var File_proglog_go_record_proto protoreflect.FileDescriptor
 const file_proglog_go_record_proto_rawDesc = "" +
 	"\n" +
 	"\x17proglog_go/record.proto\x12\n" +
-	"proglog_go\"\xc6\x01\n" +
+	"proglog_go\"\xef\x01\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12,\n" +
 	"\aheaders\x18\x03 \x03(\v2\x12.proglog_go.HeaderR\aheaders\x122\n" +
 	"\x13client_time_unix_us\x18\x04 \x01(\x03H\x00R\x10clientTimeUnixUs\x88\x01\x01\x12\x1a\n" +
-	"\bdeletion\x18\x05 \x01(\bR\bdeletionB\x16\n" +
-	"\x14_client_time_unix_us\"\\\n" +
+	"\bdeletion\x18\x05 \x01(\bR\bdeletion\x12\x1c\n" +
+	"\x06erases\x18\xa4\r \x01(\bH\x01R\x06erases\x88\x01\x01B\x16\n" +
+	"\x14_client_time_unix_usB\t\n" +
+	"\a_erases\"\\\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1c\n" +

@@ -57,7 +57,7 @@ class TopicSettings(TypedDict, total=False):
     transactions: bool | None
     key_index: Literal["auto", "on", "off"] | None
     prefix_delimiter: str | None
-    erase_deleted_keys: bool | None
+    erase_deleted_keys: bool | Literal["auto"] | None
 
 
 class GroupSettings(TypedDict, total=False):
@@ -109,7 +109,7 @@ class PartitionInfo:
     disk_bytes: int | None
     error: str | None
     key_erasure: KeyErasure | None = None
-    """Set if the topic has `erase_deleted_keys`, or an erasure is unfinished."""
+    """Set once a tombstone erases a key, or if `erase_deleted_keys` is True."""
 
 
 @dataclass(frozen=True)
@@ -145,6 +145,8 @@ _FIELD_NAMES = {
     "continue_past_dead_letters": "continue_past_aside",
 }
 _SETTING_NAMES = {field: name for name, field in _FIELD_NAMES.items()}
+# The values that the API has as an absent field.
+_UNSET: dict[str, object] = {"erase_deleted_keys": "auto"}
 # These cannot be changed. The server refuses an update that names them.
 _FIXED = ("partitions", "partitioning", "order")
 
@@ -170,7 +172,7 @@ def encode_settings(kind: type[M], settings: Mapping[str, object]) -> M:
         field = fields.get(name)
         if field is None:
             raise TypeError(f"unknown setting {name!r}; expected one of {', '.join(fields)}")
-        if value is None:
+        if value is None or (name, value) in _UNSET.items():
             continue
         if field.type == FieldDescriptor.TYPE_MESSAGE:
             value = duration_fields(to_seconds(value, name))
@@ -287,7 +289,7 @@ class TopicAdmin:
             else:
                 partitions.append(PartitionInfo(one.partition, None, None, None, one.error))
         topic = found.topic
-        settings = cast(TopicSettings, decode_settings(topic.effective_settings))
+        settings = cast(TopicSettings, _UNSET | decode_settings(topic.effective_settings))
         created = topic.create_time.ToDatetime(timezone.utc)
         return TopicInfo(topic.name, topic.id, created, settings, partitions)
 

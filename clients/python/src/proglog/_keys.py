@@ -122,7 +122,7 @@ class Keys:
             except LogError as error:
                 if error.reason != "OFFSET_OUT_OF_RANGE" or read.offset is None:
                     raise
-                # Compaction or retention has passed the snapshot.
+                # A deletion, compaction or retention has passed the snapshot.
                 read.records, read.offset = [], None
                 continue
             read.offset, read.topic_id = response.read_offset, response.topic_id

@@ -121,8 +121,8 @@ class NewRecord:
     ) -> NewRecord:
         """Make a record that marks its key as deleted.
 
-        The earlier records of the key are removed if the topic has `erase_deleted_keys` or
-        `compaction`.
+        It erases the earlier records of the key, unless it is delayed or the topic's
+        `erase_deleted_keys` is False.
         """
         record = cls(b"", key=key, headers=headers, id=id, delay=delay, not_before=not_before)
         if not record.key:
@@ -371,6 +371,9 @@ def _copy_of(
     )
     source = record._message.record
     copy._fields = {**(copy._fields or {}), "deletion": source.deletion}
+    if source.deletion and not source.erases:
+        # Otherwise the copy would count as a new deletion, and erase its key.
+        copy._fields["erases"] = False
     own = (h for h in source.headers if not h.name.startswith(_RESERVED_PREFIX))
     for header, fields in zip(own, copy._fields["headers"], strict=True):
         if header.is_null:

@@ -14,6 +14,11 @@ const CHARACTER = {
     decode: (json) => json || undefined,
 };
 const FLAG = { encode: toFlag, decode: Boolean };
+/** The API has "auto" as an absent field. */
+const FLAG_OR_AUTO = {
+    ...FLAG,
+    encode: (value, name) => (value === "auto" ? undefined : toFlag(value, name)),
+};
 const DURATION = { encode: encodeDuration, decode: decodeDuration };
 const ORDER = {
     encode: (value, name) => toEnum("GROUP_ORDER", toChoice(value, name, ["per-key", "total", "none"])),
@@ -48,7 +53,7 @@ export const TOPIC_FIELDS = {
     transactions: [FLAG],
     keyIndex: [KEY_INDEX],
     prefixDelimiter: [CHARACTER],
-    eraseDeletedKeys: [FLAG],
+    eraseDeletedKeys: [FLAG_OR_AUTO],
     maxDelay: [DURATION],
     partitions: [COUNT],
     partitioning: [PARTITIONING],
@@ -146,7 +151,7 @@ export function decodeTopic(json) {
         name: `${name}`,
         id: Number(id),
         createTime: timeOf(createTime),
-        settings: decodeFields(TOPIC_FIELDS, effectiveSettings),
+        settings: { eraseDeletedKeys: "auto", ...decodeFields(TOPIC_FIELDS, effectiveSettings) },
         ownSettings: decodeFields(TOPIC_FIELDS, settings),
     };
 }

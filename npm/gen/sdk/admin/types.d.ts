@@ -96,7 +96,7 @@ export interface LogStatus {
     readonly lastAppendTime: Date | undefined;
     /** Set only below feature level 25, while the topic remembers IDs for less than `deduplicationWindow`, in milliseconds. */
     readonly shortenedDeduplicationWindow: number | undefined;
-    /** Present if the topic has `eraseDeletedKeys`, or an erasure is unfinished. */
+    /** Present once a tombstone erases a key of the topic, or if `eraseDeletedKeys` is true. */
     readonly keyErasure?: KeyErasure;
 }
 /** What remains of the deleted keys. No file has any if `waitingFor` is `"nothing"` and `rewritingServers` is empty. */

@@ -1,6 +1,7 @@
 // Generated from src/sdk/values/values.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.js";
 import { suggestion } from "../../base/option-names.js";
+import { encodeErases } from "../../client-core/records.js";
 import { lossOf, toJson } from "./json.js";
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
 export const REMAINDER = Symbol.for("proglog.remainder");
@@ -186,7 +187,10 @@ export class Received {
         this.key = record.key;
         this.value = record.value;
         this.isDeletion = record.isDeletion();
-        const otherFields = record.otherFields();
+        let otherFields = record.otherFields();
+        // Without the field, a copy would count as a new deletion, and erase a history that this tombstone has kept.
+        if (this.isDeletion && record.erases() === undefined)
+            otherFields = concat([otherFields, encodeErases(false)]);
         const headers = [];
         for (const header of record.headers()) {
             if (!header.name.startsWith(RESERVED_PREFIX)) {

@@ -536,7 +536,7 @@ export type ConsumeRequest = Message<"proglog.v1.ConsumeRequest"> & {
 
   /**
    * If not empty, only records with this key are returned. Up to 1,024 bytes. Check
-   * `filtered` in the response. If the topic has `erase_deleted_keys`, the records of a key
+   * `filtered` in the response. Unless `erase_deleted_keys` is false, the records of a key
    * begin with its last tombstone.
    *
    * @generated from field: bytes key = 11;

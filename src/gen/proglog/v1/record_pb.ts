@@ -36,7 +36,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/record.proto.
  */
 export const file_proglog_v1_record: GenFile = /*@__PURE__*/
-  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSKVAQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIQhYKFF9jbGllbnRfdGltZV91bml4X3VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCJhCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAQSGwoTYXBwZW5kX3RpbWVfdW5peF91cxgCIAEoAxIiCgZyZWNvcmQYAyABKAsyEi5wcm9nbG9nLnYxLlJlY29yZCI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z");
+  fileDesc("Chdwcm9nbG9nL3YxL3JlY29yZC5wcm90bxIKcHJvZ2xvZy52MSK2AQoGUmVjb3JkEgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIjCgdoZWFkZXJzGAMgAygLMhIucHJvZ2xvZy52MS5IZWFkZXISIAoTY2xpZW50X3RpbWVfdW5peF91cxgEIAEoA0gAiAEBEhAKCGRlbGV0aW9uGAUgASgIEhQKBmVyYXNlcxikDSABKAhIAYgBAUIWChRfY2xpZW50X3RpbWVfdW5peF91c0IJCgdfZXJhc2VzIkcKBkhlYWRlchIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgMEhQKB2lzX251bGwYAyABKAhIAIgBAUIKCghfaXNfbnVsbCJhCg5Db25zdW1lZFJlY29yZBIOCgZvZmZzZXQYASABKAQSGwoTYXBwZW5kX3RpbWVfdW5peF91cxgCIAEoAxIiCgZyZWNvcmQYAyABKAsyEi5wcm9nbG9nLnYxLlJlY29yZCI+CgpMZWFkZXJIaW50EhEKCXNlcnZlcl9pZBgBIAEoCRIPCgdhZGRyZXNzGAIgASgJEgwKBHRlcm0YAyABKAQqfAoKRHVyYWJpbGl0eRIaChZEVVJBQklMSVRZX1VOU1BFQ0lGSUVEEAASGQoVRFVSQUJJTElUWV9OT1RfU1lOQ0VEEAESGQoVRFVSQUJJTElUWV9TWU5DRURfT05FEAISHAoYRFVSQUJJTElUWV9TWU5DRURfUVVPUlVNEAMqdgoPUmVhZENvbnNpc3RlbmN5EiAKHFJFQURfQ09OU0lTVEVOQ1lfVU5TUEVDSUZJRUQQABIhCh1SRUFEX0NPTlNJU1RFTkNZX0xJTkVBUklaQUJMRRABEh4KGlJFQURfQ09OU0lTVEVOQ1lfQ09NTUlUVEVEEAIqcQoNUmVhZERpcmVjdGlvbhIeChpSRUFEX0RJUkVDVElPTl9VTlNQRUNJRklFRBAAEh8KG1JFQURfRElSRUNUSU9OX09MREVTVF9GSVJTVBABEh8KG1JFQURfRElSRUNUSU9OX05FV0VTVF9GSVJTVBACQgJQAWIGcHJvdG8z");
 
 /**
  * Record is one entry in a topic, as written by its producer.
@@ -45,9 +45,9 @@ export const file_proglog_v1_record: GenFile = /*@__PURE__*/
  * fields. Its size without the client time must not exceed the topic's `max_record_bytes`,
  * minus about 30 bytes that the server adds. Every field may be empty.
  *
- * The field numbers 1700 to 1799 of Record and Header are reserved for later versions, and an
- * append refuses them with RECORD_INVALID. In the copy of a delayed record that consumer
- * groups receive, the undeclared field 8 is the append time of the original.
+ * The undeclared field numbers from 1700 to 1799 of Record and Header are reserved for later
+ * versions, and an append refuses them with RECORD_INVALID. In the copy of a delayed record
+ * that consumer groups receive, the undeclared field 8 is the append time of the original.
  *
  * @generated from message proglog.v1.Record
  */
@@ -85,14 +85,24 @@ export type Record = Message<"proglog.v1.Record"> & {
   clientTimeUnixUs?: bigint | undefined;
 
   /**
-   * Marks the record as a tombstone for `key`. ListKeys then omits the key. Its earlier
-   * records are removed only if the topic has `erase_deleted_keys` or `compaction`.
-   * Compaction also removes the tombstone, after `deletion_retention`. The server gives this
-   * field no meaning on records without a key.
+   * Marks the record as a tombstone for `key`. ListKeys then omits the key, and its earlier
+   * records are erased: see `erases` and `TopicSettings.erase_deleted_keys`. Compaction also
+   * removes the tombstone, after `deletion_retention`. The server gives this field no meaning
+   * on records without a key.
    *
    * @generated from field: bool deletion = 5;
    */
   deletion: boolean;
+
+  /**
+   * Whether a tombstone erases the earlier records of its key, in a topic that does not set
+   * `erase_deleted_keys`. If the field is absent, such a topic stores true, or false for a
+   * delayed tombstone and for the null value of a Kafka producer. A stored tombstone without
+   * the field erases nothing there, so set it to false when you copy one.
+   *
+   * @generated from field: optional bool erases = 1700;
+   */
+  erases?: boolean | undefined;
 };
 
 /**

@@ -261,9 +261,11 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   prefixDelimiter?: string | undefined;
 
   /**
-   * Makes a tombstone remove the earlier records of its key within `compaction_max_lag`. Other
-   * keys keep their history. It also applies to the tombstones that the topic already has. The
-   * default is false.
+   * Which tombstones remove the earlier records of their keys, within `compaction_max_lag`. With
+   * true, all do, including those that the topic already has. With false, none does. The default
+   * is `auto`, in which those with `Record.erases` do: deletions through this API, but not the
+   * null values of Kafka's producers. For `auto`, the field is absent even from
+   * `effective_settings`, and resetting it selects `auto`.
    *
    * @generated from field: optional bool erase_deleted_keys = 26;
    */
@@ -399,8 +401,8 @@ export type TopicStatus = Message<"proglog.v1.TopicStatus"> & {
   openTransactions?: TransactionSummary | undefined;
 
   /**
-   * Progress of `erase_deleted_keys`. Only the leader sets it, and only if the setting is on
-   * or an erasure is unfinished.
+   * Progress of `erase_deleted_keys`. Only the leader sets it, and only if the setting is true
+   * or a tombstone has erased a key, or waits to do so.
    *
    * @generated from field: proglog.v1.KeyErasureStatus key_erasure = 12;
    */

@@ -36,18 +36,20 @@ READ_DIRECTION_OLDEST_FIRST: ReadDirection
 READ_DIRECTION_NEWEST_FIRST: ReadDirection
 
 class Record(_message.Message):
-    __slots__ = ("key", "value", "headers", "client_time_unix_us", "deletion")
+    __slots__ = ("key", "value", "headers", "client_time_unix_us", "deletion", "erases")
     KEY_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     CLIENT_TIME_UNIX_US_FIELD_NUMBER: _ClassVar[int]
     DELETION_FIELD_NUMBER: _ClassVar[int]
+    ERASES_FIELD_NUMBER: _ClassVar[int]
     key: bytes
     value: bytes
     headers: _containers.RepeatedCompositeFieldContainer[Header]
     client_time_unix_us: int
     deletion: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., client_time_unix_us: _Optional[int] = ..., deletion: bool = ...) -> None: ...
+    erases: bool
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., client_time_unix_us: _Optional[int] = ..., deletion: bool = ..., erases: bool = ...) -> None: ...
 
 class Header(_message.Message):
     __slots__ = ("name", "value", "is_null")

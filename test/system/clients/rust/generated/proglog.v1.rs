@@ -12,6 +12,8 @@ pub struct Record {
     pub client_time_unix_us: ::core::option::Option<i64>,
     #[prost(bool, tag = "5")]
     pub deletion: bool,
+    #[prost(bool, optional, tag = "1700")]
+    pub erases: ::core::option::Option<bool>,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

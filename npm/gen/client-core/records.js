@@ -1,0 +1,146 @@
+// Generated from src/client-core/records.ts by "npm run generate -- code". Do not edit.
+import { ByteWriter, varintSize, writeVarint } from "../base/bytes.js";
+/** Used again and again: their memory costs more than all that is written. */
+const [BEFORE, AFTER] = [new ByteWriter(), new ByteWriter()];
+/** Encodes the fields of a record that come before and after its value. */
+export function encodeFrame(meta) {
+    const before = BEFORE.reset();
+    if (meta.key.length > 0)
+        before.u8(/* RECORD_KEY_TAG */ 0x0a).sized(meta.key);
+    const after = AFTER.reset();
+    for (const header of meta.headers)
+        after.u8(/* RECORD_HEADERS_TAG */ 0x1a).sized(encodeHeader(header));
+    if (meta.clientTimeUs !== undefined) {
+        after.u8(/* RECORD_CLIENT_TIME_UNIX_US_TAG */ 0x20).raw(encodeInt64(meta.clientTimeUs));
+    }
+    if (meta.isDeletion === true)
+        after.u8(/* RECORD_DELETION_TAG */ 0x28).u8(1);
+    if (meta.erases !== undefined)
+        after.raw(encodeErases(meta.erases));
+    return { before: before.finish(), after: after.finish() };
+}
+export function encodeErases(erases) {
+    return new ByteWriter()
+        .varint(/* RECORD_ERASES_NUMBER */ 1700 * 8)
+        .u8(Number(erases))
+        .finish();
+}
+function encodeHeader(header) {
+    const writer = new ByteWriter().u8(/* HEADER_NAME_TAG */ 0x0a).text(header.name);
+    if (header.value.length > 0)
+        writer.u8(/* HEADER_VALUE_TAG */ 0x12).sized(header.value);
+    if (header.isNull === true)
+        writer.u8(/* HEADER_IS_NULL_TAG */ 0x18).u8(1);
+    return writer.finish();
+}
+/** A varint of 64 bits; a negative number takes all ten bytes. */
+function encodeInt64(value) {
+    const bytes = [];
+    let rest = BigInt.asUintN(64, value);
+    while (rest >= 128n) {
+        bytes.push(Number(rest & 127n) | 128);
+        rest >>= 7n;
+    }
+    bytes.push(Number(rest));
+    return Uint8Array.from(bytes);
+}
+/** Values up to this size are copied byte by byte: a call of `copy` costs more. */
+const COPY_LOOP_BYTES_MAX = 24;
+/** Gathers records into batches. Bytes are copied once, from the input's chunk to the batch. */
+export class BatchEncoder {
+    #recordsMax;
+    #bytesMax;
+    #bytes;
+    #size = 0;
+    #count = 0;
+    /** A batch holds at most so much, except that a single larger record gets a batch of its own. */
+    constructor(limits) {
+        this.#recordsMax = limits.recordsMax;
+        this.#bytesMax = limits.bytesMax;
+        this.#bytes = new Uint8Array(limits.bytesMax);
+    }
+    get recordCount() {
+        return this.#count;
+    }
+    /**
+     * Adds a record with the value `source[start, end)`.
+     * @returns false when the batch must be taken first; nothing was added then.
+     */
+    add(frame, source, start, end) {
+        const recordBytes = encodedBytes(frame, end - start);
+        if (!this.#makeRoom(1 + varintSize(recordBytes) + recordBytes))
+            return false;
+        this.#size = writeRecord(this.#bytes, this.#size, recordBytes, frame, source, start, end);
+        this.#count += 1;
+        return true;
+    }
+    /**
+     * Adds a record that is encoded already, as it is.
+     * @returns false when the batch must be taken first; nothing was added then.
+     */
+    addEncoded(record) {
+        if (!this.#makeRoom(1 + varintSize(record.length) + record.length))
+            return false;
+        const bytes = this.#bytes;
+        bytes[this.#size] = /* PRODUCE_REQUEST_RECORDS_TAG */ 0x12;
+        const at = writeVarint(bytes, this.#size + 1, record.length);
+        bytes.set(record, at);
+        this.#size = at + record.length;
+        this.#count += 1;
+        return true;
+    }
+    /** Gives what was gathered and begins anew. The bytes are the caller's from now on. */
+    take() {
+        const batch = { bytes: this.#bytes.subarray(0, this.#size), recordCount: this.#count };
+        // A small batch is copied out, so that slow input does not allocate a whole buffer a line.
+        if (this.#size * 4 < this.#bytesMax)
+            batch.bytes = batch.bytes.slice();
+        else
+            this.#bytes = new Uint8Array(this.#bytesMax);
+        this.#size = 0;
+        this.#count = 0;
+        return batch;
+    }
+    /** @returns false when the batch must be taken first */
+    #makeRoom(fieldBytes) {
+        if (this.#count === this.#recordsMax)
+            return false;
+        if (this.#size + fieldBytes <= this.#bytes.length)
+            return true;
+        if (this.#count > 0)
+            return false;
+        this.#bytes = new Uint8Array(fieldBytes);
+        return true;
+    }
+}
+/** Writes a record with the value `source[start, end)` as a field of a batch. @returns the place after it */
+function writeRecord(bytes, place, recordBytes, { before, after }, source, start, end) {
+    bytes[place] = /* PRODUCE_REQUEST_RECORDS_TAG */ 0x12;
+    let at = writeVarint(bytes, place + 1, recordBytes);
+    if (before.length > 0) {
+        bytes.set(before, at);
+        at += before.length;
+    }
+    if (end > start) {
+        bytes[at] = /* RECORD_VALUE_TAG */ 0x12;
+        at = writeVarint(bytes, at + 1, end - start);
+        copy(source, start, end, bytes, at);
+        at += end - start;
+    }
+    if (after.length > 0)
+        bytes.set(after, at);
+    return at + after.length;
+}
+/** Bytes of a record with a value of `valueBytes`, as the server counts them before its envelope. */
+export function encodedBytes({ before, after }, valueBytes) {
+    const valueField = valueBytes === 0 ? 0 : 1 + varintSize(valueBytes) + valueBytes;
+    return before.length + valueField + after.length;
+}
+function copy(source, start, end, target, at) {
+    if (end - start > COPY_LOOP_BYTES_MAX) {
+        target.set(source.subarray(start, end), at);
+        return;
+    }
+    for (let index = start; index < end; index += 1)
+        target[at + index - start] = source[index] ?? 0;
+}
