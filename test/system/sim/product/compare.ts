@@ -61,7 +61,7 @@ export function findDifference(
   }
   const offsets = new Set(read.map(({ offset }) => offset));
   const missing = between(firstOffset, endOffset).filter(
-    (entry) => !offsets.has(entry.offset) && !(key !== undefined && topic.mayBeHidden(entry)),
+    (entry) => !offsets.has(entry.offset) && !((key ?? prefix) !== "" && topic.mayBeHidden(entry)),
   );
   const lost = missing.find((entry) => !topic.mayBeRemoved(entry, compactedTo));
   if (lost !== undefined) return `${describe(lost)} is missing`;

@@ -17,6 +17,8 @@ export interface Entry {
   /** The value, or the header {@link ID_HEADER} of a tombstone, or the name of the header that ends a stream. */
   readonly content: string;
   readonly isDeletion: boolean;
+  /** The tombstone is marked as erasing. The ledger checks that against its sender. */
+  readonly erases?: boolean;
   /** Consumer groups get the record as a copy, when it is due. */
   readonly isDelayed?: boolean;
   /** For the copy of a delayed record: the offset of that record. */
@@ -44,10 +46,14 @@ export interface Moment {
   readonly compactedTo: number;
   /** How many records at its end compaction must leave alone. Infinite while compaction is off. */
   readonly protectedCount: number;
-  /** The setting `erase-deleted-keys` is on. */
+  /** The setting `erase-deleted-keys` is `on` or `auto`. */
   readonly erasesKeys: boolean;
-  /** Each committed tombstone below this offset has erased the earlier records of its key. */
+  /** It is `on`. */
+  readonly erasesAll: boolean;
+  /** Each committed tombstone below this offset that is marked has erased the earlier records of its key. */
   readonly erasedTo: number;
+  /** Below this offset, so have the unmarked ones. */
+  readonly unmarkedTo: number;
 }
 
 const EMPTY: Moment = {
@@ -59,7 +65,9 @@ const EMPTY: Moment = {
   compactedTo: 0,
   protectedCount: Number.POSITIVE_INFINITY,
   erasesKeys: false,
+  erasesAll: false,
   erasedTo: 0,
+  unmarkedTo: 0,
 };
 
 /** What is fixed when a topic is created. */
@@ -100,12 +108,15 @@ export class TopicHistory {
   isCompacted = false;
   /** Its setting is on. A copy under another name has only the gaps of its source. */
   hasCompaction = false;
-  /** The setting `erase-deleted-keys` is on, or has been. */
+  /** The setting `erase-deleted-keys` is `on`, or `auto` after a deletion, or has been. */
   hasErasedKeys = false;
+  /** It is `on`, or has been. */
+  hasErasedAll = false;
   /** Compaction may have removed the tombstones below this offset while the topic did not erase keys. */
   plainlyCompactedTo = 0;
   /** For a restored topic: its archive may lack what the tombstones below this offset have erased in its source. */
   sourceErasedTo = 0;
+  sourceUnmarkedTo = 0;
   retentionMs = 0;
   /** It was created with Kafka's `LogAppendTime`. */
   showsAppendTime = false;
@@ -239,6 +250,7 @@ export class TopicHistory {
   inheritRemovals(source: TopicHistory, endOffset: number): void {
     this.isCompacted ||= source.isCompacted;
     this.sourceErasedTo = Math.min(source.erasedToMax, endOffset);
+    this.sourceUnmarkedTo = Math.min(source.unmarkedToMax, endOffset);
     this.plainlyCompactedTo = Math.max(
       this.plainlyCompactedTo,
       Math.min(source.plainlyCompactedTo, endOffset),
@@ -255,27 +267,37 @@ export class TopicHistory {
     return Math.max(this.now.erasedTo, this.sourceErasedTo);
   }
 
-  /** Whether a committed tombstone of its key follows the record below `endOffset`. A copy counts as its original. */
-  #isDeletedBelow({ offset, originalOffset = offset, key }: Entry, endOffset: number): boolean {
+  get unmarkedToMax(): number {
+    return Math.max(this.now.unmarkedTo, this.sourceUnmarkedTo);
+  }
+
+  /** Whether an erasing tombstone of its key follows the record below `endOffset`. A copy counts as its original. */
+  #isDeletedBelow(
+    { offset, originalOffset = offset, key }: Entry,
+    endOffset: number,
+    unmarkedTo: number,
+  ): boolean {
     return this.between(originalOffset + 1, endOffset).some(
-      (later) => later.isDeletion && later.key === key,
+      (later) => later.key === key && isErasing(later, unmarkedTo),
     );
   }
 
-  /** Whether an erasure up to `endOffset` must remove the record. */
-  mustBeErased(entry: Entry, endOffset: number): boolean {
+  /** Whether that erasure must remove the record. */
+  mustBeErased(entry: Entry, { erasedTo, unmarkedTo }: Erased): boolean {
     const after = Math.max(entry.originalOffset ?? entry.offset, this.plainlyCompactedTo - 1);
-    return this.#isDeletedBelow({ ...entry, originalOffset: after }, endOffset);
+    return this.#isDeletedBelow({ ...entry, originalOffset: after }, erasedTo, unmarkedTo);
   }
 
-  /** Whether a read of its key may skip the record, and the record may be canceled if it is delayed. */
+  /** Whether a read by key or prefix may skip the record, and the record may be canceled if it is delayed. */
   mayBeHidden(entry: Entry): boolean {
-    return this.hasErasedKeys && this.#isDeletedBelow(entry, this.now.logEndOffset);
+    const { logEndOffset } = this.now;
+    const unmarkedTo = this.hasErasedAll ? logEndOffset : 0;
+    return this.hasErasedKeys && this.#isDeletedBelow(entry, logEndOffset, unmarkedTo);
   }
 
   /** Whether an erasure may have removed the record when the topic ended at `endOffset`. */
   mayBeErased(entry: Entry, endOffset = this.erasedToMax): boolean {
-    return this.#isDeletedBelow(entry, Math.min(endOffset, this.erasedToMax));
+    return this.#isDeletedBelow(entry, Math.min(endOffset, this.erasedToMax), this.unmarkedToMax);
   }
 
   /** Whether compaction or an erasure may have removed the record when the topic ended at `endOffset`. */
@@ -289,6 +311,26 @@ export class TopicHistory {
   toString(): string {
     return `topic ${this.name} (id ${this.id})`;
   }
+}
+
+export type Erased = Pick<Moment, "erasedTo" | "unmarkedTo">;
+
+/** How far a topic is erased once all tombstones that its setting lets erase have done so. */
+export function dueErasure({
+  erasesKeys,
+  erasesAll,
+  nextOffset,
+  erasedTo,
+  unmarkedTo,
+}: Moment): Erased {
+  return {
+    erasedTo: erasesKeys ? nextOffset : erasedTo,
+    unmarkedTo: erasesAll ? nextOffset : unmarkedTo,
+  };
+}
+
+export function isErasing({ isDeletion, erases, offset }: Entry, unmarkedTo: number): boolean {
+  return isDeletion && (erases === true || offset < unmarkedTo);
 }
 
 export function describe({ offset, key, content, isDeletion }: Entry): string {
@@ -318,10 +360,11 @@ export function fromWire(
     key: text(record?.key),
     content: text(record?.value) || (label ?? ""),
     isDeletion: record?.deletion === true,
+    ...(record?.erases && { erases: true }),
     isDelayed: record?.headers.some(({ name }) => name === "proglog-not-before") === true,
   };
 }
 
-interface WireFields extends Pick<WireRecord, "key" | "value" | "deletion"> {
+interface WireFields extends Pick<WireRecord, "key" | "value" | "deletion" | "erases"> {
   readonly headers: readonly { readonly name: string; readonly value: Uint8Array }[];
 }

@@ -9,6 +9,8 @@ export interface Sent {
   readonly key: string;
   readonly isDeletion: boolean;
   readonly sentUs: number;
+  /** A Kafka producer has sent it. */
+  isFromKafka?: true;
   /** "unknown" until the actor knows better: the record may be appended once, or not at all. */
   outcome: "unknown" | "acknowledged" | "refused";
   /** Checks the record's condition at the place where it is appended. @returns how it is broken */
@@ -100,19 +102,24 @@ export class Ledger {
     this.#stored.set(entry.content, `at offset ${entry.offset} of ${topic}`);
   }
 
-  #problemOf(topic: TopicHistory, { content, key, isDeletion, offset }: Entry): string | undefined {
+  #problemOf(topic: TopicHistory, entry: Entry): string | undefined {
+    const { content, key, isDeletion, offset, erases = false, isDelayed } = entry;
     const sent = this.#sent.get(content);
     if (sent?.topic !== topic.whole.name || sent.key !== key || sent.isDeletion !== isDeletion) {
       return "which nobody has sent";
     }
     if (sent.outcome === "refused") return "which was refused";
+    if (erases && sent.isFromKafka) return "which erases although it is Kafka's null value";
+    const hasAlwaysErased = topic.moments.every(({ erasesKeys }) => erasesKeys);
+    const isOwnDeletion = isDeletion && !sent.isFromKafka && !isDelayed && !this.dueUs.has(content);
+    if (isOwnDeletion && hasAlwaysErased && !erases) return "which does not erase its key";
     // A retry may reach a later topic of the same name. It is a duplicate only if that topic has the record too.
     const earlier = topic.entries.all.find(
-      (entry) => entry.content === content && entry.offset !== offset,
+      (one) => one.content === content && one.offset !== offset,
     );
     if (earlier !== undefined) return `which it already has at offset ${earlier.offset}`;
     const other = topic.siblings.find(
-      (one) => one !== topic && one.entries.all.some((entry) => entry.content === content),
+      (one) => one !== topic && one.entries.all.some((old) => old.content === content),
     );
     if (other !== undefined) return `which ${other} has too`;
     return sent.condition?.(topic, offset);

@@ -83,7 +83,7 @@ function compare(
   { untilUs, keepsRecords, saved: all, cutUs }: RestoreRequest,
   source: TopicHistory,
 ): RestoreVerdict {
-  const { firstOffset, nextOffset, groups, erasedTo } = restored.now;
+  const { firstOffset, nextOffset, groups } = restored.now;
   // A cut takes precedence over later backups.
   const heldUs = (cutUs ?? Number.POSITIVE_INFINITY) - HOLD_US_MAX;
   const saved = all.filter(({ topic, byUs }) => topic === source && byUs <= heldUs);
@@ -135,9 +135,12 @@ function compare(
     if (firstOffset < firstMin || firstOffset > then.firstOffset) {
       return `it begins at offset ${firstOffset}, expected ${firstMin} to ${then.firstOffset}`;
     }
-    const erasedMin = Math.min(earliest?.erasedTo ?? 0, nextOffset);
+    const erasedMin = {
+      erasedTo: Math.min(earliest?.erasedTo ?? 0, nextOffset),
+      unmarkedTo: Math.min(earliest?.unmarkedTo ?? 0, nextOffset),
+    };
     const returned = records.find(
-      (one) => expected.mustBeErased(one, erasedMin) && !expected.mustBeErased(one, erasedTo),
+      (one) => expected.mustBeErased(one, erasedMin) && !expected.mustBeErased(one, restored.now),
     );
     if (returned !== undefined) return `it brings back the erased ${describe(returned)}`;
     const isCopy = restored.whole.name !== source.whole.name;

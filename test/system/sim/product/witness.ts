@@ -7,10 +7,12 @@ import { TRANSACTIONS_TOPIC_NAME } from "../../../../src/topics/definitions/name
 import { findCopy } from "../../../../src/topics/delays/copies.ts";
 import { oldestOpenOf } from "../../../../src/topics/groups/lag.ts";
 import { partitionOf } from "../../../../src/topics/records/partitioning.ts";
+import { erasesKeys } from "../../../../src/topics/state/erasure-point.ts";
 import type { PartitionState } from "../../../../src/topics/state/partition-state.ts";
 import { firstOffsetOf } from "./boundaries/start.ts";
 import type { Cluster } from "./cluster.ts";
 import { describe, type Entry, fromWire, type Moment, TopicHistory } from "./history.ts";
+import { erasureOf } from "./keys/applied-erasure.ts";
 
 /** Topics with this prefix are too large for a history. Their actors check them. */
 export const UNWATCHED_PREFIX = "bulk-";
@@ -111,6 +113,7 @@ export class Witness {
       return;
     }
     const moment = momentOf(machine, this.#cluster.clock.wallUs());
+    const isAtWork = erasesKeys(state);
     const isRestored = state.restore !== undefined && !topic.isRestored;
     const hidden = hiddenOf(state, topic.now.nextOffset);
     const written: Entry[] = [];
@@ -148,8 +151,9 @@ export class Witness {
     watched.index = index;
     topic.hasCompaction ||= effectiveSettings.compaction !== 0;
     topic.isCompacted ||= topic.hasCompaction;
-    topic.hasErasedKeys ||= moment.erasesKeys;
-    if (!moment.erasesKeys)
+    topic.hasErasedKeys ||= isAtWork;
+    topic.hasErasedAll ||= moment.erasesAll;
+    if (!isAtWork)
       topic.plainlyCompactedTo = Math.max(topic.plainlyCompactedTo, moment.compactedTo);
     topic.retentionMs = effectiveSettings.retentionAgeMs;
     topic.showsAppendTime = effectiveSettings["message.timestamp.type"] === "LogAppendTime";
@@ -173,6 +177,8 @@ export class Witness {
       if (firstOffset < topic.now.firstOffset || nextOffset < topic.now.nextOffset)
         this.#report(`The offsets of ${topic} went back, to ${firstOffset} and ${nextOffset}`);
       if (moment.erasedTo !== topic.now.erasedTo) this.#checkErasure(topic, moment);
+      if (moment.unmarkedTo !== topic.now.unmarkedTo && !topic.hasErasedAll)
+        this.#report(`${topic} lets unmarked tombstones erase without the setting`);
       if (firstOffset > topic.now.firstOffset) this.onTrimmed(topic, moment);
       topic.moments.push(moment);
       for (const entry of records) this.onAppended(topic, entry);
@@ -266,7 +272,6 @@ function momentOf({ state, effectiveSettings }: LocalReplica["machine"], timeUs:
     groups,
     compactedTo: state.compaction.endOffset,
     protectedCount: compaction === 0 ? Number.POSITIVE_INFINITY : conflictWindowRecords,
-    erasesKeys: effectiveSettings.eraseDeletedKeys === 1,
-    erasedTo: state.keyErasure.endOffset,
+    ...erasureOf(state),
   };
 }

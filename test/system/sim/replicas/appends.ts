@@ -6,14 +6,15 @@ import type { Turn } from "./turn.ts";
 /** Appends a batch with any combination of features that the product allows. */
 export function append(turn: Turn): Promise<unknown> {
   const { draw, state } = turn;
-  if (turn.uses("stored batch")) return produce(turn, { records: storedRecords(turn) });
+  if (turn.uses("stored batch"))
+    return produce(turn, { records: storedRecords(turn), isFromKafka: true });
   const records = drawRecords(turn);
   if (turn.uses("Kafka producer")) {
     const kafkaProducer = {
       ...nextBatchOf(turn, turn.name("kafka"), records.count),
       mayResume: true,
     };
-    return produce(turn, { records, kafkaProducer });
+    return produce(turn, { records, kafkaProducer, isFromKafka: true });
   }
   const isFenced = turn.uses("fencing");
   return produce(turn, {

@@ -1,5 +1,6 @@
 /* One generator for each kind of replicated command. A new kind does not compile until it has one. */
 import { AbortSource } from "../../../../src/base/abortable.ts";
+import { ERASE_AUTO, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
 import { nextEnd } from "../../../../src/topics/cleanup/compactor.ts";
 import { ORDER_TOTAL } from "../../../../src/topics/definitions/settings.ts";
 import { nextErasedEnd } from "../../../../src/topics/erasure/aborted-eraser.ts";
@@ -9,6 +10,7 @@ import {
   OUTCOME_RENEWED,
 } from "../../../../src/topics/groups/commands.ts";
 import type { PartitionCommand, ProposedCommand } from "../../../../src/topics/state/commands.ts";
+import { erasesKeys } from "../../../../src/topics/state/erasure-point.ts";
 import type { TransactionCommand } from "../../../../src/topics/transactions/commands.ts";
 import { append, appendDelayed, openProducer } from "./appends.ts";
 import { drawGroupSettings, drawTopicChanges } from "./settings.ts";
@@ -45,14 +47,18 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   settings: [
     2,
     ({ draw, leader }) =>
-      leader.handle.update(drawTopicChanges(draw), draw.some(["segment.ms"] as const, 0.2)),
+      leader.handle.update(
+        drawTopicChanges(draw, leader.node.work.hasLevel),
+        draw.some(["segment.ms"] as const, 0.2),
+      ),
   ],
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],
   compact: [8, compact],
   sizes: [1, async ({ leader }) => leader.handle.recordSizes(await leader.machine.sizes.measure())],
   "index-keys": [0.3, ({ leader }) => leader.handle.indexKeys()],
-  "erase-keys": [4, eraseKeys],
+  "erase-keys": [4, (turn) => eraseKeys(turn, ERASE_ON)],
+  "erase-marked-keys": [4, (turn) => eraseKeys(turn, ERASE_AUTO)],
   archived: [
     1,
     (turn) => turn.propose({ kind: "archived", generation: 1, endOffset: turn.offset() }),
@@ -267,10 +273,13 @@ export async function compact({ leader: { machine, handle }, state }: Turn): Pro
 }
 
 /** As the leader plans it, but without waiting for a tombstone to age. An archive that lags may hold it at any offset. */
-export function eraseKeys(turn: Turn): Promise<void> | undefined {
+export function eraseKeys(
+  turn: Turn,
+  mode = turn.state.settings.eraseDeletedKeys,
+): Promise<void> | undefined {
   const { draw, leader, state } = turn;
   // The setting exists only at the feature level of the command.
-  if (state.settings.eraseDeletedKeys !== 1) return undefined;
+  if (state.settings.eraseDeletedKeys !== mode || !erasesKeys(state)) return undefined;
   if (leader.machine.copies.holdsPlans || state.isRestoring) return undefined;
   return leader.handle.eraseKeys(draw.chance(0.7) ? state.stableOffset : turn.offset());
 }

@@ -1,8 +1,10 @@
 import { bytesEqual, type RecordSpans } from "../../../../src/base/bytes.ts";
 import { convertStored } from "../../../../src/storage/batches/batch-frame.ts";
 import { findCopy, isCopy } from "../../../../src/topics/delays/copies.ts";
+import { isMarkedTombstone } from "../../../../src/topics/records/erasing-mark.ts";
 import { findKey } from "../../../../src/topics/records/key-hash.ts";
 import type { DecodedEntry } from "../../../../src/topics/state/commands.ts";
+import { erasesKeys, NO_KEY_ERASURE } from "../../../../src/topics/state/erasure-point.ts";
 import { NOT_COMPACTED } from "../../../../src/topics/state/partition-data.ts";
 import type {
   CommandOutcome,
@@ -16,6 +18,8 @@ export interface KnownRecord {
   readonly body: Uint8Array;
   readonly key: string | undefined;
   readonly isTombstone: boolean;
+  /** It is a tombstone with the field `erases`. */
+  readonly isMarked: boolean;
   /** It is the copy of a delayed record, or changes one. */
   readonly isCopy: boolean;
   fate: "open" | "committed" | "aborted";
@@ -28,7 +32,7 @@ export class History {
   #compaction = NOT_COMPACTED;
   #erasedEnd = 0;
   #hasErasedKeys = false;
-  #keysErasedEnd = 0;
+  #keyErasure = NO_KEY_ERASURE;
   /** The last erasure of copies, and the compaction that had been decided before it. */
   #erasure = { id: 0, compaction: NOT_COMPACTED };
   readonly #records = new Map<number, KnownRecord>();
@@ -66,19 +70,24 @@ export class History {
     this.#follow(state);
   }
 
-  /** Whether a committed tombstone of the record's key lies between the record and `before`. */
-  isDeleted({ offset, key }: Pick<KnownRecord, "offset" | "key">, before: number): boolean {
+  /** Whether a committed tombstone of the record's key lies between the record and `before`. From `markedFrom` on, it must be marked. */
+  isDeleted(
+    { offset, key }: Pick<KnownRecord, "offset" | "key">,
+    before: number,
+    markedFrom = before,
+  ): boolean {
     const deletes = (later: KnownRecord) =>
       later.isTombstone &&
+      (later.isMarked || later.offset < markedFrom) &&
       later.fate === "committed" &&
       later.offset > offset &&
       later.offset < before;
     return key !== undefined && (this.#byKey.get(key) ?? []).some(deletes);
   }
 
-  /** Whether an erasure of deleted keys up to `endOffset` removes the record, or the delayed record whose copy it is. */
-  isErased(record: KnownRecord, endOffset = this.#keysErasedEnd): boolean {
-    return this.isDeleted(originalOf(record), endOffset);
+  /** Whether an erasure of deleted keys removes the record, or the delayed record whose copy it is. */
+  isErased(record: KnownRecord, { endOffset, markedFrom } = this.#keyErasure): boolean {
+    return this.isDeleted(originalOf(record), endOffset, markedFrom);
   }
 
   /** Whether a compaction or an erasure that has been decided removes the record. */
@@ -149,6 +158,7 @@ export class History {
       body,
       key,
       isTombstone: hasKey && found.isDeletion,
+      isMarked: isMarkedTombstone(body),
       isCopy: isCopy(body),
       fate: transaction ? "open" : "committed",
     };
@@ -161,14 +171,15 @@ export class History {
     compaction,
     erasure: { id },
     keyErasure,
+    deletionsEnd,
     settings,
     transactions,
   }: PartitionState): void {
-    this.#hasErasedKeys ||= settings.eraseDeletedKeys === 1 || keyErasure.endOffset > 0;
+    this.#hasErasedKeys ||= erasesKeys({ settings, deletionsEnd }) || keyErasure.endOffset > 0;
     this.#compaction = compaction;
     if (id !== this.#erasure.id) this.#erasure = { id, compaction };
     this.#erasedEnd = transactions.erasedEnd;
-    this.#keysErasedEnd = keyErasure.endOffset;
+    this.#keyErasure = keyErasure;
     for (const { record, key } of this.#open) {
       if (transactions.aborted.has(record.offset)) record.fate = "aborted";
       else if (!transactions.isOpen(key)) record.fate = "committed";

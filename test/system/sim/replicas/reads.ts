@@ -1,9 +1,11 @@
+import { ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
 import { toOffset } from "../../../../src/base/units.ts";
 import type { LocalReplica } from "../../../../src/cluster/replicas/reconciler.ts";
 import { decodeBatchFrame } from "../../../../src/storage/batches/batch-frame.ts";
 import { hasBatch, hasRecord } from "../../../../src/storage/frame.ts";
 import { expandRuns } from "../../../../src/storage/peer-frames.ts";
 import type { KeyedRecords, RecordRun } from "../../../../src/topics/records/reads.ts";
+import type { KeyErasure } from "../../../../src/topics/state/erasure-point.ts";
 import { recordsOf } from "../../../support/topic-reads.ts";
 import type { Draw } from "../draw.ts";
 import type { Cluster, PlacedReplica } from "./cluster.ts";
@@ -22,7 +24,7 @@ interface Expectation {
   readonly shows: Shows;
   readonly allows?: Shows;
   /** The replica had applied the erasure of deleted keys up to this offset before the read. */
-  readonly erasedEnd: number;
+  readonly keyErasure: KeyErasure;
 }
 
 /** Reads from replicas in all ways, and compares what they serve with the history. */
@@ -43,7 +45,6 @@ export class Reads {
     const draw = this.#draw;
     const { handle, machine } = replica;
     const { startOffset, stableOffset, nextOffset, keyErasure, settings } = machine.state;
-    const erasedEnd = keyErasure.endOffset;
     const from = draw.chance(0.5)
       ? draw.integer(startOffset, nextOffset)
       : Math.max(startOffset, nextOffset - draw.scaled(1, 30));
@@ -56,7 +57,7 @@ export class Reads {
       record.key?.startsWith(prefix) === true && isVisible(record);
     const check = (what: string, run: RecordRun | undefined, shows: Shows, allows = shows) => {
       if (run)
-        this.#check(replica, what, run, [from, run.resumeOffset], { shows, allows, erasedEnd });
+        this.#check(replica, what, run, [from, run.resumeOffset], { shows, allows, keyErasure });
       run?.giveBack?.();
     };
     const readBothWays = (
@@ -69,18 +70,24 @@ export class Reads {
       async () => {
         const before = Math.min(from, stableOffset);
         const run = await select().readBack(before, limits);
-        const expected = { shows, allows, erasedEnd };
+        const expected = { shows, allows, keyErasure };
         this.#check(replica, `A backward read ${what}`, run, [run.resumeOffset, before], expected);
       },
     ];
     // The history of a key begins with its last tombstone. The replica may apply another one, or other settings, meanwhile.
-    const hidesDeleted = settings.eraseDeletedKeys === 1;
+    const { eraseDeletedKeys: mode = ERASE_OFF } = settings;
     const isSettled = () => machine.state.settings === settings;
-    const isInHistory: Shows = (record) =>
-      hasKey(record) &&
-      ((!hidesDeleted && isSettled()) || !history.isDeleted(record, machine.state.nextOffset));
-    const mayBeInHistory: Shows = (record) =>
-      hasKey(record) && !(hidesDeleted && isSettled() && history.isDeleted(record, stableOffset));
+    const isHidden = (record: KnownRecord, before: number) =>
+      mode !== ERASE_OFF && history.isDeleted(record, before, mode === ERASE_ON ? before : 0);
+    const inHistory = (has: Shows): [shows: Shows, allows: Shows] => [
+      (record) => {
+        const end = machine.state.nextOffset;
+        return (
+          has(record) && !(isSettled() ? isHidden(record, end) : history.isDeleted(record, end))
+        );
+      },
+      (record) => has(record) && !(isSettled() && isHidden(record, stableOffset)),
+    ];
     const ofHistory = () => handle.select({ key: Buffer.from(key) });
     const ofPrefix = () => handle.select({ key: Buffer.from(prefix), isPrefix: true });
     const reads = [
@@ -95,15 +102,15 @@ export class Reads {
         check("An uncommitted read", run, (record) => !record.isCopy);
       },
       ...readBothWays("by key", () => handle.ofKey(Buffer.from(key)), hasKey),
-      ...readBothWays("of a key's history", ofHistory, isInHistory, mayBeInHistory),
-      ...readBothWays("by prefix", ofPrefix, hasPrefix),
+      ...readBothWays("of a key's history", ofHistory, ...inHistory(hasKey)),
+      ...readBothWays("by prefix", ofPrefix, ...inHistory(hasPrefix)),
       async () => {
         const read = await handle.readBatches(from, { ...limits, decompresses: true });
         for (const batch of read.frames.map((frame) => decodeBatchFrame(frame))) {
           const run = { ...batch, resumeOffset: batch.endOffset };
           this.#check(replica, "A batch", run, [batch.firstOffset, batch.endOffset], {
             shows: isVisible,
-            erasedEnd,
+            keyErasure,
           });
         }
       },
@@ -154,7 +161,7 @@ export class Reads {
     const { state, uncommitted } = replica.machine;
     const offsets: number[] = [];
     for (let from = state.startOffset; from < state.nextOffset; ) {
-      const expected = { shows: () => true, erasedEnd: state.keyErasure.endOffset };
+      const expected = { shows: () => true, keyErasure: state.keyErasure };
       const run = await uncommitted.readRun(toOffset(from), { recordsMax: 500, bytesMax: 2 ** 20 });
       this.#check(replica, "The last read", run, [from, run.resumeOffset], expected);
       offsets.push(...run.offsets.subarray(0, run.count));
@@ -202,7 +209,7 @@ export class Reads {
     what: string,
     run: RecordRun,
     [first, end]: readonly [number, number],
-    { shows, allows = shows, erasedEnd }: Expectation,
+    { shows, allows = shows, keyErasure }: Expectation,
   ): void {
     if (this.#cluster.wrong.isSuspect(replica)) return;
     const history = this.#witness.historyOf(replica);
@@ -217,7 +224,7 @@ export class Reads {
       if (!known || !history.has(offset, appendTimeUs, body)) report(`has a wrong ${offset}`);
       else if (!allows(known))
         report(`has ${offset}, which is hidden (${history.describeDeletion(known)})`);
-      else if (history.isErased(known, erasedEnd))
+      else if (history.isErased(known, keyErasure))
         report(`has ${offset}, which is erased (${history.describeDeletion(known)})`);
     }
     for (let offset = first; offset < end; offset += 1) {

@@ -55,8 +55,7 @@ export async function runReplicas(
   const { clock, violations, counts } = cluster;
   await witness.during(async () => {
     let isDone = false;
-    // The few runs with a release must reach all commands of a restore.
-    void runPhases(cluster, witness, draw, release === undefined ? 0.25 : 0.75)
+    void runPhases(cluster, witness, draw, release === undefined)
       .catch((error) => violations.report(error instanceof Error ? `${error.stack}` : `${error}`))
       .then(() => {
         isDone = true;
@@ -72,13 +71,15 @@ export async function runReplicas(
   return { violations: violations.found, counts, digest: witness.digest.toString(16) };
 }
 
-/** @param restoredPart the part of the runs that restore the topic */
+/** @param isCurrent the cluster gets the newest feature level */
 async function runPhases(
   cluster: Cluster,
   witness: Witness,
   draw: Draw,
-  restoredPart: number,
+  isCurrent: boolean,
 ): Promise<void> {
+  // The few runs with a release must reach all commands of a restore.
+  const restoredPart = isCurrent ? 0.25 : 0.75;
   const reads = new Reads(cluster, witness, draw.fork());
   const workload = new Workload(cluster, reads, draw.fork());
   const faults = new Faults(cluster, workload, draw.fork());
@@ -87,7 +88,7 @@ async function runPhases(
     reads.checkWindow(replica);
     faults.evictKeys(replica.machine);
   };
-  await form(cluster, draw.fork());
+  await form(cluster, draw.fork(), isCurrent);
   const working = workload.run();
   const restore = async (own: Draw) => {
     await cluster.wait(own.integer(500, 3_000));
@@ -122,10 +123,10 @@ async function keepRunning(cluster: Cluster, work: Promise<void> | false): Promi
   });
 }
 
-async function form(cluster: Cluster, draw: Draw): Promise<void> {
+async function form(cluster: Cluster, draw: Draw, isCurrent: boolean): Promise<void> {
   const { servers, topic } = cluster;
   const settings = {
-    ...drawTopicSettings(draw),
+    ...drawTopicSettings(draw, () => isCurrent),
     replicationFactor: draw.integer(3, servers.length),
   };
   for (const server of servers) server.start();

@@ -1,8 +1,9 @@
+import { protoSnakeCase } from "@bufbuild/protobuf/reflect";
 import { KeyIndexMode } from "../../../../../src/gen/proglog/v1/topic_service_pb.ts";
 import { isRunning } from "../../../../../src/testing/sim-machine.ts";
 import type { Feature } from "../actor-context.ts";
 import { ARCHIVE_INTERVAL_MS } from "../cluster.ts";
-import { ID_HEADER, type TopicHistory } from "../history.ts";
+import { dueErasure, ID_HEADER, type TopicHistory } from "../history.ts";
 import { KafkaClient } from "../kafka/client.ts";
 import { TransactionalProducer } from "../kafka/transactional-producer.ts";
 import { DELETED_DELAY, GROUP_GAP, KAFKA_GAP } from "../keys/counts.ts";
@@ -29,7 +30,8 @@ export const KEY_STREAMS: Feature = {
     const reader = new KeyReader(world, host);
 
     const drawSettings = () => ({
-      eraseDeletedKeys: world.chance(0.75),
+      // Undefined selects `auto`.
+      eraseDeletedKeys: world.chance(0.4) ? undefined : world.chance(0.7),
       prefixDelimiter: world.pick(["", "/", ...DELIMITERS]),
       keyIndex: world.pick([KeyIndexMode.AUTO, KeyIndexMode.ON, KeyIndexMode.OFF]),
     });
@@ -42,10 +44,11 @@ export const KEY_STREAMS: Feature = {
     };
 
     const update = async ({ whole }: TopicHistory) => {
-      const settings = Object.fromEntries([world.pick(Object.entries(drawSettings()))]);
-      world.trace(`update ${whole.name} with ${JSON.stringify(settings)}`);
+      const [name, value] = world.pick(Object.entries(drawSettings()));
+      const [settings, updateMask] = [{ [name]: value }, { paths: [protoSnakeCase(name)] }];
+      world.trace(`update ${whole.name} with ${name} ${JSON.stringify(value)}`);
       const { failure } = await world.attempt(() =>
-        topics.updateTopic({ topic: whole.name, settings }),
+        topics.updateTopic({ topic: whole.name, settings, updateMask }),
       );
       if (failure === undefined) world.count("keys: settings changed");
     };
@@ -71,20 +74,20 @@ export const KEY_STREAMS: Feature = {
       return await reader.readKey(topic, key);
     };
 
-    let abortCount = 0;
-    /** Aborts a tombstone of a key that has a recent record, and reads that key. */
-    const abortDeletion = async (topic: TopicHistory) => {
+    let nullCount = 0;
+    /** Commits or aborts a Kafka producer's null value for a key that has a recent record, and reads that key. */
+    const sendNull = async (topic: TopicHistory) => {
       const { name } = topic.whole;
       const last = topic.entries.all.findLast(({ key }) => NESTED_KEYS.includes(key));
       if (last === undefined || !topic.now.erasesKeys || !RECORD_TOPICS.includes(name)) return;
       const client = new KafkaClient(world, host, world.applicationToken, STANDING_TOPICS);
       await client.refresh();
-      abortCount += 1;
-      const options = { name: `deleter-${abortCount}`, timeoutMs: 3_000, version: 2 } as const;
+      nullCount += 1;
+      const options = { name: `deleter-${nullCount}`, timeoutMs: 3_000, version: 2 } as const;
       const producer = new TransactionalProducer(client, options);
       if (await producer.begin()) {
         await producer.send(topic, [world.ledger.add(name, last.key, true)]);
-        await producer.end(false);
+        await producer.end(world.chance(0.4));
         await reader.readKey(topic, last.key);
       }
       client.close();
@@ -93,7 +96,7 @@ export const KEY_STREAMS: Feature = {
     return {
       async run() {
         await Promise.all([
-          world.repeat(1_000, 4_000, withTopic(abortDeletion)),
+          world.repeat(1_000, 4_000, withTopic(sendNull)),
           world.repeat(
             100,
             1_000,
@@ -137,9 +140,9 @@ export const KEY_STREAMS: Feature = {
         }
         const waitForErasure = async (topic: TopicHistory) => {
           await world.insist(`delete a key of ${topic}`, () => writeAndDelete(topic));
-          const { erasesKeys, erasedTo, nextOffset } = topic.now;
+          const [{ erasedTo }, due] = [topic.now, dueErasure(topic.now)];
           await world.sleep(LAG_MS);
-          await checkFiles(world, topic, erasesKeys ? nextOffset : erasedTo);
+          await checkFiles(world, topic, due);
           if (topic.partition !== undefined && topic.now.erasedTo > erasedTo)
             world.count("keys: partition erased");
         };

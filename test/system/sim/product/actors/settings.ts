@@ -12,7 +12,14 @@ import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS, type Host } from "../cluster.ts";
 import { proglog } from "../command-line.ts";
 import { Entries } from "../entries.ts";
-import { describe, type Entry, fromWire, type Moment, type TopicHistory } from "../history.ts";
+import {
+  describe,
+  dueErasure,
+  type Entry,
+  fromWire,
+  type Moment,
+  type TopicHistory,
+} from "../history.ts";
 import { checkFiles, FILES_CHECKED } from "../keys/files.ts";
 import { NESTED_KEYS } from "../keys/names.ts";
 import { KeyReader } from "../keys/reader.ts";
@@ -299,12 +306,10 @@ class SettingsActor implements Actor {
 
   /** No reader gets an erased record, and no file has one. With a short lag, every tombstone has erased its key. */
   async #checkErased(topic: TopicHistory, read: readonly Entry[]): Promise<void> {
-    const { eraseDeletedKeys, compactionMaxLagMs } = this.#settings;
-    const isDue = eraseDeletedKeys === 1 && compactionMaxLagMs > 0;
-    const endOffset = isDue ? topic.now.nextOffset : topic.now.erasedTo;
-    const kept = read.find((one) => topic.mustBeErased(one, endOffset));
+    const erased = this.#settings.compactionMaxLagMs > 0 ? dueErasure(topic.now) : topic.now;
+    const kept = read.find((one) => topic.mustBeErased(one, erased));
     if (kept !== undefined) this.#world.report(`${topic} has not erased ${describe(kept)}`);
-    await checkFiles(this.#world, topic, endOffset);
+    await checkFiles(this.#world, topic, erased);
   }
 
   /** Reads a partition from its leader, and checks that nothing is missing. */

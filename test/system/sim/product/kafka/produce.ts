@@ -61,7 +61,9 @@ export async function produceOnce(
   return code === "REQUEST_TIMED_OUT" ? "unknown" : code;
 }
 
-function toRecord({ id, key, isDeletion, sentUs }: Sent) {
+function toRecord(sent: Sent) {
+  const { id, key, isDeletion, sentUs } = sent;
+  sent.isFromKafka = true;
   const fields = { key: key === "" ? null : key, timeMs: Math.floor(sentUs / 1_000) };
   if (!isDeletion) return { ...fields, value: id, headers: paddingOf(id) };
   return { ...fields, value: null, headers: [[ID_HEADER, id] as const, ...paddingOf(id)] };

@@ -1,7 +1,8 @@
 import type { ActorContext } from "../actor-context.ts";
-import { describe, type Entry, type Moment, type TopicHistory } from "../history.ts";
+import { describe, type Entry, type Erased, isErasing, type TopicHistory } from "../history.ts";
+import { erasureOf } from "./applied-erasure.ts";
 
-type Applied = Pick<Moment, "erasedTo" | "erasesKeys">;
+type Applied = ReturnType<typeof erasureOf>;
 
 /** What a read that begins now must respect of a topic's erasure, whichever replica serves it. */
 export class ErasureFloor {
@@ -11,21 +12,18 @@ export class ErasureFloor {
   readonly #isLinearizable: boolean;
   readonly #replicas: readonly unknown[];
   readonly #applied: readonly Applied[];
+  readonly #tombstones: readonly Entry[];
 
   constructor(world: ActorContext, topic: TopicHistory, isLinearizable = false) {
     this.#world = world;
     this.#topic = topic;
     this.#sinceUs = world.nowUs;
     this.#isLinearizable = isLinearizable;
+    this.#tombstones = topic.entries.all.filter(({ isDeletion }) => isDeletion);
     const replicas = this.#currentReplicas();
     this.#replicas = replicas;
     const states = replicas.flatMap((one) => one?.machine.state ?? []);
-    this.#applied = isLinearizable
-      ? [topic.now]
-      : states.map(({ keyErasure, settings }) => ({
-          erasedTo: keyErasure.endOffset,
-          erasesKeys: settings.eraseDeletedKeys === 1,
-        }));
+    this.#applied = isLinearizable ? [topic.now] : states.map(erasureOf);
   }
 
   #currentReplicas() {
@@ -41,17 +39,39 @@ export class ErasureFloor {
     );
   }
 
-  /** Whether the setting has been on during the whole read. */
-  get erasesKeys(): boolean {
+  /** Whether a setting has applied during the whole read. */
+  #always(setting: "erasesKeys" | "erasesAll"): boolean {
     const during = this.#topic.moments.filter(({ timeUs }) => timeUs >= this.#sinceUs);
     const all = [...this.#applied, this.#topic.before(this.#sinceUs), ...during];
-    return this.#isKnown && all.every(({ erasesKeys }) => erasesKeys);
+    return this.#isKnown && all.every((one) => one[setting]);
+  }
+
+  /** The last tombstone of a key that was committed before the read, and that hides the earlier records of its key. */
+  lastHiding(key: string): Entry | undefined {
+    if (!this.#always("erasesKeys")) return undefined;
+    const unmarkedTo = this.#always("erasesAll") ? Number.POSITIVE_INFINITY : 0;
+    const from = Math.max(this.#topic.now.firstOffset, this.#topic.plainlyCompactedTo);
+    return this.#tombstones.findLast(
+      (one) => one.key === key && one.offset >= from && isErasing(one, unmarkedTo),
+    );
+  }
+
+  /** Describes a record of a read by key or prefix whose key had been deleted before the read. */
+  findDeleted(read: readonly Entry[]): string | undefined {
+    for (const entry of read) {
+      const tombstone = this.lastHiding(entry.key);
+      if (tombstone !== undefined && entry.offset < tombstone.offset)
+        return `it has ${describe(entry)}, which is before the ${describe(tombstone)}`;
+    }
+    return undefined;
   }
 
   /** Describes a record of the result that had been erased before the read. */
   findReturned(read: readonly Entry[]): string | undefined {
-    const erasedTo = this.#isKnown ? Math.min(...this.#applied.map((one) => one.erasedTo)) : 0;
-    const returned = read.find((one) => this.#topic.mustBeErased(one, erasedTo));
+    const least = (name: keyof Erased) =>
+      this.#isKnown ? Math.min(...this.#applied.map((one) => one[name])) : 0;
+    const erased = { erasedTo: least("erasedTo"), unmarkedTo: least("unmarkedTo") };
+    const returned = read.find((one) => this.#topic.mustBeErased(one, erased));
     return returned && `returns the erased ${describe(returned)}`;
   }
 }

@@ -1,20 +1,29 @@
 /* Checks of single replicas. No call of the API shows what their files have, and a linearizable read reaches only one. */
+
 import type { LocalReplica } from "../../../../../src/cluster/replicas/reconciler.ts";
 import { topicDir } from "../../../../../src/storage/layout.ts";
 import type { PartitionReader } from "../../../../../src/topics/reading/reader.ts";
 import type { ActorContext } from "../actor-context.ts";
-import { describe, type Entry, RECORD_IDS, type TopicHistory } from "../history.ts";
+import {
+  describe,
+  type Entry,
+  type Erased,
+  isErasing,
+  RECORD_IDS,
+  type TopicHistory,
+} from "../history.ts";
+import { erasureOf } from "./applied-erasure.ts";
 
 export const FILES_CHECKED = "keys: erased record missing from a replica's files";
 export const FILTER_CHECKED = "keys: erased record hidden although a replica's files have it";
 
 const LIMITS = { recordsMax: 10_000, bytesMax: 2 ** 24 };
 
-/** The records, and the copies of delayed ones, that the tombstones below `endOffset` erase. A trimmed tombstone erases nothing. */
-function erasedOf(topic: TopicHistory, endOffset: number): Entry[] {
+/** The records, and the copies of delayed ones, that an erasure removes. A trimmed tombstone erases nothing. */
+function erasedOf(topic: TopicHistory, { erasedTo, unmarkedTo }: Erased): Entry[] {
   const tombstones = topic
-    .between(Math.max(topic.now.firstOffset, topic.plainlyCompactedTo), endOffset)
-    .filter((one) => one.isDeletion);
+    .between(Math.max(topic.now.firstOffset, topic.plainlyCompactedTo), erasedTo)
+    .filter((one) => isErasing(one, unmarkedTo));
   const lastOffsets = new Map(tombstones.map(({ key, offset }) => [key, offset]));
   return [...topic.entries.all, ...topic.copies.all].filter(
     ({ key, offset, originalOffset = offset }) => originalOffset < (lastOffsets.get(key) ?? 0),
@@ -31,14 +40,14 @@ async function offsetsOf({ machine: { state } }: LocalReplica, reader: Partition
   return offsets;
 }
 
-/** No replica's files have what the tombstones below `endOffset` erase. Call it only without faults. */
+/** No replica's files have what that erasure removes. Call it only without faults. */
 export async function checkFiles(
   world: ActorContext,
   topic: TopicHistory,
-  endOffset: number,
+  erasure: Erased,
 ): Promise<void> {
   const { cluster } = world;
-  const erased = erasedOf(topic, endOffset);
+  const erased = erasedOf(topic, erasure);
   for (const machine of erased.length > 0 ? cluster.machines : []) {
     const replica = cluster.nodeOf(machine)?.work.replicas.get(topic.id);
     if (replica === undefined) continue;
@@ -66,7 +75,7 @@ export async function checkReplicas(world: ActorContext, topic: TopicHistory): P
     const replica = cluster.nodeOf(machine)?.work.replicas.get(topic.id);
     if (replica === undefined || replica.machine.state.isRestoring) continue;
     const { state, uncommitted, unfiltered } = replica.machine;
-    const erased = erasedOf(topic, state.keyErasure.endOffset);
+    const erased = erasedOf(topic, erasureOf(state));
     if (erased.length === 0) continue;
     const reading = Promise.all([offsetsOf(replica, uncommitted), offsetsOf(replica, unfiltered)]);
     // The replica may be closed or crash meanwhile. The readers of the API report any other failure.

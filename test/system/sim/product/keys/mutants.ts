@@ -30,7 +30,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
       ),
   },
   "a read by key begins before the tombstone": {
-    violation: /begins with .+ before the tombstone/,
+    violation: /which is before the tombstone/,
     // Only that read limits its wait for the index.
     introduce: (mock) =>
       mock.method(

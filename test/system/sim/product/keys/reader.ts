@@ -17,6 +17,7 @@ import { pickPrefix } from "./names.ts";
 export const READER_COUNTS = [
   ...["prefix read forwards", "prefix read backwards", "prefix read across erased records"],
   ...["read began with the tombstone", "read passed an aborted tombstone"],
+  ...["read kept the history before a null value"],
   ...["listed", "listed in several pages", "listed without a deleted key"],
   ...["listed although a key has changed meanwhile", "record tailed after a list"],
 ].map((name) => `keys: ${name}`);
@@ -92,19 +93,14 @@ export class KeyReader {
     const world = this.#world;
     if (!topic.mayHold(key.replace(STREAM_STATE_PREFIX, ""))) return undefined;
     const isTombstone = (one: Entry) => one.key === key && one.isDeletion;
-    const tombstone = topic
-      .between(Math.max(topic.now.firstOffset, topic.plainlyCompactedTo), topic.now.logEndOffset)
-      .findLast(isTombstone);
-    const floor = new ErasureFloor(world, topic);
     const read = await this.#read(topic, { key }, false);
     if (typeof read === "string") return read;
     const [first] = read.records;
-    if (!floor.erasesKeys || first === undefined) return undefined;
-    if (tombstone !== undefined && first.offset < tombstone.offset)
-      world.report(
-        `A read of ${topic} begins with ${describe(first)}, before the ${describe(tombstone)}`,
-      );
-    if (first.offset === tombstone?.offset) world.count("keys: read began with the tombstone");
+    if (!topic.now.erasesKeys || first === undefined) return undefined;
+    if (first.offset === read.floor.lastHiding(key)?.offset)
+      world.count("keys: read began with the tombstone");
+    if (topic.hasErasedKeys && read.records.slice(1).some((one) => one.isDeletion && !one.erases))
+      world.count("keys: read kept the history before a null value");
     const isPassed = (one: Entry) => isTombstone(one) && one.offset > first.offset;
     if ([...topic.aborted.values()].some(isPassed))
       world.count("keys: read passed an aborted tombstone");
@@ -147,10 +143,11 @@ export class KeyReader {
     );
     const endOffset = isBackwards ? nextOffset : offset;
     const range = { firstOffset, endOffset, compactedTo: topic.now.nextOffset, ...selection };
-    const problem = findDifference(topic, records, range) ?? floor.findReturned(records);
+    const deleted = request.key.length > 0 ? floor.findDeleted(records) : undefined;
+    const problem = findDifference(topic, records, range) ?? deleted ?? floor.findReturned(records);
     const what = `${isBackwards ? "backwards" : "forwards"} with ${JSON.stringify(selection)}`;
     if (problem !== undefined) world.report(`A read of ${topic} ${what} is wrong: ${problem}`);
-    return { records, isBackwards, range };
+    return { records, isBackwards, range, floor };
   }
 
   /** Lists a prefix with pauses between the pages. @param tails it then tails the prefix from the offset of the list */
@@ -200,6 +197,7 @@ export class KeyReader {
     const problem =
       findUncommitted(topic, listed, firstOffset, readOffset) ??
       findListDifference(topic, listed, live, request.omitValues) ??
+      floor.findDeleted(listed) ??
       floor.findReturned(listed);
     if (problem !== undefined) world.report(`${what} ${problem}`);
     if (listed.length > 0) world.count("keys: listed");
@@ -235,7 +233,9 @@ export class KeyReader {
         const [records, endOffset] = [message.records.map(toEntry), Number(message.resumeOffset)];
         if (topic.mayHaveUnseen(endOffset - 1)) return;
         const range = { firstOffset, endOffset, prefix, compactedTo: topic.now.nextOffset };
-        const problem = findDifference(topic, records, range) ?? floor.findReturned(records);
+        const deleted = prefix === "" ? undefined : floor.findDeleted(records);
+        const problem =
+          findDifference(topic, records, range) ?? deleted ?? floor.findReturned(records);
         if (problem !== undefined || endOffset < firstOffset)
           world.report(`A tail of "${prefix}" in ${topic} is wrong: ${problem ?? "it goes back"}`);
         if (records.length > 0) world.count("keys: record tailed after a list");
@@ -251,6 +251,7 @@ export class KeyReader {
     if (isOpen && replica === replicaNow() && !topic.isDeleting) {
       const late = topic
         .between(Math.max(firstOffset, topic.now.firstOffset), appliedEnd)
+        .filter((one) => prefix === "" || !topic.mayBeHidden(one))
         .find(
           (one) => one.key.startsWith(prefix) && !topic.mayBeRemoved(one, topic.now.nextOffset),
         );
@@ -280,7 +281,8 @@ function findListDifference(
         return `has ${describe(entry)}, expected ${describe(expected)}`;
       at += 1;
     } else if (entry !== undefined && entry.offset > expected.offset) break;
-    else if (!topic.mayBeErased(expected)) return `lacks ${describe(expected)}`;
+    else if (!topic.mayBeErased(expected) && !topic.mayBeHidden(expected))
+      return `lacks ${describe(expected)}`;
   }
   const extra = listed[at];
   return extra && `has ${describe(extra)}, which is not the next live key`;

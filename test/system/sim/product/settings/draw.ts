@@ -47,7 +47,7 @@ export const TOPIC_CHOICES: TopicChoices = {
   transactions: [0, 1],
   keyIndex: [0, 1, 2],
   prefixDelimiter: [0, ...DELIMITERS.map((one) => one.charCodeAt(0))],
-  eraseDeletedKeys: [0, 1, 1],
+  eraseDeletedKeys: [0, 1, 2],
 };
 
 /** Half of the runs draw from these, because compaction and a size limit seldom both take effect otherwise. */
