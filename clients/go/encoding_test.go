@@ -86,7 +86,7 @@ func TestARecordThatWasReadCanBeAppended(t *testing.T) {
 		t.Fatal(refusal)
 	}
 	var got pb.Record
-	tombstone := &pb.Record{Deletion: true, Headers: own}
+	tombstone := &pb.Record{Deletion: true, Erases: new(false), Headers: own}
 	if err := proto.Unmarshal(encoded, &got); err != nil || !proto.Equal(&got, tombstone) {
 		t.Errorf("the copy is %v, %v", &got, err)
 	}

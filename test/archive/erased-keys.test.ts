@@ -111,7 +111,7 @@ test("a restore to a time between two backups erases what its tombstones had era
   await node.topics.update("t", { eraseDeletedKeys: 1 }, []);
   await append("ann");
   const erasedUs = await erase();
-  await node.topics.update("t", {}, ["eraseDeletedKeys"]);
+  await node.topics.update("t", { eraseDeletedKeys: 0 }, []);
   await append("bob=3", "bob");
   await backUp();
 

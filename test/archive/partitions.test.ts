@@ -18,6 +18,7 @@ import { purgeDeletedTopics } from "../../src/archive/writing/purge.ts";
 import { encodeText } from "../../src/base/bytes.ts";
 import type { ProglogError } from "../../src/base/errors.ts";
 import { partitionName, partitionOfKey } from "../../src/base/partitions.ts";
+import { ERASE_AUTO } from "../../src/base/setting-definitions.ts";
 import { DAY_MS, KIB, printTime } from "../../src/base/units.ts";
 import { Node } from "../../src/cluster/node.ts";
 import type { NodeOptions } from "../../src/cluster/node-options.ts";
@@ -273,7 +274,11 @@ test("consumer groups and settings that changed between two captures are the sam
   for (const partition of ALL) {
     const { settings, groups } = other.work.replicas.find(partitionName("events", partition))
       .machine.state;
-    assert.deepEqual(settings, { partitions: COUNT, retentionAgeMs: DAY_MS });
+    assert.deepEqual(settings, {
+      partitions: COUNT,
+      retentionAgeMs: DAY_MS,
+      eraseDeletedKeys: ERASE_AUTO,
+    });
     const added = partition === 0 ? 0 : 2;
     assert.deepEqual(
       Array.from(groups.all(), (group) => [group.name, group.settings, group.state.position]),

@@ -5,6 +5,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../src/base/setting-definitions.ts";
 import { Compactor } from "../../src/topics/cleanup/compactor.ts";
 import { KeyEraser } from "../../src/topics/erasure/key-eraser.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
@@ -69,10 +70,32 @@ test("the offline tools return no erased record, whether or not the files were r
     assert.deepEqual(await valuesOf(`${name}-copy`), ["kept", "new"]);
 
     if (name === "lost") rmSync(join(topicDir, "checkpoint"));
-    await run(`topic create ${name}`);
+    await run(`topic create ${name} --erase-deleted-keys off`);
     const said = await run(`log import ${topicDir} ${name}`);
     assert.equal(/erased deleted keys but/.test(said), name !== "lost");
     assert.deepEqual(await valuesOf(name), ["kept", "new"]);
+  }
+});
+
+test("an import into a new topic erases only what its source would", async (t) => {
+  const { dir, run } = await startTarget(t);
+  for (const [mode, values] of [
+    [ERASE_OFF, "row,secret"],
+    [ERASE_AUTO, "row"],
+    [ERASE_ON, ""],
+  ] as const) {
+    const { node, fs } = await startNode();
+    const { id } = await node.topics.create("t", { eraseDeletedKeys: mode });
+    for (const key of ["row", "secret"]) {
+      const records = [key, undefined].map((value) => toBody({ key: `k/${key}`, value }));
+      await node.topics.topic("t").produce({ records, isFromKafka: key === "row" });
+    }
+    await node.close();
+    writeFiles(join(dir, `${mode}`), fs.dump());
+    await run(`topic create t${mode}`);
+    await run(`log import ${join(dir, `${mode}`, "topics", `${id}`)} t${mode}`);
+    const read = await run(`consume t${mode} --key-prefix k/ --format %v\\n`);
+    assert.equal(read.match(/row|secret/g)?.join() ?? "", values);
   }
 });
 
@@ -82,7 +105,12 @@ test("an import leaves out a key's erased records if its tombstone was compacted
   const cluster = await Several.three(1, options);
   t.after(() => cluster.closeAll());
   const eager = { "segment.ms": "500", "min.cleanable.dirty.ratio": "0", conflictWindowRecords: 1 };
-  await cluster.create("t", { ...eager, compaction: 1, compactionMaxLagMs: lagMs });
+  await cluster.create("t", {
+    ...eager,
+    eraseDeletedKeys: 0,
+    compaction: 1,
+    compactionMaxLagMs: lagMs,
+  });
   await cluster.until(() => cluster.isReplicated("t"));
   await cluster.lead("t", "a");
   const { topics } = cluster.node("a");

@@ -51,17 +51,17 @@ after(async () => {
 for (const topic of Object.keys(TOPICS)) {
   test(`consume reads a prefix of topic ${topic} from any place, in both directions`, async () => {
     const read = (flags: string) => linesOf(`consume ${topic} --format %v%D\\n ${flags}`);
-    assert.equal(await read("--key-prefix ann/"), "v0 v2 v4 v5 v6 deleted");
-    assert.equal(await read("--key-prefix ann -n 4"), "v0 v2 v3 v4");
-    assert.equal(await read("--key-prefix ann/ --newest-first"), "deleted v6 v5 v4 v2 v0");
-    assert.equal(await read("--key-prefix ann/ --offset -5"), "v2 v4 v5 v6 deleted");
+    assert.equal(await read("--key-prefix ann/"), "v0 v2 v5 v6 deleted");
+    assert.equal(await read("--key-prefix ann -n 4"), "v0 v2 v3 v5");
+    assert.equal(await read("--key-prefix ann/ --newest-first"), "deleted v6 v5 v2 v0");
+    assert.equal(await read("--key-prefix ann/ --offset -4"), "v2 v5 v6 deleted");
     assert.equal(await read("--key-prefix-base64 Ym9i"), "v1");
     assert.equal(await read("--key-prefix cy/"), "");
     const time = await linesOf(`consume ${topic} --key anna/a --format %d\\n`);
-    assert.equal(await read(`--key-prefix ann/ --offset @${time} -n 2`), "v4 v5");
+    assert.equal(await read(`--key-prefix ann/ --offset @${time} -n 2`), "v5 v6");
     assert.equal(await read(`--key-prefix ann/ --offset @${time} --newest-first`), "v2 v0");
     const cursor = await linesOf(`consume ${topic} --key-prefix ann/ -n 1 --format %c\\n`);
-    assert.equal(await read(`--key-prefix ann/ --cursor ${cursor} -n 2`), "v2 v4");
+    assert.equal(await read(`--key-prefix ann/ --cursor ${cursor} -n 2`), "v2 v5");
   });
 
   test(`latest lists the keys of topic ${topic}, most recent first and without deleted ones`, async () => {
@@ -140,7 +140,7 @@ test("a server that ignores the prefix is not believed", async (t) => {
 });
 
 test("a tombstone that leaves the history says so, and names a command that erases only it", async () => {
-  await run("topic create chat --compaction-max-lag 1h");
+  await run("topic create chat --compaction-max-lag 1h --erase-deleted-keys off");
   await run("produce chat --key-separator =", "ann=1\nbob=2\nann=3\nbob=4");
   const deleted = await run("produce chat --key ann --delete");
   assert.equal(deleted.stdout, "");
@@ -163,18 +163,19 @@ test("a tombstone that leaves the history says so, and names a command that eras
 });
 
 test("tombstones in any input are reported once", async () => {
+  await run("topic create events --partitions 3 --erase-deleted-keys off");
   for (const [format, line] of [
     ["json", '{"key":"x","deletion":true}\n'],
     ["kcat", '{"key":"x","payload":null}\n'],
   ] as const) {
-    const { stderr } = await run(`produce many --input ${format}`, line.repeat(2));
+    const { stderr } = await run(`produce events --input ${format}`, line.repeat(2));
     assert.equal(stderr.match(/leaves the history/g)?.length, 1, stderr);
   }
-  assert.doesNotMatch((await run("produce many --input json", '{"key":"x"}')).stderr, /Warning/);
+  assert.doesNotMatch((await run("produce events --input json", '{"key":"x"}')).stderr, /Warning/);
 });
 
 test("a tombstone in a compacted topic causes no warning", async () => {
-  await run("topic create state --partitions 2 --compaction on");
+  await run("topic create state --partitions 2 --compaction on --erase-deleted-keys off");
   assert.doesNotMatch((await run("produce state -k a --delete")).stderr, /Warning/);
 });
 
@@ -186,7 +187,7 @@ test("narrow permissions are enough to delete, read and list", async () => {
   const ann = await tokenOf("ann --may read --key ann/*");
   for (const topic of Object.keys(TOPICS)) {
     const { stderr } = await run(`produce ${topic} -k bob/a --delete`, "", writer);
-    assert.match(stderr, /leaves the history/);
+    assert.doesNotMatch(stderr, /Warning/);
     assert.equal(await linesOf(`latest ${topic} --key-prefix ann/`, ann), "v6 v5 v2");
     assert.equal(await linesOf(`consume ${topic} --key-prefix ann/ --offset -3 -n 1`, ann), "v5");
     const refused = await server.run(["latest", topic, "--key-prefix", "ann"], "", ann);

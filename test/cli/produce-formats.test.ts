@@ -47,7 +47,11 @@ test("a file with a record that the topic would refuse appends nothing", async (
     [json({ id: "i".repeat(300) }), "--input json", /its ID has 300 characters/],
     [json({ headers: [{ name: "proglog-x", value: "" }] }), "--input json", /proglog-/],
     [json({ headers: dueIn(40) }), "--input json", /max-delay of 30d/],
-    [json({ key: "k", deletion: true, headers: dueIn(1) }), "--input json", /delayed tombstone/],
+    [
+      json({ key: "k", deletion: true, headers: dueIn(1) }),
+      "--input json",
+      /tombstone that erases its key cannot be delayed/,
+    ],
   ] as const) {
     const command = `produce strict ${file("lines", content)} --batch-records 1 ${flags}`;
     const { stderr } = await run(command.trim(), 1);

@@ -55,10 +55,15 @@ async function startSite(t: TestContext, settings: Parameters<typeof LocalServer
 
 test("a deadline for compaction that the conflict window defeats is reported", async (t) => {
   const { server, say, follow, warnings } = await startSite(t);
+  assert.doesNotMatch(
+    await say("topic create new --compaction on --compaction-max-lag 1s"),
+    /Warning/,
+  );
+  const create = "topic create --erase-deleted-keys off";
   for (const lines of [
-    ["topic create a --compaction on --compaction-max-lag 1s"],
-    ["topic create b --compaction on --partitions 2", "topic update b --compaction-max-lag 1h"],
-    ["topic create c --compaction-max-lag 1h", "topic update c --compaction on"],
+    [`${create} a --compaction on --compaction-max-lag 1s`],
+    [`${create} b --compaction on --partitions 2`, "topic update b --compaction-max-lag 1h"],
+    [`${create} c --compaction-max-lag 1h`, "topic update c --compaction on"],
     ["topic update c --conflict-window-records 100"],
   ]) {
     for (const line of lines.slice(0, -1)) assert.doesNotMatch(await say(line), /Warning/);
@@ -75,7 +80,7 @@ test("a deadline for compaction that the conflict window defeats is reported", a
     headers: { "content-type": "application/json" },
     body: JSON.stringify({
       topic: "kafka",
-      settings: { compaction: true, compactionMaxLag: "1s" },
+      settings: { compaction: true, compactionMaxLag: "1s", eraseDeletedKeys: false },
       kafkaConfigs: ["max.compaction.lag.ms=1000"],
     }),
   });

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { ERASE_AUTO } from "../../src/base/setting-definitions.ts";
 import type { Node } from "../../src/cluster/node.ts";
 import type { SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
@@ -42,7 +43,7 @@ export class TopicModel {
   constructor(name: string, id: number, settings: TopicSettings) {
     this.name = name;
     this.id = id;
-    this.settings = [settings];
+    this.settings = [{ eraseDeletedKeys: ERASE_AUTO, ...settings }];
     this.hasRetention = settings.retentionBytes !== undefined;
   }
 
@@ -125,7 +126,7 @@ export class NodeModel {
       if (known?.id === info.id) continue;
       const asked = this.maybeCreated.get(info.name);
       assert.ok(asked !== undefined, `topic ${info.name} was never created`);
-      assert.deepEqual(info.settings, asked);
+      assert.deepEqual(info.settings, { eraseDeletedKeys: ERASE_AUTO, ...asked });
       this.topics.set(info.name, new TopicModel(info.name, info.id, asked));
     }
     this.maybeCreated.clear();

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../src/base/errors.ts";
+import { ERASE_AUTO } from "../../src/base/setting-definitions.ts";
 import { Node } from "../../src/cluster/node.ts";
 import { SimClock, settle } from "../../src/testing/sim-clock.ts";
 import { SimFileSystem } from "../../src/testing/sim-file-system.ts";
@@ -34,7 +35,10 @@ test("what was appended is there after a clean stop, which the next start neithe
   assert.deepEqual(atTopics, ["read topics/1/00000000000000000000.log"]);
   fs.onStep(undefined);
   assert.deepEqual(await readAll(second.node, "default"), ["a", "b"]);
-  assert.deepEqual(second.node.topics.topic("other").info.settings, { retentionBytes: 7 });
+  assert.deepEqual(second.node.topics.topic("other").info.settings, {
+    retentionBytes: 7,
+    eraseDeletedKeys: ERASE_AUTO,
+  });
   assert.equal(second.node.identity.nodeId, first.node.identity.nodeId);
   await second.node.close();
   assert.deepEqual([...first.failures, ...second.failures], []);
@@ -182,7 +186,10 @@ test("what was neither checkpointed nor closed is applied again, once", async ()
   await assert.rejects(topic.produce({ records: texts("c"), fencingToken: 6 }), (error) =>
     hasReason(error, "FENCED"),
   );
-  assert.deepEqual(second.node.topics.topic("made").info.settings, { retentionBytes: 9 });
+  assert.deepEqual(second.node.topics.topic("made").info.settings, {
+    retentionBytes: 9,
+    eraseDeletedKeys: ERASE_AUTO,
+  });
   await second.node.close();
 });
 

@@ -11,6 +11,7 @@ import { Coordinator } from "../../src/service/kafka/groups/coordinator.ts";
 import { PartitionState } from "../../src/topics/state/partition-state.ts";
 import { ANYONE, joinRequest, NEVER } from "../kafka/groups/fake-cluster.ts";
 import { Several, type StartOptions } from "../support/simulated/cluster.ts";
+import { toBody } from "../topics/cleanup/mirror.ts";
 
 const PRODUCTION = { onBrokenInvariant: "quarantine" } as const;
 const ASSERTION = new InvariantError("planted");
@@ -50,7 +51,7 @@ const PARTITION_WORK: Record<string, (replica: LocalReplica) => void> = {
   },
   "the planning of an erasure of keys": ({ handle, machine }) => {
     machine.tombstones.list = throwing(ASSERTION);
-    void handle.update({ eraseDeletedKeys: 1 }, []);
+    void handle.produce({ records: [toBody({ key: "k", value: undefined })] });
   },
   "the erasure of keys": ({ handle, machine }) => {
     const run = { value: () => Promise.reject(ASSERTION) };

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason, ProglogError } from "../../src/base/errors.ts";
+import { ERASE_AUTO } from "../../src/base/setting-definitions.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { ENVELOPE_BYTES_MAX } from "../../src/storage/frame.ts";
 import { settle } from "../../src/testing/sim-clock.ts";
@@ -44,7 +45,7 @@ test("names, ids and settings decide which topic is meant, and errors say what i
   await refused(topics.update("missing", {}, []), "TOPIC_NOT_FOUND");
   await refused(topics.update("a", { retentionAgeMs: 5 }, []), "SETTING_INVALID");
   const changed = await topics.update("a", { retentionAgeMs: 5_000 }, ["retentionBytes"]);
-  assert.deepEqual(changed.settings, { retentionAgeMs: 5_000 });
+  assert.deepEqual(changed.settings, { retentionAgeMs: 5_000, eraseDeletedKeys: ERASE_AUTO });
   await stop(life);
 });
 

@@ -22,13 +22,31 @@ test("settings are read and written in the units of the CLI, and an empty one is
     ...["retention_age", "retention_bytes", "replication_factor", "compaction"],
   ]);
   const shown = settingsOf(TopicSettingsSchema, settings, settings);
-  assert.deepEqual(Object.fromEntries(shown.map(({ name, own }) => [name, own])), texts);
+  assert.deepEqual(Object.fromEntries(shown.map(({ name, own }) => [name, own])), {
+    ...texts,
+    "erase-deleted-keys": "",
+  });
+});
+
+test("a switch shows its third state, and an older topic's value is not the default", () => {
+  const shown = [update({}), update({ "erase-deleted-keys": "off" })].map(({ settings }) => {
+    const [{ own, effective } = assert.fail()] = settingsOf(
+      TopicSettingsSchema,
+      undefined,
+      settings,
+    );
+    return [own, effective];
+  });
+  assert.deepEqual(shown, [
+    ["", "auto"],
+    ["off", "off"],
+  ]);
 });
 
 test("a choice is read and written as its word", () => {
   const { settings } = update({ "key-index": "off" });
   assert.deepEqual(toJson(TopicSettingsSchema, settings), { keyIndex: "KEY_INDEX_MODE_OFF" });
-  assert.equal(settingsOf(TopicSettingsSchema, settings, settings)[0]?.own, "off");
+  assert.equal(settingsOf(TopicSettingsSchema, settings, settings).at(-1)?.own, "off");
 });
 
 test("a delimiter is one character, a space or none", () => {
@@ -39,7 +57,7 @@ test("a delimiter is one character, a space or none", () => {
   ] as const) {
     const { settings } = update({ "prefix-delimiter": text });
     assert.equal(settings.prefixDelimiter, stored);
-    assert.equal(settingsOf(TopicSettingsSchema, settings, settings)[0]?.own, text);
+    assert.equal(settingsOf(TopicSettingsSchema, settings, settings).at(-1)?.own, text);
   }
   assert.throws(() => update({ "prefix-delimiter": "::" }), /prefix-delimiter: "::" is not one/);
 });

@@ -86,7 +86,14 @@ for (const subject of [TOPICS, GROUPS]) {
       const name = `n${level}`;
       const settings = await settingsBy("Create", subject, name);
       const reported = Object.values(definitions).map((one) => jsonNameOf(subject, one));
-      assert.deepEqual(Object.keys(settings).sort(), reported.sort());
+      // A switch in its third state is absent.
+      const present = Object.values(definitions).filter(
+        ({ unsetWord }) => unsetWord === undefined || level === LEVEL_FLOOR,
+      );
+      assert.deepEqual(
+        Object.keys(settings).sort(),
+        present.map((one) => jsonNameOf(subject, one)).sort(),
+      );
       assert.deepEqual(await settingsBy("Get", subject, name), settings);
       assert.deepEqual(await settingsBy("Create", subject, `${name}-copy`, { settings }), settings);
 

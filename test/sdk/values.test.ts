@@ -214,13 +214,18 @@ const REPEATED = [
 const NEWER = Uint8Array.of(0x78, 5);
 const ORIGINALS = [
   create(RecordSchema, { key: KEY, value: KEY, headers: REPEATED, clientTimeUnixUs: -1n }),
-  create(RecordSchema, { key: KEY, deletion: true, clientTimeUnixUs: 2n ** 60n + 1n }),
-  create(RecordSchema, { key: KEY, deletion: true, value: KEY }),
+  create(RecordSchema, {
+    key: KEY,
+    deletion: true,
+    erases: true,
+    clientTimeUnixUs: 2n ** 60n + 1n,
+  }),
+  create(RecordSchema, { key: KEY, deletion: true, erases: false, value: KEY }),
   fromBinary(
     RecordSchema,
     concat([toBinary(RecordSchema, create(RecordSchema, { key: KEY })), NEWER]),
   ),
-  create(RecordSchema, { deletion: true }),
+  create(RecordSchema, { deletion: true, erases: false }),
   create(RecordSchema),
 ];
 

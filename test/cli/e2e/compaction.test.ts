@@ -40,14 +40,22 @@ test("old values and deleted keys go, and a reader that has missed a deletion is
     "--tombstone-retention",
     "0",
   ];
-  await run("topic", "create", "orders", "--conflict-window-records", "1");
+  await run(
+    "topic",
+    "create",
+    "orders",
+    "--conflict-window-records",
+    "1",
+    "--erase-deleted-keys",
+    "off",
+  );
   for (const value of ["new", "paid", "sent"])
     await run("produce", "orders", "-k", "o-1", "-m", value);
   await run("produce", "orders", "-k", "o-2", "-m", "new");
   await run("produce", "orders", "-k", "o-2", "--delete");
   assert.match(await run("consume", "orders", ...PRINTED), /^3 o-2=new\n4 o-2=deleted\n$/m);
   const copied = await run("consume", "orders", "--format", "json", "--offset", "4");
-  assert.match(copied, /"key":"o-2","value":"","deletion":true}\n$/);
+  assert.match(copied, /"key":"o-2","value":"","deletion":true,"erases":false}\n$/);
   await run("produce", "orders", "-m", "no key");
   // Not earlier, because the reads above expect records that compaction removes.
   await run("topic", "update", "orders", ...settings, "--yes");

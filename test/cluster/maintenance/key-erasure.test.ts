@@ -35,7 +35,7 @@ async function start(
 ): Promise<Several> {
   const cluster = await Several.three(1, options);
   t.after(() => cluster.closeAll());
-  await cluster.create("t", settings);
+  await cluster.create("t", { eraseDeletedKeys: 0, ...settings });
   await cluster.until(() => cluster.isReplicated("t"));
   return cluster;
 }
@@ -231,7 +231,10 @@ test("delayed records of a deleted key are canceled, and the copies of released 
   await append(cluster, ["ann=secret"], after(1_000));
   await append(cluster, ["ann=secret"], after(1_000_000));
   await append(cluster, ["bob=kept"], after(1_000_000));
-  await assert.rejects(append(cluster, ["bob"], after(1_000_000)), /tombstone cannot be delayed/);
+  await assert.rejects(
+    append(cluster, ["bob"], after(1_000_000)),
+    /erases its key cannot be delayed/,
+  );
   await append(cluster, ["ann"]);
   await cluster.clock.advance(LAG_MS);
   assert.ok(NAMES.every((name) => !isStored(cluster, name, "secret")));

@@ -59,7 +59,8 @@ for (const seed of shareOfTier(seedsFromEnv(6))) {
   test(`prefixes and lists agree with a filter while the settings change (seed ${seed})`, async (t) => {
     const server = await startNodeApi(t, {}, SMALL_FILES);
     let { log, topics } = clientsOf(server.port);
-    await topics.createTopic({ topic });
+    const erases = seed % 3 !== 0;
+    await topics.createTopic({ topic, settings: erases ? {} : { eraseDeletedKeys: false } });
     const random = makeRandom(seed);
     const pick = <T>(items: readonly T[]) => items[integerFrom(random, 0, items.length - 1)] as T;
     const word = (max: number) =>
@@ -90,7 +91,11 @@ for (const seed of shareOfTier(seedsFromEnv(6))) {
       }
       for (let reads = 0; reads < 4; reads += 1) {
         const prefix = pick(written).key.slice(0, integerFrom(random, 1, 6));
-        const all = written.flatMap(({ key }, offset) => (key.startsWith(prefix) ? offset : []));
+        const isHidden = (key: string, offset: number) =>
+          erases && written.findLastIndex((one) => one.isDeleted && one.key === key) > offset;
+        const all = written.flatMap(({ key }, offset) =>
+          key.startsWith(prefix) && !(prefix !== "" && isHidden(key, offset)) ? offset : [],
+        );
         const size = pick([2, 7, 100]);
         assert.deepEqual(offsetsOf(await readAll(log, prefix, false, size)), all, prefix);
         assert.deepEqual(
@@ -109,9 +114,13 @@ for (const seed of shareOfTier(seedsFromEnv(6))) {
         const live = [...latest.values()].filter((offset) => !written[offset]?.isDeleted);
         const readOffset = BigInt(written.length);
         const { found, readOffsets } = await listAll(log, prefix, 4 * size, () => append(2));
+        // A later page omits a key that was deleted meanwhile.
+        const listed = offsetsOf(found);
+        const isWanted = (offset: number) =>
+          listed.includes(offset) || !isHidden(written[offset]?.key ?? "", offset);
         assert.deepEqual(
-          offsetsOf(found),
-          live.sort((one, other) => other - one),
+          listed,
+          live.filter(isWanted).sort((one, other) => other - one),
           prefix,
         );
         assert.deepEqual(readOffsets, [readOffset]);

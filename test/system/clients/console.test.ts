@@ -421,7 +421,7 @@ describe("the console", () => {
     ];
     const originals = [
       { key: of("\0\0\0\0\0\0\0\n"), value: of("\n\rhello, world!"), clientTimeUnixUs: 5n },
-      { key: of("\xff"), headers, deletion: true },
+      { key: of("\xff"), headers, deletion: true, erases: false },
       { key: of(" k\n"), value: of("\xef\xbb\xbfa\r\nb\\"), headers },
     ];
     const dialog = page.getByRole("dialog");

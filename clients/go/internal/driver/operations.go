@@ -260,10 +260,14 @@ func (r *request) administer(ctx context.Context, topic *proglog.Topic) (_ objec
 			return nil, err
 		}
 		e := info.Effective
+		var erases any = "auto"
+		if e.EraseDeletedKeys != nil {
+			erases = *e.EraseDeletedKeys
+		}
 		return object{
 			"retentionAgeMs": e.RetentionAge.Milliseconds(), "maxRecordBytes": e.MaxRecordBytes,
 			"compaction": e.Compaction, "partitions": len(info.Partitions),
-			"prefixDelimiter": e.PrefixDelimiter, "eraseDeletedKeys": e.EraseDeletedKeys,
+			"prefixDelimiter": e.PrefixDelimiter, "eraseDeletedKeys": erases,
 			"keyErasure": describeErasure(info.Partitions[0].Status),
 		}, nil
 	case "createGroupfail":

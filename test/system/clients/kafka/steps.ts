@@ -332,6 +332,7 @@ async function readCompactedTopic(session: Session, servers: Servers): Promise<v
   const offsets = appended.flatMap(({ value }, offset) => (value === undefined ? [] : [offset]));
   await servers.create(name, {
     compaction: true,
+    eraseDeletedKeys: false,
     conflictWindowRecords: 1,
     compactionMaxLag: { seconds: 1n },
     deletionRetention: { seconds: 0n },

@@ -22,6 +22,7 @@ const TYPESCRIPT = {
 };
 const PYTHON = { file: "clients/python/tests/driver.py", upgradeNote: DEPRECATED_NAMES };
 const WEBHOOKS = { file: "test/cli/webhooks.test.ts", upgradeNote: DEPRECATED_NAMES };
+const ERASURE = "A deletion erases the history of its key in new topics.";
 
 export const UPGRADE_STEPS: readonly UpgradeStep[] = [
   { ...TYPESCRIPT, from: "    from: toPosition(request.from),\n", to: "" },
@@ -60,6 +61,36 @@ $&`,
   },
   { ...WEBHOOKS, from: /group aside/g, to: "queue dead-letters" },
   { ...WEBHOOKS, from: "--max-aside-records", to: "--max-dead-letters" },
+  {
+    file: "test/cli/key-prefixes.test.ts",
+    from: /topic create (\$\{topic\}|chat)/g,
+    to: "$& --erase-deleted-keys off",
+    upgradeNote: ERASURE,
+  },
+  {
+    file: "test/cli/setting-risks.test.ts",
+    from: /topic create [abc](?= --compaction)/g,
+    to: "$& --erase-deleted-keys off",
+    upgradeNote: ERASURE,
+  },
+  {
+    file: "test/cli/erased-keys.test.ts",
+    from: /topic create \$\{name\}/g,
+    to: "$& --erase-deleted-keys off",
+    upgradeNote: ERASURE,
+  },
+  {
+    file: "test/cli/e2e/compaction.test.ts",
+    from: '"deletion":true}',
+    to: '"deletion":true,"erases":true}',
+    upgradeNote: ERASURE,
+  },
+  {
+    file: "test/system/clients/scenarios/cases/keys.ts",
+    from: 'ifExists: "fail", settings: INDEXED',
+    to: 'ifExists: "fail", settings: { ...INDEXED, eraseDeletedKeys: false }',
+    upgradeNote: ERASURE,
+  },
 ];
 
 /** @param dir has files of the previous release */

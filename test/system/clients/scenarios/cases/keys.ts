@@ -288,13 +288,12 @@ export const KEYS: readonly Scenario[] = [
     topic: false,
     steps: [
       { op: "createTopic", ifExists: "fail", settings: INDEXED },
-      { op: "getTopic", ok: { ...INDEXED, eraseDeletedKeys: false, keyErasure: null } },
+      { op: "getTopic", ok: { ...INDEXED, eraseDeletedKeys: "auto", keyErasure: null } },
       {
         op: "updateTopic",
         settings: { prefixDelimiter: "//" },
         error: { reason: "SETTING_INVALID" },
       },
-      { op: "updateTopic", settings: { eraseDeletedKeys: true } },
       { op: "updateTopic", writesBack: true },
       {
         given: [
@@ -315,11 +314,14 @@ export const KEYS: readonly Scenario[] = [
       {
         op: "getTopic",
         ok: {
-          eraseDeletedKeys: true,
+          eraseDeletedKeys: "auto",
           keyErasure: { waitingTombstones: 1, waitingFor: "due-time", hasDueTime: true },
         },
         repeats: true,
       },
+      { op: "updateTopic", settings: { eraseDeletedKeys: true } },
+      { op: "updateTopic", writesBack: true },
+      { op: "getTopic", ok: { eraseDeletedKeys: true } },
     ],
   },
   {
