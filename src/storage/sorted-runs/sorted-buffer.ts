@@ -168,10 +168,11 @@ export class SortedBuffer implements SortedKeys {
       selection.onStep?.();
       const lasts: Last[] = [];
       for (let count = 0; count < STEP_KEYS && first < order.length; count += 1) {
+        // This compares no keys, and the pages of a list want few of the values.
+        while (first < order.length && !selection.wants(this.#valueOf(order[first]!))) first += 1;
+        if (first === order.length) break;
         const entry = order[first]!;
-        const isSame = (at: number) => this.#compare(order[at]!, entry, 0) === 0;
-        const isRepeated = first + 1 < order.length && isSame(first + 1);
-        const end = isRepeated ? firstNotBefore(first + 2, order.length, isSame) : first + 1;
+        const end = this.#endOfKey(order, first);
         let last = firstNotBefore(first, end, (at) => order[at]! < visibleCount) - 1;
         while (last >= first && isHidden?.(this.#valueOf(order[last]!))) last -= 1;
         if (last >= first && (this.#values[order[last]!]! & 1) === 0) {
@@ -190,6 +191,14 @@ export class SortedBuffer implements SortedKeys {
       }
       if (lasts.length > 0) await visit(lasts);
     }
+  }
+
+  /** Where the entries of the key at `first` end in `order`. The steps double, because most keys have few entries. */
+  #endOfKey(order: Int32Array, first: number): number {
+    const isSame = (at: number) => this.#compare(order[at]!, order[first]!, 0) === 0;
+    let step = 1;
+    while (first + step < order.length && isSame(first + step)) step *= 2;
+    return firstNotBefore(first + (step >>> 1) + 1, Math.min(first + step, order.length), isSame);
   }
 
   /** @param keeps which values are written */

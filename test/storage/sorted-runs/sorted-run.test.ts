@@ -182,6 +182,21 @@ test("a look-up reads one leaf and its fences, also of a key that spans sections
   assert.ok(takeReads() < 7);
 });
 
+test("a buffer passes only the keys that have a wanted value", async () => {
+  const buffer = new SortedBuffer(0);
+  for (const entry of numbered(9_000, (at) => `key ${at % 3_000}`)) add(buffer, entry);
+  const selection = new Selection(7_000, 7_003, 9, true);
+  let stepCount = 0;
+  selection.onStep = () => {
+    stepCount += 1;
+  };
+  const found: number[] = [];
+  await buffer.forEachLast(rangeOf("key", true), selection, { before: 9_000 }, async (lasts) => {
+    found.push(...lasts.map(({ value }) => value));
+  });
+  assert.deepEqual([found, stepCount], [[7_000, 7_001, 7_002], 1]);
+});
+
 test("with a cache, filters save most reads for absent keys, and a hot key needs none", async () => {
   const content = encode(numbered(30_000, (at) => `${at * 2}`.padEnd(12, "x")));
   // The leaves do not fit.
