@@ -20,6 +20,7 @@ export const FEATURES = {
   wholeTopics: [25, "`GetTopic` accepts a partitioned topic without `include_partitions`."],
   idLookups: [25, "Record IDs hold for their whole window, however many there are."],
   erasingDeletions: [25, "A deletion erases the history of its key in new topics."],
+  streamRecords: [25, "The states of HTTP streams do not count in the lag of consumer groups."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

@@ -1,7 +1,11 @@
 import type { Credentials } from "../access/access-control.ts";
 import type { TraceHeaders } from "../base/environment.ts";
 import type { ProglogError } from "../base/errors.ts";
-import { CLUSTER_ID_HEADER, SERVER_ID_HEADER } from "../base/routing-headers.ts";
+import {
+  CLUSTER_ID_HEADER,
+  SERVER_ID_HEADER,
+  STREAM_RECORDS_HEADER,
+} from "../base/routing-headers.ts";
 import type { HttpConnection, HttpHeaders, HttpStream } from "../http/stream.ts";
 import { fieldText, isProxied } from "../http/stream.ts";
 import type { ServerContext } from "../service/context.ts";
@@ -41,6 +45,7 @@ export const SERVER_HEADERS: ReadonlySet<string> = new Set([
   OWNER_HEADER,
   PARTITION_HEADER,
   PAGE_HEADER,
+  STREAM_RECORDS_HEADER,
 ]);
 
 /** What a server allows web pages to do. */
@@ -135,6 +140,13 @@ export class HttpOrigin implements Origin {
 
   get isForOwner(): boolean {
     return this.headers[OWNER_HEADER] !== undefined;
+  }
+
+  get usesStreamRecords(): boolean {
+    const value = this.headers[STREAM_RECORDS_HEADER];
+    // A server of 0.21.0 does not say which of the calls that it forwards are for streams. Unlike a client, it names a writer.
+    if (value === undefined) return this.isForwarded && this.forwardedWriter !== undefined;
+    return value === "true";
   }
 
   get requestId(): string | undefined {

@@ -179,6 +179,8 @@ export class RequestContext implements Abortable, Deadlined {
   waitsForLimits = false;
   /** The memory of the front end's objects for this request, which the admission counts while the request is open. */
   ownBytes = 0;
+  /** The request serves an HTTP stream or imports some. It may append their states, and gets the closing marks of a key. */
+  usesStreamRecords: boolean;
 
   // The admission sets the following fields.
 
@@ -242,6 +244,7 @@ export class RequestContext implements Abortable, Deadlined {
     this.origin = origin;
     this.channel = channel;
     this.server = server;
+    this.usesStreamRecords = origin.usesStreamRecords === true;
   }
 
   /** The name of the entrance. */

@@ -33,6 +33,8 @@ export interface Origin {
   readonly forwardedWriter: string | undefined;
   /** The forwarding server claims that this writer has `append` but not `produce`, and so owns its producers. */
   readonly isForOwner: boolean;
+  /** See `RequestContext.usesStreamRecords`. */
+  readonly usesStreamRecords?: boolean;
   /** An ID that the client or a proxy chose, for the audit log. */
   readonly requestId: string | undefined;
   /** The W3C trace context that the client sent. */

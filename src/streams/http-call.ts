@@ -33,6 +33,7 @@ export class HttpCall extends RequestContext implements BodyReader {
     super(entrance, origin, stream, server);
     // The reader and the writer keep about as much again.
     this.ownBytes = 2 * CALL_BYTES;
+    this.usesStreamRecords = true;
     this.stream = stream;
     this.addedFields = {
       ...added,

@@ -16,6 +16,7 @@ import { KeptBatch } from "../storage/batches/kept-batch.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import { RECORD_BYTES_MAX } from "../storage/scan.ts";
 import type { BatchFrames } from "../storage/sparse-reader.ts";
+import { NO_BATCH_FRAMES } from "../storage/sparse-reader.ts";
 import { ArchivedKafkaBatches, confirmRetry } from "./backup/restored-retries.ts";
 import type { CompactionProgress, DeletionMarks } from "./cleanup/progress.ts";
 import { cannotLookBack, refusalError, refuse, topicRestoring } from "./definitions/errors.ts";
@@ -33,6 +34,7 @@ import { JobsHandle } from "./jobs-handle.ts";
 import { IdLookups } from "./keys/id-lookups.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
 import { readLastRecords } from "./keys/last-records.ts";
+import { StreamRecordsEnd } from "./keys/stream-records-end.ts";
 import { clientIdOf, ownedId } from "./producers/producer-owners.ts";
 import { type AppendedBatch, IN_FLIGHT_MAX } from "./producers/producers.ts";
 import { RECORD_IDS_MAX } from "./producers/record-ids.ts";
@@ -62,6 +64,7 @@ import type {
 } from "./records/reads.ts";
 import { clientTimeBytesOf } from "./records/record.ts";
 import { type AnnotatedBatch, annotateBatch } from "./records/server-headers.ts";
+import { findStreamRecords, refuseStreamRecords } from "./records/stream-records.ts";
 import { PartitionUsage } from "./records/usage.ts";
 import type { PartitionChanges } from "./replica/changes.ts";
 import type { PartitionMachine } from "./replica/partition-machine.ts";
@@ -145,6 +148,7 @@ export class PartitionHandle implements Partition {
   readonly schedules: Schedules;
   readonly #hasLevel: HasLevel;
   readonly #idTableSize: number;
+  readonly #streamRecordsEnd: StreamRecordsEnd;
   #idLookups: IdLookups | undefined;
   #temporaryProducers: TemporaryProducers | undefined;
   /** Set while records are read for a condition or a comparison: all appends wait, so that they keep their order. */
@@ -174,6 +178,7 @@ export class PartitionHandle implements Partition {
       propose: (command) => this.#propose(command, "schedule"),
     });
     this.#dueTimes = new DueTimes(entry.name);
+    this.#streamRecordsEnd = new StreamRecordsEnd(replica.state, replica.keys);
     replica.onDelayed = () => this.delays.update();
     this.changes = replica.changes;
     raft.freshness.subscribe(() => this.changes.note());
@@ -327,6 +332,7 @@ export class PartitionHandle implements Partition {
     let tombstones: ProposedAppend["tombstones"];
     let annotated: AnnotatedBatch | undefined;
     let recordBytes: number;
+    let streamRecords: ProposedAppend["streamRecords"];
     const { partition } = this;
     try {
       if (partition !== undefined) {
@@ -334,6 +340,7 @@ export class PartitionHandle implements Partition {
         for (const key of unchanged?.keys ?? []) checkKeyBelongs(partition, key);
       }
       tombstones = marked && this.#factsOf(marked);
+      streamRecords = this.#streamRecordsOf(sent, batch, options);
       annotated = this.#annotate(sent, batch, options.sender);
       recordBytes = this.#check(annotated?.records ?? sent, sent);
       if (producer !== undefined) checkProducerId(producer.id);
@@ -360,6 +367,7 @@ export class PartitionHandle implements Partition {
       unchanged: unchanged && hashesOf(unchanged),
       annotations: annotated?.annotations,
       tombstones,
+      streamRecords,
       kafkaProducer,
       transaction: batch.transaction,
       stored: isKept ? records.stored : undefined,
@@ -421,6 +429,18 @@ export class PartitionHandle implements Partition {
     }
     const mayLackSetting = isUnmarked && !this.#raft.isLeaderReady;
     return isErasing || mayLackSetting ? { isErasing, isUnmarked: mayLackSetting } : undefined;
+  }
+
+  /** The positions of a batch's states and closing marks, if the feature level allows them in an entry. @throws RECORD_INVALID */
+  #streamRecordsOf(sent: RecordSpans, { transaction }: ProduceBatch, { sender }: Appending) {
+    // A batch that may have one is never kept.
+    const indexes = sent instanceof KeptBatch ? undefined : findStreamRecords(sent);
+    if (indexes === undefined) return undefined;
+    if (sender !== undefined && sender.usesStreamRecords !== true)
+      refuseStreamRecords(sent, indexes);
+    // An aborted record would be subtracted from a lag twice.
+    if (transaction !== undefined || !this.#hasLevel(LEVELS.streamRecords)) return undefined;
+    return indexes.map((index) => ({ index }));
   }
 
   #proposeInTurn(command: ProposedAppend, bytes: number, options: Appending) {
@@ -652,8 +672,27 @@ export class PartitionHandle implements Partition {
 
   async resolve(start: StartPlace): Promise<number> {
     return await this.#reading(start.at === "offset" ? start.offset : undefined, (reader) =>
-      reader.resolve(start),
+      this.#resolve(reader, start),
     );
+  }
+
+  #resolve(reader: PartitionReader, start: StartPlace): Promise<number> {
+    if (start.at !== "last" || start.count === 0) return reader.resolve(start);
+    return this.#streamRecordsEnd.find().then((end) => reader.resolve(start, end));
+  }
+
+  /** A stored batch is sent without being decoded, so it must have no record that readers skip. */
+  async #readBatches(reader: PartitionReader, offset: number, limits: BatchReadLimits) {
+    if (offset < this.#replica.state.streamRecords.end) return NO_BATCH_FRAMES;
+    const found = await reader.readBatches(offset, limits);
+    if (found.frames.length === 0) return found;
+    let isVisible = false;
+    try {
+      isVisible = offset >= (await this.#streamRecordsEnd.find());
+    } finally {
+      if (!isVisible) found.giveBack?.();
+    }
+    return isVisible ? found : NO_BATCH_FRAMES;
   }
 
   readTail(offset: number, limits: ReadLimits): RecordRun | undefined {
@@ -670,7 +709,7 @@ export class PartitionHandle implements Partition {
   }
 
   async readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames> {
-    return await this.#reading(offset, (reader) => reader.readBatches(offset, limits));
+    return await this.#reading(offset, (reader) => this.#readBatches(reader, offset, limits));
   }
 
   mayHaveFrom(offset: number): boolean {
@@ -681,9 +720,10 @@ export class PartitionHandle implements Partition {
     return this.#replica.reader.waiting.whenAppended(offset, reader);
   }
 
-  ofKey(key: Uint8Array): KeyedRecords {
+  ofKey(key: Uint8Array, showsStreamRecords = false): KeyedRecords {
     checkKeyBelongs(this.partition, key);
-    return new PartitionKeyedRecords(this, this.#searched(this.#replica.reader), { key });
+    const selector = { key, showsStreamRecords };
+    return new PartitionKeyedRecords(this, this.#searched(this.#replica.reader), selector);
   }
 
   select(selector: KeySelector): KeyedRecords {
@@ -755,19 +795,19 @@ export class PartitionHandle implements Partition {
       usage: this.usage,
       status: () => ({ ...this.status(), nextOffset: reader.endOffset }),
       confirm: (options) => this.confirm(options),
-      resolve: (start) => this.#reading(undefined, () => reader.resolve(start)),
+      resolve: (start) => this.#reading(undefined, () => this.#resolve(reader, start)),
       readTail: (offset, limits) => {
         this.#checkReadable();
         return reader.readVisibleTail(offset, limits);
       },
       readRun: (offset, limits) => this.#reading(offset, () => reader.readVisible(offset, limits)),
       readBatches: (offset, limits) =>
-        this.#reading(offset, () => reader.readBatches(offset, limits)),
+        this.#reading(offset, () => this.#readBatches(reader, offset, limits)),
       mayHaveFrom: (offset) => offset < reader.endOffset,
       whenAppended: (offset, waiting) => reader.waiting.whenAppended(offset, waiting),
-      ofKey: (key) => {
+      ofKey: (key, showsStreamRecords) => {
         checkKeyBelongs(this.partition, key);
-        return new PartitionKeyedRecords(view, this.#searched(reader), { key });
+        return new PartitionKeyedRecords(view, this.#searched(reader), { key, showsStreamRecords });
       },
     };
     return view;

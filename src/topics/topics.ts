@@ -140,7 +140,9 @@ export interface DeletedTopic {
 
 export interface Appending extends Waiting {
   /** The source of the batch. Its `writer` is read only when it is needed, and is undefined if it is not known. */
-  readonly sender?: { readonly writer: string | undefined } | undefined;
+  readonly sender?:
+    | { readonly writer: string | undefined; readonly usesStreamRecords?: boolean }
+    | undefined;
   /** The owner of the producer's ID (`producers/producer-owners.ts`); undefined for the IDs that callers with `produce` share. */
   readonly owner?: string | undefined;
 }
@@ -434,7 +436,7 @@ export interface Partition extends PartitionView {
   }>;
   /** Removes the records below an offset. @throws OFFSET_OUT_OF_RANGE when it is above the next one */
   trim(beforeOffset: number, options?: Waiting): Promise<{ readonly firstOffset: number }>;
-  /** As {@link RecordSource.readRun}, but with the copies of delayed records (`delays/copies.ts`): for backups. */
+  /** As {@link RecordSource.readRun}, but with the copies of delayed records and the states of streams: for backups. */
   readStored(offset: number, limits: ReadLimits): Promise<RecordRun>;
 }
 

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { emptyBlock } from "../../src/archive/format/slices.ts";
 import { KAFKA_CODES } from "../../src/base/kafka-errors.ts";
+import { STREAM_RECORDS_HEADER } from "../../src/base/routing-headers.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
 import { eventually } from "../support/eventually.ts";
@@ -194,8 +195,7 @@ test("the producers of HTTP streams, and record IDs", async (t) => {
   const importTo = async (topic: string, name: string) => {
     await create(name);
     const dir = join(dataDir, "topics", (await server.topicIds()).get(topic) ?? "");
-    const { stdout } = await server.run(["consume", topic, "--format", "json"]);
-    const count = stdout.toString().trimEnd().split("\n").length;
+    const count = await server.nextOffset(topic);
     // The server writes the files of a topic some time after its acknowledgement.
     await eventually("a complete import", async () => {
       await run("topic", "delete", name, "--yes");
@@ -234,7 +234,11 @@ test("the producers of HTTP streams, and record IDs", async (t) => {
       ["s", "3"],
       ["$stream/s", state(1)],
     ].map(([key = "", value = ""]) => ({ key: btoa(key), value: btoa(value) }));
-    await call("LogService/Produce", { topic: "old", records });
+    await call(
+      "LogService/Produce",
+      { topic: "old", records },
+      { [STREAM_RECORDS_HEADER]: "true" },
+    );
     assert.equal(await send("old", 0, "8"), 204);
     await backUp("old");
 

@@ -3,8 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
+import { fromBinary } from "@bufbuild/protobuf";
+import { STREAM_RECORDS_HEADER } from "../../src/base/routing-headers.ts";
+import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { clientsOf, text } from "../support/in-process/api.ts";
 import { startNodeApi } from "../support/in-process/node-api.ts";
+import { recordsOf, type StoredRecord } from "../support/topic-reads.ts";
 
 // The official suite has the protocol (scripts/suites/streams.ts). Here is what is proglog's own.
 
@@ -33,21 +37,26 @@ async function startStreams(
   };
   const post = (path: string, type: string, body: string | Uint8Array<ArrayBuffer>, more = {}) =>
     send(path, { method: "POST", headers: { "content-type": type, ...more }, body });
-  /** All records of the topic, as other consumers get them. */
+  /** All records of the topic, as a backup gets them. */
   const stored = async () => {
-    const { records } = await clientsOf(node.port).log.consume({ topic: "default" });
-    return records.map(({ record }) => {
-      const decode = (bytes?: Uint8Array) => new TextDecoder().decode(bytes);
-      return [
-        decode(record?.key),
-        decode(record?.value),
-        ...(record?.headers ?? []).map((h) => h.name),
-      ];
+    const limits = { recordsMax: 1_000, bytesMax: 1e6 };
+    const topic = node.topics.topic("default");
+    const records: StoredRecord[] = [];
+    for (let offset = 0; offset < topic.status().nextOffset; ) {
+      const run = await topic.readStored(offset, limits);
+      records.push(...recordsOf(run));
+      offset = run.resumeOffset;
+    }
+    return records.map(({ body }) => {
+      const { key, value, headers } = fromBinary(RecordSchema, body);
+      const decode = (bytes: Uint8Array) => new TextDecoder().decode(bytes);
+      return [decode(key), decode(value), ...headers.map(({ name }) => name)];
     });
   };
   return { node, send, post, stored };
 }
 
+const AS_IMPORT = { headers: { [STREAM_RECORDS_HEADER]: "true" } };
 const CURL = "application/x-www-form-urlencoded";
 
 test("a POST appends records to a key that nobody has created, by its content type", async (t) => {
@@ -73,7 +82,7 @@ test("a POST appends records to a key that nobody has created, by its content ty
   assert.equal(read.text, '[{"id":1}\n,{"n":1},{"n":12345678901234567890},[1, "],["],{"a":[2]}]');
 });
 
-test("a stream is records and a state, and consumers of the topic see its end", async (t) => {
+test("a stream is stored as its data, its states and the mark of its end", async (t) => {
   const { node, post, send, stored } = await startStreams(t);
   const typed = { "content-type": "text/plain" };
   const made = await send("default/chat", { method: "PUT", headers: typed, body: "a" });
@@ -118,7 +127,7 @@ test("a record in the place of a state does not keep the server busy for ever", 
     { key: text("x"), value: text("data") },
     { key: text("$stream/x"), value: text(JSON.stringify(state)) },
   ];
-  await clientsOf(node.port).log.produce({ topic: "default", records });
+  await clientsOf(node.port).log.produce({ topic: "default", records }, AS_IMPORT);
   assert.equal((await send("default/x")).text, "data");
 });
 
@@ -332,7 +341,7 @@ test("a producer's retry completes an append that failed between its batches", a
   const firstBatch = (await stored()).slice(1, 9).map(([key = "", value = ""]) => {
     return { key: text(key.replace("whole", "cut")), value: text(value) };
   });
-  await clientsOf(node.port).log.produce({ topic: "default", records: firstBatch });
+  await clientsOf(node.port).log.produce({ topic: "default", records: firstBatch }, AS_IMPORT);
   assert.equal((await send("default/cut")).text, JSON.stringify(numbersUpTo(7)));
   assert.equal((await post("default/cut", JSON_TYPE, "20", producerFields("p", 1))).status, 409);
   assert.equal((await post("default/cut", JSON_TYPE, body, producerFields("p", 0))).status, 200);

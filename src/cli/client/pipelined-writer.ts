@@ -65,6 +65,8 @@ export interface PipelinedWriterOptions extends WriteAddress {
   readonly reopen?: () => Promise<WriteTarget | undefined>;
   /** Called when the topic has grown. Returns the partition's present name and route, or undefined if writing must fail. */
   readonly onGrown?: (layout: PartitionLayout) => WriteAddress | undefined;
+  /** Further header fields of each call. */
+  readonly headers?: Readonly<Record<string, string>>;
   /** Keys that must be unchanged. Every batch has this condition, so use it for a single batch. */
   readonly unchanged?: UnchangedKeys | undefined;
   /** Longest wait for the answer to a batch, besides the time of its bytes on a slow line; 0: for ever. */
@@ -309,7 +311,7 @@ export class PipelinedWriter {
         RAW_PRODUCE_STREAM,
         AbortSignal.any([this.#options.signal, silent]),
         0,
-        undefined,
+        this.#options.headers,
         this.#messages(stream),
         createContextValues().set(IS_WAITING, isWaiting),
       );

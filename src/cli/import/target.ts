@@ -1,6 +1,7 @@
 import { fromBinary } from "@bufbuild/protobuf";
 import { createClient } from "@connectrpc/connect";
 import { EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
+import { STREAM_RECORDS_HEADER } from "../../base/routing-headers.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import { BatchEncoder, encodeFrame } from "../../client-core/records.ts";
@@ -97,6 +98,7 @@ export class ImportTarget {
       topicId: Number(this.#topicId),
       answerMs: server.callOptions.timeoutMs,
       retryMs: RETRY_MS,
+      headers: { [STREAM_RECORDS_HEADER]: "true" },
       // An import does not reopen its producer, so it takes none that the server may reuse.
       openLater: () => openProducer(server, topic, newProducerId(false)),
       endsIdleStream: found.partitionCount > STREAMS_MAX,

@@ -1,6 +1,6 @@
 import { type Abortable, onAbort } from "../../base/abortable.ts";
 import { ProglogError, withOutcome } from "../../base/errors.ts";
-import { SERVER_ID_HEADER } from "../../base/routing-headers.ts";
+import { SERVER_ID_HEADER, STREAM_RECORDS_HEADER } from "../../base/routing-headers.ts";
 import { MIB } from "../../base/units.ts";
 import {
   ANONYMOUS_HEADER,
@@ -135,6 +135,7 @@ export class ForwardingClient {
     const { writer } = context;
     if (writer !== undefined) fields[WRITER_HEADER] = encodeURIComponent(writer.toWellFormed());
     if (context.access.producerOwner !== undefined) fields[OWNER_HEADER] = "true";
+    fields[STREAM_RECORDS_HEADER] = `${context.usesStreamRecords}`;
     if (context.needsEarlyHeartbeats) fields[PAGE_HEADER] = "true";
     if (context.span !== undefined) fields["traceparent"] = context.span.traceparent;
     const leftMs = context.giveUpMs - context.server.clock.monotonicMs();

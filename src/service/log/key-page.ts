@@ -1,9 +1,11 @@
 import { spansOf } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { SEARCH_MS_MAX } from "../../topics/keys/keyed-records.ts";
+import { findKey } from "../../topics/records/key-hash.ts";
 import type { RecordRun } from "../../topics/records/reads.ts";
 import { withoutValue } from "../../topics/records/record.ts";
-import { singleRun } from "../../topics/records/runs.ts";
+import { emptyRun, singleRun } from "../../topics/records/runs.ts";
+import { findStreamRecords, namesStates } from "../../topics/records/stream-records.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_RESERVE_BYTES } from "../limits.ts";
@@ -11,6 +13,8 @@ import type { MeasuredRun, RecordSlice, SliceLimits } from "./slices.ts";
 
 /** The reservation of a page covers its records, and those that it is reading. */
 export const PAGE_BYTES_MAX = STREAM_RESERVE_BYTES / 2;
+
+const NO_RECORD = emptyRun(0);
 
 export interface PageOptions extends Pick<SliceLimits, "measure"> {
   readonly prefix: Uint8Array;
@@ -32,14 +36,22 @@ export async function readKeyPage(
   const { clock } = context.server;
   const dueMs = clock.monotonicMs() + SEARCH_MS_MAX;
   const latestBefore = Math.min(readOffset, topic.status().nextOffset);
-  const records = topic.select({ key: prefix, isPrefix: true, latestBefore });
+  const records = topic.select({
+    key: prefix,
+    isPrefix: true,
+    latestBefore,
+    showsStreamRecords: true,
+  });
+  const listsStates = namesStates(prefix);
   const runs: MeasuredRun[] = [];
   let [before, byteLength] = [Math.min(options.before, latestBefore), 0];
+  // Each record that is left out widens the next search, so that many of them need few searches.
+  let skippedCount = 0;
   for (let isLast = before === 0; !isLast; ) {
     if (context.reason !== undefined) throw context.reason;
     // One more record shows whether another page is needed.
     const read = await records.readBack(before, {
-      recordsMax: keysMax - runs.length + 1,
+      recordsMax: keysMax - runs.length + 1 + skippedCount,
       bytesMax: PAGE_BYTES_MAX,
       waiter: runs.length === 0 ? context : "none",
       dueMs,
@@ -48,7 +60,14 @@ export async function readKeyPage(
     let count = 0;
     for (; count < run.count && runs.length < keysMax; count += 1) {
       // Responses are encoded from runs with rising offsets.
-      const one = singleRun(run, count);
+      let one = singleRun(run, count);
+      if (!listsStates && findStreamRecords(singleRun(read, count)) !== undefined) {
+        const data = await listedInstead(topic, one);
+        if (data === undefined) break;
+        skippedCount += 1 - data.count;
+        if (data.count === 0) continue;
+        one = omitsValues ? withoutValues(data) : data;
+      }
       const measure = options.measure(one, Number.POSITIVE_INFINITY);
       if (runs.length > 0 && byteLength + measure.byteLength > PAGE_BYTES_MAX) break;
       runs.push({ run: one, measure });
@@ -66,6 +85,25 @@ export async function readKeyPage(
     resumeOffset: before,
     highWatermark: readOffset,
   };
+}
+
+/**
+ * What a list has in the place of a stream's own record: nothing for a state, and the last data for a closing mark.
+ * @returns undefined if the earlier records of the key are not indexed yet
+ */
+async function listedInstead(topic: Partition, hidden: RecordRun): Promise<RecordRun | undefined> {
+  const key = keyOfFirst(hidden);
+  if (namesStates(key.bytes)) return NO_RECORD;
+  const limits = { recordsMax: 1, bytesMax: PAGE_BYTES_MAX };
+  const run = await topic.ofKey(key.bytes).readBack(elementAt(hidden.offsets, 0), limits);
+  if (run.count === 0) return run.resumeOffset === 0 ? NO_RECORD : undefined;
+  return keyOfFirst(run).isDeletion ? NO_RECORD : singleRun(run, 0);
+}
+
+function keyOfFirst({ bytes, starts, ends }: RecordRun) {
+  const key = { start: 0, end: 0, isDeletion: false };
+  findKey(bytes, elementAt(starts, 0), elementAt(ends, 0), key);
+  return { bytes: bytes.subarray(key.start, key.end), isDeletion: key.isDeletion };
 }
 
 function withoutValues(run: RecordRun): RecordRun {

@@ -1,4 +1,6 @@
 import { EMPTY_BYTES } from "../../base/bytes.ts";
+import type { KeyedRecords, RecordRun } from "../../topics/records/reads.ts";
+import { findStreamRecords, namesStates } from "../../topics/records/stream-records.ts";
 import type { Partition } from "../../topics/topics.ts";
 import type { RequestContext } from "../context.ts";
 import { STREAM_RESERVE_BYTES } from "../limits.ts";
@@ -44,8 +46,19 @@ export class LatestSearch {
     const runs = await topic.readLast(keys, this.#before, bytesMax);
     return await this.#gather(keys, (key, at) => {
       const run = runs[at];
-      return run === undefined ? this.#readAlone(key) : toNewestFirst(topic, run, limits);
+      if (run === undefined || this.#isHidden(key, run)) return this.#readAlone(key);
+      return toNewestFirst(topic, run, limits);
     });
+  }
+
+  /** Whether the last record of a key is a closing mark that the caller does not get. */
+  #isHidden(key: Uint8Array, run: RecordRun): boolean {
+    if (this.#context.usesStreamRecords || namesStates(key)) return false;
+    return findStreamRecords(run) !== undefined;
+  }
+
+  #recordsOf(key: Uint8Array): KeyedRecords {
+    return this.#topic.ofKey(key, this.#context.usesStreamRecords);
   }
 
   /** @returns undefined if `read` does */
@@ -75,7 +88,7 @@ export class LatestSearch {
 
   /** @returns undefined if the search for the key is not complete */
   async #readAlone(key: Uint8Array): Promise<RecordSlice | undefined> {
-    const slice = await readNewestFirst(this.#topic.ofKey(key), this.#before, this.#limits);
+    const slice = await readNewestFirst(this.#recordsOf(key), this.#before, this.#limits);
     return slice.recordCount > 0 || slice.resumeOffset === 0 ? slice : undefined;
   }
 
@@ -93,7 +106,7 @@ export class LatestSearch {
   }
 
   async #find(key: Uint8Array) {
-    const records = this.#topic.ofKey(key);
+    const records = this.#recordsOf(key);
     const limits = { ...this.#limits, waiter: this.#context };
     for (let before = this.#before; before > 0; ) {
       this.#throwIfAborted();
@@ -112,7 +125,7 @@ export class LatestSearch {
   async #readAt(offset: number | undefined): Promise<RecordSlice> {
     if (offset === undefined) return emptySlice(0, this.#before);
     const limits = { ...this.#limits, endOffset: offset };
-    return await readNewestFirst(this.#topic.ofKey(EMPTY_BYTES), offset + 1, limits);
+    return await readNewestFirst(this.#topic.ofKey(EMPTY_BYTES, true), offset + 1, limits);
   }
 
   #throwIfAborted(): void {

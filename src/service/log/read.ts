@@ -18,7 +18,7 @@ import { DeletionWatch } from "./deletion-watch.ts";
 import { longPoll } from "./long-poll.ts";
 import { readNewestFirst } from "./newest-first.ts";
 import type { Selection } from "./selection.ts";
-import { BY_SELECTION, resolveStart, sourceOf } from "./selection.ts";
+import { BY_SELECTION, resolveStart, selectorOf, sourceOf } from "./selection.ts";
 import type { RecordSlice } from "./slices.ts";
 import { requireCommitted } from "./stable-offset.ts";
 
@@ -89,12 +89,12 @@ async function readPage(
     bytesMax: toCount(request.bytesMax, { fallback: max, max }),
     measure: request.sizes.measure,
   };
-  const source = sourceOf(topic, request);
+  const source = sourceOf(topic, request, context);
   const offset = await resolveStart(topic, request, context, need, mustSeeAll);
   const deletions = new DeletionWatch(topic, request, offset);
   let slice: RecordSlice;
   if (request.isNewestFirst) {
-    const records = topic.select({ key: request.key, isPrefix: request.isPrefix });
+    const records = topic.select(selectorOf(request, context));
     slice = await context.reserving(() =>
       readNewestFirst(records, offset, { ...limits, waiter: context }),
     );

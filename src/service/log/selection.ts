@@ -1,7 +1,7 @@
 import { ProglogError } from "../../base/errors.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import type { TopicNeed } from "../../cluster/cluster-view.ts";
-import type { RecordSource, StartPlace } from "../../topics/records/reads.ts";
+import type { KeySelector, RecordSource, StartPlace } from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
 import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
 import type { RequestContext } from "../context.ts";
@@ -59,8 +59,21 @@ export const BY_SELECTION: Rule<Selection> = {
 };
 
 /** @throws as `Partition.select` */
-export function sourceOf(topic: Partition, { key, isPrefix }: Partial<Selection>): RecordSource {
-  return key === undefined || key.length === 0 ? topic : topic.select({ key, isPrefix });
+export function sourceOf(
+  topic: Partition,
+  { key, isPrefix }: Partial<Selection>,
+  context: RequestContext,
+): RecordSource {
+  if (key === undefined || key.length === 0) return topic;
+  return topic.select(selectorOf({ key, isPrefix }, context));
+}
+
+/** Only a read of one stream needs its closing mark. */
+export function selectorOf(
+  { key, isPrefix }: Pick<Selection, "key" | "isPrefix">,
+  { usesStreamRecords }: RequestContext,
+): KeySelector {
+  return { key, isPrefix, showsStreamRecords: usesStreamRecords && !isPrefix && key.length > 0 };
 }
 
 /**
@@ -86,7 +99,7 @@ export async function resolveStart(
   mustSeeAll = false,
 ): Promise<number> {
   const { consistency, endOffset, isNewestFirst = false, isPrefix, key, start } = request;
-  const source = sourceOf(topic, request);
+  const source = sourceOf(topic, request, context);
   const keys = isPrefix ? undefined : key && [key];
   const isSearch = key !== undefined && key.length > 0;
   const mustSeeTombstones = isSearch && consistency === undefined && mayDelete(topic);

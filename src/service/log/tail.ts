@@ -7,7 +7,7 @@ import { ReadCursor } from "./cursor.ts";
 import { DeletionWatch } from "./deletion-watch.ts";
 import { EarlyHeartbeats } from "./early-heartbeats.ts";
 import { readNewestFirst } from "./newest-first.ts";
-import { BY_SELECTION, resolveStart, type Selection, sourceOf } from "./selection.ts";
+import { BY_SELECTION, resolveStart, type Selection, selectorOf, sourceOf } from "./selection.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
 
 export interface TailRequest extends Selection {
@@ -52,7 +52,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
   async serve(node, request, context, need) {
     const { endOffset, givesBack, heartbeatMs, sizes } = request;
     const topic = node.topicOf(request);
-    const source = sourceOf(topic, request);
+    const source = sourceOf(topic, request, context);
     const limits = {
       recordsMax: STREAM_RECORDS_MAX,
       bytesMax: STREAM_BYTES_MAX,
@@ -67,7 +67,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       cleanOffset: deletions.cleanOffset,
     };
     if (request.isNewestFirst) {
-      const records = topic.select({ key: request.key, isPrefix: request.isPrefix });
+      const records = topic.select(selectorOf(request, context));
       const slices = newestFirst(records, offset, limits, heartbeatMs, context);
       // A generator that is waiting is woken when the request ends.
       const close = () => void slices.return(undefined).catch(() => {});

@@ -1,8 +1,16 @@
 // biome-ignore-all lint/style/noNonNullAssertion: these loops run for each byte, and check their bounds before they read
 import type { Allocate } from "../../base/buffer-pool.ts";
-import { EMPTY_BYTES, type RecordSpans, varintSize, writeVarint } from "../../base/bytes.ts";
+import {
+  bytesEqual,
+  EMPTY_BYTES,
+  encodeText,
+  type RecordSpans,
+  varintSize,
+  writeVarint,
+} from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { KafkaError } from "../../base/kafka-errors.ts";
+import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
 import {
   HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
@@ -28,6 +36,8 @@ const SPARE_BYTES = 2 * RECORD_GROWTH_MAX + 8 * HEADER_GROWTH_MAX;
 /** In microseconds, a later time would not be a safe integer. It is in the year 2255. */
 const TIME_MS_MAX = Math.floor(Number.MAX_SAFE_INTEGER / 1_000);
 const NO_TIME = -1;
+
+const STATE_PREFIX = encodeText(STREAM_STATE_PREFIX);
 
 interface BatchFields {
   readonly baseTimeMs: number;
@@ -149,6 +159,7 @@ class Converter {
     if (this.#signed() !== index || timeMs === NO_TIME) this.#isStandard = false;
 
     const keyLength = this.#length();
+    if (keyLength > 0 && this.#source[this.#at] === STATE_PREFIX[0]) this.#checkKey(keyLength);
     if (keyLength < 0) this.#hasNullKey = true;
     else this.#copy(RECORD_KEY_TAG, keyLength);
     const valueLength = this.#length();
@@ -163,6 +174,12 @@ class Converter {
       this.#hasNullValue = true;
     }
     if (this.#size > this.#bytesMax) throw tooLarge(this.#bytesMax);
+  }
+
+  /** Only a converted record is checked for the reserved keys of streams. */
+  #checkKey(length: number): void {
+    const start = this.#source.subarray(this.#at, this.#at + Math.min(length, STATE_PREFIX.length));
+    if (bytesEqual(start, STATE_PREFIX)) this.#isStandard = false;
   }
 
   #convertHeaders(count: number): void {

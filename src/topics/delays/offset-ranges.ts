@@ -20,6 +20,12 @@ interface Range {
  */
 export class OffsetRanges {
   #ranges: Range[] = [];
+  readonly #rangesMax: number;
+
+  /** @param rangesMax a multiple of 4. It decides which ranges are merged, so it never changes for a stored set */
+  constructor(rangesMax = RANGES_MAX) {
+    this.#rangesMax = rangesMax;
+  }
 
   /** The offset after the last member, or 0 if there has never been one. */
   get end(): number {
@@ -36,7 +42,7 @@ export class OffsetRanges {
       return;
     }
     this.#push(offset, offset + 1, 1);
-    if (this.#ranges.length > RANGES_MAX) this.#mergeOlderHalf();
+    if (this.#ranges.length > this.#rangesMax) this.#mergeOlderHalf();
   }
 
   /** As {@link add}, for any offset that is not a member yet. The cost grows with the number of later ranges. */
@@ -57,7 +63,7 @@ export class OffsetRanges {
       previous.end += 1;
       previous.count += 1;
     } else ranges.splice(index, 0, { start: offset, end: offset + 1, count: 1, before });
-    if (ranges.length > RANGES_MAX) this.#mergeOlderHalf();
+    if (ranges.length > this.#rangesMax) this.#mergeOlderHalf();
   }
 
   #push(start: number, end: number, count: number): void {
@@ -67,7 +73,7 @@ export class OffsetRanges {
   }
 
   #mergeOlderHalf(): void {
-    const older = this.#ranges.splice(0, RANGES_MAX / 2);
+    const older = this.#ranges.splice(0, this.#rangesMax / 2);
     const merged: Range[] = [];
     for (const [at, range] of older.entries()) {
       const first = at % 2 === 1 ? merged.at(-1) : undefined;
@@ -131,6 +137,15 @@ export class OffsetRanges {
     this.#ranges.splice(0, Math.min(this.#indexOf(offset), this.#ranges.length - 1));
   }
 
+  /** Forgets the members from `end` on. */
+  truncate(end: number): void {
+    const index = this.#indexOf(end);
+    const start = this.#ranges[index]?.start ?? end;
+    const count = this.countBetween(start, end);
+    this.#ranges.length = index;
+    if (count > 0) this.#push(start, end, count);
+  }
+
   /** Bytes: `[range count]`, then per range `[offsets since the previous one][length][members]`, all varints. */
   encode(writer: ByteWriter): void {
     writer.varint(this.#ranges.length);
@@ -142,8 +157,8 @@ export class OffsetRanges {
     }
   }
 
-  static decode(reader: ByteReader): OffsetRanges {
-    const ranges = new OffsetRanges();
+  static decode(reader: ByteReader, rangesMax?: number): OffsetRanges {
+    const ranges = new OffsetRanges(rangesMax);
     for (let left = reader.varint(); left > 0; left -= 1) {
       const start = ranges.end + reader.varint();
       const [length, count] = [reader.varint(), reader.varint()];

@@ -3,6 +3,7 @@
 
 import type { ReadLimits, RecordRun, ScatteredLimits, ScatteredRecords } from "../records/reads.ts";
 import { HIDDEN, packed, type Select, select } from "../records/runs.ts";
+import { withoutStreamRecords } from "../records/stream-records.ts";
 import { type FoundCopy, findCopy, isCopy, notBeforeOf } from "./copies.ts";
 import type { DelayTable } from "./table.ts";
 
@@ -35,7 +36,7 @@ interface StoredLog {
   readonly state: { readonly delays: DelayTable };
 }
 
-/** Reads a topic as its consumer groups see it: without originals, and with the record of each copy at the copy's offset. */
+/** Reads a topic as its consumer groups see it: without originals and the states of streams, and with the record of each copy at the copy's offset. */
 export class GroupReader {
   readonly #topic: StoredLog;
 
@@ -68,7 +69,8 @@ export class GroupReader {
     return { run: this.#view(run, run.resumeOffset), doneCount };
   }
 
-  #view(run: RecordRun, endOffset?: number): RecordRun {
+  #view(stored: RecordRun, endOffset?: number): RecordRun {
+    const run = withoutStreamRecords(stored);
     const { originals, copies } = this.#topic.state.delays;
     const [first, end] = [run.offsets[0] ?? 0, run.resumeOffset];
     if (!originals.mayHaveBetween(first, end) && !copies.mayHaveBetween(first, end)) return run;

@@ -35,6 +35,7 @@ import { blockingOffsetOf } from "../groups/lag.ts";
 import type { Delivered, GroupState } from "../groups/state.ts";
 import type { Group } from "../groups/table.ts";
 import type { RecordRun, WaitingReader } from "../records/reads.ts";
+import { findStreamRecords } from "../records/stream-records.ts";
 import type { Received } from "./calls.ts";
 import { CancelNotices } from "./cancel-notices.ts";
 import { planPacking } from "./dead-letter-planner.ts";
@@ -330,6 +331,7 @@ export class Dispatcher implements WaitingReader {
     if (planPacking(this.#groups, this.#groups.group(this.#name)) !== undefined) return;
     const [next, another] = this.#groups.appendsInFlight();
     if (next !== records || another !== undefined) return;
+    if (findStreamRecords(records) !== undefined) return;
 
     this.#respondToRetries(state);
     const picker = this.#newPicker(state, this.#groups.nowMs);

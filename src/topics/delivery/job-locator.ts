@@ -15,6 +15,7 @@ import type { KeyQuery } from "../keys/key-query.ts";
 import { findKey } from "../records/key-hash.ts";
 import type { RecordRun, StoredRecord } from "../records/reads.ts";
 import { select } from "../records/runs.ts";
+import { isStreamRecord } from "../records/stream-records.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
 import { laneReader } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
@@ -89,6 +90,8 @@ export async function readJobRecord(
 ): Promise<StoredRecord | undefined> {
   if (state.transactions.countCommitted(offset, offset + 1) === 0) return undefined;
   const record = await readRecord(uncommitted, offset);
+  if (record !== undefined && isStreamRecord(record.bytes, 0, record.bytes.length))
+    return undefined;
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
   if (record === undefined || !findCopy(record.bytes, 0, record.bytes.length, copy)) return record;
   return { ...record, bytes: record.bytes.subarray(copy.start) };
@@ -132,6 +135,7 @@ async function readOne(
   const run = await uncommitted.readKept(offset, limits);
   if (run === undefined || run.count === 0 || run.offsets[0] !== offset) return undefined;
   const [start, end] = [elementAt(run.starts, 0), elementAt(run.ends, 0)];
+  if (isStreamRecord(run.bytes, start, end)) return undefined;
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
   if (!findCopy(run.bytes, start, end, copy)) {
     const isOriginal = notBeforeOf(run.bytes, start, end) !== undefined;

@@ -40,7 +40,7 @@ export class PassedTally {
     this.#tally.count += change;
   }
 
-  /** Notes that the last delivery moved the position past this many delayed or aborted records, which were not passed. */
+  /** Notes that the last delivery moved the position past this many hidden or aborted records, which were not passed. */
   skipped(count: number): void {
     if (this.#lanes.hasPassed) this.#tally.count -= count;
   }

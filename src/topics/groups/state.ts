@@ -421,7 +421,7 @@ export class GroupState {
 
   /**
    * Must precede a {@link trim} without a total, which counts every offset from the position on as overtaken.
-   * @param count those of them that a consumer group never gets: aborted records, and originals of delayed records
+   * @param count those of them that a consumer group never gets: aborted records, originals of delayed records, and states of streams
    */
   discountHidden(count: number): void {
     this.#data.overtaken -= count;

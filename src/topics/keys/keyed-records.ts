@@ -251,8 +251,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
         hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
         const isLong = this.#range?.isPrefix && this.#selector.key.length > INDEXED_KEY_BYTES_MAX;
-        if (isLong || hiddenCount > 0) {
-          // Most of these records may have other prefixes or deleted keys, and those in memory need no I/O.
+        if (isLong || hiddenCount > 0 || result.hasHidden) {
+          // Most of these records may have other prefixes or be hidden, and those in memory need no I/O.
           missedCount += offsets.length - (result.count - count);
           if (offsets.length >= TURN_RECORDS) await pause(this.#clock, 0);
           if (this.#clock.monotonicMs() >= dueMs) break;

@@ -5,6 +5,7 @@ import { isCopy } from "../delays/copies.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { KeySelector, ReadLimits, RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
+import { isStreamRecord, namesStates } from "../records/stream-records.ts";
 
 /** Shared by all calls, which are synchronous. */
 const found: RecordKey = { start: 0, end: 0, isDeletion: false };
@@ -13,6 +14,7 @@ const found: RecordKey = { start: 0, end: 0, isDeletion: false };
 export class KeyedRun {
   readonly #key: Uint8Array;
   readonly #isPrefix: boolean;
+  readonly #hidesStreamRecords: boolean;
   readonly #limits: ReadLimits;
   readonly #newestFirst: boolean;
   /** Each has only wanted records. */
@@ -25,10 +27,12 @@ export class KeyedRun {
   #unwantedBytes = 0;
   /** True when no more records fit, or a damaged one follows. */
   isFull = false;
+  /** True when it has left out a state or a closing mark of a stream. */
+  hasHidden = false;
 
   /** @param averageBytes of a record in the topic */
   constructor(
-    { key, isPrefix = false }: KeySelector,
+    { key, isPrefix = false, showsStreamRecords = false }: KeySelector,
     limits: ReadLimits,
     newestFirst: boolean,
     averageBytes: number,
@@ -36,6 +40,7 @@ export class KeyedRun {
     this.#seenBytes = averageBytes;
     this.#key = key;
     this.#isPrefix = isPrefix;
+    this.#hidesStreamRecords = !showsStreamRecords && !namesStates(key);
     this.#limits = limits;
     this.#newestFirst = newestFirst;
   }
@@ -103,6 +108,10 @@ export class KeyedRun {
   }
 
   #isWanted(bytes: Uint8Array, start: number, end: number): boolean {
+    if (this.#hidesStreamRecords && isStreamRecord(bytes, start, end)) {
+      this.hasHidden = true;
+      return false;
+    }
     const key = this.#key;
     if (key.length === 0) return !isCopy(bytes, start, end);
     return hasKey(bytes, start, end, key, this.#isPrefix);

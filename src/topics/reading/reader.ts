@@ -24,6 +24,7 @@ import type {
   StartPlace,
 } from "../records/reads.ts";
 import { emptyRun, reversed } from "../records/runs.ts";
+import { withoutStreamRecords } from "../records/stream-records.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import { AbortedFilter } from "../transactions/filter.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
@@ -128,8 +129,8 @@ export class PartitionReader {
     return openCount === 0 && (aborted.rangeCount === 0 || offset >= aborted.end);
   }
 
-  /** See `Topic.resolve`. */
-  async resolve(start: StartPlace): Promise<number> {
+  /** See `Topic.resolve`. @param streamRecordsEnd no state or closing mark of an HTTP stream follows it */
+  async resolve(start: StartPlace, streamRecordsEnd = 0): Promise<number> {
     const [first, next] = [this.#state.startOffset, this.endOffset];
     switch (start.at) {
       case "first":
@@ -138,7 +139,7 @@ export class PartitionReader {
         this.#checkRange(start.offset);
         return start.offset;
       case "last":
-        return await this.#lastRecords(start.count);
+        return await this.#lastRecords(start.count, streamRecordsEnd);
       case "time": {
         const { timeUs } = start;
         const { timeResets: resets } = this.#state;
@@ -150,14 +151,14 @@ export class PartitionReader {
     }
   }
 
-  /** The offset of the last but `count` record. Removed and aborted records do not count, nor do copies. */
-  async #lastRecords(count: number): Promise<number> {
+  /** The offset of the last but `count` record. Removed and aborted records do not count, nor do hidden ones. */
+  async #lastRecords(count: number, streamRecordsEnd: number): Promise<number> {
     const { startOffset, gapEnd, delays } = this.#state;
     const { endOffset } = this;
     const countFrom = (offset: number) =>
       endOffset - offset - this.#aborted.countBetween(offset, endOffset);
     const from = firstNotBefore(startOffset, endOffset, (at) => countFrom(at + 1) >= count);
-    let end = Math.min(endOffset, Math.max(gapEnd, delays.copies.end));
+    let end = Math.min(endOffset, Math.max(gapEnd, delays.copies.end, streamRecordsEnd));
     if (from === startOffset || from >= end) return from;
     let left = count - countFrom(end);
     for (let size = SEARCHED_MIN; ; size = Math.min(2 * size, SEARCHED_MAX)) {
@@ -199,17 +200,16 @@ export class PartitionReader {
   /** See `Topic.readTail`. */
   readVisibleTail(offset: number, limits: ReadLimits): RecordRun | undefined {
     const run = this.readTail(offset, limits);
-    const { delays } = this.#state;
-    if (run === undefined || offset >= delays.copies.end) return run;
-    return withoutCopies(run, delays, limits.endOffset);
+    return run && this.#visible(run, limits);
   }
 
-  /** See `Topic.readRun`. Methods without "visible" in their names also return the copies of delayed records. */
+  /** See `Topic.readRun`. Methods without "visible" in their names also return the copies of delayed records, and the states of streams. */
   readVisible(offset: number, limits: ReadLimits): Promise<RecordRun> {
-    const reading = this.readRun(offset, limits);
-    // A read ends at the next offset that the topic had when it began.
-    if (offset >= this.#state.delays.copies.end) return reading;
-    return reading.then((run) => withoutCopies(run, this.#state.delays, limits.endOffset));
+    return this.readRun(offset, limits).then((run) => this.#visible(run, limits));
+  }
+
+  #visible(run: RecordRun, { endOffset }: ReadLimits): RecordRun {
+    return withoutCopies(withoutStreamRecords(run), this.#state.delays, endOffset);
   }
 
   /** The offset after the last record below `before` that may be visible to readers. */

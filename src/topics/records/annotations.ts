@@ -43,14 +43,18 @@ interface Indexed {
 
 /** @throws MalformedBytesError if the annotations do not fit a batch of `recordCount` records */
 export function checkAnnotations({ ids, dueTimes }: BatchAnnotations, recordCount: number): void {
-  for (const items of [ids, dueTimes]) {
-    let previous = -1;
-    for (const { index } of items) {
-      if (index <= previous || index >= recordCount) {
-        throw new MalformedBytesError(`An append has options for the invalid index ${index}`);
-      }
-      previous = index;
+  checkIndexes(ids, recordCount);
+  checkIndexes(dueTimes, recordCount);
+}
+
+/** @throws MalformedBytesError unless the indexes rise, and are below `recordCount` */
+export function checkIndexes(items: readonly Indexed[], recordCount: number): void {
+  let previous = -1;
+  for (const { index } of items) {
+    if (index <= previous || index >= recordCount) {
+      throw new MalformedBytesError(`An append has options for the invalid index ${index}`);
     }
+    previous = index;
   }
 }
 

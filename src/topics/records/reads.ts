@@ -126,6 +126,8 @@ export interface KeySelector {
   readonly isPrefix?: boolean | undefined;
   /** For a prefix that is read newest first: selects only the latest record of each key below this offset, without tombstones. */
   readonly latestBefore?: number | undefined;
+  /** Also selects the records of `stream-records.ts`. A key or prefix that begins with `$stream/` always does. */
+  readonly showsStreamRecords?: boolean | undefined;
 }
 
 /** All the ways to read a topic at one isolation level. */
@@ -136,7 +138,7 @@ export interface PartitionView extends RecordSource {
    */
   readBatches(offset: number, limits: BatchReadLimits): Promise<BatchFrames>;
   /** The records with this key; with an empty one, all of them. @throws WRONG_PARTITION */
-  ofKey(key: Uint8Array): KeyedRecords;
+  ofKey(key: Uint8Array, showsStreamRecords?: boolean): KeyedRecords;
 }
 
 /** Records that can be read, and waited for. */

@@ -30,6 +30,7 @@ import {
   VARINT,
   varintValue,
 } from "../../storage/record-fields.ts";
+import { isClosedHeader } from "./stream-records.ts";
 
 /**
  * `proglog.v1.Record` as bytes. Binary calls pass records from the client to the
@@ -373,9 +374,9 @@ function wireTypeOf(kind: "record" | "header", number: number): number | undefin
 
 const decoder = new TextDecoder("utf-8", { fatal: true });
 
-/** Whether a client's header with the name in [start, end) is stored as it is. */
+/** Whether a client's header with the name in [start, end) is stored as it is, in any record. */
 export function isValidHeaderName(bytes: Uint8Array, start: number, end: number): boolean {
-  return findNameFault(bytes, start, end) === undefined;
+  return findNameFault(bytes, start, end) === undefined && !isClosedHeader(bytes, start, end);
 }
 
 function findNameFault(bytes: Uint8Array, start: number, end: number): string | undefined {

@@ -13,7 +13,7 @@ import {
   varintSize,
   writeVarint,
 } from "../../base/bytes.ts";
-import { type Codec, type Decoded, FLAG, struct } from "../../base/codec.ts";
+import { type Codec, type Decoded, FLAG, INTEGER, listOf, struct } from "../../base/codec.ts";
 import { copyBytes } from "../../platform/copy-bytes.ts";
 import type { AllocatePayload } from "../../raft/payloads.ts";
 import { KeptBatch } from "../../storage/batches/kept-batch.ts";
@@ -22,6 +22,7 @@ import {
   BATCH_ANNOTATIONS,
   type BatchAnnotations,
   checkAnnotations,
+  checkIndexes,
   ID_LOOKUP,
   type IdLookup,
 } from "../records/annotations.ts";
@@ -32,6 +33,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
 /**
  * Batches of records in a topic's entries (see `commands.ts`), each as
  *
+ *     [252 u8][count varint][index varint] per state or closing mark of an HTTP stream?
  *     [253 u8][its tombstones: see TOMBSTONE_FACTS]?
  *     [254 u8][look-up of its record IDs: see ID_LOOKUP]?
  *     [255 u8][transaction: see ENLISTMENT]?
@@ -64,6 +66,9 @@ const HAS_LOOKUP = 512;
 const LOOKUP_PREFIX = 254;
 const HAS_TOMBSTONES = 1_024;
 const TOMBSTONES_PREFIX = 253;
+const HAS_STREAM_RECORDS = 2_048;
+const STREAM_RECORDS_PREFIX = 252;
+const STREAM_RECORDS = listOf(struct({ index: INTEGER }));
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -77,7 +82,8 @@ export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 /** The conditions that are allowed in entries of kind 28. */
 export const CONDITIONS_OF_TRANSACTIONS = CONDITIONS_OF_STORED | HAS_TRANSACTION;
 /** The conditions that are allowed in entries of kind 48. */
-export const CONDITIONS_ALL = CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP | HAS_TOMBSTONES;
+export const CONDITIONS_ALL =
+  CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP | HAS_TOMBSTONES | HAS_STREAM_RECORDS;
 
 /** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
 const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
@@ -99,6 +105,8 @@ interface AppendConditions {
   /** Only a batch with record IDs has one. */
   readonly lookup?: IdLookup | undefined;
   readonly tombstones?: Decoded<typeof TOMBSTONE_FACTS> | undefined;
+  /** The positions of the states and closing marks of HTTP streams, rising. A transaction has none. */
+  readonly streamRecords?: Decoded<typeof STREAM_RECORDS> | undefined;
   readonly kafkaProducer?: KafkaProducerBatch | undefined;
   /** The entry has this instead of the records. Such a batch has no annotations. */
   readonly stored?: StoredBatch | undefined;
@@ -214,9 +222,12 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
     (annotations === undefined ? 0 : HAS_ANNOTATIONS) |
     (kafkaProducer === undefined ? 0 : HAS_KAFKA_PRODUCER) |
     (stored === undefined ? 0 : HAS_STORED_BATCH);
-  if (conditions === 0 && transaction === undefined && tombstones === undefined)
+  const { streamRecords } = batch;
+  if (conditions === 0 && (transaction ?? tombstones ?? streamRecords) === undefined)
     return NO_CONDITIONS;
   const writer = new ByteWriter();
+  if (streamRecords !== undefined)
+    STREAM_RECORDS.write(writer.u8(STREAM_RECORDS_PREFIX), streamRecords);
   if (tombstones !== undefined) TOMBSTONE_FACTS.write(writer.u8(TOMBSTONES_PREFIX), tombstones);
   if (lookup !== undefined) ID_LOOKUP.write(writer.u8(LOOKUP_PREFIX), lookup);
   if (transaction !== undefined) ENLISTMENT.write(writer.u8(TRANSACTION_PREFIX), transaction);
@@ -290,6 +301,7 @@ export class BatchReader {
   }
 
   read(clockUs: number): AppendCommand {
+    const streamRecords = this.#prefixed(HAS_STREAM_RECORDS, STREAM_RECORDS_PREFIX, STREAM_RECORDS);
     const tombstones = this.#prefixed(HAS_TOMBSTONES, TOMBSTONES_PREFIX, TOMBSTONE_FACTS);
     const lookup = this.#prefixed(HAS_LOOKUP, LOOKUP_PREFIX, ID_LOOKUP);
     const transaction = this.#prefixed(HAS_TRANSACTION, TRANSACTION_PREFIX, ENLISTMENT);
@@ -307,6 +319,7 @@ export class BatchReader {
     const stored = conditions & HAS_STORED_BATCH ? this.#stored(annotations) : undefined;
     const recordCount = stored?.count ?? this.number();
     if (annotations !== undefined) checkAnnotations(annotations, recordCount);
+    if (streamRecords !== undefined) checkIndexes(streamRecords, recordCount);
     if (recordCount === 0) throw new MalformedBytesError("An append has no records");
     if (this.#starts === NO_PLACES) this.expect(recordCount);
     if (stored === undefined) this.#records(recordCount);
@@ -321,6 +334,7 @@ export class BatchReader {
       annotations,
       lookup,
       tombstones,
+      ...(streamRecords && { streamRecords }),
       kafkaProducer,
       stored,
       transaction,

@@ -23,6 +23,8 @@ export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): 
   const { settings, deletionsEnd, keyErasure } = archived;
   if (settings.eraseDeletedKeys === ERASE_AUTO || deletionsEnd > 0 || hasMarking(keyErasure))
     needLevel(hasLevel, LEVELS.erasingDeletions, "restore a topic in which deletions erase");
+  if (archived.streamRecords.end > 0)
+    needLevel(hasLevel, LEVELS.streamRecords, "restore a topic with these HTTP streams");
   if (hasLevel(LEVELS.keptJobs)) return;
   if ([...archived.groups.all()].some(({ state }) => state.save().sections?.rewind !== undefined))
     needLevel(hasLevel, LEVELS.keptJobs, "restore a topic with these consumer groups");

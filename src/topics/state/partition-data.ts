@@ -19,6 +19,7 @@ import {
 import { PartsWriter, writeParts } from "../../base/parts-writer.ts";
 import { needsKeyIndex, TOPIC_SETTING_TABLE, type TopicSettings } from "../definitions/settings.ts";
 import { ERASURE, type Erasure, NO_ERASURE } from "../delays/erasure.ts";
+import { OffsetRanges } from "../delays/offset-ranges.ts";
 import { DelayTable } from "../delays/table.ts";
 import { RecentRequests } from "../groups/jobs/commands.ts";
 import { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
@@ -78,6 +79,9 @@ export type ArchivedPoint = Decoded<typeof ARCHIVED_POINT>;
 
 const NOT_ARCHIVED: ArchivedPoint = { generation: 0, endOffset: 0 };
 
+/** Every append of a stream's producer adds a range, so this set keeps fewer than those of delayed records. */
+const STREAM_RANGES_MAX = 1_024;
+
 /** The fields that have no initial value. */
 export interface PartitionExtent {
   settings: TopicSettings;
@@ -117,6 +121,8 @@ interface SectionData {
   keyErasure: KeyErasure;
   /** See `ErasingState.deletionsEnd`. */
   deletionsEnd: number;
+  /** The offsets of the states and closing marks of HTTP streams that were appended since feature level 25. */
+  streamRecords: OffsetRanges;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -157,6 +163,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     isReadByKey: needsKeyIndex(extent.settings),
     keyErasure: NO_KEY_ERASURE,
     deletionsEnd: 0,
+    streamRecords: new OffsetRanges(STREAM_RANGES_MAX),
   };
 }
 
@@ -308,6 +315,15 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     tag: 26,
     codec: FLAG,
     isUsed: (isRead) => isRead,
+  },
+  streamRecords: {
+    tag: 29,
+    codec: {
+      ...codecOf(OffsetRanges),
+      read: (reader) => OffsetRanges.decode(reader, STREAM_RANGES_MAX),
+    },
+    isUsed: ({ end }) => end > 0,
+    isLarge: true,
   },
   keyErasure: {
     tag: 27,

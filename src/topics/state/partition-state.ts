@@ -9,6 +9,7 @@ import {
   type TopicSettings,
 } from "../definitions/settings.ts";
 import { type Erasure, erasureAfter } from "../delays/erasure.ts";
+import type { OffsetRanges } from "../delays/offset-ranges.ts";
 import { type DelayTable, TOO_MANY_DELAYED, WAITING_RECORDS_MAX } from "../delays/table.ts";
 import type { GroupCommand } from "../groups/commands.ts";
 import type { JobEffects, RecentRequests } from "../groups/jobs/commands.ts";
@@ -187,16 +188,22 @@ export class PartitionState {
    * delayed record counts by its copy.
    */
   countDeliverable(offset: number): number {
-    const { delays, nextOffset, transactions } = this.#data;
+    const { nextOffset, transactions } = this.#data;
     const committedCount = transactions.countCommitted(offset, nextOffset);
-    return Math.max(0, committedCount - delays.originals.countBetween(offset, nextOffset));
+    return Math.max(0, committedCount - this.#countUndeliverable(offset, nextOffset));
   }
 
-  /** The first offset from `offset` on that is neither aborted nor known to be in that set of `DelayTable`. */
+  /** The committed records in [from, end) that no consumer group gets. */
+  #countUndeliverable(from: number, end: number): number {
+    const { delays, streamRecords } = this.#data;
+    return delays.originals.countBetween(from, end) + streamRecords.countBetween(from, end);
+  }
+
+  /** The first offset from `offset` on that is neither aborted, nor known to be in {@link streamRecords} or that set of `DelayTable`. */
   skipHidden(offset: number, hidden: "originals" | "copies"): number {
-    const { delays, transactions } = this.#data;
+    const { delays, streamRecords, transactions } = this.#data;
     for (let at = offset; ; ) {
-      const next = transactions.aborted.skip(delays[hidden].skip(at));
+      const next = transactions.aborted.skip(streamRecords.skip(delays[hidden].skip(at)));
       if (next === at) return at;
       at = next;
     }
@@ -351,6 +358,10 @@ export class PartitionState {
     return this.#data.delays;
   }
 
+  get streamRecords(): OffsetRanges {
+    return this.#data.streamRecords;
+  }
+
   /** Undefined: the topic was not restored. */
   get restore(): RestorePoint | undefined {
     return this.#data.restore;
@@ -503,12 +514,12 @@ export class PartitionState {
     if (data.jobRequests.has(effects?.requestHash))
       return { kind: "job-changed", isChanged: false };
     const { aborted } = data.transactions;
-    const isSkipping =
-      change.kind === "deliver" && (!data.delays.isUnused || aborted.rangeCount > 0);
+    const hidesAny = !data.delays.isUnused || data.streamRecords.end > 0 || aborted.rangeCount > 0;
+    const isSkipping = change.kind === "deliver" && hidesAny;
     const state = isSkipping ? data.groups.get(change.group)?.state : undefined;
     const from = state?.position ?? 0;
     const outcome = data.groups.apply(change, clock, clockUs, data.staged, data.ids);
-    state?.passed.skipped(data.delays.originals.countBetween(from, state.position));
+    state?.passed.skipped(this.#countUndeliverable(from, state.position));
     state?.passed.skipped(aborted.countBetween(from, state.position));
     if (effects && outcome.kind === "job-changed" && outcome.isChanged) this.#jobChanged(effects);
     return outcome;
@@ -636,7 +647,7 @@ export class PartitionState {
     return unchanged && this.conflict(unchanged, keys);
   }
 
-  /** Whether the log ends at `offset`, or has only copies and aborted records from there on. */
+  /** Whether the log ends at `offset`, or has only records that readers skip from there on. */
   #endsAt(offset: number): boolean {
     const data = this.#data;
     if (offset >= data.nextOffset) return offset === data.nextOffset;
@@ -694,6 +705,10 @@ export class PartitionState {
       appendTimeUs,
       duplicate: false,
     };
+    if (command.streamRecords !== undefined)
+      forEachAppended(command.streamRecords, firstOffset, duplicates, (_, offset) =>
+        data.streamRecords.add(offset),
+      );
     if (annotations === undefined) return outcome;
     const timeUs = Math.max(appendTimeUs, latestTimeUs(command));
     if (command.lookup !== undefined) data.ids.beginLookups(command.lookup.tableSize, firstOffset);
@@ -758,6 +773,7 @@ export class PartitionState {
     // Not in `trimTo`: entries between a capture and its trim are applied again, and must find the groups as they were.
     const delayedCount = this.#trimGroups(beforeOffset, losses);
     data.transactions.forgetAborted(beforeOffset);
+    data.streamRecords.trim(beforeOffset);
     const outcome = { kind: "trimmed", firstOffset: data.startOffset } as const;
     return delayedCount === 0 ? outcome : { ...outcome, delayedCount };
   }
@@ -770,8 +786,7 @@ export class PartitionState {
       // The group's own count is exact then, whereas a seek may have outdated the leader's.
       if (!state.lanes.hasPassed) totals.delete(name);
       if (totals.has(name)) continue;
-      if (!delays.isUnused)
-        state.discountHidden(delays.originals.countBetween(state.position, beforeOffset));
+      state.discountHidden(this.#countUndeliverable(state.position, beforeOffset));
       state.discountHidden(transactions.aborted.countBetween(state.position, beforeOffset));
     }
     groups.trim(beforeOffset, totals);

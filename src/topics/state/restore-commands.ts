@@ -149,6 +149,7 @@ function merged(end: RestoreEnd): PartitionData {
   const compaction = restoredCompaction(end, isNewer, delays.waiting.oldestOffset);
   archived.groups.restored(topicsBefore, nextOffset, idBase, clockUs);
   archived.groups.trim(startOffset);
+  archived.streamRecords.truncate(Math.min(archived.nextOffset, nextOffset));
 
   return {
     settings: keepsRecords
@@ -174,6 +175,7 @@ function merged(end: RestoreEnd): PartitionData {
     isReadByKey: archived.isReadByKey,
     keyErasure: restoredKeyErasure(archived.keyErasure, nextOffset),
     deletionsEnd: restoredDeletionsEnd(end),
+    streamRecords: archived.streamRecords,
     archived: own.archived,
     sizes: own.sizes,
     jobRequests: own.jobRequests,

@@ -12,6 +12,8 @@ export interface Range {
   readonly key?: string | undefined;
   /** The reader has asked only for the keys that begin with this. */
   readonly prefix?: string | undefined;
+  /** The records were taken from a replica, so they include those with which HTTP streams manage themselves. */
+  readonly isStored?: boolean;
 }
 
 export function isSame(left: Entry, right: Entry | undefined): boolean {
@@ -40,12 +42,13 @@ export function findDifference(
     compactedTo = endOffset,
     key,
     prefix = "",
+    isStored = false,
   }: Range,
 ): string | undefined {
   const between = (from: number, end: number) =>
-    topic
-      .between(from, end)
-      .filter((entry) => entry.key === (key ?? entry.key) && entry.key.startsWith(prefix));
+    (isStored ? topic.between(from, end) : topic.readBetween(from, end, key ?? prefix)).filter(
+      (entry) => entry.key === (key ?? entry.key) && entry.key.startsWith(prefix),
+    );
   const exposed = findUncommitted(topic, read, firstOffset, endOffset);
   if (exposed !== undefined) return `it ${exposed}`;
   let next = firstOffset;

@@ -1,5 +1,9 @@
 import type { LogRecord } from "proglog";
-import { partitionName, partitionOfKey } from "../../../../src/base/partitions.ts";
+import {
+  partitionName,
+  partitionOfKey,
+  STREAM_STATE_PREFIX,
+} from "../../../../src/base/partitions.ts";
 import type { Record as WireRecord } from "../../../../src/gen/proglog/v1/record_pb.ts";
 import { Entries } from "./entries.ts";
 
@@ -232,11 +236,18 @@ export class TopicHistory {
     return this.entries.between(firstOffset, endOffset);
   }
 
+  /** As {@link between}, without the records of HTTP streams that a reader of this key or prefix does not get. */
+  readBetween(firstOffset: number, endOffset: number, selected = ""): Entry[] {
+    const all = this.between(firstOffset, endOffset);
+    if (selected.startsWith(STREAM_STATE_PREFIX)) return all;
+    return all.filter((one) => !isStreamRecord(one));
+  }
+
   /** The records from `firstOffset` to below `endOffset` that consumer groups get. */
   deliveredBetween(firstOffset: number, endOffset: number): Entry[] {
     const copies = this.copies.between(firstOffset, endOffset);
     return [
-      ...this.between(firstOffset, endOffset).filter((one) => !one.isDelayed),
+      ...this.readBetween(firstOffset, endOffset).filter((one) => !one.isDelayed),
       ...copies.filter((one) => !one.isCancellation),
     ];
   }
@@ -331,6 +342,11 @@ export function dueErasure({
 
 export function isErasing({ isDeletion, erases, offset }: Entry, unmarkedTo: number): boolean {
   return isDeletion && (erases === true || offset < unmarkedTo);
+}
+
+/** Whether it is the state of an HTTP stream, or the mark of a closed one's end. */
+export function isStreamRecord({ key, content }: Entry): boolean {
+  return key.startsWith(STREAM_STATE_PREFIX) || content === "stream-closed";
 }
 
 export function describe({ offset, key, content, isDeletion }: Entry): string {

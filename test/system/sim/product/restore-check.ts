@@ -120,7 +120,11 @@ function compare(
     nextOffset >= (earliest?.nextOffset ?? 0);
 
   const findProblem = (): string | undefined => {
-    const difference = findDifference(expected, records, { firstOffset, endOffset });
+    const difference = findDifference(expected, records, {
+      firstOffset,
+      endOffset,
+      isStored: true,
+    });
     if (difference !== undefined) {
       return earliest
         ? `${difference}; a backup by that time had the offsets below ${earliest.nextOffset}`

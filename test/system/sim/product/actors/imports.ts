@@ -129,5 +129,5 @@ function findImportDifference(
   }
   const kept = matched.filter(({ offset }) => offset >= firstOffset);
   kept.sort((left, right) => left.offset - right.offset);
-  return findDifference(source, kept, { firstOffset, endOffset });
+  return findDifference(source, kept, { firstOffset, endOffset, isStored: true });
 }

@@ -73,7 +73,7 @@ export const TAILS: Feature = {
           await world.insist(`tail ${topic} at ${url}`, async () => {
             const { firstOffset, nextOffset } = topic.now;
             const unread = topic
-              .between(Math.max(tail.offset, firstOffset), nextOffset)
+              .readBetween(Math.max(tail.offset, firstOffset), nextOffset)
               .find((one) => one.key === (key ?? one.key) && !topic.mayBeRemoved(one, nextOffset));
             return unread && `${describe(unread)} does not arrive`;
           });

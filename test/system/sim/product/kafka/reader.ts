@@ -205,7 +205,7 @@ export class Reader {
     if (records.length > 0 && cursor.replica !== undefined)
       world.count("Kafka: fetched from a preferred replica");
     if (records.length > 0) world.count("Kafka: record fetched", records.length);
-    if (topic.between(offset, position).length > records.length)
+    if (topic.readBetween(offset, position).length > records.length)
       world.count("Kafka: compacted records passed");
     const read = records.map(toEntry);
     const returned = floor?.findReturned(read);
@@ -240,7 +240,7 @@ function findDifference(
   endOffset: number,
 ): string | undefined {
   let at = 0;
-  for (const expected of topic.between(firstOffset, endOffset)) {
+  for (const expected of topic.readBetween(firstOffset, endOffset)) {
     const entry = read[at];
     if (entry !== undefined && describe(entry) === describe(expected)) at += 1;
     else if (!topic.mayBeRemoved(expected, topic.now.nextOffset))

@@ -10,7 +10,14 @@ import {
 import type { ActorContext } from "../actor-context.ts";
 import type { Host } from "../cluster.ts";
 import { findDifference, findUncommitted, isSame, latestByKey } from "../compare.ts";
-import { describe, type Entry, fromWire, RECORD_IDS, type TopicHistory } from "../history.ts";
+import {
+  describe,
+  type Entry,
+  fromWire,
+  isStreamRecord,
+  RECORD_IDS,
+  type TopicHistory,
+} from "../history.ts";
 import { ErasureFloor } from "./erasure-floor.ts";
 import { pickPrefix } from "./names.ts";
 
@@ -187,8 +194,11 @@ export class KeyReader {
       world.report(`${what} has pages as of ${readOffsets}, and began after offset ${nextOffset}`);
 
     const listed = all.filter(({ offset }) => offset >= firstOffset);
+    // A closed stream is listed with its last data, at the place of its closing mark.
+    if (topic.between(firstOffset, readOffset).some(isStreamRecord))
+      listed.sort((left, right) => right.offset - left.offset);
     const written = topic
-      .between(firstOffset, readOffset)
+      .readBetween(firstOffset, readOffset, prefix)
       .filter(({ key }) => key !== "" && key.startsWith(prefix));
     const latest = [...latestByKey(written).values()].sort(
       (left, right) => right.offset - left.offset,
@@ -250,7 +260,7 @@ export class KeyReader {
     await world.sleep(DELIVERY_MS);
     if (isOpen && replica === replicaNow() && !topic.isDeleting) {
       const late = topic
-        .between(Math.max(firstOffset, topic.now.firstOffset), appliedEnd)
+        .readBetween(Math.max(firstOffset, topic.now.firstOffset), appliedEnd, prefix)
         .filter((one) => prefix === "" || !topic.mayBeHidden(one))
         .find(
           (one) => one.key.startsWith(prefix) && !topic.mayBeRemoved(one, topic.now.nextOffset),
