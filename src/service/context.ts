@@ -177,6 +177,8 @@ export class RequestContext implements Abortable, Deadlined {
   readonly server: ServerContext;
   /** If the admission refuses the request with RATE_LIMITED, the front end retries it, so that is not a failure. */
   waitsForLimits = false;
+  /** The caller's rate limits delay the request by up to this time instead of refusing it. It must then await `Admission.delay`. */
+  delayMsMax = 0;
   /** The memory of the front end's objects for this request, which the admission counts while the request is open. */
   ownBytes = 0;
   /** The request serves an HTTP stream or imports some. It may append their states, and gets the closing marks of a key. */
@@ -205,6 +207,8 @@ export class RequestContext implements Abortable, Deadlined {
   access = UNDECIDED;
   /** Counts what the request uses; undefined if the caller has no limits of its own. */
   meter: CallerMeter | undefined;
+  /** The time by which those limits delay the request. Invariant: `delayMs <= delayMsMax`. */
+  delayMs = 0;
   /** Stops repeating the authorization while the request is open. */
   stopRechecks: (() => void) | undefined;
 

@@ -35,6 +35,8 @@ export class HttpCall extends RequestContext implements BodyReader {
     this.ownBytes = 2 * CALL_BYTES;
     this.usesStreamRecords = true;
     this.stream = stream;
+    // The official clients do not repeat such a request after status 429.
+    if (this.isOfProducer) this.delayMsMax = server.limits.intakeWaitMs;
     this.addedFields = {
       ...added,
       "x-content-type-options": "nosniff",
@@ -48,6 +50,10 @@ export class HttpCall extends RequestContext implements BodyReader {
 
   get headers(): HttpHeaders {
     return this.stream.headers;
+  }
+
+  get isOfProducer(): boolean {
+    return this.stream.method === "POST" && this.headers["producer-id"] !== undefined;
   }
 
   get connection(): HttpConnection {

@@ -99,7 +99,7 @@ export class StreamReader {
   async poll(stream: ReadableStream, call: HttpCall): Promise<Piece> {
     const { place, tail } = stream;
     const waitMs = call.headers["sec-fetch-mode"] === undefined ? POLL_MS : FETCH_POLL_MS;
-    const found = await this.#consume(place, tail, { waitMs }, false, call);
+    const found = await this.#consume(place, waitOffsetOf(stream), { waitMs }, false, call);
     const { hasMark, nextOffset, values } = dataIn(found.records, tail);
     const isUpToDate = found.resumeOffset >= found.highWatermark;
     if (!hasMark) return { values, nextOffset, isUpToDate, isEnd: false };
@@ -111,6 +111,7 @@ export class StreamReader {
   /**
    * Sends a stream as server-sent events: its data, and then new data.
    * @param cursor of the request
+   * @param begin sends the header. That follows the first read, whose error must become the status of the response
    * @returns a promise that resolves at the end of the stream or of the connection's time
    */
   async sendEvents(
@@ -118,6 +119,7 @@ export class StreamReader {
     offset: number,
     cursor: number | undefined,
     call: HttpCall,
+    begin: () => void,
   ): Promise<void> {
     const { server, share, stream } = call;
     const { place, type } = opened;
@@ -147,6 +149,7 @@ export class StreamReader {
       const data = await dataOf(piece);
       nextOffset = piece.nextOffset;
       if (stream.isOpen) {
+        if (!call.hasBegun) begin();
         isFull = !stream.write(encode(data, piece));
         if (isFull) share?.pend(stream.pendingBytes);
         onSent?.(data.length, { isEnd, isUpToDate, nextOffset });
@@ -175,7 +178,7 @@ export class StreamReader {
       if (written.isEnd) return;
       isUpToDate = written.isUpToDate;
     }
-    const pages = await this.#log.follow(place, nextOffset, call);
+    const pages = await this.#log.follow(place, waitOffsetOf(opened), call);
     try {
       for (let isFirst = true; ; isFirst = false) {
         if (await pages.next().then((page) => writePage(page, isFirst))) return;
@@ -250,6 +253,11 @@ function repeatEarly(call: HttpCall, encode: (data: string, position: Position) 
     });
   };
   return onSent;
+}
+
+/** Where a reader waits for new data. Retention may have passed the tail of a stream without data, but not its state. */
+function waitOffsetOf({ known, tail }: ReadableStream): number {
+  return known.last === undefined ? Math.max(tail, known.stateOffset) : tail;
 }
 
 /** The records of a response. Clients decode each response by itself, so a text that goes on ends after a whole character if it can. */

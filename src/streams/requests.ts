@@ -217,6 +217,15 @@ export function readPlace(path: string): StreamPlace {
   return { topic, key };
 }
 
+/** The protocol reserves these paths for subscriptions. A stream that already has such a name can be read and deleted. @throws UNIMPLEMENTED */
+export function checkNotReserved({ key }: StreamPlace): void {
+  if (!key.startsWith("__ds/")) return;
+  throw new ProglogError(
+    "UNIMPLEMENTED",
+    'Cannot serve the request: names that begin with "__ds/" are reserved for subscriptions, which this server does not support. Use "proglog consume --post" instead',
+  );
+}
+
 function decodePart(text: string): string {
   try {
     return decodeURIComponent(text);

@@ -11,6 +11,7 @@ import { fieldError } from "../service/request-errors.ts";
 import type { CallStats } from "../service/stats.ts";
 import { cacheControlOf, isPublic } from "./caching.ts";
 import { HttpCall } from "./http-call.ts";
+import { Pipelines } from "./pipelines.ts";
 import {
   bodyOf,
   cursorFor,
@@ -19,7 +20,9 @@ import {
   type ReadableStream,
   StreamReader,
 } from "./reader.ts";
+import { repeatIfUnknown } from "./repeats.ts";
 import {
+  checkNotReserved,
   printOffset,
   type ReadRequest,
   readAppend,
@@ -57,7 +60,7 @@ const STATUSES: Readonly<Partial<Record<ErrorCode | Reason, number>>> = {
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | this file | The service admits the request, and `requests.ts` parses its path and header. |
+ * | 1 | this file | The service admits the request, `pipelines.ts` gives it its turn, and `requests.ts` parses its path and header. |
  * | 2 | `writer.ts` | A write reads the state, decides, and appends the data and the new state as one conditional batch. |
  * | 3 | `reader.ts` | A read returns a page of data, waits for more, or sends server-sent events. |
  * | 4 | `stream-log.ts` | Both run operations of the service, on this server or on the topic's leader. |
@@ -67,6 +70,7 @@ export class StreamServer {
   readonly #admission: Admission;
   readonly #reader: StreamReader;
   readonly #writer: StreamWriter;
+  readonly #pipelines = new Pipelines();
   readonly #entrances: Readonly<Record<"Follow" | "Read" | "Write", Entrance>>;
 
   constructor(log: StreamLog, server: HttpServerContext, admission: Admission, stats: CallStats) {
@@ -94,13 +98,19 @@ export class StreamServer {
     const ticket = isRead ? ticketIn(query, stream.headers) : undefined;
     const call = new HttpCall(entrance, stream, this.#server, added, ticket);
     this.#admission.enter(call);
-    void this.#serve(call, path, query);
+    this.#pipelines.add(stream, isRead, (turn) => this.#serve(call, path, query, turn));
     return true;
   }
 
-  async #serve(call: HttpCall, path: string, query: string): Promise<void> {
+  async #serve(
+    call: HttpCall,
+    path: string,
+    query: string,
+    turn: Promise<void> | undefined,
+  ): Promise<void> {
     try {
       await call.admitted();
+      await this.#admission.delay(call, turn);
       checkPage(call);
       const place = readPlace(path);
       checkTicket(call, place);
@@ -129,6 +139,7 @@ export class StreamServer {
     if (place.key === "" && method !== "POST") {
       throw fieldError("the path", "it names only a topic; expected /streams/TOPIC/NAME");
     }
+    if (method === "PUT" || method === "POST") checkNotReserved(place);
     switch (method) {
       case "GET":
         return await this.#read(call, place, readQuery(query, call.headers));
@@ -170,7 +181,8 @@ export class StreamServer {
         receipt?.partition === undefined ? {} : { "proglog-partition": `${receipt.partition}` };
       return call.respond(204, { ...receiptFields(receipt), ...partition });
     }
-    const written = await this.#writer.append(place, request, body, call);
+    const append = () => this.#writer.append(place, request, body, call);
+    const written = await (producer === undefined ? append() : repeatIfUnknown(call, append));
     const isNew = producer !== undefined && !written.isRepeated && body.length > 0;
     const last = written.known.state?.producers?.find(({ id }) => id === producer?.id) ?? producer;
     const fields = {
@@ -231,13 +243,13 @@ export class StreamServer {
   ): Promise<void> {
     // This status tells browsers not to reconnect.
     if (isResumed && stream.isClosed && offset === stream.tail) return call.respond(204, {});
-    call.beginBody({
+    const fields = {
       "content-type": "text/event-stream",
       "cache-control": `${isPublic(call) ? "" : "private, "}no-cache, no-transform`,
       "x-accel-buffering": "no",
       ...(!isTextType(stream.type) && { "stream-sse-data-encoding": "base64" }),
-    });
-    await this.#reader.sendEvents(stream, offset, cursor, call);
+    };
+    await this.#reader.sendEvents(stream, offset, cursor, call, () => call.beginBody(fields));
     call.endBody();
   }
 }
@@ -296,15 +308,21 @@ function addressOf({ stream }: HttpCall): string {
   return `${baseUrlOf(stream)}${stream.target.split("?", 1)[0]}`;
 }
 
+function statusOf(call: HttpCall, reason: Reason): number {
+  const { code } = REASONS[reason];
+  // To a producer, status 403 means a stale epoch. The official clients then take the next epoch and retry without end.
+  if (reason === "ACCESS_DENIED" && call.isOfProducer) return 401;
+  const usual = codeToHttpStatus(codeFromString(code) ?? Code.Internal);
+  return STATUSES[reason] ?? STATUSES[code] ?? usual;
+}
+
 function fail(call: HttpCall, error: ProglogError): void {
   if (call.hasBegun) {
     call.endBody(); // the client reconnects, and gets the error then
     return;
   }
   const { message, metadata, reason } = error;
-  const { code } = REASONS[reason];
-  const usual = codeToHttpStatus(codeFromString(code) ?? Code.Internal);
-  const status = STATUSES[reason] ?? STATUSES[code] ?? usual;
+  const status = statusOf(call, reason);
   const isEventSource = call.entrance.isStreaming && call.origin.credentials.ticket !== undefined;
   if (isEventSource && (status === 429 || status >= 503) && call.stream.method === "GET") {
     // EventSource gives up after any status but 200. It reconnects when a stream of events ends.

@@ -24,7 +24,10 @@ const OPEN_PRODUCER = "proglog.v1.LogService/OpenProducer";
 
 interface MeteredRequest {
   readonly entrance: { readonly name: string; readonly isStreaming: boolean };
+  readonly delayMsMax?: number;
+  readonly deadlineMs?: number | undefined;
   meter: CallerMeter | undefined;
+  delayMs?: number;
   whenOver(ending: () => void): void;
 }
 
@@ -71,8 +74,9 @@ export class CallerMeters {
   begin(context: MeteredRequest, caller: Caller): void {
     const meter = this.of(caller);
     const { name, isStreaming } = context.entrance;
+    const { delayMsMax = 0, deadlineMs = delayMsMax } = context;
     if (name === OPEN_PRODUCER && meter.prepaidOpenCount > 0) meter.prepaidOpenCount -= 1;
-    else meter.begin();
+    else context.delayMs = meter.begin(Math.min(delayMsMax, deadlineMs));
     if (isStreaming) context.whenOver(meter.openStream());
     if (name === PRODUCE_STREAM) meter.prepaidOpenCount += 1;
     context.meter = meter;
@@ -116,11 +120,12 @@ export class CallerMeter {
     return this.#streams === 0 && this.waitMs === 0;
   }
 
-  /** Begins a call. @throws RATE_LIMITED */
-  begin(): void {
+  /** Counts a call. @returns how long it must wait before it begins @throws RATE_LIMITED if that exceeds `waitMsMax` */
+  begin(waitMsMax = 0): number {
     const { waitMs } = this;
-    if (waitMs > 0) throw this.#exceeded("start the call", waitMs);
+    if (waitMs > Math.max(0, waitMsMax)) throw this.#exceeded("start the call", waitMs);
     this.use("calls", 1);
+    return waitMs;
   }
 
   /** @returns a function to call at its end @throws RATE_LIMITED */

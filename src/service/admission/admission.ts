@@ -1,6 +1,7 @@
 import { abortableOf } from "../../base/abortable.ts";
-import { ProglogError } from "../../base/errors.ts";
+import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
+import { waitFor } from "../../base/wait.ts";
 import { ACCESS_RULES, isAppend } from "../access/rules.ts";
 import type { Channel, RequestContext, ServerContext } from "../context.ts";
 import { CALL_BYTES, type RequestLimits } from "../limits.ts";
@@ -116,6 +117,23 @@ export class Admission {
       context.expire();
     }
     channel.whenClosed(context);
+  }
+
+  /**
+   * Holds an admitted call back before its body is read: for its `delayMs`, and until its `turn`. What arrives meanwhile is
+   * charged. A drain ends the delay.
+   * @throws the reason of the call, if it is aborted
+   */
+  async delay(context: RequestContext, turn: Promise<void> | undefined): Promise<void> {
+    const { access, delayMs } = context;
+    if (delayMs === 0 && turn === undefined) return;
+    const { clock, draining } = this.#server;
+    // The queue of an anonymous caller is charged from the start.
+    const endCharge = access.isAnonymous ? undefined : chargeQueue(context, this.#queued);
+    if (delayMs > 0) await waitFor(clock, delayMs, context, draining);
+    if (turn !== undefined) await waitFor(clock, Number.POSITIVE_INFINITY, turn, context);
+    endCharge?.();
+    if (context.reason !== undefined) throw withOutcome(context.reason, "none");
   }
 
   /**
