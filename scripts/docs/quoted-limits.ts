@@ -43,6 +43,7 @@ const QUOTES: Readonly<Record<string, readonly string[]>> = {
   ],
   "docs/reference/libraries.md": [text`beyond ${calls.SUBSCRIPTIONS_MAX} subscriptions`],
   "docs/reference/http.md": [
+    text`delay it by up to ${time(calls.REQUEST_LIMITS.intakeWaitMs)}`,
     text`up to ${REQUEST_SIZE} and ${MESSAGES_MAX} messages`,
     text`holds ${BATCH_RECORDS} records`,
     text`${BATCH_SIZE} including keys`,
