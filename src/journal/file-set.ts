@@ -47,6 +47,8 @@ export class FileSet {
   #renamed: JournalFile | undefined;
   readonly #jobs: FileJobs;
   #isBackgroundJobWaiting = false;
+  /** The files up to this sequence are deleted instead of being reused: see {@link retire}. */
+  retiredThrough = 0;
 
   /** @param files from the oldest to the current one; empty for a new journal, see {@link begin} */
   constructor(
@@ -175,6 +177,29 @@ export class FileSet {
   }
 
   /**
+   * Ends the use of all files that exist now, because they may contain records that must not remain. A reused file has
+   * old content behind its last flush, so this includes the file that was made ahead, and deletes the free ones.
+   * @returns false if it must be called again
+   */
+  retire(): Promise<boolean> {
+    return this.#jobs.run(async () => {
+      this.retiredThrough = (this.#next ?? this.current).sequence;
+      await this.#deleteRetiredFree();
+    });
+  }
+
+  /** Deletes the retired files that have no live entries. @returns true if all of them are gone, also after a power cut */
+  async deleteRetired(): Promise<boolean> {
+    let isGone = false;
+    await this.#jobs.run(async () => {
+      await this.#release();
+      await this.#deleteRetiredFree();
+      isGone = this.oldest.sequence > this.retiredThrough;
+    });
+    return isGone;
+  }
+
+  /**
    * Name of a kept file that another program has deleted, moved or replaced; undefined when all are there. Rejects when
    * that cannot be found out now.
    */
@@ -208,8 +233,9 @@ export class FileSet {
 
   /** A flush larger than a file makes a file of its own size. */
   #fitsCurrent(bytes: number): boolean {
-    const { isDamaged, isUnused } = this.current;
-    return isUnused || (!isDamaged && this.#end(bytes) <= this.#options.fileBytes);
+    const { isDamaged, isUnused, sequence } = this.current;
+    const isEnded = isDamaged || sequence <= this.retiredThrough;
+    return isUnused || (!isEnded && this.#end(bytes) <= this.#options.fileBytes);
   }
 
   #soon(): FileJob | undefined {
@@ -298,6 +324,20 @@ export class FileSet {
     this.#period.freeCountMin = Math.min(this.#period.freeCountMin, this.#free.length);
   }
 
+  /** It lists the directory, which also has the files whose deletion has failed. */
+  async #deleteRetiredFree(): Promise<void> {
+    const { fs } = this.#options;
+    for (const name of await fs.list(JOURNAL_DIR)) {
+      const parsed = parseJournalFileName(name);
+      if (parsed?.kind !== "free" || parsed.sequence > this.retiredThrough) continue;
+      if (parsed.sequence === this.#renamed?.sequence) continue;
+      await ifThere(fs.remove(journalPath(name)));
+      if (this.#free.includes(name)) this.#free.splice(this.#free.indexOf(name), 1);
+    }
+    this.#period.freeCountMin = Math.min(this.#period.freeCountMin, this.#free.length);
+    await synced(fs.syncDir(JOURNAL_DIR));
+  }
+
   readonly #release: FileJob = async () => {
     const { fs, sync, fileBytes } = this.#options;
     while (this.#renamed !== undefined || this.#isReleasable()) {
@@ -314,7 +354,7 @@ export class FileSet {
       }
       await synced(fs.syncDir(JOURNAL_DIR));
       const isUsual = file.allocatedBytes <= fileBytes + this.#reserveBytes;
-      const isKept = isUsual && (await file.clearRest());
+      const isKept = isUsual && file.sequence > this.retiredThrough && (await file.clearRest());
       this.#renamed = undefined;
       await file.close();
       if (isKept) this.#free.push(name);

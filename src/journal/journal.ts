@@ -46,6 +46,8 @@ export class Journal {
   readonly #writer: JournalWriter;
   readonly #files: FileSet;
   #closing: Promise<void> | undefined;
+  /** Whether files that are not retired may have entries of replicas that were removed. */
+  mayHaveRemovedReplicas = false;
   /** The journal was closed with all writes synced. */
   isStoppedCleanly = false;
 
@@ -96,7 +98,11 @@ export class Journal {
       const writer = new JournalWriter(settings, recovery.replicas, files, recovery.chain);
       if (files.length === 0) await writer.files.begin();
       writer.files.lookAhead();
-      return new Journal(recovery.info, recovery.replicas, writer);
+      const journal = new Journal(recovery.info, recovery.replicas, writer);
+      // A file that recorded a removal may be gone, while a reused one still has that replica's entries.
+      journal.mayHaveRemovedReplicas =
+        recovery.replicas.hasRemoved || writer.files.oldest.sequence > 1;
+      return journal;
     } catch (error) {
       await recovery.closeAll();
       throw error;
@@ -237,6 +243,41 @@ export class Journal {
     await this.#synced({
       encode: (frames) => frames.addMark(FrameType.replicaRemoved, replicaId),
     });
+    this.mayHaveRemovedReplicas = true;
+  }
+
+  /**
+   * Ends the use of all present files. After {@link deleteRetiredFiles}, no file has an entry that was dropped before
+   * this call. @returns false if it must be called again @throws {ProglogError} DISK_FAILED
+   */
+  async retireFiles(): Promise<boolean> {
+    const { mayHaveRemovedReplicas } = this;
+    this.mayHaveRemovedReplicas = false;
+    const isRetired = await this.#orFail(this.#files.retire());
+    if (!isRetired) this.mayHaveRemovedReplicas ||= mayHaveRemovedReplicas;
+    return isRetired;
+  }
+
+  /**
+   * Continues in a new file, copies the entries of these replicas into it, and deletes the retired files.
+   * @returns false if a retired file remains, because it is being read or another replica needs it
+   * @throws {ProglogError} as {@link copyForward}
+   */
+  async deleteRetiredFiles(replicaIds: readonly number[]): Promise<boolean> {
+    const { retiredThrough } = this.#files;
+    await this.#writeBeyond(retiredThrough);
+    await this.copyForward(replicaIds, retiredThrough);
+    if (this.#writer.hasMarks) await this.#synced({});
+    return await this.#orFail(this.#files.deleteRetired());
+  }
+
+  async #orFail(job: Promise<boolean>): Promise<boolean> {
+    try {
+      return await job;
+    } catch (error) {
+      this.#writer.fail(error);
+      throw this.#writer.failure;
+    }
   }
 
   /**
@@ -395,7 +436,12 @@ export class Journal {
     const file = this.#files.file(sequence);
     if (file === undefined) return;
     file.isDamaged = true;
-    while (this.#files.current === file || this.#files.current.isUnused)
+    await this.#writeBeyond(sequence);
+  }
+
+  /** Writes flushes until a later file than this one has one. The files up to it must take no more. */
+  async #writeBeyond(sequence: number): Promise<void> {
+    while (this.#files.current.sequence <= sequence || this.#files.current.isUnused)
       await this.#journalled({ isUrgent: false, isSynced: true });
   }
 

@@ -52,6 +52,8 @@ interface FramePlace {
  */
 export class ReplicaSet {
   readonly counts = new LiveCounts();
+  /** Whether a frame has removed a replica. */
+  hasRemoved = false;
   readonly #replicas = new Map<number, Replica>();
 
   get count(): number {
@@ -109,6 +111,7 @@ export class ReplicaSet {
       case FrameType.replicaRemoved:
         replica.entries.clear();
         this.#replicas.delete(replicaId);
+        this.hasRemoved = true;
         return undefined;
     }
   }

@@ -55,6 +55,7 @@ export class CrashWorkload {
     else if (way < 0.3) this.#checkpoint(journal, id);
     else if (way < 0.34) calling = this.#copyForward(journal);
     else if (way < 0.36) calling = journal.idle();
+    else if (way < 0.38) calling = this.#purge(journal);
     else if (way < 0.68) calling = this.#raft(journal, id);
     else calling = this.#append(journal, id);
     // Nobody may be left with a rejection that nobody hears.
@@ -265,6 +266,10 @@ export class CrashWorkload {
     const lagging = journal.laggingReplicas().filter((id) => this.#latest.has(id));
     const { files } = journal.usage(() => true);
     await journal.copyForward(lagging, files[files.length >> 1]?.sequence);
+  }
+
+  async #purge(journal: Journal): Promise<void> {
+    if (await journal.retireFiles()) await journal.deleteRetiredFiles([...this.#latest.keys()]);
   }
 
   #lastCheckpoint(id: number): number {
