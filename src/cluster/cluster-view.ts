@@ -1,6 +1,7 @@
 import type { ClusterAccess } from "../access/access-control.ts";
 import type { AccessCommand, AccessOutcome } from "../access/access-state.ts";
 import type { Damage } from "../archive/verifying/verify.ts";
+import type { Abortable } from "../base/abortable.ts";
 import type { FailureTolerance } from "../base/failure-tolerance.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Member, MemberState } from "../metadata/members.ts";
@@ -198,13 +199,21 @@ export interface KeyErasureStatus {
   readonly rewritingNodeIds: readonly string[];
 }
 
+export interface ErasureCall {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly caller: Abortable;
+  /** When the wait ends, in monotonic time. */
+  readonly endMs: number;
+}
+
 export interface CompactedPartition {
   readonly replicaId: number;
   /** Below this offset each key has one record at most there, also after a power cut. */
   readonly cleanOffset: number;
   /** Below this one it has no aborted record, also after a power cut. */
   readonly erasedEnd: number;
-  /** See `PartitionMachine.savedKeysErasedOffset`. */
+  /** See `JournalPurge.erasedOffsetOf`. */
   readonly keysErasedOffset: number;
 }
 
@@ -403,6 +412,11 @@ export interface ClusterView {
   openTransactionsOf(partitionId: number): TransactionSummary | undefined;
   /** Undefined unless this server leads the partition, and that erases deleted keys or has not finished doing so. */
   keyErasureOf(partitionId: number): Promise<KeyErasureStatus | undefined>;
+  /**
+   * Erases the keys that are deleted by now in a partition that this server leads, and waits for all its replicas.
+   * @throws ERASURE_OFF, ERASURE_PENDING, NOT_LEADER, FEATURE_LEVEL_LOW; the caller's reason
+   */
+  eraseDeletedKeys(call: ErasureCall): Promise<void>;
   readonly kafka: KafkaCluster;
   readonly transactions: ClusterTransactions;
   /** The advertised address of a server's external listener; empty if none is known. */

@@ -1,5 +1,6 @@
 import type { NodeContext } from "./context.ts";
 import type { KafkaLagSamples } from "./kafka/lag-samples.ts";
+import type { JournalPurge } from "./maintenance/journal-purge.ts";
 import type { StateMemory } from "./memory/state-memory.ts";
 import type { CatalogueClient } from "./replicas/catalogue-replica.ts";
 import type { Reconciler } from "./replicas/reconciler.ts";
@@ -12,4 +13,5 @@ export interface LocalNode extends NodeContext {
   readonly replicaIndex: ReplicaIndex;
   readonly stateMemory: StateMemory;
   readonly kafkaLag: KafkaLagSamples;
+  readonly purge: JournalPurge;
 }

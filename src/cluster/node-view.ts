@@ -80,6 +80,10 @@ export class NodeView implements ClusterView {
   };
   /** The node replaces it by that of its retention. */
   keyErasureOf: ClusterView["keyErasureOf"] = async () => undefined;
+  /** The node replaces it when its retention exists. */
+  eraseDeletedKeys: ClusterView["eraseDeletedKeys"] = async () => {
+    throw new ProglogError("STARTING", "The server is starting");
+  };
   /** The node replaces them by those of its survey. */
   histories: Histories = { load: async () => [], lag: () => [] };
   /** The node replaces it by that of its archiver. */

@@ -52,6 +52,8 @@ import { FitnessMonitor } from "./fitness/fitness-monitor.ts";
 import { KafkaLagSamples } from "./kafka/lag-samples.ts";
 import { ShareDeliveries } from "./kafka/share-deliveries.ts";
 import type { LocalNode } from "./local-node.ts";
+import { ImmediateErasure } from "./maintenance/immediate-erasure.ts";
+import { JournalPurge } from "./maintenance/journal-purge.ts";
 import type { OtherReplica } from "./maintenance/open-cases.ts";
 import { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { Retention } from "./maintenance/retention.ts";
@@ -312,6 +314,9 @@ export class Node implements NodeListener {
       replicas.diverged.keepAccess(catalogue.replica.replicaId, cause, names);
     const replicaIndex = new ReplicaIndex(replicas);
     const kafkaLag = new KafkaLagSamples(() => replicaIndex.using("kafkaOffsets"));
+    this.#runner = new TaskRunner(context);
+    const { signal: stopping } = this.#runner;
+    const hurry = () => this.#runner.hurry();
     const local: LocalNode = {
       ...context,
       catalogue,
@@ -319,6 +324,7 @@ export class Node implements NodeListener {
       replicaIndex,
       stateMemory,
       kafkaLag,
+      purge: new JournalPurge(context, { replicas, replicaIndex, hurry, stopping }),
     };
     this.#bootstrap = new Bootstrap(context, catalogue, (what) => options.onWaiting?.(what));
     this.#throttle = new Throttle({
@@ -330,8 +336,6 @@ export class Node implements NodeListener {
       topicOf,
       needsCheckpoint: (partitionId) => replicas.get(partitionId)?.checkpointer.isDirty === true,
     });
-    this.#runner = new TaskRunner(context);
-    const { signal: stopping } = this.#runner;
     const health = new ReplicaHealth(local);
     this.#health = health;
     const view = new NodeView(local, health);
@@ -345,6 +349,8 @@ export class Node implements NodeListener {
     });
     const survey = new Survey(local, view, health, archiver, retention.overdue, callCount, claim);
     view.keyErasureOf = (partitionId) => retention.keyErasure.statusOf(partitionId);
+    const erasing = { node: local, planner: retention.keyErasure, archiver, stopping };
+    view.eraseDeletedKeys = async (call) => await new ImmediateErasure(erasing, call).run();
     view.survey = () => survey.ask();
     view.histories = survey.histories;
     view.archiveStatusOf = (topicId) => archiver.verificationOf(topicId);

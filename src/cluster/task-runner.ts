@@ -18,6 +18,8 @@ export interface Task {
   readonly firstMs?: number;
   /** Whether {@link TaskRunner.changed} makes it due. */
   readonly followsChanges?: boolean;
+  /** Whether {@link TaskRunner.hurry} runs it. */
+  readonly canHurry?: boolean;
   /** The default is `"server"`, so a task must isolate the work that it does for one partition. */
   readonly bugScope?: BugScope;
   /** Whether a stop continues without waiting for it. */
@@ -65,6 +67,12 @@ export class TaskRunner {
     this.#setTimer();
   }
 
+  /** A caller waits for an erasure. The tasks for that run once more now, and keep their schedule. */
+  hurry(): void {
+    if (this.signal.aborted) return;
+    for (const one of this.#scheduled) if (one.task.canHurry) this.#begin(one);
+  }
+
   /** Starts no more runs, and aborts those in progress. */
   stop(): void {
     this.#stopping.abort();
@@ -97,10 +105,14 @@ export class TaskRunner {
       if (one.dueMs > nowMs || this.signal.aborted) continue;
       const { everyMs } = one.task;
       one.dueMs = nowMs + (one.running ? Math.min(everyMs, POSTPONE_MS_MAX) : everyMs);
-      one.running ??= this.#run(one).then(() => {
-        one.running = undefined;
-      });
+      this.#begin(one);
     }
+  }
+
+  #begin(one: Scheduled): void {
+    one.running ??= this.#run(one).then(() => {
+      one.running = undefined;
+    });
   }
 
   async #run(one: Scheduled): Promise<void> {

@@ -48,6 +48,8 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const cleanup = every(node.settings.retentionIntervalMs);
   // Slightly later, so that a compaction can begin in the round that has planned it.
   const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
+  // Most erasures have rewritten their files by then.
+  const purging = { ...cleanup, firstMs: 1.5 * cleanup.everyMs, canHurry: true };
   const comparison = every(node.settings.comparisonIntervalMs ?? 10_000);
   const withProducers = () => node.replicaIndex.using("kafkaProducers");
   return {
@@ -66,7 +68,9 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("apply retention", cleanup, () => retention.trimAll()),
       task("plan compaction", cleanup, () => retention.planCompaction()),
       ...WORKER_SIZE_FACTORS.map((factor) =>
-        task("compact topics", rewriting, () => retention.compactAll(factor)),
+        task("compact topics", { ...rewriting, canHurry: true }, () =>
+          retention.compactAll(factor),
+        ),
       ),
       task("compress segments", rewriting, () => retention.compressAll()),
       task("pack finished producers", every(SWEEP_MS), () =>
@@ -78,6 +82,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
     afterRecovery: [
       task("check connections", CONTROL, () => control.checkConnections()),
       task("check the data directory", every(5_000), () => health.checkFiles()),
+      task("purge the journal", purging, () => node.purge.run()),
       task("check for overdue maintenance", every(OVERDUE_CHECK_MS), () =>
         retention.checkOverdue(),
       ),

@@ -36,7 +36,7 @@ const KAFKA_ROWS = KAFKA_CASES.filter(({ name }) =>
 
 /** Requests that succeed without a change that the snapshot of the state could show. */
 const UNCHANGING =
-  /^(?:GET|HEAD) |^grpc\.|\.internal\.|\/(?:Get|List|Find|Read|Capture|Consume|Follow|Who)|\/(?:ChangeSubscriptions|CreateTicket|AddServer|RemoveServer|MoveReplica|TransferLeadership|Rebalance|RaiseFeatureLevel|RestoreState|CheckRestore|TakeCut|AbortTransaction|DeleteTransactionalId|DeleteCoordinator)$/;
+  /^(?:GET|HEAD) |^grpc\.|\.internal\.|\/(?:Get|List|Find|Read|Capture|Consume|Follow|Who)|\/(?:ChangeSubscriptions|CreateTicket|AddServer|RemoveServer|MoveReplica|TransferLeadership|Rebalance|RaiseFeatureLevel|RestoreState|CheckRestore|TakeCut|EraseDeletedKeys|AbortTransaction|DeleteTransactionalId|DeleteCoordinator)$/;
 
 let matrix: Matrix;
 let kafka: KafkaMatrix;

@@ -50,6 +50,8 @@ export class FakeCluster implements ClusterView {
 
   async keyErasureOf(): Promise<undefined> {}
 
+  async eraseDeletedKeys(): Promise<void> {}
+
   get transactions(): never {
     throw new Error("A fake cluster has no transactions");
   }

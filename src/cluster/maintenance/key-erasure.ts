@@ -1,5 +1,4 @@
 import { COUNTED_TOMBSTONES_MAX } from "../../base/erasure-status.ts";
-import { TOPIC_SETTINGS } from "../../base/setting-definitions.ts";
 import { toOffset } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
@@ -12,10 +11,14 @@ import type { ArchivedOffsets } from "../backup/archived-offsets.ts";
 import type { KeyErasureStatus } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
+import { erasureWaitUsOf } from "./erasure-wait.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
 
 /** How long a search waits for the newest records to be indexed. The other topics of a round wait meanwhile. */
 const INDEX_WAIT_MS = 200;
+
+/** What keeps an erasure from being proposed. With "servers", a replica is being copied. */
+type Hold = "transaction" | "archive" | "servers";
 
 /** What the leader of a topic has found out in its term. */
 interface Known {
@@ -24,7 +27,7 @@ interface Known {
   mode: number | undefined;
   /** No tombstone that waits is older. A topic is therefore searched only when one could be due. */
   oldestUs: number | undefined;
-  /** The replicas that have rewritten their files for the erasure up to `endOffset`. */
+  /** The replicas that have rewritten their files and purged their journals for the erasure up to `endOffset`. */
   finished: { readonly endOffset: number; readonly replicaIds: Set<number> };
   readonly jobs: ErasedJobs;
 }
@@ -47,40 +50,79 @@ export class KeyErasurePlanner {
   async plan(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
     const isOn = erasesKeys(replica.machine.state);
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
-    const { endOffset, replicaIds } = this.#knownOf(replica).finished;
+    const { point, finished } = this.#knownOf(replica);
+    const { endOffset, replicaIds } = finished;
+    // The cancellations make the replicas purge their journals again.
+    if (!(await this.cancelJobs(replica, point))) return isOnTime;
     for (const replicaId of this.#unfinishedOthers(replica)) {
       const report = await reports.compactedOf(replica.entry.id, replicaId);
       if ((report?.keysErasedOffset ?? 0) >= endOffset) replicaIds.add(replicaId);
     }
-    await this.#knownOf(replica).jobs.cancelSome();
     return isOnTime;
   }
 
+  /** Cancels some of the jobs that erasures have removed. @returns true if none of those up to `point` were left */
+  cancelJobs(replica: LocalReplica, point: KeyErasure): Promise<boolean> {
+    return this.#knownOf(replica).jobs.cancelSome(point);
+  }
+
+  /** These replicas have no records of the erasure up to `point` any more. */
+  noteFinished(replica: LocalReplica, point: KeyErasure, replicaIds: Iterable<number>): void {
+    const known = this.#knownOf(replica);
+    if (known.point === point) for (const id of replicaIds) known.finished.replicaIds.add(id);
+  }
+
+  /** Proposes an erasure now if a tombstone below `offset` waits. @returns why such a tombstone still waits */
+  async eraseBelow(
+    replica: LocalReplica,
+    reports: ReplicaReports,
+    offset: number,
+  ): Promise<Hold | "index" | undefined> {
+    for (;;) {
+      const found = await this.#findWaiting(replica.machine, 1);
+      if (found === UNKNOWN) return "index";
+      const [first = offset] = found;
+      if (first >= offset) return undefined;
+      const hold = await this.#propose(replica, reports, first);
+      if (hold !== undefined) return hold;
+    }
+  }
+
   async #proposeIfDue(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
-    const { machine, handle } = replica;
-    const { state } = machine;
+    const { machine } = replica;
     const known = this.#knownOf(replica);
     const nowUs = this.#node.clock.wallUs();
     // Erasing early does no harm, so a time that a wrong clock has put into the future counts as well.
-    const isDue = (timeUs: number) => Math.abs(nowUs - timeUs) >= waitUsOf(machine);
+    const isDue = (timeUs: number) => Math.abs(nowUs - timeUs) >= erasureWaitUsOf(machine);
     if (known.oldestUs !== undefined && !isDue(known.oldestUs)) return true;
     const found = await this.#findWaiting(machine, 1);
     if (found === UNKNOWN) return false;
     const [first] = found;
     known.oldestUs = first === undefined ? nowUs : await appendTimeOf(machine, first);
     if (first === undefined || !isDue(known.oldestUs)) return true;
+    return (await this.#propose(replica, reports, first)) === undefined;
+  }
+
+  /** Proposes an erasure that covers at least the tombstone at `first`. @returns what prevents that */
+  async #propose(
+    replica: LocalReplica,
+    reports: ReplicaReports,
+    first: number,
+  ): Promise<Hold | undefined> {
+    const { machine, handle } = replica;
+    const { state } = machine;
     // If a record is erased before it is archived, the times at which it existed cannot be restored.
     const isOutOfSpace = await reports.isOutOfSpace(replica);
     const endOffset = Math.min(
       state.stableOffset,
       isOutOfSpace ? Infinity : this.#archived.of(replica),
     );
-    if (endOffset <= first) return false;
+    if (endOffset <= first) return state.stableOffset <= first ? "transaction" : "archive";
     if (!isOutOfSpace && !(await this.#archived.confirm(replica, state.startOffset, endOffset)))
-      return false;
-    if (machine.copies.holdsPlans) return false;
+      return "archive";
+    if (machine.copies.holdsPlans) return "servers";
     await handle.eraseKeys(endOffset);
-    return true;
+    return undefined;
   }
 
   /** Whether no replica needs the tombstones below `offset` for an erasure. */
@@ -106,7 +148,7 @@ export class KeyErasurePlanner {
     const timeUs = first === undefined ? undefined : await appendTimeOf(machine, first);
     const rewritingNodeIds = this.#rewritingNodeIds(replica);
     if (!isOn && rewritingNodeIds.length === 0) return undefined;
-    const dueTimeUs = timeUs === undefined ? undefined : timeUs + waitUsOf(machine);
+    const dueTimeUs = timeUs === undefined ? undefined : timeUs + erasureWaitUsOf(machine);
     return {
       erasedOffset: state.keyErasure.endOffset,
       waitingCount: found === UNKNOWN ? undefined : found.length,
@@ -137,9 +179,9 @@ export class KeyErasurePlanner {
   }
 
   #rewritingNodeIds(replica: LocalReplica): string[] {
-    const { raft, server } = this.#node;
+    const { purge, raft, server } = this.#node;
     const { entry, machine } = replica;
-    const isOwnLeft = machine.savedKeysErasedOffset < machine.state.keyErasure.endOffset;
+    const isOwnLeft = purge.erasedOffsetOf(replica) < machine.state.keyErasure.endOffset;
     const others = this.#unfinishedOthers(replica).map((id) => raft.nodeOf(entry.id, id) ?? "");
     return [...(isOwnLeft ? [server.nodeId] : []), ...others].sort();
   }
@@ -165,11 +207,6 @@ export class KeyErasurePlanner {
     if (known.mode !== mode) Object.assign(known, { mode, oldestUs: undefined });
     return known;
   }
-}
-
-/** Tombstones wait for half of the permitted time, so that they share an erasure. The other half is for rewriting the files. */
-function waitUsOf({ effectiveSettings: { compactionMaxLagMs } }: PartitionMachine): number {
-  return ((compactionMaxLagMs || TOPIC_SETTINGS.compactionMaxLagMs.fallback) * 1_000) / 2;
 }
 
 /** A corrupt record may be a tombstone of any age. */

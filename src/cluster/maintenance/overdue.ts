@@ -5,13 +5,14 @@ export const OVERDUE_CHECK_MS = 60_000;
 const OVERDUE_MS = 15 * OVERDUE_CHECK_MS;
 const TOPICS_NAMED_MAX = 5;
 
-/** A leader trims, plans compactions and erasures, and forgets aborted records. Every replica deletes, compacts and compresses its own files. */
+/** A leader trims, plans compactions and erasures, and forgets aborted records. Every replica deletes, compacts, purges and compresses its own files. */
 const STEPS = {
   trim: "retention",
   delete: "retention",
   plan: "compaction",
   compact: "compaction",
   erase: "erasure of deleted keys",
+  purge: "erasure of deleted keys",
   compress: "compression",
   forget: "erasure of aborted records",
 } as const;

@@ -104,6 +104,7 @@ export class ReplicaHealth {
           return here?.entry.replicaId === replicaId ? here.machine.history.nextOffset : undefined;
         }),
       keyErasure: (id) => this.#node.replicas.get(id)?.machine.state.keyErasure.endOffset,
+      finishErasure: (wanted) => this.#node.purge.finish(wanted),
       ...keyIndexHandlers(this.#node),
     };
     return REPLICA_PROTOCOL.serve(splitTag(request), (kind, fields) => handlers[kind](fields));

@@ -114,7 +114,8 @@ export class Retention {
   }
 
   /** See `PositionOf`. */
-  #positionOf(step: MaintenanceStep, { entry, machine, raft }: LocalReplica): number | undefined {
+  #positionOf(step: MaintenanceStep, replica: LocalReplica): number | undefined {
+    const { entry, machine, raft } = replica;
     const { compactor, compressor, effectiveSettings, state } = machine;
     if (state.isRestoring) return undefined;
     const dueIf = (isDue: boolean) => (isDue ? 0 : undefined);
@@ -128,7 +129,11 @@ export class Retention {
       case "plan":
         return dueIf(raft.isLeaderReady && effectiveSettings.compaction !== 0);
       case "erase":
-        return dueIf(raft.isLeaderReady && erasesKeys(state));
+        if (!raft.isLeaderReady || !erasesKeys(state)) return undefined;
+        // The first search for tombstones may have to index a large topic.
+        return machine.keys.isBehind ? (machine.keys.missingCount ?? 0) : 0;
+      case "purge":
+        return this.#node.purge.isDue(replica) ? this.#node.purge.count : undefined;
       case "delete":
         return machine.undeletedOffset;
       case "compact":
@@ -501,7 +506,9 @@ export class Retention {
   /** The next round tries again. */
   #report({ entry }: LocalReplica, error: unknown, message = "Failed to compact a topic"): void {
     if (this.#node.errors.reportBug(error, entry.id)) return;
-    if (this.#stopping.aborted || hasReason(error, "DRAINING")) return;
+    // The next leader continues what this one has planned.
+    const isExpected = hasReason(error, "DRAINING") || hasReason(error, "NOT_LEADER");
+    if (this.#stopping.aborted || isExpected) return;
     const isNew = !this.#failed.has(entry.id);
     this.#failed.add(entry.id);
     if (isNew) this.#node.logger.warn(message, { topic: entry.name }, error);

@@ -39,6 +39,12 @@ const REPLICA_CALLS = {
   hasKeyIndex: { tag: 9, request: INTEGER, response: FLAG },
   /** The `KeyErasure.endOffset` of the replica of that partition; nothing if it is not in service. */
   keyErasure: { tag: 10, request: INTEGER, response: optional(INTEGER) },
+  /** See `JournalPurge.finish`. */
+  finishErasure: {
+    tag: 11,
+    request: struct({ ...REPLICA, endOffset: INTEGER, index: INTEGER }),
+    response: FLAG,
+  },
 };
 
 type ReplicaCalls = typeof REPLICA_CALLS;

@@ -222,6 +222,23 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     });
   }
 
+  /**
+   * Writes a checkpoint, and lets the journal drop the entries up to `index`, which must be applied. A replica that still
+   * needs them gets a snapshot instead. @returns false if that is not possible now
+   */
+  async dropEntriesThrough(index: number): Promise<boolean> {
+    if (!(await this.checkpoint()) || this.isStopped || this.#isInstalling) return false;
+    if (this.isUnsaved || Math.min(this.#savedIndex, this.raft.compactableIndex) < index)
+      return false;
+    const { journal } = this.#context;
+    if (journal.firstIndex(this.replicaId) > index) return true;
+    const term = journal.termAt(this.replicaId, index);
+    if (term === undefined) return false;
+    journal.setCheckpoint(this.replicaId, index, term);
+    this.#markedIndex = Math.max(this.#markedIndex, index);
+    return true;
+  }
+
   async #checkpoint(): Promise<boolean> {
     if (this.isStopped || !this.isDirty) return true;
     if (!this.#isUnsavedAtAll) {

@@ -185,19 +185,19 @@ export class Survey {
 
   /** How far the replicas here are compacted, for the leaders of their topics. */
   #compacted(): readonly CompactedPartition[] {
-    const partitions = this.#node.replicas.list().map(({ checkpointer }) => checkpointer);
-    return partitions
+    return this.#node.replicas
+      .list()
       .filter(
         ({ machine: { state } }) =>
           state.compaction.endOffset > 0 ||
           state.transactions.erasedEnd > 0 ||
           state.keyErasure.endOffset > 0,
       )
-      .map(({ replicaId, machine }) => ({
-        replicaId,
-        cleanOffset: machine.savedCleanOffset,
-        erasedEnd: machine.eraser.savedEnd,
-        keysErasedOffset: machine.savedKeysErasedOffset,
+      .map((replica) => ({
+        replicaId: replica.checkpointer.replicaId,
+        cleanOffset: replica.machine.savedCleanOffset,
+        erasedEnd: replica.machine.eraser.savedEnd,
+        keysErasedOffset: this.#node.purge.erasedOffsetOf(replica),
       }));
   }
 

@@ -11,10 +11,12 @@ import {
   TopicService,
 } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { fieldError } from "../../service/request-errors.ts";
+import { requireAll } from "../../service/routing/all-partitions.ts";
 import {
   ADD_PARTITIONS,
   CREATE_TOPIC,
   DELETE_TOPIC,
+  ERASE_DELETED_KEYS,
   FIND_OFFSET,
   GET_TOPIC,
   LIST_TOPICS,
@@ -181,6 +183,15 @@ export function topicService(
         beforeOffset: toOffsetValue(message.beforeOffset),
       }),
       ({ firstOffset }) => ({ firstOffset: BigInt(firstOffset) }),
+    ),
+
+    eraseDeletedKeys: spanning(
+      messages(method.eraseDeletedKeys, ERASE_DELETED_KEYS, toTopicRequest, () => ({})),
+      method.eraseDeletedKeys.output,
+      async ({ serveAll }) => {
+        requireAll(await serveAll());
+        return {};
+      },
     ),
 
     findOffset: messages(

@@ -29,11 +29,16 @@ export class ErasedJobs {
     this.#groups = groups;
   }
 
-  /** Continues the search in each consumer group. @throws as `GroupsHandle.skipDeadLetters` */
-  async cancelSome(): Promise<void> {
+  /**
+   * Continues the search in each consumer group.
+   * @returns true if it has found nothing, and has reached the end of the erasure up to `point`
+   * @throws as `GroupsHandle.skipDeadLetters`
+   */
+  async cancelSome(point: KeyErasure): Promise<boolean> {
     const { led } = this.#groups;
     const { keyErasure } = led.replica.state;
-    if (keyErasure.endOffset === 0) return;
+    if (keyErasure.endOffset === 0) return true;
+    let isFinished = true;
     for (const { name, state } of [...led.table.all()]) {
       const search = this.#searchOf(state, keyErasure);
       const { recordsEnd } = search.point;
@@ -44,7 +49,7 @@ export class ErasedJobs {
       const erased = new Set<number>();
       for (const offset of [...letters, ...this.#takeFailed(search, state)]) {
         const isErased = offset < recordsEnd && (await this.#isGone(offset));
-        if (isErased === undefined) return;
+        if (isErased === undefined) return false;
         if (isErased) erased.add(offset);
         else search.open.delete(offset);
       }
@@ -52,7 +57,11 @@ export class ErasedJobs {
       if (offsets.length > 0 && led.isCurrent(name, state))
         await this.#groups.skipDeadLetters(name, offsets, true);
       search.lettersFrom = (letters[LETTERS_MAX - 1] ?? recordsEnd) + 1;
+      const isCovered =
+        [point, keyErasure].includes(search.point) || search.point.endOffset > point.endOffset;
+      isFinished &&= offsets.length === 0 && search.lettersFrom >= recordsEnd && isCovered;
     }
+    return isFinished;
   }
 
   /** A search ends before the next one begins, so that frequent erasures cannot keep it from the last dead letters. */

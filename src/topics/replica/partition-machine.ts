@@ -40,6 +40,7 @@ import { AbortedEraser } from "../erasure/aborted-eraser.ts";
 import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
 import { SupersededRecords } from "../erasure/superseded-records.ts";
+import type { GroupCommand } from "../groups/commands.ts";
 import { ConflictWindow } from "../keys/conflict-window.ts";
 import { IdIndex } from "../keys/id-index.ts";
 import type { KeyFiles } from "../keys/key-files.ts";
@@ -127,6 +128,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly state: PartitionState;
   /** The last entry since the start that may have changed what a backup contains; 0: none. */
   changedIndex = 0;
+  /** Rises with each change since the start after which the journal or the last checkpoint may have erased data. */
+  erasureCount = 0;
   effectiveSettings: EffectiveSettings;
   /** Called while a trim is applied, whoever has proposed it. The topic's consumer groups set it. */
   onTrimmed: (() => void) | undefined;
@@ -317,6 +320,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
         for (const part of accepted.parts) conflicts.add(part);
       const outcome = this.state.apply(command, index, term, conflicts);
       outcomes.push(outcome);
+      if (command.kind === "group" && cancelsErased(command.command, this.state))
+        this.erasureCount += 1;
       if (command.kind === "append") {
         accepted.judged(command, outcome);
         if (command.annotations?.ids.length) this.#noteOccurrences(command, outcome, accepted);
@@ -346,6 +351,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   #removalPlanned({ kind }: PartitionCommand, index: number): void {
     this.copies.removalPlanned(index);
     if (kind !== "erase-keys" && kind !== "erase-marked-keys") return;
+    this.erasureCount += 1;
     this.compactor.dropFromMemory(this.state.keyErasure.recordsEnd);
     this.keys.followState();
   }
@@ -690,6 +696,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     const { keyErasure } = this.state;
     this.state.become(this.#prepared.get(captured) ?? PartitionState.decode(captured.state));
     if (widens(keyErasure, this.state.keyErasure)) this.keyEraser.forgetProgress();
+    if (this.state.keyErasure.endOffset > 0) this.erasureCount += 1;
     this.effectiveSettings = this.#configure();
     this.copies.stateReplaced();
     this.fingerprints.reset();
@@ -811,6 +818,11 @@ async function findDifference(own: History, other: History): Promise<number | un
 function plansRemoval(command: PartitionCommand): boolean {
   if (command.kind === "transaction") return command.command.kind === "erase-aborted";
   return ["compact", "erase-copies", "erase-keys", "erase-marked-keys"].includes(command.kind);
+}
+
+/** Whether the command may be one of `ErasedJobs`. The reason why such a job failed may quote its record. */
+function cancelsErased(command: GroupCommand, { keyErasure }: PartitionState): boolean {
+  return command.kind === "skip-failed" && command.offsets.some((at) => at < keyErasure.recordsEnd);
 }
 
 /** The error for a snapshot that comes while the disk has no room for a checkpoint of compacted files. */

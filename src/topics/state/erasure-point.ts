@@ -9,6 +9,7 @@
  * | 4 | `erasure/erased-filter.ts` | From then on, no reader gets the records that the tombstones below that offset erase. |
  * | 5 | `erasure/key-eraser.ts` | Every replica rewrites the segments that have such records. That ends step 4. |
  * | 6 | `jobs/erased-jobs.ts` | Meanwhile, the leader cancels the dead letters and the retrying jobs that are erased. |
+ * | 7 | `cluster/maintenance/journal-purge.ts` | Every server deletes the files of its journal that have the records. |
  */
 
 import { type Codec, FLAG, INTEGER, optional, struct } from "../../base/codec.ts";
@@ -87,6 +88,18 @@ export function waitingRangeOf(state: ErasingState): TombstoneRange | undefined 
       ? { from: unmarkedEndOf(keyErasure), before: state.nextOffset }
       : { from: keyErasure.endOffset, before: state.deletionsEnd, markedFrom: 0 };
   return Math.max(range.from, state.startOffset) < range.before ? range : undefined;
+}
+
+/** Whether the trims since `startOffset` may have removed tombstones that were waiting. No erasure then follows for them. */
+export function mayHaveTrimmedTombstones(state: ErasingState, startOffset: number): boolean {
+  const range = waitingRangeOf({
+    settings: state.settings,
+    startOffset,
+    nextOffset: state.nextOffset,
+    keyErasure: state.keyErasure,
+    deletionsEnd: state.deletionsEnd,
+  });
+  return range !== undefined && Math.max(range.from, startOffset) < state.startOffset;
 }
 
 /** All tombstones below this offset erase, whether they are marked or not. */

@@ -51,6 +51,12 @@ const CASES: readonly [string, string, TopicSettings, (life: Life) => () => void
     ({ fs }) => fs.hold({ op: "open", path: REWRITTEN }),
   ],
   [
+    "erasure of deleted keys",
+    "hangs in the journal",
+    ERASING,
+    ({ fs }) => fs.hold({ op: "remove", path: /^journal\// }),
+  ],
+  [
     "compression",
     "hangs",
     { compression: 1 },

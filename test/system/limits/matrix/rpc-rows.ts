@@ -286,6 +286,7 @@ const TOPIC_ROWS = [
     expected: /^(?:ok|TOPIC_NOT_FOUND)$/,
   }),
   rpc(topics.trimTopic, async (scene) => ({ topic: await scene.empty() })),
+  rpc(topics.eraseDeletedKeys, async (scene) => ({ topic: (await wide(scene)).topic })),
   rpc(topics.getSchema, async (scene) => ({ topic: await scene.empty(), schemaId: 1 })),
   rpc(topics.findOffset, async (scene) => ({
     topic: await scene.tiny(),

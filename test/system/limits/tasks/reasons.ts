@@ -16,6 +16,8 @@ export const TASKS_WITHOUT_ROW: Readonly<Record<string, readonly string[]>> = {
     "compare the outcomes of replicas",
     "compare the cluster metadata",
   ],
+  "It writes checkpoints and copies entries in small batches, as the reclamation of the journal does.":
+    ["purge the journal"],
   "It looks at the names or sizes of files, and reads no records.": [
     "check the data directory",
     "check diverged replicas",

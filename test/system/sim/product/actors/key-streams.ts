@@ -74,6 +74,15 @@ export const KEY_STREAMS: Feature = {
       return await reader.readKey(topic, key);
     };
 
+    /** @returns whether every replica has finished */
+    const eraseAtOnce = async ({ name }: TopicHistory): Promise<boolean> => {
+      world.trace(`erase the deleted keys of ${name}`);
+      const { failure } = await world.attempt(() =>
+        topics.eraseDeletedKeys({ topic: name }, { timeoutMs: 3_000 }),
+      );
+      return failure === undefined;
+    };
+
     let nullCount = 0;
     /** Commits or aborts a Kafka producer's null value for a key that has a recent record, and reads that key. */
     const sendNull = async (topic: TopicHistory) => {
@@ -119,6 +128,7 @@ export const KEY_STREAMS: Feature = {
           ),
           world.repeat(500, 2_000, withTopic(writeAndDelete)),
           world.repeat(1_000, 4_000, withTopic(update)),
+          world.repeat(4_000, 12_000, withTopic(eraseAtOnce)),
         ]);
       },
       async inspect(topic) {
@@ -141,7 +151,7 @@ export const KEY_STREAMS: Feature = {
         const waitForErasure = async (topic: TopicHistory) => {
           await world.insist(`delete a key of ${topic}`, () => writeAndDelete(topic));
           const [{ erasedTo }, due] = [topic.now, dueErasure(topic.now)];
-          await world.sleep(LAG_MS);
+          if (!(world.chance(0.5) && (await eraseAtOnce(topic)))) await world.sleep(LAG_MS);
           await checkFiles(world, topic, due);
           if (topic.partition !== undefined && topic.now.erasedTo > erasedTo)
             world.count("keys: partition erased");

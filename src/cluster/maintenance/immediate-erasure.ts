@@ -1,0 +1,172 @@
+/* `TopicService.EraseDeletedKeys` at the leader of one partition. It only hurries the steps of `topics/state/erasure-point.ts`. */
+
+import type { Abortable } from "../../base/abortable.ts";
+import { Backoff, NO_JITTER } from "../../base/backoff.ts";
+import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
+import { ERASE_OFF } from "../../base/setting-definitions.ts";
+import { waitFor } from "../../base/wait.ts";
+import { membersOf } from "../../raft/core.ts";
+import { mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
+import type { Archiver } from "../backup/archiver.ts";
+import type { ErasureCall } from "../cluster-view.ts";
+import type { LocalNode } from "../local-node.ts";
+import { callReplicas } from "../peers/replica-calls.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
+import type { WantedErasure } from "./journal-purge.ts";
+import type { KeyErasurePlanner } from "./key-erasure.ts";
+import { ReplicaReports } from "./replica-reports.ts";
+
+const PAUSE_MS_MIN = 20;
+const PAUSE_MS_MAX = 500;
+
+const CAUSES = {
+  index: "the topic is being searched for tombstones",
+  transaction: "an open transaction precedes a tombstone",
+  archive: "the continuous archive does not have the tombstones yet",
+  servers: "erased records may remain in the files of",
+} as const;
+
+type Cause = keyof typeof CAUSES;
+
+interface Parts {
+  readonly node: LocalNode;
+  readonly planner: KeyErasurePlanner;
+  readonly archiver: Archiver;
+  readonly stopping: AbortSignal;
+}
+
+/** One call. */
+export class ImmediateErasure {
+  readonly #parts: Parts;
+  readonly #replica: LocalReplica;
+  readonly #caller: Abortable;
+  readonly #endMs: number;
+  readonly #term: number;
+  /** The replicas that have finished. */
+  readonly #finishedIds = new Set<number>();
+
+  /** @throws as `Reconciler.find` */
+  constructor(parts: Parts, { topic, topicId, caller, endMs }: ErasureCall) {
+    this.#parts = parts;
+    this.#replica = parts.node.replicas.find(topic, topicId);
+    this.#caller = caller;
+    this.#endMs = endMs;
+    this.#term = this.#replica.raft.term;
+  }
+
+  /** See `ClusterView.eraseDeletedKeys`. */
+  async run(): Promise<void> {
+    try {
+      await this.#run();
+    } catch (error) {
+      // The next leader can repeat every step.
+      throw hasReason(error, "NOT_LEADER") ? withOutcome(error, "none") : error;
+    }
+  }
+
+  async #run(): Promise<void> {
+    const { node, planner } = this.#parts;
+    const { entry, handle, machine, raft } = this.#replica;
+    const { state } = machine;
+    // Servers of the previous release would not purge their journals.
+    needLevel(node.hasLevel, LEVELS.erasingDeletions, "erase deleted keys at once");
+    await handle.confirm({ caller: this.#caller });
+    const before = state.nextOffset;
+    await this.#repeat(() => this.#propose(before));
+    if (state.keyErasure.endOffset === 0 && !mayHaveTrimmedTombstones(state, 0)) return;
+    const point = state.keyErasure;
+    await this.#repeat(async () => {
+      if (await planner.cancelJobs(this.#replica, point)) return undefined;
+      return "servers";
+    });
+    const wanted = { partitionId: entry.id, endOffset: point.endOffset, index: raft.appliedIndex };
+    await this.#repeat(() => this.#askReplicas(wanted));
+    planner.noteFinished(this.#replica, point, this.#finishedIds);
+  }
+
+  /** Repeats a step until it returns no cause. */
+  async #repeat(step: () => Promise<Cause | undefined>): Promise<void> {
+    const { node, stopping } = this.#parts;
+    const { clock } = node;
+    const backoff = new Backoff(NO_JITTER, PAUSE_MS_MIN, PAUSE_MS_MAX);
+    for (let cause: Cause | undefined; ; ) {
+      this.#requireLeader();
+      const stepping = step().then((found) => ({ found }));
+      // A step may wait for a silent server or store. The caller should still learn the cause in time.
+      const leftMs = () => Math.max(0, this.#endMs - clock.monotonicMs());
+      const result = await waitFor(clock, leftMs(), stepping, this.#caller, stopping);
+      this.#requireLeader();
+      if (result !== undefined && result.found === undefined) return;
+      cause = result?.found ?? cause ?? "servers";
+      const pauseMs = backoff.nextDelayMs();
+      if (result === undefined || pauseMs >= leftMs()) throw this.#pending(cause);
+      await waitFor(clock, pauseMs, this.#caller, stopping);
+    }
+  }
+
+  async #propose(before: number): Promise<Cause | undefined> {
+    const { archiver, node, planner, stopping } = this.#parts;
+    const { entry, machine } = this.#replica;
+    const cause = await planner.eraseBelow(
+      this.#replica,
+      new ReplicaReports(node, stopping),
+      before,
+    );
+    if ((machine.state.settings.eraseDeletedKeys ?? ERASE_OFF) === ERASE_OFF)
+      throw new ProglogError(
+        "ERASURE_OFF",
+        `Cannot erase the deleted keys of topic "${entry.name}": it keeps their histories, because its setting erase-deleted-keys is off`,
+        { metadata: { topic: entry.name } },
+      );
+    if (cause === "archive") {
+      const timeoutMs = Math.max(0, this.#endMs - node.clock.monotonicMs()) / 2;
+      await archiver.lastUploads.flush({ topicIds: [entry.id], timeoutMs });
+    }
+    return cause;
+  }
+
+  async #askReplicas(wanted: Omit<WantedErasure, "replicaId">): Promise<Cause | undefined> {
+    const { node, stopping: signal } = this.#parts;
+    const ask = async (replicaId: number) => {
+      const request = { ...wanted, replicaId };
+      if (replicaId === this.#replica.entry.replicaId) return node.purge.finish(request);
+      const nodeId = node.raft.nodeOf(wanted.partitionId, replicaId);
+      if (nodeId === undefined || node.directory.isUp(nodeId) === false) return false;
+      const asking = callReplicas(node.peers, { nodeId, signal }, "finishErasure", request);
+      return await asking.catch(node.errors.tolerate("attempt"));
+    };
+    await Promise.all(
+      this.#unfinishedIds().map(async (replicaId) => {
+        if (await ask(replicaId)) this.#finishedIds.add(replicaId);
+      }),
+    );
+    return this.#unfinishedIds().length === 0 ? undefined : "servers";
+  }
+
+  #unfinishedIds(): number[] {
+    return [...membersOf(this.#replica.raft.conf)].filter((id) => !this.#finishedIds.has(id));
+  }
+
+  #requireLeader(): void {
+    const { entry, checkpointer, raft } = this.#replica;
+    if (this.#caller.reason !== undefined) throw this.#caller.reason;
+    const isStopped = checkpointer.isStopped || this.#parts.stopping.aborted;
+    if (!isStopped && raft.isLeaderReady && raft.term === this.#term) return;
+    const message = `Cannot finish the erasure in topic "${entry.name}": this server does not lead it any more`;
+    throw new ProglogError("NOT_LEADER", message, { metadata: { topic: entry.name } });
+  }
+
+  #pending(waitingFor: Cause): ProglogError {
+    const { id, name: topic } = this.#replica.entry;
+    const unfinishedIds = waitingFor === "servers" ? this.#unfinishedIds() : [];
+    const nodeIds = unfinishedIds.flatMap((one) => this.#parts.node.raft.nodeOf(id, one) ?? []);
+    const servers = nodeIds.sort().join(",");
+    const where = ` ${nodeIds.length === 1 ? "server" : "servers"} ${nodeIds.join(", ")}`;
+    return new ProglogError(
+      "ERASURE_PENDING",
+      `The erasure of deleted keys in topic "${topic}" has not finished: ${CAUSES[waitingFor]}${waitingFor === "servers" ? where : ""}`,
+      { metadata: { topic, waitingFor, servers } },
+    );
+  }
+}

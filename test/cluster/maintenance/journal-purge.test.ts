@@ -1,0 +1,165 @@
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { AbortSource } from "../../../src/base/abortable.ts";
+import { OVERDUE_CHECK_MS } from "../../../src/cluster/maintenance/overdue.ts";
+import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
+import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
+import { Several } from "../../support/simulated/cluster.ts";
+import { appendOpen } from "../../support/simulated/held-transactions.ts";
+import { toBody } from "../../topics/cleanup/mirror.ts";
+
+// Goal: erased records, and those of deleted topics and removed replicas, leave every file of an idle server.
+
+const LAG_MS = 8_000;
+const ROUND_MS = 1_000;
+const OPTIONS = { settings: { retentionIntervalMs: ROUND_MS } };
+const ERASING: TopicSettings = { eraseDeletedKeys: 1, compactionMaxLagMs: LAG_MS };
+
+async function start(t: TestContext, serverCount: 1 | 3, settings = ERASING): Promise<Several> {
+  const cluster = serverCount === 3 ? await Several.three(1, OPTIONS) : new Several();
+  t.after(() => cluster.closeAll());
+  if (serverCount === 1) await cluster.start("a", OPTIONS);
+  await cluster.create("t", settings);
+  await cluster.until(() => cluster.isReplicated("t", serverCount));
+  await cluster.lead("t", "a");
+  await append(cluster, "ann", "secret");
+  return cluster;
+}
+
+const topicOf = (cluster: Several) => cluster.node("a").topics.topic("t");
+
+const append = (cluster: Several, key: string, value?: string) =>
+  cluster.run(topicOf(cluster).produce({ records: [toBody({ key, value })] }));
+
+function filesWith(cluster: Several, name: string, text = "secret"): string[] {
+  const files = [...cluster.server(name).fs.dump()];
+  return files.filter(([, bytes]) => Buffer.from(bytes).includes(text)).map(([path]) => path);
+}
+
+async function rewritingIds(cluster: Several) {
+  const { node } = await cluster.leads("t");
+  const status = await cluster.run(node.cluster.keyErasureOf(cluster.topicId("t")));
+  return status?.waitingFor === "nothing" ? status.rewritingNodeIds : undefined;
+}
+
+test("an erased key leaves every file by the deadline, and the status says so no earlier", async (t) => {
+  const cluster = await start(t, 3);
+  const { groups } = topicOf(cluster);
+  await cluster.run(groups.create("g", 0, {}));
+  const call = { group: "g", member: "m", sequence: 0, settlements: [], waitMs: 100 };
+  const request = { ...call, recordsMax: 1, bytesMax: 1_000 };
+  const { signal } = new AbortController();
+  const { received } = await cluster.run(groups.receive(request, new AbortSource(), signal));
+  const { deliveryId = 0, offsets = [] } = received.delivered ?? {};
+  const failure = { outcome: OUTCOME_DEAD_LETTER, delayMs: 0, reason: "cannot parse secret" };
+  await cluster.run(groups.settle({ ...call, settlements: [{ deliveryId, offsets, ...failure }] }));
+  await cluster.append("default", "kept");
+  await append(cluster, "ann");
+  const endMs = cluster.clock.monotonicMs() + LAG_MS;
+  while ((await rewritingIds(cluster))?.length !== 0) {
+    assert.ok(cluster.clock.monotonicMs() < endMs, "The erasure has missed its deadline");
+    await cluster.clock.advance(50);
+  }
+  for (const name of ["a", "b", "c"]) {
+    assert.deepEqual(filesWith(cluster, name), []);
+    cluster.cutPower(name);
+    assert.deepEqual(filesWith(cluster, name), []);
+    assert.notDeepEqual(filesWith(cluster, name, "kept"), []);
+  }
+});
+
+test("a stopped replica keeps no erased record in its leader's journal, and erases when it returns", async (t) => {
+  const cluster = await start(t, 3);
+  const { id } = cluster.server("c");
+  await cluster.stop("c");
+  await append(cluster, "ann", "secret");
+  await append(cluster, "ann");
+  await cluster.clock.advance(LAG_MS);
+  assert.deepEqual([filesWith(cluster, "a"), await rewritingIds(cluster)], [[], [id]]);
+  await cluster.start("c", OPTIONS);
+  await cluster.clock.advance(LAG_MS);
+  assert.deepEqual([filesWith(cluster, "c"), await rewritingIds(cluster)], [[], []]);
+});
+
+for (const isInterrupted of [false, true]) {
+  const when = isInterrupted ? "after a power cut" : "on an idle server";
+  test(`a deleted topic leaves the journal ${when}`, async (t) => {
+    const cluster = await start(t, 1, {});
+    await cluster.run(cluster.node("a").topics.delete("t"));
+    assert.notDeepEqual(filesWith(cluster, "a"), []);
+    if (isInterrupted) {
+      cluster.cutPower("a");
+      await cluster.start("a", OPTIONS);
+    }
+    await cluster.clock.advance(2 * ROUND_MS);
+    assert.deepEqual(filesWith(cluster, "a"), []);
+  });
+}
+
+test("a removed replica leaves the journal of its server", async (t) => {
+  const cluster = await start(t, 3, {});
+  await cluster.run(cluster.node("a").topics.update("t", { replicationFactor: 1 }, []));
+  const holders = () => ["a", "b", "c"].filter((name) => filesWith(cluster, name).length > 0);
+  await cluster.until(() => holders().length === 1);
+});
+
+test("a key leaves the journal if a trim removes its tombstone before the erasure", async (t) => {
+  const cluster = await start(t, 1);
+  await append(cluster, "ann");
+  await cluster.run(topicOf(cluster).trim(2));
+  await cluster.clock.advance(LAG_MS);
+  assert.deepEqual(filesWith(cluster, "a"), []);
+});
+
+test("a purge that a power cut has interrupted is repeated", async (t) => {
+  const cluster = await start(t, 1);
+  cluster.server("a").fs.hold({ op: "rename", path: /^journal\// });
+  await append(cluster, "ann");
+  await cluster.clock.advance(LAG_MS);
+  assert.equal((await rewritingIds(cluster))?.length, 1);
+  cluster.cutPower("a");
+  await cluster.start("a", OPTIONS);
+  assert.equal((await rewritingIds(cluster))?.length, 1);
+  await cluster.clock.advance(2 * ROUND_MS);
+  assert.deepEqual([filesWith(cluster, "a"), await rewritingIds(cluster)], [[], []]);
+});
+
+test("only deletions cause a purge, and a finished one is never overdue", async (t) => {
+  const cluster = await start(t, 1);
+  const { purge, retention } = cluster.node("a").work;
+  await cluster.clock.advance(LAG_MS);
+  assert.equal(purge.count, 0);
+  await append(cluster, "ann");
+  await cluster.clock.advance(17 * OVERDUE_CHECK_MS);
+  assert.deepEqual([purge.count, retention.overdue.describe()], [1, []]);
+});
+
+test("an erasure at once reports an open transaction, and finishes after it", async (t) => {
+  const cluster = await start(t, 1, { eraseDeletedKeys: 1 });
+  const node = cluster.node("a");
+  const end = await cluster.run(appendOpen(node, "t", [toBody({ key: "bob", value: "1" })]));
+  await append(cluster, "ann");
+  const erase = () => {
+    const call = { topic: "t", topicId: 0, caller: new AbortSource() };
+    const endMs = cluster.clock.monotonicMs() + 500;
+    return cluster.run(node.cluster.eraseDeletedKeys({ ...call, endMs }));
+  };
+  await assert.rejects(erase(), { reason: "ERASURE_PENDING", message: /open transaction/ });
+  await cluster.run(end("commit"));
+  await erase();
+  assert.deepEqual(filesWith(cluster, "a"), []);
+});
+
+test("a change of the leader during an erasure logs no warning", async (t) => {
+  const cluster = await start(t, 3);
+  const topic = cluster.node("a").work.replicas.find("t");
+  const { eraseKeys } = topic.handle;
+  topic.handle.eraseKeys = async (endOffset) => {
+    await topic.raft.transferLeadership();
+    await eraseKeys.call(topic.handle, endOffset);
+  };
+  await append(cluster, "ann");
+  await cluster.clock.advance(2 * LAG_MS);
+  assert.deepEqual(filesWith(cluster, "a"), []);
+  assert.doesNotMatch(cluster.server("a").lines.join("\n"), /Failed to compact/);
+});

@@ -1,0 +1,82 @@
+// @runtimes bun
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { describeErasure } from "../../../src/base/erasure-status.ts";
+import { isRunning } from "../../../src/testing/sim-machine.ts";
+import {
+  COUNT,
+  failsWith,
+  keyIn,
+  type PartitionedClients,
+  simulated,
+} from "./partitioned-clients.ts";
+
+// TopicService.EraseDeletedKeys on three servers, in a topic with the default settings.
+
+const EVENTS = { topic: "events" };
+const KEYS = Array.from({ length: COUNT }, (_, partition) => keyIn(partition));
+
+async function deleteKeys({ rpc }: PartitionedClients, topic = "events"): Promise<void> {
+  const records = KEYS.map((key) => ({ key: Buffer.from(key), deletion: true }));
+  for (const record of records) await rpc.log.produce({ topic, records: [record] });
+}
+
+/** Every partition gets a record with the secret in its value, a header and its ID. */
+async function appendSecrets({ rpc }: PartitionedClients): Promise<void> {
+  const value = Buffer.from("secret");
+  for (const key of KEYS) {
+    const records = [{ key: Buffer.from(key), value, headers: [{ name: "note", value }] }];
+    await rpc.log.produce({ ...EVENTS, records, recordOptions: [{ id: `secret-${key}` }] });
+  }
+}
+
+function filesWith({ cluster }: PartitionedClients, text: string): string[] {
+  return cluster.machines.flatMap(({ disk, name }) =>
+    [...disk.dump()]
+      .filter(([, bytes]) => Buffer.from(bytes).includes(text))
+      .map(([path]) => `${name}:${path}`),
+  );
+}
+
+test("after the call, no file of three idle servers has the data of a deleted user", () =>
+  simulated(1, 3, async (world) => {
+    const { topics } = world.rpc;
+    await topics.eraseDeletedKeys(EVENTS);
+    await appendSecrets(world);
+    await world.produce(["another user"], "kept");
+    await deleteKeys(world);
+    assert.notDeepEqual(filesWith(world, "secret"), []);
+    await topics.eraseDeletedKeys(EVENTS);
+    assert.deepEqual(filesWith(world, "secret"), []);
+    assert.ok(filesWith(world, "kept").length >= 3);
+    assert.deepEqual(describeErasure(await topics.getTopic(EVENTS), String), [
+      "nothing is waiting",
+    ]);
+
+    await topics.createTopic({ topic: "histories", settings: { eraseDeletedKeys: false } });
+    await deleteKeys(world, "histories");
+    await failsWith(topics.eraseDeletedKeys({ topic: "histories" }), "ERASURE_OFF");
+    await failsWith(topics.eraseDeletedKeys({ topic: "missing" }), "TOPIC_NOT_FOUND");
+  }));
+
+test("the call fails while a replica is down, and a new leader finishes the erasure", () =>
+  simulated(2, 3, async (world) => {
+    const { topics } = world.rpc;
+    await appendSecrets(world);
+    await deleteKeys(world);
+    const leader = world.leaderOf(0);
+    const { nodeId = "" } = world.cluster.nodeOf(leader)?.identity ?? {};
+    const interrupted = topics.eraseDeletedKeys(EVENTS, { timeoutMs: 5_000 });
+    await world.sleep(20);
+    leader.kill();
+    await assert.rejects(interrupted);
+    await world.sleep(5_000);
+    const pending = topics.eraseDeletedKeys(EVENTS, { timeoutMs: 5_000 });
+    await failsWith(pending, "ERASURE_PENDING", new RegExp(`files of server ${nodeId}`));
+
+    leader.start();
+    await world.until(() => isRunning(leader));
+    await topics.eraseDeletedKeys(EVENTS, { timeoutMs: 60_000 });
+    assert.deepEqual(filesWith(world, "secret"), []);
+  }));
