@@ -18,7 +18,7 @@ import { checkKnown, toMs } from "./input.ts";
 import { LogError } from "./log-error.ts";
 import { report } from "./logging.ts";
 import type { TopicInternals } from "./session.ts";
-import type { Duration, LogRecord, Topic } from "./types.ts";
+import type { Appended, Duration, LogRecord, Topic } from "./types.ts";
 
 const PART = "body-part";
 const START = "body-start";
@@ -42,8 +42,8 @@ const DECODER = new TextDecoder();
 
 export interface WrittenStream {
   /**
-   * Resolves when the whole stream has been appended. It rejects if the source or an append fails, and readers then get an
-   * error too. If the program has not accessed it by then, the error is logged. On a serverless platform, pass it to `waitUntil`.
+   * Resolves when the whole stream has been appended. It rejects if the source or an append fails, or the key is deleted, and readers
+   * then get an error too. If the program has not accessed it by then, the error is logged. On a serverless platform, pass it to `waitUntil`.
    */
   readonly finished: Promise<void>;
 }
@@ -68,7 +68,8 @@ export interface ResumeOptions {
  * Starts to append the chunks of `source` to a key, and resolves as soon as {@link resumeStream} finds the stream. Writing
  * continues whether or not anybody reads. Strings are stored as UTF-8. The topic must not be compacted.
  *
- * A key can have one stream after another. Do not append other records to it.
+ * A key can have one stream after another. Do not append other records to it. A tombstone of the key stops the writer and
+ * cancels the source, provided that the client may read the key.
  *
  * @throws {LogError} if the first append fails. The source is then canceled.
  */
@@ -89,13 +90,14 @@ export async function writeStream(
     throw new TypeError("Cannot write the stream: expected a ReadableStream");
   }
   const chunks = new Chunks(source);
-  const { offset } = await topic
+  const first = await topic
     .append({ key, value: "", headers: { [PART]: "start" } })
     .catch((error) => {
       chunks.cancel(error);
       throw error;
     });
-  const writing = appendChunks(topic, key, offset, chunks);
+  const { offset } = first;
+  const writing = appendChunks(new KeyWriter(topic, key, first), offset, chunks);
   let finished: Promise<void> | undefined;
   writing.catch((error) => {
     if (finished !== undefined) return;
@@ -114,16 +116,11 @@ export async function writeStream(
 }
 
 /** One append is in flight at a time, so a failure leaves no gap. */
-async function appendChunks(
-  topic: Topic,
-  key: string | Uint8Array,
-  start: number,
-  chunks: Chunks,
-): Promise<void> {
+async function appendChunks(writer: KeyWriter, start: number, chunks: Chunks): Promise<void> {
   let position = 0;
   const append = async (part: Part, value: Uint8Array = EMPTY_BYTES) => {
     const headers = { [PART]: part, [START]: `${start}`, [POSITION]: `${position}` };
-    await topic.append({ key, value, headers });
+    await writer.append(value, headers);
     position += value.length;
   };
   try {
@@ -137,6 +134,56 @@ async function appendChunks(
     throw error;
   }
   await append("end");
+}
+
+/** Appends to a key until that is deleted. A record after the tombstone would bring the key back. */
+class KeyWriter {
+  readonly #topic: Topic;
+  readonly #key: string | Uint8Array;
+  readonly #first: Appended;
+  /** The key has no tombstone from the first record up to this offset. */
+  #lastOffset: number;
+  /** It is named only if the topic is partitioned by client. */
+  #partition: number | undefined;
+  #mayRead = true;
+
+  constructor(topic: Topic, key: string | Uint8Array, first: Appended) {
+    this.#topic = topic;
+    this.#key = key;
+    this.#first = first;
+    this.#lastOffset = first.offset;
+  }
+
+  /** @throws {LogError} with the code `not_found` if the key was deleted */
+  async append(value: Uint8Array, headers: Record<string, string>): Promise<void> {
+    const [key, partition] = [this.#key, this.#partition];
+    const record = { key, value, headers };
+    if (!this.#mayRead) return void (await this.#topic.append(record));
+    const decide = async ([last]: readonly (LogRecord | undefined)[]) => {
+      if (last === undefined || !(await this.#isDeletedUpTo(last))) return [record];
+      throw new LogError("Cannot write the stream: its key was deleted", { code: "not_found" });
+    };
+    try {
+      const { lastOffset } = await this.#topic.transact([key], decide, { partition });
+      this.#lastOffset = lastOffset ?? this.#lastOffset;
+    } catch (thrown) {
+      const reason = thrown instanceof LogError && !thrown.mayBeDone ? thrown.reason : undefined;
+      if (reason === "ACCESS_DENIED") this.#mayRead = false;
+      else if (reason === "PARTITION_REQUIRED" && partition === undefined)
+        this.#partition = this.#first.partition ?? 0;
+      else throw thrown;
+      await this.append(value, headers);
+    }
+  }
+
+  /** Another stream may have begun after the tombstone. */
+  async #isDeletedUpTo({ isDeletion, offset, partition }: LogRecord): Promise<boolean> {
+    if (isDeletion || offset === this.#lastOffset) return isDeletion;
+    const from = this.#lastOffset + 1;
+    for await (const record of this.#topic.read({ key: this.#key, partition, from }))
+      if (record.isDeletion) return true;
+    return false;
+  }
 }
 
 /** Reads a source ahead, so that the chunks that arrive during an append form one record. */

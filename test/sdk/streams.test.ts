@@ -126,6 +126,33 @@ test("a writer that cannot append cancels its source", async () => {
   await canceled;
 });
 
+test("a writer stops when its key is deleted, even if another stream has begun since", async () => {
+  const topic = await log.createTopic("deleted", { eraseDeletedKeys: false });
+  const write = async (key: string) =>
+    (await writeStream(topic, key, new Blob(["new"]).stream())).finished;
+  for (const key of ["deleted", "reused"]) {
+    const { stream, controller, canceled } = source();
+    const { finished } = await writeStream(topic, key, stream);
+    await topic.append({ key, isDeletion: true });
+    if (key === "reused") await write(key);
+    controller.enqueue("late");
+    await assert.rejects(finished, { code: "not_found", message: /its key was deleted/ });
+    await canceled;
+    assert.equal(await (await resumeStream(topic, key)).text(), key === "reused" ? "new" : "");
+  }
+  const { stream, controller } = source();
+  const { finished } = await writeStream(topic, "shared", stream);
+  await write("shared");
+  controller.close();
+  await finished;
+});
+
+test("a writer needs no option in a topic that is partitioned by client", async () => {
+  const topic = await log.createTopic("placed", { partitions: 3, partitioning: "client" });
+  await (await writeStream(topic, "k", new Blob(["text"]).stream())).finished;
+  assert.equal(await (await resumeStream(topic, "k")).text(), "text");
+});
+
 test("a failed stream is logged unless the program has taken its promise", async () => {
   const logged = Promise.withResolvers<unknown>();
   const errors: unknown[] = [];

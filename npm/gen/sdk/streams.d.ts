@@ -10,8 +10,8 @@
 import type { Duration, Topic } from "./types.js";
 export interface WrittenStream {
     /**
-     * Resolves when the whole stream has been appended. It rejects if the source or an append fails, and readers then get an
-     * error too. If the program has not accessed it by then, the error is logged. On a serverless platform, pass it to `waitUntil`.
+     * Resolves when the whole stream has been appended. It rejects if the source or an append fails, or the key is deleted, and readers
+     * then get an error too. If the program has not accessed it by then, the error is logged. On a serverless platform, pass it to `waitUntil`.
      */
     readonly finished: Promise<void>;
 }
@@ -34,7 +34,8 @@ export interface ResumeOptions {
  * Starts to append the chunks of `source` to a key, and resolves as soon as {@link resumeStream} finds the stream. Writing
  * continues whether or not anybody reads. Strings are stored as UTF-8. The topic must not be compacted.
  *
- * A key can have one stream after another. Do not append other records to it.
+ * A key can have one stream after another. Do not append other records to it. A tombstone of the key stops the writer and
+ * cancels the source, provided that the client may read the key.
  *
  * @throws {LogError} if the first append fails. The source is then canceled.
  */

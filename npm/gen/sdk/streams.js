@@ -39,13 +39,14 @@ export async function writeStream(topic, key, source, extra) {
         throw new TypeError("Cannot write the stream: expected a ReadableStream");
     }
     const chunks = new Chunks(source);
-    const { offset } = await topic
+    const first = await topic
         .append({ key, value: "", headers: { [PART]: "start" } })
         .catch((error) => {
         chunks.cancel(error);
         throw error;
     });
-    const writing = appendChunks(topic, key, offset, chunks);
+    const { offset } = first;
+    const writing = appendChunks(new KeyWriter(topic, key, first), offset, chunks);
     let finished;
     writing.catch((error) => {
         if (finished !== undefined)
@@ -63,11 +64,11 @@ export async function writeStream(topic, key, source, extra) {
     };
 }
 /** One append is in flight at a time, so a failure leaves no gap. */
-async function appendChunks(topic, key, start, chunks) {
+async function appendChunks(writer, start, chunks) {
     let position = 0;
     const append = async (part, value = EMPTY_BYTES) => {
         const headers = { [PART]: part, [START]: `${start}`, [POSITION]: `${position}` };
-        await topic.append({ key, value, headers });
+        await writer.append(value, headers);
         position += value.length;
     };
     try {
@@ -82,6 +83,59 @@ async function appendChunks(topic, key, start, chunks) {
         throw error;
     }
     await append("end");
+}
+/** Appends to a key until that is deleted. A record after the tombstone would bring the key back. */
+class KeyWriter {
+    #topic;
+    #key;
+    #first;
+    /** The key has no tombstone from the first record up to this offset. */
+    #lastOffset;
+    /** It is named only if the topic is partitioned by client. */
+    #partition;
+    #mayRead = true;
+    constructor(topic, key, first) {
+        this.#topic = topic;
+        this.#key = key;
+        this.#first = first;
+        this.#lastOffset = first.offset;
+    }
+    /** @throws {LogError} with the code `not_found` if the key was deleted */
+    async append(value, headers) {
+        const [key, partition] = [this.#key, this.#partition];
+        const record = { key, value, headers };
+        if (!this.#mayRead)
+            return void (await this.#topic.append(record));
+        const decide = async ([last]) => {
+            if (last === undefined || !(await this.#isDeletedUpTo(last)))
+                return [record];
+            throw new LogError("Cannot write the stream: its key was deleted", { code: "not_found" });
+        };
+        try {
+            const { lastOffset } = await this.#topic.transact([key], decide, { partition });
+            this.#lastOffset = lastOffset ?? this.#lastOffset;
+        }
+        catch (thrown) {
+            const reason = thrown instanceof LogError && !thrown.mayBeDone ? thrown.reason : undefined;
+            if (reason === "ACCESS_DENIED")
+                this.#mayRead = false;
+            else if (reason === "PARTITION_REQUIRED" && partition === undefined)
+                this.#partition = this.#first.partition ?? 0;
+            else
+                throw thrown;
+            await this.append(value, headers);
+        }
+    }
+    /** Another stream may have begun after the tombstone. */
+    async #isDeletedUpTo({ isDeletion, offset, partition }) {
+        if (isDeletion || offset === this.#lastOffset)
+            return isDeletion;
+        const from = this.#lastOffset + 1;
+        for await (const record of this.#topic.read({ key: this.#key, partition, from }))
+            if (record.isDeletion)
+                return true;
+        return false;
+    }
 }
 /** Reads a source ahead, so that the chunks that arrive during an append form one record. */
 class Chunks {
