@@ -183,6 +183,9 @@ const FRONT_END_MAY_USE = new Set([
     "topics/definitions/settings.ts",
     "topics/records/record.ts",
     "topics/records/key-hash.ts",
+    "topics/records/erasing-mark.ts",
+    "topics/records/stream-expiry.ts",
+    "topics/records/stream-keys.ts",
   ],
   ...[
     "topics/groups/commands.ts",

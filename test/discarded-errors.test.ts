@@ -26,7 +26,7 @@ const ALLOWED: Record<string, Record<string, number>> = {
     "src/storage/atomic-file.ts": 1,
     "src/streams/json-syntax.ts": 1,
     "src/streams/requests.ts": 1,
-    "src/streams/state.ts": 1,
+    "src/topics/records/stream-keys.ts": 1,
     "src/topics/records/record.ts": 1,
   },
   "Another caller awaits the same promise, or the work reports its own failure": {

@@ -21,6 +21,10 @@ export const FEATURES = {
   idLookups: [25, "Record IDs hold for their whole window, however many there are."],
   erasingDeletions: [25, "A deletion erases the history of its key in new topics."],
   streamRecords: [25, "The states of HTTP streams do not count in the lag of consumer groups."],
+  streamDeletions: [
+    25,
+    "A tombstone stops the writers of its key's HTTP stream, and the expiry of a stream appends one.",
+  ],
 } as const;
 
 type Feature = keyof typeof FEATURES;

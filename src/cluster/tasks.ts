@@ -13,6 +13,7 @@ import { OVERDUE_CHECK_MS } from "./maintenance/overdue.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
 import { WORKER_SIZE_FACTORS } from "./maintenance/retention.ts";
 import { scrubberOf } from "./maintenance/scrubber.ts";
+import { StreamExpiry } from "./maintenance/stream-expiry.ts";
 import type { NodeView } from "./node-view.ts";
 import type { NodeWork } from "./status/metrics.ts";
 import { SOON_MS, type Task } from "./task-runner.ts";
@@ -45,6 +46,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
   const { producers } = node.stateMemory;
   const scrubber = scrubberOf(node, signal);
   const indexer = new KeyIndexer(node, signal);
+  const streams = new StreamExpiry(node, signal);
   const cleanup = every(node.settings.retentionIntervalMs);
   // Slightly later, so that a compaction can begin in the round that has planned it.
   const rewriting = { ...cleanup, firstMs: cleanup.everyMs + SOON_MS };
@@ -90,6 +92,7 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
       task("compare the outcomes of replicas", comparison, () => health.outcomes.run(signal)),
       task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),
+      task("delete expired streams", cleanup, () => streams.deleteExpired()),
       task("announce reads by key", INDEXING, () => indexer.announce()),
       task("index keys", INDEXING, () => indexer.catchUp()),
       task("move leaders without a key index", INDEXING, () => control.leaders.leaveUnindexed()),

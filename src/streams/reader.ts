@@ -4,15 +4,16 @@ import { hasReason, ProglogError } from "../base/errors.ts";
 import { Wakeup } from "../base/wakeup.ts";
 import { mayBeForWebKit } from "../frontend/http-origin.ts";
 import type { RequestContext } from "../service/context.ts";
-import { HEARTBEAT_MS_DEFAULT } from "../service/limits.ts";
+import { HEARTBEAT_MS_DEFAULT, HEARTBEAT_MS_MIN } from "../service/limits.ts";
 import { EarlyHeartbeats } from "../service/log/early-heartbeats.ts";
 import type { HttpCall } from "./http-call.ts";
 import { isJson } from "./json-syntax.ts";
 import { isJsonType, mediaTypeOf, printOffset, type ReadRequest } from "./requests.ts";
 import type { StreamPlace } from "./state.ts";
-import { isClosed, notFound, standingOf, tailOf } from "./state.ts";
+import { isClosed, needsTouch, notFound, standingOf, startOf, tailOf } from "./state.ts";
 import type { PageOptions, StreamLog, StreamPage, StreamRecord } from "./stream-log.ts";
 import { EventText, endsWhole, INCOMPLETE_BYTES_MAX, mayContinue } from "./text.ts";
+import type { StreamWriter } from "./writer.ts";
 
 /** A long poll is silent while it waits, so it must end within the read timeouts for which heartbeats are sent. */
 const POLL_MS = HEARTBEAT_MS_DEFAULT;
@@ -44,9 +45,11 @@ type Position = Omit<Piece, "values">;
 
 export class StreamReader {
   readonly #log: StreamLog;
+  readonly #writer: Pick<StreamWriter, "touch">;
 
-  constructor(log: StreamLog) {
+  constructor(log: StreamLog, writer: Pick<StreamWriter, "touch">) {
     this.#log = log;
+    this.#writer = writer;
   }
 
   /** @throws STREAM_NOT_FOUND */
@@ -61,11 +64,23 @@ export class StreamReader {
       known,
       type: state?.type ?? guessed ?? "application/octet-stream",
       /** Offset of its first record. */
-      start: state?.start ?? 0,
+      start: startOf(known),
       /** Offset after its last data. */
       tail: tailOf(known),
       isClosed: isClosed(state),
     };
+  }
+
+  /** The stream as it is now. @throws STREAM_NOT_FOUND if it was deleted, even if its name is in use again */
+  async #reopen({ place, start }: ReadableStream, call: RequestContext): Promise<ReadableStream> {
+    const now = await this.open(place, call);
+    if (now.start > start) throw notFound(place);
+    return now;
+  }
+
+  /** Counts a read as a use of the stream, which then has at least its time-to-live left. */
+  async keepAlive({ known, place }: ReadableStream, call: RequestContext): Promise<void> {
+    if (needsTouch(known, call.server.clock.wallUs())) await this.#writer.touch(place, call);
   }
 
   /** Where a read begins. @throws OFFSET_OUT_OF_RANGE for a place that the stream does not have */
@@ -98,12 +113,13 @@ export class StreamReader {
   /** Waits for data behind the tail of an open stream. Without data: the stream has changed, or none came. */
   async poll(stream: ReadableStream, call: HttpCall): Promise<Piece> {
     const { place, tail } = stream;
-    const waitMs = call.headers["sec-fetch-mode"] === undefined ? POLL_MS : FETCH_POLL_MS;
+    const pollMs = call.headers["sec-fetch-mode"] === undefined ? POLL_MS : FETCH_POLL_MS;
+    const waitMs = Math.min(pollMs, renewalMsOf(stream));
     const found = await this.#consume(place, waitOffsetOf(stream), { waitMs }, false, call);
     const { hasMark, nextOffset, values } = dataIn(found.records, tail);
     const isUpToDate = found.resumeOffset >= found.highWatermark;
     if (!hasMark) return { values, nextOffset, isUpToDate, isEnd: false };
-    const now = await this.open(place, call);
+    const now = await this.#reopen(stream, call);
     if (values.length === 0) return { values, nextOffset, isUpToDate, isEnd: now.isClosed };
     return pieceOf(now, values, Math.min(nextOffset, now.tail));
   }
@@ -167,22 +183,32 @@ export class StreamReader {
       if (page === undefined) return true;
       const { highWatermark, records, resumeOffset } = page;
       const { hasMark, ...data } = dataIn(records, nextOffset);
-      const isEnd = hasMark && (await this.open(place, call)).isClosed;
+      const isEnd = hasMark && (await this.#reopen(opened, call)).isClosed;
       // The first page comes at once, and may have nothing new.
       if (isFirst && records.length === 0) return isEnd;
       return (await write({ ...data, isUpToDate: resumeOffset >= highWatermark, isEnd })).isEnd;
     };
 
-    for (let isUpToDate = false; !isUpToDate; await whenRoom()) {
+    const renewalMs = renewalMsOf(opened);
+    let renewedMs = clock.monotonicMs();
+    const renew = async () => {
+      if (clock.monotonicMs() - renewedMs < renewalMs / 2) return;
+      renewedMs = clock.monotonicMs();
+      await this.keepAlive(await this.#reopen(opened, call), call);
+    };
+
+    for (let isUpToDate = false; !isUpToDate; await whenRoom().then(renew)) {
       const written = await this.read(opened, nextOffset, call).then(write);
       if (written.isEnd) return;
       isUpToDate = written.isUpToDate;
     }
-    const pages = await this.#log.follow(place, waitOffsetOf(opened), call);
+    const heartbeatMs = Math.max(HEARTBEAT_MS_MIN, Math.min(HEARTBEAT_MS_DEFAULT, renewalMs));
+    const pages = await this.#log.follow(place, waitOffsetOf(opened), heartbeatMs, call);
     try {
       for (let isFirst = true; ; isFirst = false) {
         if (await pages.next().then((page) => writePage(page, isFirst))) return;
         await whenRoom();
+        await renew();
         if (clock.monotonicMs() >= endMs) return;
       }
     } finally {
@@ -258,6 +284,11 @@ function repeatEarly(call: HttpCall, encode: (data: string, position: Position) 
 /** Where a reader waits for new data. Retention may have passed the tail of a stream without data, but not its state. */
 function waitOffsetOf({ known, tail }: ReadableStream): number {
   return known.last === undefined ? Math.max(tail, known.stateOffset) : tail;
+}
+
+/** The longest that a live reader waits before it uses its stream again: half of the time-to-live. */
+function renewalMsOf({ known }: ReadableStream): number {
+  return (known.state?.ttl ?? Number.POSITIVE_INFINITY) * 500;
 }
 
 /** The records of a response. Clients decode each response by itself, so a text that goes on ends after a whole character if it can. */

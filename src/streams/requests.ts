@@ -6,6 +6,7 @@ import { fieldText, type HttpHeaders } from "../http/stream.ts";
 import { idOfIdempotencyKey } from "../service/log/idempotency-key.ts";
 import { fieldError } from "../service/request-errors.ts";
 import type { RecordOptions } from "../topics/records/appends.ts";
+import { STREAM_NAME_BYTES_MAX } from "../topics/records/stream-keys.ts";
 import { isJson } from "./json-syntax.ts";
 import { type ProducerPlace, STATE_PREFIX, type StreamPlace } from "./state.ts";
 import { incompleteBytes } from "./text.ts";
@@ -46,6 +47,14 @@ export function isLinesType(contentType: string): boolean {
 export function looksLikeJson(bytes: Uint8Array): boolean {
   const first = bytes.find((byte) => byte > SPACE);
   return (first === OBJECT || first === ARRAY) && isJson(bytes);
+}
+
+/** The header of a message that was posted as JSON to a stream without a state, unless {@link looksLikeJson} shows that. */
+export const JSON_LABEL = "stream-json";
+
+/** The header that a valid message of JSON needs in such a stream. */
+export function labelOfJson([first]: Uint8Array): string | undefined {
+  return first === OBJECT || first === ARRAY ? undefined : JSON_LABEL;
 }
 
 /** Consecutive parts of a body, each the value of a record. They are kept as positions: a view takes 100 bytes. */
@@ -190,8 +199,7 @@ function tooMany(countMax: number): ProglogError {
 
 export const STREAMS_PATH = "/streams/";
 
-/** Keys have up to 1,024 bytes, also those of states. */
-export const KEY_BYTES_MAX = 1_000;
+export const KEY_BYTES_MAX = STREAM_NAME_BYTES_MAX;
 export const PRODUCER_ID_CHARACTERS_MAX = 256;
 export const SEQ_CHARACTERS_MAX = 1_024;
 export const TYPE_CHARACTERS_MAX = 256;

@@ -1,8 +1,9 @@
-import { encodeText } from "../base/bytes.ts";
+import { concat, encodeText } from "../base/bytes.ts";
 import { ProglogError } from "../base/errors.ts";
 import { STREAM_STATE_PREFIX } from "../base/partitions.ts";
-import { hashOfKey, toNumber } from "../topics/records/key-hash.ts";
 import type { RecordFields } from "../topics/records/record.ts";
+import { expiryUsOf, type Lifetime, TTL_SLACK } from "../topics/records/stream-expiry.ts";
+import { parseJson, producersPrefixOf } from "../topics/records/stream-keys.ts";
 
 /**
  * The state of a stream. It is the value of a record of its own, whose key is that of the stream with
@@ -13,13 +14,13 @@ import type { RecordFields } from "../topics/records/record.ts";
  * In the batch that creates a stream, the state is the last record, and `made` counts the records before it. In one
  * that closes it with data, `tail` is missing: the record before the state is the mark of the end.
  */
-export interface StreamState {
+export interface StreamState extends Lifetime {
   /** Content type, as it was given. */
   readonly type: string;
-  /** Seconds after the last use until it expires. */
-  readonly ttl?: number | undefined;
-  /** When it expires, as it was given. */
-  readonly expires?: string | undefined;
+  /** The leader deletes the stream when it expires. */
+  readonly isTimed?: boolean | undefined;
+  /** Distinguishes its idempotency keys from those of earlier streams with its name. Absent if there were none. */
+  readonly idScope?: number | undefined;
   /** Offset of the topic from which on records of the key belong to the stream. */
   readonly start: number;
   /** Where a closed stream ends; undefined: it is open. */
@@ -71,23 +72,32 @@ export interface Known {
   readonly topicId: number;
   /** All records before this offset of the topic were considered. */
   readonly readOffset: number;
-  /** Undefined: nobody has created the stream, though the key may have records. */
+  /** Undefined: nobody has created the stream since the key's last tombstone, though the key may have records. */
   readonly state: StreamState | undefined;
+  /** The offset after the key's last tombstone. It is absent if there is none, and may be if a state follows. */
+  readonly deletionEnd?: number | undefined;
+  /** What is left of a created stream that a tombstone has deleted: its state, or the tombstone of that. */
+  readonly remnant?: "state" | "tombstone" | undefined;
+  /** A trim may have removed an earlier stream with this name. */
+  readonly isTrimmed?: boolean;
   /** The size of the record with the state. Decoded, it takes about {@link STATE_GROWTH} times as much. */
   readonly stateBytes?: number;
   readonly stateOffset: number;
   readonly stateTimeUs: number;
   /** The last record with data or the mark of an end, under the key of the stream. Its value is not kept, because a read may wait long. */
   readonly last:
-    | { readonly offset: number; readonly isDeletion: boolean; readonly isJson?: boolean }
+    | {
+        readonly offset: number;
+        readonly isDeletion: boolean;
+        readonly isJson?: boolean;
+        /** It is a tombstone that has left the earlier records of its key. */
+        readonly keepsHistory?: boolean;
+      }
     | undefined;
   readonly writeTimeUs: number;
 }
 
 export const STATE_GROWTH = 3;
-
-/** A read writes the state again only when this part of the time-to-live is over. Streams live longer by it. */
-const TTL_SLACK = 0.1;
 
 /**
  * "created", and can be read and written; "ended": it was deleted or has expired; "plain": nobody has created it, but its
@@ -95,13 +105,13 @@ const TTL_SLACK = 0.1;
  */
 type Standing = "created" | "ended" | "plain" | "missing";
 
-export function standingOf({ last, state, writeTimeUs }: Known, nowUs: number): Standing {
-  if (state === undefined) return last?.isDeletion === false ? "plain" : "missing";
-  const { expires, isDeleted, ttl } = state;
-  if (isDeleted === true) return "ended";
-  if (expires !== undefined && nowUs >= 1_000 * Date.parse(expires)) return "ended";
-  const isIdle = ttl !== undefined && nowUs >= writeTimeUs + ttl * 1_000_000 * (1 + TTL_SLACK);
-  return isIdle ? "ended" : "created";
+export function standingOf({ last, remnant, state, writeTimeUs }: Known, nowUs: number): Standing {
+  if (state !== undefined)
+    return state.isDeleted === true || nowUs >= expiryUsOf(state, writeTimeUs)
+      ? "ended"
+      : "created";
+  if (last?.isDeletion === false) return "plain";
+  return remnant === undefined ? "missing" : "ended";
 }
 
 /** True when a read has to write the state again, so that the stream lives on. */
@@ -110,10 +120,15 @@ export function needsTouch({ state, writeTimeUs }: Known, nowUs: number): boolea
   return ttl !== undefined && nowUs - writeTimeUs > ttl * 1_000_000 * TTL_SLACK;
 }
 
+/** The offset from which the records of the key belong to its stream. */
+export function startOf({ deletionEnd, state }: Known): number {
+  return state?.start ?? deletionEnd ?? 0;
+}
+
 /** Offset after the last data of a stream. */
-export function tailOf({ last, state }: Known): number {
-  const start = state?.start ?? 0;
-  return state?.tail ?? Math.max(start, last === undefined ? 0 : last.offset + 1);
+export function tailOf(known: Known): number {
+  const { last, state } = known;
+  return state?.tail ?? Math.max(startOf(known), last === undefined ? 0 : last.offset + 1);
 }
 
 export function isClosed(state: StreamState | undefined): boolean {
@@ -134,6 +149,8 @@ export function notFound({ topic, key }: StreamPlace): ProglogError {
 const PRODUCERS_MAX = 64;
 
 interface StoredState extends Pick<StreamState, "type" | "ttl" | "expires" | "tail" | "seq"> {
+  readonly timed?: true | undefined;
+  readonly ids?: number | undefined;
   readonly start?: number | undefined;
   readonly made?: number | undefined;
   readonly closed?: true | undefined;
@@ -145,8 +162,6 @@ interface StoredState extends Pick<StreamState, "type" | "ttl" | "expires" | "ta
   readonly topic?: number | undefined;
   readonly copied?: number | undefined;
 }
-
-const decoder = new TextDecoder();
 
 type StoredPlace = readonly [id: string, epoch: number, seq: number];
 type StoredProducer = StoredPlace | readonly [...StoredPlace, firstSeq: number];
@@ -162,6 +177,8 @@ export interface StateInBatch {
 export function encodeState(state: StreamState, { made, endsHere }: StateInBatch = {}): Uint8Array {
   const { closedBy, producers = [], start, tail, unfinished = [] } = state;
   const stored: StoredState = {
+    // It must be the first field: see `isTimedState`.
+    timed: state.isTimed === true ? true : undefined,
     type: state.type,
     ttl: state.ttl,
     expires: state.expires,
@@ -170,6 +187,7 @@ export function encodeState(state: StreamState, { made, endsHere }: StateInBatch
     ...(endsHere === true ? { closed: true, tail: undefined } : {}),
     closedBy: closedBy && toStored(closedBy),
     seq: state.seq,
+    ids: state.idScope,
     producers:
       producers.length === 0
         ? undefined
@@ -199,6 +217,8 @@ export function decodeState(value: Uint8Array, offset: number): StreamState | un
     tail: closed === true ? (stored.tail ?? offset - 1) : undefined,
     closedBy: closedBy && fromStored(closedBy),
     seq: stored.seq,
+    isTimed: stored.timed === true,
+    idScope: isCount(stored.ids) ? stored.ids : undefined,
     producers: producers.map((one) => withFirstSeq(fromStored(one), one[3])),
     keepsAll: stored.keepsAll === true,
     unfinished: stored.unfinished?.map(([id, epoch, seq, count]) => ({ id, epoch, seq, count })),
@@ -238,14 +258,6 @@ export function mayStartAnywhere(state: StreamState, { id, epoch }: ProducerPlac
   if (state.copiedOffset === undefined) return false;
   const last = lastOf(state, id);
   return last === undefined || (epoch >= last.epoch && (last.firstSeq ?? 0) > last.seq);
-}
-
-function parseJson(value: Uint8Array): unknown {
-  try {
-    return JSON.parse(decoder.decode(value));
-  } catch {
-    return undefined;
-  }
 }
 
 /** Every producer of the topic can write any value there. */
@@ -351,14 +363,6 @@ export function decodeEviction(
   return isOwn && isStoredPlace(stored) ? withFirstSeq(fromStored(stored), firstSeq) : undefined;
 }
 
-/** The key of the stream that a record of {@link evictionOf} belongs to; undefined for any other value. */
-export function streamOfEviction(value: Uint8Array): string | undefined {
-  const stored = parseJson(value);
-  return Array.isArray(stored) && typeof stored[3] === "string" ? stored[3] : undefined;
-}
-
-/** No state has the prefix twice. A name and an id together may not fit into a key, so the name is in the value. */
 export function producerKeyOf({ key }: StreamPlace, id: string): Uint8Array {
-  const hash = toNumber(hashOfKey(encodeText(key))).toString(16);
-  return encodeText(`${STATE_PREFIX}${STATE_PREFIX}${hash}/${id}`);
+  return concat([producersPrefixOf(encodeText(key)), encodeText(id)]);
 }

@@ -1,10 +1,11 @@
-import { encodeText } from "../base/bytes.ts";
+import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
+import { LEVELS } from "../base/features.ts";
 import { partitionOfId } from "../base/partitions.ts";
 import type { TopicResource } from "../service/access/rules.ts";
 import { asksForDelay, useOfKeys, wideUse } from "../service/access/topic-use.ts";
 import type { RequestContext } from "../service/context.ts";
-import { CONSUME_BYTES_MAX, HEARTBEAT_MS_DEFAULT } from "../service/limits.ts";
+import { CONSUME_BYTES_MAX } from "../service/limits.ts";
 import { APPEND } from "../service/log/append.ts";
 import { LOOK_UP } from "../service/log/latest.ts";
 import { READ, type ReadRequest } from "../service/log/read.ts";
@@ -22,15 +23,19 @@ import type { Service } from "../service/service.ts";
 import { GET_BOUNDS, type TopicBounds } from "../service/topics.ts";
 import { ENVELOPE_BYTES_MAX } from "../storage/frame.ts";
 import type { RecordOptions } from "../topics/records/appends.ts";
+import { markOf } from "../topics/records/erasing-mark.ts";
+import { findKey, type RecordKey } from "../topics/records/key-hash.ts";
 import type { PartitionedTopic } from "../topics/records/partitioning.ts";
 import {
   encodeRecords,
+  hasHeader,
   isTombstone,
   type RecordFields,
   valueOfRecord,
 } from "../topics/records/record.ts";
+import { deletionsKeyOf, stateKeyOf } from "../topics/records/stream-keys.ts";
 import type { Acknowledgement } from "../topics/topics.ts";
-import { looksLikeJson } from "./requests.ts";
+import { JSON_LABEL, looksLikeJson } from "./requests.ts";
 import {
   asCopied,
   asCopiedProducer,
@@ -39,12 +44,11 @@ import {
   type Known,
   mayBeEvicted,
   producerKeyOf,
-  STATE_PREFIX,
   type StreamPlace,
   type StreamState,
 } from "./state.ts";
 
-/** A record of a stream. An empty value marks an end. */
+/** A record of a stream. An empty value marks an end, and a tombstone has no other. */
 export interface StreamRecord {
   readonly offset: number;
   readonly value: Uint8Array;
@@ -65,6 +69,8 @@ export type PageOptions = Partial<
 /** The limits of one read, as stored. One record is returned whatever its size. */
 const PAGE_BYTES_MAX = 1_000_000;
 const PAGE_RECORDS_MAX = 10_000;
+
+const JSON_HEADER = encodeText(JSON_LABEL);
 
 const SIZES: ResponseSizes = { measure: measureStored, answerBytesMax: CONSUME_BYTES_MAX };
 
@@ -109,39 +115,45 @@ export class StreamLog {
     this.#remote = remote;
   }
 
+  /** Whether leaders delete the streams that have expired. */
+  get deletesExpired(): boolean {
+    return this.#service.hasLevel(LEVELS.streamDeletions);
+  }
+
   /**
-   * Reads the state and the last record. The result includes everything that was acknowledged before.
+   * Reads the state, the last record and the last tombstone. The result includes everything that was acknowledged before.
    * @param before reads them as they were before this offset
    */
   async look(place: StreamPlace, context: RequestContext, before?: number): Promise<Known> {
-    const { key } = place;
-    const keys = [encodeText(STATE_PREFIX + key), encodeText(key)];
+    const name = encodeText(place.key);
+    const keys = [stateKeyOf(name), name, ...(before === undefined ? [deletionsKeyOf(name)] : [])];
     const { records, readOffset, topicId } = await this.#lookUp(place, keys, before, context);
-    if (records.length < keys.length) {
+    if (records.length === 1) {
       // The last record is too large to share a response with the state.
-      const rest = await this.#lookUp(
-        { ...place, topicId },
-        keys.slice(records.length),
-        readOffset,
-        context,
-      );
+      const rest = await this.#lookUp({ ...place, topicId }, keys.slice(1), readOffset, context);
       records.push(...rest.records);
     }
-    const [stated, last] = records;
-    const state = stated && this.#stateIn(topicId, stated);
+    const [stated, last, boundary] = records;
+    const deletion = [last, boundary].find((one) => one?.isDeletion);
+    const isDeleted = stated && (stated.isDeletion || stated.offset < (deletion?.offset ?? 0));
+    const state = stated && !isDeleted ? this.#stateIn(topicId, stated) : undefined;
     const stateTimeUs = stated?.timeUs ?? 0;
     return {
       topicId,
       readOffset,
       state,
+      deletionEnd: deletion && deletion.offset + 1,
+      remnant: isDeleted ? (stated.isDeletion ? "tombstone" : "state") : undefined,
+      isTrimmed: boundary?.isDeletion === false,
       stateBytes: stated?.value.length ?? 0,
       stateOffset: stated?.offset ?? 0,
       stateTimeUs,
       last: last && {
         offset: last.offset,
         isDeletion: last.isDeletion,
-        // Only a stream that nobody has created needs the guess.
-        isJson: state === undefined && looksLikeJson(last.value),
+        keepsHistory: last.isDeletion && markOf(last.record) === false,
+        // A created stream has a content type.
+        isJson: !state && (looksLikeJson(last.value) || hasHeader(last.record, JSON_HEADER)),
       },
       writeTimeUs: Math.max(stateTimeUs, last?.timeUs ?? 0),
     };
@@ -202,13 +214,13 @@ export class StreamLog {
     place: StreamPlace,
     records: readonly RecordFields[],
     known: Pick<Known, "topicId" | "readOffset"> | undefined,
-    unchanged: readonly string[],
+    unchanged: readonly Uint8Array[],
     context: RequestContext,
     options?: readonly RecordOptions[],
   ): Promise<Acknowledgement> {
     const condition = known && {
       topicId: known.topicId,
-      unchanged: { since: known.readOffset, keys: unchanged.map(encodeText) },
+      unchanged: { since: known.readOffset, keys: unchanged },
     };
     // Requests that began together have all passed the meter before it knew their sizes.
     while (context.meter?.isAhead === true) await context.meter.whenFreeOrThrow(context);
@@ -227,11 +239,11 @@ export class StreamLog {
     id: string,
     context: RequestContext,
   ): Promise<number | undefined> {
-    const { key } = place;
+    const key = encodeText(place.key);
     // This condition never holds, but a duplicate is reported before conditions are checked.
     const never = { topicId, readOffset: Number.MAX_SAFE_INTEGER };
     try {
-      const records = [{ key: encodeText(key) }];
+      const records = [{ key }];
       const done = await this.append(place, records, never, [key], context, [{ index: 0, id }]);
       return done.firstOffset;
     } catch (thrown) {
@@ -256,11 +268,11 @@ export class StreamLog {
   }
 
   /** Reads the records from `offset` on as they are appended. An empty page is a heartbeat. */
-  async follow(place: StreamPlace, offset: number, context: RequestContext) {
+  async follow(place: StreamPlace, offset: number, heartbeatMs: number, context: RequestContext) {
     const request = {
       ...selectionOf(place, offset),
       endOffset: undefined,
-      heartbeatMs: HEARTBEAT_MS_DEFAULT,
+      heartbeatMs,
       isShared: false,
       givesBack: false,
       keepsLast: false,
@@ -320,12 +332,13 @@ function toPage(
 ): StreamPage {
   meter?.use("bytes", byteLength);
   const records: StreamRecord[] = [];
+  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
   for (const { run, measure } of runs) {
     for (let at = 0; at < measure.count; at += 1) {
-      records.push({
-        offset: elementAt(run.offsets, at),
-        value: valueOfRecord(run.bytes, run.starts[at], run.ends[at]),
-      });
+      const [start, end] = [elementAt(run.starts, at), elementAt(run.ends, at)];
+      const isDeletion = findKey(run.bytes, start, end, key) && key.isDeletion;
+      const value = isDeletion ? EMPTY_BYTES : valueOfRecord(run.bytes, start, end);
+      records.push({ offset: elementAt(run.offsets, at), value });
     }
   }
   return { records, resumeOffset, highWatermark };
@@ -336,5 +349,5 @@ function firstRecordOf({ runs }: RecordSlice) {
   if (run === undefined) return undefined;
   const record = run.bytes.subarray(run.starts[0], run.ends[0]);
   const [offset = 0, timeUs = 0] = [run.offsets[0], run.appendTimesUs[0]];
-  return { offset, timeUs, value: valueOfRecord(record), isDeletion: isTombstone(record) };
+  return { offset, timeUs, record, value: valueOfRecord(record), isDeletion: isTombstone(record) };
 }

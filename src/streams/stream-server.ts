@@ -32,7 +32,7 @@ import {
   STREAMS_PATH,
 } from "./requests.ts";
 import type { StreamPlace } from "./state.ts";
-import { isClosed, needsTouch, STATE_GROWTH, tailOf } from "./state.ts";
+import { isClosed, STATE_GROWTH, tailOf } from "./state.ts";
 import { deletionResource, type StreamLog, streamResource } from "./stream-log.ts";
 import { checkTicket, ticketIn } from "./tickets.ts";
 import { type Receipt, StreamWriter, type Written } from "./writer.ts";
@@ -76,8 +76,8 @@ export class StreamServer {
   constructor(log: StreamLog, server: HttpServerContext, admission: Admission, stats: CallStats) {
     this.#server = server;
     this.#admission = admission;
-    this.#reader = new StreamReader(log);
     this.#writer = new StreamWriter(log, server);
+    this.#reader = new StreamReader(log, this.#writer);
     const entranceOf = (name: string, isStreaming: boolean): Entrance => {
       return { name, isStreaming, endsWithDrain: true, isPeer: false, stats: stats.of(name) };
     };
@@ -211,7 +211,7 @@ export class StreamServer {
     const refusal = call.retain(STATE_GROWTH * (stream.known.stateBytes ?? 0));
     if (refusal !== undefined) throw refusal;
     const offset = this.#reader.offsetOf(stream, request.from);
-    if (needsTouch(stream.known, call.server.clock.wallUs())) await this.#writer.touch(place, call);
+    await this.#reader.keepAlive(stream, call);
     if (request.live === "sse") return await this.#follow(call, stream, offset, request);
     const isPoll = request.live === "long-poll";
     const mustWait = isPoll && offset === stream.tail && !stream.isClosed;

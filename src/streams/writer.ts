@@ -5,12 +5,14 @@ import { MIB } from "../base/units.ts";
 import { waitFor } from "../base/wait.ts";
 import type { RequestContext, ServerContext } from "../service/context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits } from "../service/limits.ts";
+import { idOfIdempotencyKey } from "../service/log/idempotency-key.ts";
 import { heldByTransaction } from "../service/log/stable-offset.ts";
 import { fieldError } from "../service/request-errors.ts";
 import { idOfRecord } from "../topics/definitions/names.ts";
 import type { RecordOptions } from "../topics/records/appends.ts";
 import type { RecordFields } from "../topics/records/record.ts";
 import { serverHeaderBytes } from "../topics/records/server-headers.ts";
+import { DELETED_LABEL, deletionsKeyOf, stateKeyOf } from "../topics/records/stream-keys.ts";
 import type { Acknowledgement } from "../topics/topics.ts";
 import { CopiedProducers, needsCheck } from "./copied-producers.ts";
 import { LateReservation } from "./late-reservation.ts";
@@ -18,6 +20,8 @@ import {
   type AppendRequest,
   isJsonType,
   isLinesType,
+  JSON_LABEL,
+  labelOfJson,
   Messages,
   mediaTypeOf,
   messageCountBound,
@@ -36,15 +40,16 @@ import {
   lastOf,
   mayBeEvicted,
   mayStartAnywhere,
+  needsTouch,
   notFound,
   type ProducerPlace,
   precedesCopy,
   STATE_GROWTH,
-  STATE_PREFIX,
   type StateInBatch,
   type StreamPlace,
   type StreamState,
   standingOf,
+  startOf,
   tailOf,
   withProducer,
   withUnfinished,
@@ -80,7 +85,7 @@ const AFTER_SUCCESS: ReadonlySet<string> = new Set(["STREAM_CLOSED", "SEQUENCE_T
 /** Messages of one append. The official client ends a batch at 1 MiB of messages, and each has at least one byte. */
 export const MESSAGES_MAX = 2 ** 20;
 
-/** Records of a batch beside its data: the mark of the end, an evicted producer and the state. */
+/** Records of a batch beside its data: the mark of the end, an evicted producer and the state. A PUT may have two tombstones instead of the producer. */
 const OTHER_RECORDS_MAX = 3;
 
 /** A message in a batch has a view, a record and options. */
@@ -89,12 +94,18 @@ const RECORD_OBJECTS = 3;
 /** The most bytes that the encoding of a record adds to its key and value. */
 const RECORD_OVERHEAD_BYTES = 8;
 
+/** And those that {@link JSON_LABEL} adds. */
+const LABEL_BYTES = 4 + JSON_LABEL.length;
+
 /** How long an append of a producer that may be forgotten waits for the producer's first append, and how often it looks. */
 const OVERTAKEN_MS = 5_000;
 const OVERTAKEN_LOOK_MS = 250;
 
 /** Ends an attempt at an append that {@link CopiedProducers} must check first. */
 const CHECK_NEEDED = new Error("The producer of a copied stream must be checked");
+
+/** The most that {@link scoped} adds to an ID. */
+const ID_SCOPE_BYTES_MAX = 17;
 
 const CURLS_TYPE = "application/x-www-form-urlencoded";
 
@@ -123,8 +134,14 @@ interface NewBatch extends StateInBatch {
   readonly options?: readonly RecordOptions[] | undefined;
   /** Absent: the state stays as it is. */
   readonly state?: StreamState;
-  /** An empty record that wakes readers: the stream ends here. */
-  readonly mark?: "closed" | "deleted" | undefined;
+  /** The data is JSON, and no state says so. */
+  readonly isJson?: boolean;
+  /** The batch begins with a tombstone of the stream. */
+  readonly deletes?: boolean;
+  /** It begins with a tombstone of the earlier states, so that they are erased with their stream. */
+  readonly deletesStates?: boolean;
+  /** An empty record follows the data, and wakes readers: the stream ends here. */
+  readonly closes?: boolean;
   /** Nothing may have been appended since the stream was looked at. Otherwise only its state must be the same. */
   readonly isExclusive?: boolean;
 }
@@ -182,17 +199,24 @@ export class StreamWriter {
           "it already exists with a different content type, expiry or closed state",
         );
       }
-      if (standing === "plain" && (ttl !== undefined || expires !== undefined)) {
+      const { last, state: old } = known;
+      // The leader is about to delete such a stream, and would not find it behind the new state.
+      const deletes = old?.isTimed === true && old.topicId === known.topicId;
+      if ((ttl ?? expires) !== undefined && hasRecords(known) && !isExpired(known))
         call.server.guard?.allow(call, deletionResource(place, "make existing records expire"));
-      }
+      const hasPredecessor = (old ?? last ?? known.remnant) !== undefined || known.isTrimmed;
+      const isPlain = standing === "plain";
+      const idScope = isPlain ? known.deletionEnd : hasPredecessor ? known.readOffset : undefined;
       const made = data.length + (isMadeClosed ? 1 : 0);
       return {
         data,
-        state: { type, ttl, expires, start: 0 },
+        state: { type, ttl, expires, start: startOf(known), idScope },
         // What was appended before anybody created the stream stays in it.
-        ...(standing !== "plain" && { made }),
+        ...(!isPlain && { made }),
         endsHere: isMadeClosed,
-        mark: isMadeClosed ? "closed" : undefined,
+        closes: isMadeClosed,
+        deletes,
+        deletesStates: deletes || known.remnant === "state",
         isExclusive: true,
       };
     };
@@ -235,7 +259,7 @@ export class StreamWriter {
             end = cut(messages, from);
             return { messages, from, to: end };
           });
-          return batch && { ...batch, options: this.#optionsOf(request, from, end) };
+          return batch && { ...batch, options: this.#optionsOf(scoped(request, known), from, end) };
         };
         const written = await (keepsState
           ? this.#change(place, call, decide)
@@ -274,9 +298,7 @@ export class StreamWriter {
     body: Uint8Array,
     call: RequestContext,
   ): Promise<void> | undefined {
-    const mayHaveMany =
-      type !== undefined &&
-      (isJsonType(type) || isLinesType(type) || mediaTypeOf(type) === CURLS_TYPE);
+    const mayHaveMany = hasJsonMessages(type) || mediaTypeOf(type ?? "") === CURLS_TYPE;
     const count = mayHaveMany ? Math.min(messageCountBound(body), MESSAGES_MAX) : 1;
     const recordBytes = RECORD_OBJECTS * OBJECT_BYTES + Buffer.byteLength(key);
     const batchBytes = Math.min(count, this.#limits.batchRecordsMax) * recordBytes;
@@ -297,12 +319,13 @@ export class StreamWriter {
   /** The result of an earlier request with the same ID, if that has appended all its messages. */
   async #findFirst(
     place: StreamPlace,
-    { id }: AppendRequest,
+    request: AppendRequest,
     parse: (state: StreamState | undefined) => Messages,
     call: RequestContext,
   ): Promise<Written | undefined> {
-    if (id === undefined) return undefined;
+    if (request.id === undefined) return undefined;
     const known = await this.#log.look(place, call);
+    const { id = "" } = scoped(request, known);
     const lastId = idOfRecord(id, parse(known.state).length - 1);
     const offset = await this.#log.findId(place, known.topicId, lastId, call);
     if (offset === undefined) return undefined;
@@ -358,7 +381,9 @@ export class StreamWriter {
     const { recordBytesMax, isStamped } = await this.#log.describe(place, call);
     const [longest] = this.#optionsOf(request, all.length - 1, all.length) ?? [];
     const headerBytes = serverHeaderBytes(longest, isStamped ? call.writer : undefined);
-    const addedBytes = encodeText(place.key).length + RECORD_OVERHEAD_BYTES + headerBytes;
+    const scopeBytes = request.id === undefined || place.key === "" ? 0 : ID_SCOPE_BYTES_MAX;
+    const keyBytes = place.key === "" ? 0 : encodeText(place.key).length + LABEL_BYTES;
+    const addedBytes = keyBytes + RECORD_OVERHEAD_BYTES + headerBytes + scopeBytes;
     checkSizes(all, recordBytesMax - addedBytes);
     const countMax = Math.max(1, batchRecordsMax - OTHER_RECORDS_MAX);
     // The other half is for the state.
@@ -389,21 +414,26 @@ export class StreamWriter {
     return (await this.#log.describe(place, call)).firstOffset > state.start;
   }
 
-  /** @throws STREAM_NOT_FOUND */
+  /** @throws STREAM_NOT_FOUND, but only after it has deleted what an expired stream has left */
   async delete(place: StreamPlace, call: RequestContext): Promise<void> {
+    let exists = false;
     await this.#inTurn(place, call, (known) => {
       const standing = this.#standing(known);
-      if (standing === "missing" || standing === "ended") throw notFound(place);
-      const state = { type: "", start: known.state?.start ?? 0, isDeleted: true };
-      return { data: [], state, mark: "deleted" };
+      exists = standing === "created" || standing === "plain";
+      if (!exists && !hasRecords(known) && !isExpired(known)) return undefined;
+      const state = { type: "", start: startOf(known), isDeleted: true };
+      const deletesStates = known.state !== undefined || known.remnant === "state";
+      return { data: [], state, deletes: true, deletesStates };
     });
+    if (!exists) throw notFound(place);
   }
 
   /** Writes the state of a stream again, so that its time-to-live begins anew. */
   async touch(place: StreamPlace, call: RequestContext): Promise<void> {
     await this.#inTurn(place, call, (known) => {
       const { state } = known;
-      return this.#standing(known) === "created" && state ? { data: [], state } : undefined;
+      const isDue = this.#standing(known) === "created" && needsTouch(known, this.#clock.wallUs());
+      return isDue && state ? { data: [], state } : undefined;
     });
   }
 
@@ -426,7 +456,7 @@ export class StreamWriter {
       // Webhooks and log shippers do not create streams: their records belong to the key.
       if (closes || producer !== undefined || seq !== undefined) throw notFound(place);
       const { messages, from, to } = nextSpan();
-      return { data: messages.slice(from, to) };
+      return { data: messages.slice(from, to), isJson: hasJsonMessages(request.type) };
     }
     if (producer !== undefined && isAppended(state, producer)) return undefined;
     if (isClosed(state)) {
@@ -459,8 +489,7 @@ export class StreamWriter {
       seq: seq ?? state.seq,
       ...(closes && { tail: tailOf(known), closedBy: producer }),
     };
-    const end = { isExclusive: closes, mark: closes ? "closed" : undefined } as const;
-    return { ...end, data, state: next, endsHere: closes && data.length > 0 };
+    return { data, state: next, closes, isExclusive: closes, endsHere: closes && data.length > 0 };
   }
 
   async #inTurn(
@@ -511,11 +540,13 @@ export class StreamWriter {
         if (batch === undefined) return { known, isRepeated: true };
       }
       try {
-        const written = await this.#write(place, known, batch, call);
+        const { isDuplicate, ...written } = await this.#write(place, known, batch, call);
         // The conditions of a duplicate are not checked, so it does not show that `known` is current.
         if (written.receipt?.isReplayed === true) this.#forget(id);
         else this.#remember(id, written.known);
-        return written;
+        // It may repeat a request to a stream that was deleted meanwhile.
+        if (!isDuplicate || known !== remembered) return written;
+        batch = undefined;
       } catch (thrown) {
         this.#forget(id);
         if (!isAmong(thrown, CONFLICTS) || attempts >= ATTEMPTS_MAX) throw thrown;
@@ -533,40 +564,45 @@ export class StreamWriter {
     known: Known,
     batch: NewBatch,
     call: RequestContext,
-  ): Promise<Written> {
-    const { data, isExclusive, mark, state } = batch;
+  ): Promise<Written & { readonly isDuplicate: boolean }> {
+    const { closes, data, deletes, deletesStates, isExclusive, isJson, state } = batch;
     const key = encodeText(place.key);
-    const stateKey = STATE_PREFIX + place.key;
-    const records: RecordFields[] = data.map((value) => ({ key, value }));
+    const stateKey = stateKeyOf(key);
+    // A state locates the start and the end of its stream by counting back, so these records come first.
+    const records: RecordFields[] = [];
+    if (deletesStates) records.push({ key: stateKey, label: DELETED_LABEL, isTombstone: true });
+    if (deletes) records.push({ key, label: DELETED_LABEL, isTombstone: true });
     const eviction = state && evictionOf(place, state);
-    // A state locates the start and the end of its stream by counting back: nothing may come between them.
-    if (eviction !== undefined) records.unshift(eviction);
-    if (mark !== undefined) {
-      records.push({ key, label: `stream-${mark}`, isTombstone: mark === "deleted" });
-    }
-    const stored = state && encodeState({ ...state, topicId: known.topicId }, batch);
-    if (stored !== undefined) records.push({ key: encodeText(stateKey), value: stored });
-    const unchanged = isExclusive === true ? [stateKey, place.key] : [stateKey];
-    const skipped = eviction === undefined ? 0 : 1;
+    if (eviction !== undefined) records.push(eviction);
+    const skipped = records.length;
+    for (const value of data)
+      records.push({ key, value, label: isJson ? labelOfJson(value) : undefined });
+    if (closes) records.push({ key, label: "stream-closed" });
+    const isTimed = (state?.ttl ?? state?.expires) !== undefined && this.#log.deletesExpired;
+    const stored = state && encodeState({ ...state, isTimed, topicId: known.topicId }, batch);
+    if (stored !== undefined) records.push({ key: stateKey, value: stored });
+    const unchanged = [stateKey, isExclusive ? key : deletionsKeyOf(key)];
     const options = batch.options?.map((one) => ({ ...one, index: one.index + skipped }));
     const done = await this.#log.append(place, records, known, unchanged, call, options);
     const { firstOffset, lastOffset, appendTimeUs: writeTimeUs } = done;
     const receipt = receiptOf(done, options);
     const dataEnd = receipt?.endOffset ?? firstOffset + skipped + data.length;
-    const last = { offset: dataEnd - 1, isDeletion: false };
-    const written = {
-      ...known,
-      readOffset: lastOffset + 1,
-      last: data.length > 0 ? last : known.last,
-      writeTimeUs,
-    };
-    if (stored === undefined) return { known: written, isRepeated: false, receipt };
-    const next = {
+    const last = { offset: dataEnd - 1, isDeletion: data.length === 0 };
+    const next = stored && {
       state: decodeState(stored, lastOffset),
       stateBytes: stored.length,
       stateOffset: lastOffset,
+      stateTimeUs: writeTimeUs,
+      remnant: undefined,
     };
-    return { known: { ...written, ...next, stateTimeUs: writeTimeUs }, isRepeated: false, receipt };
+    const written = {
+      ...known,
+      ...next,
+      readOffset: lastOffset + 1,
+      last: data.length > 0 || deletes ? last : known.last,
+      writeTimeUs,
+    };
+    return { known: written, isRepeated: false, receipt, isDuplicate: done.duplicate };
   }
 
   #remember(id: string, known: Known): void {
@@ -602,6 +638,27 @@ function receiptOf(
     isReplayed: false,
     partition,
   };
+}
+
+/** The request with the ID that it has in this stream. An ID outlasts its record, and must not count in a later stream. */
+function scoped(request: AppendRequest, { deletionEnd, state }: Known): AppendRequest {
+  const scope = state === undefined ? deletionEnd : state.idScope;
+  if (request.id === undefined || scope === undefined) return request;
+  return { ...request, id: idOfIdempotencyKey(`${request.id}@${scope}`) };
+}
+
+/** Whether the key has records that an erasing tombstone would remove. */
+function hasRecords({ last }: Known): boolean {
+  return last?.isDeletion === false || last?.keepsHistory === true;
+}
+
+/** For a stream that has ended: whether no tombstone has deleted it yet. */
+function isExpired({ state }: Known): boolean {
+  return state !== undefined && state.isDeleted !== true;
+}
+
+function hasJsonMessages(type: string | undefined): boolean {
+  return type !== undefined && (isJsonType(type) || isLinesType(type));
 }
 
 function isAmong(thrown: unknown, reasons: ReadonlySet<string>): boolean {

@@ -2,7 +2,7 @@
 
 import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
-import { elementAt, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
+import { assert, elementAt, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HasLevel } from "../base/features.ts";
 import { LEVELS, needLevel } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
@@ -32,6 +32,7 @@ import { type DelayHost, Releaser } from "./delivery/releaser.ts";
 import { GroupsHandle } from "./groups-handle.ts";
 import { JobsHandle } from "./jobs-handle.ts";
 import { IdLookups } from "./keys/id-lookups.ts";
+import { type OffsetRange, UNKNOWN } from "./keys/key-query.ts";
 import { PartitionKeyedRecords, type SearchedPartition } from "./keys/keyed-records.ts";
 import { readLastRecords } from "./keys/last-records.ts";
 import { StreamRecordsEnd } from "./keys/stream-records-end.ts";
@@ -64,6 +65,7 @@ import type {
 } from "./records/reads.ts";
 import { clientTimeBytesOf } from "./records/record.ts";
 import { type AnnotatedBatch, annotateBatch } from "./records/server-headers.ts";
+import { nameOfDeletionsKey } from "./records/stream-keys.ts";
 import { findStreamRecords, refuseStreamRecords } from "./records/stream-records.ts";
 import { PartitionUsage } from "./records/usage.ts";
 import type { PartitionChanges } from "./replica/changes.ts";
@@ -364,7 +366,7 @@ export class PartitionHandle implements Partition {
       producer: ownedBy(options.owner, producer),
       fencingToken,
       fencingScope,
-      unchanged: unchanged && hashesOf(unchanged),
+      unchanged: unchanged && this.#conditionOf(unchanged),
       annotations: annotated?.annotations,
       tombstones,
       streamRecords,
@@ -467,6 +469,15 @@ export class PartitionHandle implements Partition {
     if (!command.annotations?.dueTimes.length && command.transaction === undefined)
       this.groups.appending(command.records);
     return proposed;
+  }
+
+  #conditionOf({ since, keys }: UnchangedKeys): UnchangedHashes {
+    const name = nameOfDeletionsKey(keys.at(-1));
+    // A new leader may not know the feature level yet, but only that level makes the state note the records of streams.
+    const isKnown =
+      this.#replica.state.streamRecords.end > 0 || this.#hasLevel(LEVELS.streamDeletions);
+    if (name === undefined || !isKnown) return hashesOf({ since, keys });
+    return { ...hashesOf({ since, keys: keys.with(-1, name) }), endsWithDeletions: true };
   }
 
   #acknowledgement(batch: AppendedBatch & { readonly duplicate: boolean }): Acknowledgement {
@@ -744,6 +755,12 @@ export class PartitionHandle implements Partition {
       this.status(); // throws when the topic was deleted
       throw error;
     }
+  }
+
+  async lastTombstoneOf(key: Uint8Array, range: OffsetRange): Promise<number | undefined> {
+    const found = await this.#reading(undefined, () => this.#replica.tombstones.lastOf(key, range));
+    assert(found !== UNKNOWN, "A search that waits for the index has given up");
+    return found;
   }
 
   #searched(reader: PartitionReader): SearchedPartition {

@@ -36,6 +36,7 @@ import type {
 } from "./groups/jobs/job.ts";
 import type { Lag } from "./groups/lag.ts";
 import type { Halt, HeldRecords } from "./groups/state.ts";
+import type { OffsetRange } from "./keys/key-query.ts";
 import type {
   DeduplicationStatus,
   DuplicateRecord,
@@ -396,6 +397,8 @@ export interface Partition extends PartitionView {
     before: number,
     bytesMax: number,
   ): Promise<(RecordRun | undefined)[]>;
+  /** The offset of the last committed tombstone of a key in the range, whether or not it erases. It waits for the index. */
+  lastTombstoneOf(key: Uint8Array, range: OffsetRange): Promise<number | undefined>;
   /** Undefined if the topic has no record IDs and has evicted none. */
   readonly deduplication: DeduplicationStatus | undefined;
   readonly groups: PartitionGroups;

@@ -83,6 +83,7 @@ export class FakeTopic implements Partition {
   readonly #waiters = new Set<{ readonly offset: number; readonly reader: WaitingReader }>();
 
   /** It checks no conditions over keys. */
+  readonly lastTombstoneOf = async () => undefined;
   readonly findConflict = async () => "unknown" as const;
 
   constructor(name: string, id: number, settings: TopicSettings) {

@@ -57,6 +57,7 @@ export class ImportedStreams {
     if (!isState && !mayBeHidden && this.#expiring.size === 0) return body;
     const key = decoder.decode(body.subarray(place.start, place.end));
     if (!isState) {
+      if (place.isDeletion) this.#expiring.delete(key);
       const expiring = this.#expiring.get(key);
       if (expiring !== undefined) expiring.writeTimeUs = appendTimeUs;
       if (mayBeHidden && !this.#names.has(key)) this.#newKeys.add(key);

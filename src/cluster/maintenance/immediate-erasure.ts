@@ -72,8 +72,9 @@ export class ImmediateErasure {
     // Servers of the previous release would not purge their journals.
     needLevel(node.hasLevel, LEVELS.erasingDeletions, "erase deleted keys at once");
     await handle.confirm({ caller: this.#caller });
-    const before = state.nextOffset;
-    await this.#repeat(() => this.#propose(before));
+    // The streams of the tombstones behind an open transaction are found only after it has ended.
+    if (state.stableOffset < state.nextOffset) await this.#erase();
+    await this.#erase();
     if (state.keyErasure.endOffset === 0 && !mayHaveTrimmedTombstones(state, 0)) return;
     const point = state.keyErasure;
     await this.#repeat(async () => {
@@ -83,6 +84,16 @@ export class ImmediateErasure {
     const wanted = { partitionId: entry.id, endOffset: point.endOffset, index: raft.appliedIndex };
     await this.#repeat(() => this.#askReplicas(wanted));
     planner.noteFinished(this.#replica, point, this.#finishedIds);
+  }
+
+  /** Logs an erasure for the present tombstones, and for the bookkeeping of the HTTP streams that they delete. */
+  async #erase(): Promise<void> {
+    const { planner } = this.#parts;
+    await this.#repeat(async () =>
+      (await planner.deleteRemnants(this.#replica)) ? undefined : "index",
+    );
+    const before = this.#replica.machine.state.nextOffset;
+    await this.#repeat(() => this.#propose(before));
   }
 
   /** Repeats a step until it returns no cause. */

@@ -13,6 +13,7 @@ import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { erasureWaitUsOf } from "./erasure-wait.ts";
 import type { ReplicaReports } from "./replica-reports.ts";
+import { StreamRemnants } from "./stream-remnants.ts";
 
 /** How long a search waits for the newest records to be indexed. The other topics of a round wait meanwhile. */
 const INDEX_WAIT_MS = 200;
@@ -30,6 +31,7 @@ interface Known {
   /** The replicas that have rewritten their files and purged their journals for the erasure up to `endOffset`. */
   finished: { readonly endOffset: number; readonly replicaIds: Set<number> };
   readonly jobs: ErasedJobs;
+  readonly remnants: StreamRemnants;
 }
 
 /** The leader's part in the erasure of deleted keys: see `topics/state/erasure-point.ts`. */
@@ -49,6 +51,8 @@ export class KeyErasurePlanner {
    */
   async plan(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
     const isOn = erasesKeys(replica.machine.state);
+    // An erasure frees disk space, so it does not depend on an append.
+    await this.deleteRemnants(replica).catch(this.#node.errors.tolerate(replica.entry.id));
     const isOnTime = !isOn || (await this.#proposeIfDue(replica, reports));
     const { point, finished } = this.#knownOf(replica);
     const { endOffset, replicaIds } = finished;
@@ -86,6 +90,11 @@ export class KeyErasurePlanner {
       const hold = await this.#propose(replica, reports, first);
       if (hold !== undefined) return hold;
     }
+  }
+
+  /** See {@link StreamRemnants.delete}. */
+  deleteRemnants(replica: LocalReplica): Promise<boolean> {
+    return this.#knownOf(replica).remnants.delete();
   }
 
   async #proposeIfDue(replica: LocalReplica, reports: ReplicaReports): Promise<boolean> {
@@ -200,7 +209,9 @@ export class KeyErasurePlanner {
     let known = this.#known.get(replica);
     if (known?.term !== term || known.point !== point) {
       const jobs = known?.jobs ?? new ErasedJobs(replica.handle.groups);
-      known = { term, point, mode, oldestUs: undefined, finished, jobs };
+      const remnants =
+        known?.term === term ? known.remnants : new StreamRemnants(this.#node, replica);
+      known = { term, point, mode, oldestUs: undefined, finished, jobs, remnants };
       this.#known.set(replica, known);
     }
     // With another mode, older tombstones may count.

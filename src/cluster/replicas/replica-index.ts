@@ -22,6 +22,7 @@ const USES = {
     !state.transactions.isUnused ||
     state.erasure.id > 0,
   keyIndex: ({ keys, idIndex }) => keys.isWanted || idIndex?.index.isWanted === true,
+  streams: ({ state }) => state.streamRecords.end > state.startOffset,
   compression: ({ state }) => state.settings.compression === 1,
 } satisfies Record<string, (machine: PartitionMachine, name: string) => boolean>;
 

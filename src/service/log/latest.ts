@@ -7,6 +7,7 @@ import { OF_END, operation, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import { traceDelivery } from "../tracing.ts";
+import { nameOfAskedDeletion, readLastDeletion } from "./last-deletion.ts";
 import { LatestSearch } from "./latest-search.ts";
 import { toOffset } from "./selection.ts";
 import type { RecordSlice, ResponseSizes } from "./slices.ts";
@@ -59,14 +60,18 @@ export const LOOK_UP = operation(
     const bytesMax = toCount(request.bytesMax, { fallback: max, max });
     const limits = { recordsMax: 1, bytesMax, measure: request.sizes.measure };
     const search = new LatestSearch(topic, readOffset, limits, context);
+    const stream = nameOfAskedDeletion(request.keys);
+    const keys = stream === undefined ? request.keys : request.keys.slice(0, -1);
     // One reservation covers all keys. Otherwise many calls could each wait with a part of their records.
-    const slices = await context.reserving(() => search.read(request.keys));
+    const slices = await context.reserving(() => search.read(keys));
     for (const slice of slices) {
       traceDelivery(context, slice);
       if (slice.recordCount === 0) checkNotRemoved(topic, readOffset);
     }
     if (slices.some(({ recordCount }, at) => recordCount > 0 && isDeleted[at]))
       throw removedError(topic, readOffset, "one of them was deleted later");
+    if (stream !== undefined && slices.length === keys.length)
+      slices.push(await readLastDeletion(topic, stream, slices, readOffset, limits));
     return { slices, readOffset, topicId: topic.info.id, partition: topic.partition?.index };
   },
 );

@@ -30,13 +30,18 @@ export class KeyBlock {
   #compared = 0;
   #slots = new Uint16Array(0);
   #before = new Uint16Array(0);
+  /** One bit for each record, from the first tombstone on. */
+  #tombstones: Uint8Array | undefined;
+  /** The place of the last tombstone. */
+  lastTombstone = 0;
 
   get isFull(): boolean {
     return this.count === BLOCK_RECORDS;
   }
 
   get bytes(): number {
-    return this.#hashes.byteLength + this.#before.byteLength + this.#slots.byteLength;
+    const tableBytes = this.#before.byteLength + this.#slots.byteLength;
+    return this.#hashes.byteLength + tableBytes + (this.#tombstones?.byteLength ?? 0);
   }
 
   /** Adds the records from number `first` on, as long as there is room. Hot. @returns number of the next one */
@@ -44,9 +49,21 @@ export class KeyBlock {
     const end = Math.min(records.count, first + BLOCK_RECORDS - this.count);
     const count = this.count + end - first;
     while (2 * count > this.#hashes.length) this.#grow();
-    hashRecordKeys(records, first, end, this.#hashes, 2 * this.count);
+    hashRecordKeys(records, first, end, this.#hashes, 2 * this.count, this.#onTombstone);
     this.count = count;
     return end;
+  }
+
+  readonly #onTombstone = (hashAt: number): void => {
+    const index = hashAt / 2;
+    this.#tombstones ??= new Uint8Array(BLOCK_RECORDS / 8);
+    this.#tombstones[index >> 3]! |= 1 << (index & 7);
+    this.lastTombstone = index + 1;
+  };
+
+  isTombstone(place: number): boolean {
+    const index = place - 1;
+    return ((this.#tombstones?.[index >> 3] ?? 0) & (1 << (index & 7))) !== 0;
   }
 
   addKeyless(): void {
@@ -92,6 +109,8 @@ export class KeyBlock {
   /** Removes all records. The memory is reused. */
   clear(): void {
     if (this.#indexed > 0) this.#slots.fill(0);
+    this.#tombstones = undefined;
+    this.lastTombstone = 0;
     this.count = 0;
     this.#indexed = 0;
     this.#compared = 0;

@@ -16,6 +16,7 @@ import { assert, hasReason, withOutcome } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import { findKey, hashOfKey, type KeyHash, type RecordKey } from "../records/key-hash.ts";
+import { nameOfDeletionsKey } from "../records/stream-keys.ts";
 import type { PartitionCommand } from "../state/commands.ts";
 import type { LatestKeys, PartitionState } from "../state/partition-state.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
@@ -109,25 +110,27 @@ export class ConflictWindow implements LatestKeys, Evictable {
     this.#begin(keys);
   }
 
-  latest(hash: KeyHash, since: number): number | undefined {
+  latest(hash: KeyHash, since: number, isTombstone = false): number | undefined {
     const keys = this.#keys;
     assert(keys !== undefined && since >= keys.firstOffset, `Keys since ${since} are not known`);
     this.#usedAt = this.#state.nextOffset;
-    return keys.latest(hash, since);
+    return isTombstone ? keys.latestTombstone(hash, since) : keys.latest(hash, since);
   }
 
   /**
    * The offset of the latest record with exactly this key from `since` to below `before`. It compares the keys of the
-   * records that have its hash. Open and aborted records count.
+   * records that have its hash. Open and aborted records count. For a key of `deletionsKeyOf`, it finds a tombstone.
    *
    * @returns "unknown" if there may be one that is outside the window by now, or is gone
    * @throws STORE_CORRUPT
    */
   async findRecord(
-    key: Uint8Array,
+    wanted: Uint8Array,
     { since, before }: { readonly since: number; readonly before: number },
     caller?: Abortable,
   ): Promise<number | "none" | "unknown"> {
+    const deleted = nameOfDeletionsKey(wanted);
+    const key = deleted ?? wanted;
     const hash = hashOfKey(key);
     const found: RecordKey = { start: 0, end: 0, isDeletion: false };
     for (let end = before; ; ) {
@@ -142,7 +145,8 @@ export class ConflictWindow implements LatestKeys, Evictable {
         const run = await this.#reader.readKept(offset, limits);
         if (run === undefined || run.count === 0) return "unknown";
         if (!findKey(run.bytes, run.starts[0] ?? 0, run.ends[0] ?? 0, found)) return "unknown";
-        if (bytesEqual(run.bytes.subarray(found.start, found.end), key)) return offset;
+        const hasKey = bytesEqual(run.bytes.subarray(found.start, found.end), key);
+        if (hasKey && (deleted === undefined || found.isDeletion)) return offset;
         end = offset;
       }
     }

@@ -8,10 +8,12 @@
  *     [2][key]         the tombstones of a key
  *     [3]              all tombstones
  *     [4][key], [5]    as 2 and 3, for the tombstones that are marked as erasing
+ *     [6][key]         the states of HTTP streams that expire, and the tombstones of states, which are marked
  */
 
 import { ByteReader, ByteWriter, EMPTY_BYTES, type RecordSpans, viewOf } from "../../base/bytes.ts";
 import { type Decoded, INTEGER, struct } from "../../base/codec.ts";
+import { STREAM_STATE_PREFIX } from "../../base/partitions.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import { DamagedRunError, KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import { RunWriter } from "../../storage/sorted-runs/run-writer.ts";
@@ -20,6 +22,9 @@ import type { SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
 import { type FoundCopy, findCopy } from "../delays/copies.ts";
 import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
+import { valueOfRecord } from "../records/record.ts";
+import { isTimedState } from "../records/stream-expiry.ts";
+import { nameOfStateKey } from "../records/stream-keys.ts";
 
 const COPIES = 0;
 const RECORDS = 1;
@@ -41,6 +46,8 @@ export const MARKED_TOMBSTONE: TombstoneListing = {
   ofKey: 4,
   all: rangeOf(MARKED_TOMBSTONES, EMPTY_BYTES),
 };
+
+const STREAM_TIMERS = 6;
 
 /** A longer key is listed by this many bytes, and the beginning of its SHA-256. */
 export const INDEXED_KEY_BYTES_MAX = 240;
@@ -95,6 +102,8 @@ export function addRecord(
     const keyStart = isLong ? 0 : found.start;
     const keyEnd = isLong ? key.length : found.end;
     buffer.add(RECORDS, key, keyStart, keyEnd, offset, found.isDeletion);
+    if (bytes[found.start] === STATE_KEY_BYTE && isListedAsTimer(bytes, start, end))
+      buffer.add(STREAM_TIMERS, key, keyStart, keyEnd, offset, found.isDeletion);
     if (!found.isDeletion) return;
     buffer.add(EVERY_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(TOMBSTONES, key, 0, 0, offset);
@@ -106,6 +115,16 @@ export function addRecord(
     buffer.add(COPIES, offsetBytes, 0, offsetBytes.length, offset);
   }
 }
+
+const STATE_KEY_BYTE = STREAM_STATE_PREFIX.charCodeAt(0);
+
+/** For the record whose key was just found. */
+function isListedAsTimer(bytes: Uint8Array, start: number, end: number): boolean {
+  if (nameOfStateKey(bytes.subarray(found.start, found.end)) === undefined) return false;
+  return found.isDeletion || isTimedState(valueOfRecord(bytes, start, end));
+}
+
+export const TIMED_STATES = rangeOf(STREAM_TIMERS, EMPTY_BYTES, true);
 
 export function recordsOfKey(key: Uint8Array): KeyRange {
   return rangeOf(RECORDS, shortened(key));

@@ -77,6 +77,21 @@ export class RecentKeys {
     return undefined;
   }
 
+  /** As {@link latest}, among the tombstones. */
+  latestTombstone({ high, low }: KeyHash, since: number): number | undefined {
+    const oldest = this.#blockOf(since);
+    for (let at = this.#blocks.length - 1; at >= oldest; at -= 1) {
+      const block = this.#blocks[at]!;
+      if (this.#offsetOf(at, block.lastTombstone) < since || block.lastTombstone === 0) continue;
+      for (let place = block.latest(high, low); place !== 0; place = block.before(place)) {
+        const offset = this.#offsetOf(at, place);
+        if (offset < since) return undefined;
+        if (block.isTombstone(place)) return offset;
+      }
+    }
+    return undefined;
+  }
+
   /** The offsets of up to `max` records with this hash, at or after `from` and below `before`, newest first. */
   newestFirst({ high, low }: KeyHash, from: number, before: number, max: number): number[] {
     const found: number[] = [];

@@ -128,6 +128,7 @@ const key: RecordKey = { start: 0, end: 0, isDeletion: false };
  * that are read by key comes through here, and every one that a group delivers. One call for many costs half as much.
  *
  * @param result gets the high and the low bits of each hash, side by side, from `to` on
+ * @param onTombstone gets the position in `result` of each tombstone's hash
  */
 export function hashRecordKeys(
   { bytes, starts, ends }: RecordSpans,
@@ -135,6 +136,7 @@ export function hashRecordKeys(
   end: number,
   result: Int32Array,
   to = 0,
+  onTombstone?: (at: number) => void,
 ): void {
   const view = viewOf(bytes);
   let at = to;
@@ -149,8 +151,10 @@ export function hashRecordKeys(
     if (isPlain && isShort && keyBytes > 0) {
       // A key and a short value, as most have: `findKey` finds the same, and takes longer.
       hashKey(view, start + 2, keyEnd, result, at);
-    } else if (findKey(bytes, start, recordEnd, key)) hashKey(view, key.start, key.end, result, at);
-    else result[at] = KEYLESS;
+    } else if (findKey(bytes, start, recordEnd, key)) {
+      hashKey(view, key.start, key.end, result, at);
+      if (key.isDeletion) onTombstone?.(at);
+    } else result[at] = KEYLESS;
   }
 }
 

@@ -1,7 +1,7 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
-import { ByteWriter, EMPTY_BYTES, varintSize, writeVarint } from "../../base/bytes.ts";
+import { ByteWriter, bytesEqual, EMPTY_BYTES, varintSize, writeVarint } from "../../base/bytes.ts";
 import { ProglogError } from "../../base/errors.ts";
 import {
   HEADER_IS_NULL_NUMBER,
@@ -145,6 +145,15 @@ export function headerCountOf(bytes: Uint8Array): number {
   return count;
 }
 
+/** Whether a valid record has a header with this name. */
+export function hasHeader(bytes: Uint8Array, name: Uint8Array): boolean {
+  let isFound = false;
+  eachHeader(bytes, (own) => {
+    isFound ||= bytesEqual(own, name);
+  });
+  return isFound;
+}
+
 /** The header `traceparent` of a valid record: the trace of its producer. */
 export function traceparentOf(bytes: Uint8Array): string | undefined {
   let value: string | undefined;
@@ -277,7 +286,7 @@ export interface RecordFields {
   readonly key?: Uint8Array;
   readonly value?: Uint8Array;
   /** The name of a header without a value. */
-  readonly label?: string;
+  readonly label?: string | undefined;
   readonly isTombstone?: boolean;
 }
 

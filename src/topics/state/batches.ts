@@ -35,6 +35,7 @@ import { ENLISTMENT, type Enlistment } from "../transactions/commands.ts";
  *
  *     [252 u8][count varint][index varint] per state or closing mark of an HTTP stream?
  *     [253 u8][its tombstones: see TOMBSTONE_FACTS]?
+ *     [251 u8][1 u8]? only tombstones change the last of its unchanged keys
  *     [254 u8][look-up of its record IDs: see ID_LOOKUP]?
  *     [255 u8][transaction: see ENLISTMENT]?
  *     [conditions u8: 1 expected next offset, 2 producer, 4 fencing token, 8 scope of the fencing token,
@@ -69,6 +70,8 @@ const TOMBSTONES_PREFIX = 253;
 const HAS_STREAM_RECORDS = 2_048;
 const STREAM_RECORDS_PREFIX = 252;
 const STREAM_RECORDS = listOf(struct({ index: INTEGER }));
+const HAS_DELETIONS_KEY = 4_096;
+const DELETIONS_KEY_PREFIX = 251;
 /** The conditions that are allowed in entries of kinds 1 and 5. */
 export const CONDITIONS_OF_APPEND = HAS_EXPECTED_OFFSET | HAS_PRODUCER | HAS_FENCING_TOKEN;
 /** The conditions that are allowed in entries of kind 7. */
@@ -83,7 +86,7 @@ export const CONDITIONS_OF_STORED = CONDITIONS_OF_KAFKA | HAS_STORED_BATCH;
 export const CONDITIONS_OF_TRANSACTIONS = CONDITIONS_OF_STORED | HAS_TRANSACTION;
 /** The conditions that are allowed in entries of kind 48. */
 export const CONDITIONS_ALL =
-  CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP | HAS_TOMBSTONES | HAS_STREAM_RECORDS;
+  CONDITIONS_OF_TRANSACTIONS | HAS_LOOKUP | HAS_TOMBSTONES | HAS_STREAM_RECORDS | HAS_DELETIONS_KEY;
 
 /** See `MarkedRecords`. With these facts, applying a batch need not parse its records. */
 const TOMBSTONE_FACTS = struct({ isErasing: FLAG, isUnmarked: FLAG });
@@ -118,6 +121,8 @@ export interface UnchangedHashes {
   readonly since: number;
   /** 53 bits each, see `toNumber` in `records/key-hash.ts`. */
   readonly hashes: readonly number[];
+  /** For the last hash, only tombstones count. */
+  readonly endsWithDeletions?: true;
 }
 
 /** A batch that is to be appended. */
@@ -229,6 +234,7 @@ function encodeConditions(batch: AppendConditions): Uint8Array {
   if (streamRecords !== undefined)
     STREAM_RECORDS.write(writer.u8(STREAM_RECORDS_PREFIX), streamRecords);
   if (tombstones !== undefined) TOMBSTONE_FACTS.write(writer.u8(TOMBSTONES_PREFIX), tombstones);
+  if (unchanged?.endsWithDeletions) FLAG.write(writer.u8(DELETIONS_KEY_PREFIX), true);
   if (lookup !== undefined) ID_LOOKUP.write(writer.u8(LOOKUP_PREFIX), lookup);
   if (transaction !== undefined) ENLISTMENT.write(writer.u8(TRANSACTION_PREFIX), transaction);
   writer.u8(conditions);
@@ -303,6 +309,7 @@ export class BatchReader {
   read(clockUs: number): AppendCommand {
     const streamRecords = this.#prefixed(HAS_STREAM_RECORDS, STREAM_RECORDS_PREFIX, STREAM_RECORDS);
     const tombstones = this.#prefixed(HAS_TOMBSTONES, TOMBSTONES_PREFIX, TOMBSTONE_FACTS);
+    const endsWithDeletions = this.#prefixed(HAS_DELETIONS_KEY, DELETIONS_KEY_PREFIX, FLAG);
     const lookup = this.#prefixed(HAS_LOOKUP, LOOKUP_PREFIX, ID_LOOKUP);
     const transaction = this.#prefixed(HAS_TRANSACTION, TRANSACTION_PREFIX, ENLISTMENT);
     const conditions = this.#byte();
@@ -313,7 +320,8 @@ export class BatchReader {
     const producer = conditions & HAS_PRODUCER ? this.#producer() : undefined;
     const fencingToken = conditions & HAS_FENCING_TOKEN ? this.number() : undefined;
     const fencingScope = conditions & HAS_FENCING_SCOPE ? this.#name() : undefined;
-    const unchanged = conditions & HAS_UNCHANGED_KEYS ? this.#unchanged() : undefined;
+    const unchanged =
+      conditions & HAS_UNCHANGED_KEYS ? this.#unchanged(endsWithDeletions) : undefined;
     const annotations = conditions & HAS_ANNOTATIONS ? this.#decode(BATCH_ANNOTATIONS) : undefined;
     const kafkaProducer = conditions & HAS_KAFKA_PRODUCER ? this.#kafkaProducer() : undefined;
     const stored = conditions & HAS_STORED_BATCH ? this.#stored(annotations) : undefined;
@@ -389,11 +397,11 @@ export class BatchReader {
     return UTF8_DECODER.decode(this.#bytes.subarray(start, end));
   }
 
-  #unchanged(): UnchangedHashes {
+  #unchanged(endsWithDeletions: boolean | undefined): UnchangedHashes {
     const since = this.number();
     const hashes: number[] = [];
     for (let left = this.number(); left > 0; left -= 1) hashes.push(this.number());
-    return { since, hashes };
+    return endsWithDeletions ? { since, hashes, endsWithDeletions } : { since, hashes };
   }
 
   #stored(annotations: BatchAnnotations | undefined): StoredBatch {

@@ -110,7 +110,7 @@ interface KnownExtent extends PartitionExtent {
 /** The last records of the topic by the hashes of their keys: of each one that {@link PartitionState} asks for. */
 export interface LatestKeys {
   /** The offset of the latest record with this hash at or after `since`, if there is one. */
-  latest(hash: KeyHash, since: number): number | undefined;
+  latest(hash: KeyHash, since: number, isTombstone?: boolean): number | undefined;
 }
 
 /** For a caller that applies no condition over keys. Without the records, such a condition cannot be decided. */
@@ -655,7 +655,10 @@ export class PartitionState {
   }
 
   /** Why a condition over keys does not hold; undefined if it does. */
-  conflict({ since, hashes }: UnchangedHashes, keys: LatestKeys): Refusal | undefined {
+  conflict(
+    { since, hashes, endsWithDeletions }: UnchangedHashes,
+    keys: LatestKeys,
+  ): Refusal | undefined {
     const windowStart = this.conflictWindowStart;
     const nextOffset = this.#data.nextOffset;
     if (since < windowStart || since > nextOffset) {
@@ -664,7 +667,8 @@ export class PartitionState {
     for (const [keyNumber, hash] of hashes.entries()) {
       keyHash.high = Math.floor(hash / 2 ** 32);
       keyHash.low = hash | 0;
-      const offset = keys.latest(keyHash, since);
+      const isTombstone = endsWithDeletions && keyNumber === hashes.length - 1;
+      const offset = keys.latest(keyHash, since, isTombstone);
       if (offset === undefined) continue;
       return refuse("KEY_CHANGED", { unchangedSince: since, keyNumber, offset });
     }

@@ -11,6 +11,8 @@ export const TASKS_WITHOUT_ROW: Readonly<Record<string, readonly string[]>> = {
   ],
   "It keeps a fixed number of samples for a limited number of topics or groups, which `cluster/status/histories` tests.":
     ["sample the load", "sample the lag of groups"],
+  "It keeps a fixed number of timers, which `streams/life-cycle` tests, and reads one record at a time.":
+    ["delete expired streams"],
   "It compares fingerprints, a hash, or the records of a limited range of offsets.": [
     "compare replicas with their leaders",
     "compare the outcomes of replicas",

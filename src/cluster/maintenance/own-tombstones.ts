@@ -1,0 +1,30 @@
+import { hasReason } from "../../base/errors.ts";
+import { encodeRecords } from "../../topics/records/record.ts";
+import { DELETED_LABEL } from "../../topics/records/stream-keys.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
+
+/** The value of the header `proglog-writer`, in a topic that adds it. */
+const WRITER = "proglog";
+
+/**
+ * Appends a tombstone for each key.
+ * @returns false if it has appended none, because one of the keys may have a record from `since` on
+ * @throws as `Partition.produce`
+ */
+export async function deleteKeys(
+  { handle }: LocalReplica,
+  keys: readonly Uint8Array[],
+  since: number,
+): Promise<boolean> {
+  if (keys.length === 0) return true;
+  const records = encodeRecords(
+    keys.map((key) => ({ key, label: DELETED_LABEL, isTombstone: true })),
+  );
+  try {
+    await handle.produce({ records, unchanged: { keys, since } }, { sender: { writer: WRITER } });
+    return true;
+  } catch (thrown) {
+    if (hasReason(thrown, "KEY_CHANGED") || hasReason(thrown, "CONDITION_EXPIRED")) return false;
+    throw thrown;
+  }
+}

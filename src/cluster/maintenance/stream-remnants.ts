@@ -1,0 +1,98 @@
+import { elementAt } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
+import { ERASE_ON } from "../../base/setting-definitions.ts";
+import { ifSound } from "../../storage/errors.ts";
+import { recordsOfPrefix } from "../../topics/keys/key-format.ts";
+import { ALWAYS_WAIT, UNKNOWN } from "../../topics/keys/key-query.ts";
+import { StreamRecordsEnd } from "../../topics/keys/stream-records-end.ts";
+import {
+  type Deletion,
+  findDeletedProducers,
+  findDeletedStates,
+  findLatest,
+  PAGE_RECORDS,
+} from "../../topics/keys/stream-search.ts";
+import { PRODUCERS_PREFIX, STREAM_NAME_BYTES_MAX } from "../../topics/records/stream-keys.ts";
+import { namesStates } from "../../topics/records/stream-records.ts";
+import { erasesKeys, waitingRangeOf } from "../../topics/state/erasure-point.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { LocalReplica } from "../replicas/reconciler.ts";
+import { deleteKeys } from "./own-tombstones.ts";
+
+const PRODUCERS = recordsOfPrefix(PRODUCERS_PREFIX);
+
+/**
+ * Appends tombstones for the bookkeeping records of the HTTP streams whose keys wait for an erasure, so that it removes them
+ * too (ADR 33). It belongs to one term of a leader.
+ */
+export class StreamRemnants {
+  readonly #node: LocalNode;
+  readonly #replica: LocalReplica;
+  readonly #streamsEnd: StreamRecordsEnd;
+  /** The tombstones below this offset were looked at. */
+  #done: { readonly erasesAll: boolean; offset: number } | undefined;
+
+  constructor(node: LocalNode, replica: LocalReplica) {
+    this.#node = node;
+    this.#replica = replica;
+    this.#streamsEnd = new StreamRecordsEnd(replica.machine.state, replica.machine.keys);
+  }
+
+  /**
+   * @returns false if it must be called again, because the key index is not ready or a stream has changed
+   * @throws as `Partition.produce`.
+   */
+  async delete(): Promise<boolean> {
+    const { machine } = this.#replica;
+    const { state, tombstones } = machine;
+    if (!erasesKeys(state) || !this.#node.hasLevel(LEVELS.streamDeletions)) return true;
+    const erasesAll = state.settings.eraseDeletedKeys === ERASE_ON;
+    if (this.#done?.erasesAll !== erasesAll)
+      this.#done = { erasesAll, offset: waitingRangeOf(state)?.from ?? state.stableOffset };
+    const done = this.#done;
+    const before = Math.min(state.stableOffset, erasesAll ? Infinity : state.deletionsEnd);
+    if (done.offset >= before) return true;
+    // The other topics of a round would wait for it.
+    if (machine.keys.isBehind) return false;
+    if ((await this.#streamsEnd.find()) <= state.startOffset) done.offset = before;
+    const markedFrom = erasesAll ? undefined : 0;
+    let hasProducers: boolean | undefined;
+    for (let at = done.offset; at < before; done.offset = at) {
+      const offsets = await tombstones.list(
+        { from: at, before, markedFrom },
+        PAGE_RECORDS,
+        ALWAYS_WAIT,
+      );
+      if (offsets === UNKNOWN) return false;
+      at = offsets.length < PAGE_RECORDS ? before : elementAt(offsets, PAGE_RECORDS - 1) + 1;
+      const deletions = await this.#read(offsets);
+      if (deletions.length === 0) continue;
+      const { nextOffset } = state;
+      const states = await findDeletedStates(machine, deletions, nextOffset);
+      if (!(await deleteKeys(this.#replica, states, nextOffset))) return false;
+      hasProducers ??= !(await findLatest(machine, PRODUCERS, { from: 0, before }).next()).done;
+      for (const deletion of hasProducers ? deletions : []) {
+        const { stableOffset } = state;
+        for await (const keys of findDeletedProducers(machine, deletion))
+          if (!(await deleteKeys(this.#replica, keys, stableOffset))) return false;
+      }
+    }
+    return true;
+  }
+
+  /** The tombstones at these offsets that may delete a stream. */
+  async #read(offsets: readonly number[]): Promise<Deletion[]> {
+    const { tombstones } = this.#replica.machine;
+    const deletions: Deletion[] = [];
+    for (let at = 0; at < offsets.length; ) {
+      for (const name of (await ifSound(tombstones.firstKeysAt(offsets.slice(at)))) ?? [
+        undefined,
+      ]) {
+        if (name !== undefined && name.length <= STREAM_NAME_BYTES_MAX && !namesStates(name))
+          deletions.push({ name: new Uint8Array(name), offset: elementAt(offsets, at) });
+        at += 1;
+      }
+    }
+    return deletions;
+  }
+}
