@@ -1,6 +1,7 @@
+import { LEVELS } from "../../../../../src/base/features.ts";
 import type { Feature } from "../actor-context.ts";
 import type { PlainRequest, PlainResponse } from "../cluster.ts";
-import { RECORD_IDS, type TopicHistory } from "../history.ts";
+import { describe, ID_HEADER, RECORD_IDS, type TopicHistory } from "../history.ts";
 import { STREAM_TOPIC } from "../topics.ts";
 
 /** Begins the keys of the records in which servers keep the state of streams. */
@@ -9,6 +10,9 @@ export const STATE_PREFIX = "$stream/";
 const NAMES = ["one", "two", "three"];
 /** Only transactions append to this stream. */
 export const TRANSACTION_STREAM = "four";
+/** Nobody deletes this stream, and its records have no IDs. It expires. */
+const EXPIRING = "five";
+const TTL_S = 1;
 const TEXT = { "content-type": "text/plain" };
 const ATTEMPTS_MAX = 4;
 
@@ -17,22 +21,66 @@ interface Producer {
   seq: number;
 }
 
-/** Creates, appends to, closes, deletes and reads HTTP streams. */
+/** Creates, appends to, closes, deletes and reads HTTP streams, and lets one expire. */
 export const STREAMS: Feature = {
   counts: [
     ...["stream created", "stream append acknowledged", "stream append retried"],
     ...["stream closed", "stream deleted", "stream read", "stream read from a partition"],
     "stream append by an old producer to a copy",
+    ...["stream deleted by a tombstone", "stream expired"],
   ],
   create(world) {
     const host = world.cluster.addHost("browser");
     const request = (path: string, init?: PlainRequest, token = world.applicationToken) =>
       host.request(`${world.pick(host.urls)}/streams/${path}`, token, init);
+    const { log } = host.services(world.cluster.administratorToken);
     /** The producer of each stream. It begins a new epoch after each failure. */
     const producers = new Map(NAMES.map((name) => [name, { epoch: 0, seq: 0 }]));
 
     const change = async (name: string, what: string, init: PlainRequest) => {
       if (isSuccess(await request(`${STREAM_TOPIC}/${name}`, init))) world.count(what);
+    };
+
+    const appendTombstone = async (name: string) => {
+      const { cluster } = world;
+      // Until the upgrade is finalized, a server that remembers the stream continues it.
+      if (
+        !cluster.machines.every((one) => cluster.nodeOf(one)?.work.hasLevel(LEVELS.streamDeletions))
+      )
+        return;
+      const sent = world.ledger.add(STREAM_TOPIC, name, true);
+      const headers = [{ name: ID_HEADER, value: Buffer.from(sent.id) }];
+      const records = [{ key: Buffer.from(name), deletion: true, headers }];
+      const { failure } = await world.attempt(() => log.produce({ topic: STREAM_TOPIC, records }));
+      if (failure !== undefined) return;
+      world.ledger.acknowledge(sent);
+      world.count("stream deleted by a tombstone");
+    };
+
+    /** Servers delete no stream before its time, and no state of a stream that exists. */
+    const checkTombstones = (topic: TopicHistory) => {
+      const all = topic.between(topic.now.firstOffset, topic.now.nextOffset);
+      if (world.ledger.imported.has(topic.whole.name) || topic.isRestored) return;
+      for (const [at, entry] of all.entries()) {
+        if (!entry.isDeletion) continue;
+        const name = entry.key.replace(STATE_PREFIX, "");
+        const state = all
+          .slice(0, at)
+          .findLast((one) => one.key === STATE_PREFIX + name && !one.isDeletion);
+        if (state === undefined) continue;
+        const isDeleted = topic
+          .between(state.offset, entry.offset + 2)
+          .some((one) => one.key === name && one.isDeletion);
+        const isEarly =
+          name === EXPIRING &&
+          !world.cluster.hasHadWrongClock &&
+          entry.timeUs < state.timeUs + TTL_S * 1_000_000;
+        if (!isDeleted || isEarly)
+          world.report(
+            `${topic} has ${describe(entry)}, although the stream of ${describe(state)} was alive`,
+          );
+        else if (entry.key === EXPIRING) world.count("stream expired");
+      }
     };
 
     /** Only a request with a producer is repeated. @returns whether it was acknowledged */
@@ -115,7 +163,13 @@ export const STREAMS: Feature = {
           method: "POST",
           headers: { "stream-closed": "true" },
         });
-      else if (dice <= 29) await change(name, "stream deleted", { method: "DELETE" });
+      else if (dice <= 28) await change(name, "stream deleted", { method: "DELETE" });
+      else if (dice <= 33) await appendTombstone(name);
+      else if (dice <= 37)
+        await change(EXPIRING, "stream created", {
+          method: "PUT",
+          headers: { ...TEXT, "stream-ttl": `${TTL_S}` },
+        });
       else if (dice <= 85)
         await append(STREAM_TOPIC, name, world.chance(0.7) ? producers.get(name) : undefined);
       else if (topic !== undefined) await read(topic, name);
@@ -134,6 +188,7 @@ export const STREAMS: Feature = {
         await Promise.all([...producers].map(useStream));
       },
       async inspect(topic) {
+        checkTombstones(topic);
         for (const name of [...NAMES, TRANSACTION_STREAM].filter((key) =>
           topic.entries.all.some((entry) => entry.key === key),
         )) {
@@ -158,7 +213,10 @@ function streamIn(
   endOffset: number,
 ): string {
   const kept = topic.between(firstOffset, endOffset);
-  const state = kept.findLast(({ key }) => key === STATE_PREFIX + name);
+  const latest = kept.findLast(
+    ({ key, isDeletion }) => key === STATE_PREFIX + name || (key === name && isDeletion),
+  );
+  const state = latest?.isDeletion ? undefined : latest;
   // A stream that a trim had removed may have been created again. A restore brings back the records before its start.
   const { made, start = made === undefined ? 0 : (state?.offset ?? 0) - made } = JSON.parse(
     state?.content ?? "{}",
