@@ -114,6 +114,10 @@ before(async () => {
   for (const topic of ["trimmed", "compacted"]) expected.set(topic, await readAll(old, topic));
   ids = await old.topicIds();
   await old.stop();
+  // This server stops before it has deleted the stream.
+  const brief = await LocalServer.start(join(dir, "old"), { "retention-interval": "1h" });
+  assert.equal(await send(brief, "PUT", "trimmed/old", "expired", { "stream-ttl": "0" }), 201);
+  await brief.stop();
   server = await LocalServer.start(join(dir, "new"));
 });
 after(async () => {

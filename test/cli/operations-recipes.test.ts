@@ -85,7 +85,7 @@ echo; echo "before $(curl $late)"
 curl -X PUT -H 'content-type: application/json' $late
 echo "after $(curl $late)"`;
   const printed = await follow(recipe("guides/http", "streams") + withoutPut);
-  assert.match(printed, /^before 1742\nafter \[17,42\]$/m);
+  assert.match(printed, /^before \[17,42\]\nafter \[17,42\]$/m);
   assert.match(printed, /^\[\{"state":"paid"\},17,42\]\{"n":1\}\n\{"n":2\}$/m);
   assert.match(printed, /^Once upon a time(?:event: data|$)/m);
   assert.match(printed, /"streamClosed":true/);

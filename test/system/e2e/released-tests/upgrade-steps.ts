@@ -59,6 +59,18 @@ $&`,
     to: '$&, "--yes"',
     upgradeNote: "Commands ask before they remove or skip records.",
   },
+  {
+    file: "test/cli/import-streams.test.ts",
+    from: "Added 1 record to delete expired streams\\n.*",
+    to: "",
+    upgradeNote: "A tombstone deletes its key's HTTP stream, and expiry appends one.",
+  },
+  {
+    file: "test/cli/operations-recipes.test.ts",
+    from: "before 1742",
+    to: "before \\[17,42\\]",
+    upgradeNote: "Posted JSON reads back as an array, also without a PUT.",
+  },
   { ...WEBHOOKS, from: /group aside/g, to: "queue dead-letters" },
   { ...WEBHOOKS, from: "--max-aside-records", to: "--max-dead-letters" },
   {
