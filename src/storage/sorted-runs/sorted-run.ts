@@ -138,6 +138,12 @@ export class SortedRun implements SortedKeys {
     return table.cell(section, LEAVES_END) + tablesBytes;
   }
 
+  /** The bytes of the sections that have only keys of the range. */
+  bytesWithin(range: KeyRange): number {
+    const [first, last] = [this.#directory.firstOf(range) + 1, this.#directory.endOf(range) - 1];
+    return first < last ? this.#positions[last]! - this.#positions[first]! : 0;
+  }
+
   mayHave(range: KeyRange): boolean {
     if (range.isPrefix) return true;
     const section = this.#directory.endOf(range) - 1;

@@ -20,6 +20,7 @@ import { bytesInMemory, SortedRun } from "../../storage/sorted-runs/sorted-run.t
 import { type KeyLabel, labelOf, writerOf } from "./key-format.ts";
 import type { Evictable, KeyMemory } from "./memory.ts";
 import type { Removals } from "./removals.ts";
+import type { Coverage } from "./wide-prefixes.ts";
 
 /** Records that a file of level 0 covers. */
 const FILE_RECORDS = 2 ** 15;
@@ -131,6 +132,15 @@ export class StoredKeyFile implements Evictable {
   /** Most files lack a given key, and this costs far less than a search. */
   rulesOut(range: KeyRange): boolean {
     return this.facts !== undefined && this.#open?.mayHave(range) === false;
+  }
+
+  /** Undefined unless the file is open, and the range has many of its keys. */
+  coverageOf(range: KeyRange): Coverage | undefined {
+    const [run, { first, end }] = [this.#open, this];
+    const bytes = run?.bytesWithin(range);
+    if (!bytes || run === undefined || this.facts === undefined) return undefined;
+    const listedCount = (run.footer.valueCount * bytes) / run.footer.sectionsBytes;
+    return { from: first, before: end, bytes, density: Math.min(1, listedCount / (end - first)) };
   }
 
   evict(): void {

@@ -29,6 +29,7 @@ import type { Evictable } from "./memory.ts";
 import { KeyBuffer, NewestKeys } from "./newest-keys.ts";
 import { Removals } from "./removals.ts";
 import { UnindexedOffsets } from "./unindexed-offsets.ts";
+import type { Coverage } from "./wide-prefixes.ts";
 
 /** The limits of one read while a key file is built. */
 const READ_BYTES = MIB;
@@ -340,6 +341,11 @@ export class KeyIndex implements Evictable, Parts {
   ): Promise<number[] | typeof UNKNOWN> {
     if (!this.#files.isLoaded) await this.#files.load();
     return await this.#search.findLast(keys, offsets, wait, common);
+  }
+
+  /** See `StoredKeyFile.coverageOf`, of the file that covers `offset`. */
+  coverageAt(offset: number, range: KeyRange): Coverage | undefined {
+    return this.#files.at(offset)?.coverageOf(range);
   }
 
   partAt(offset: number): Part | undefined {

@@ -41,6 +41,7 @@ import type { KeyIndex } from "./key-index.ts";
 import { type KeyMatches, type KeyQuery, UNKNOWN } from "./key-query.ts";
 import { KeyedRun } from "./keyed-run.ts";
 import type { Tombstones } from "./tombstones.ts";
+import { planScan } from "./wide-prefixes.ts";
 
 /** How long one read may search records whose keys are not known yet. */
 export const SEARCH_MS_MAX = 1_000;
@@ -228,6 +229,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
     let hasMissed = false;
     // The index lists aborted and removed records too. Each one widens the next search, so that many of them need few searches.
     let missedCount = 0;
+    let mayScan = true;
     try {
       while ((result.count === 0 || hasMissed) && (newestFirst ? at > from : at < before)) {
         // A trim may have passed the search, which would make no progress among the removed records.
@@ -242,14 +244,23 @@ export class PartitionKeyedRecords implements KeyedRecords {
         const wanted = Math.min(max + missedCount, RECORDS_MAX) - count;
         // Records that have been read would be in no budget during a wait.
         const waiter = count > 0 ? "none" : limits.waiter;
-        const matches = await this.#search({ ...rest, newestFirst, max: wanted }, waiter, dueMs);
+        const query = { ...rest, newestFirst, max: wanted };
+        const scan = mayScan ? this.#planScan(query, averageBytes) : undefined;
+        const matches = scan ? everyOffset(scan) : await this.#search(query, waiter, dueMs);
         if (matches === undefined) break;
         const offsets = matches.offsets.filter((one) => this.#reader.skipAborted(one) === one);
-        missedCount += matches.offsets.length - offsets.length;
+        if (scan === undefined) missedCount += matches.offsets.length - offsets.length;
         const hiddenCount = await this.#collect(offsets, newestFirst, result, hiding);
-        const isShort = result.count - count < matches.offsets.length && result.count < max;
-        hasMissed = isShort && !result.isFull && this.#clock.monotonicMs() < dueMs;
+        const isShort = scan !== undefined || result.count - count < matches.offsets.length;
+        hasMissed =
+          isShort && result.count < max && !result.isFull && this.#clock.monotonicMs() < dueMs;
         at = matches.resumeOffset;
+        if (scan !== undefined) {
+          // The records of the prefix may be elsewhere in the file's range.
+          mayScan = 2 * (result.count - count) >= wanted;
+          if (offsets.length >= TURN_RECORDS) await pause(this.#clock, 0);
+          continue;
+        }
         const isLong = this.#range?.isPrefix && this.#selector.key.length > INDEXED_KEY_BYTES_MAX;
         if (isLong || hiddenCount > 0 || result.hasHidden) {
           // Most of these records may have other prefixes or be hidden, and those in memory need no I/O.
@@ -271,6 +282,15 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const run = result.finish(at);
     if (run.count >= TURN_RECORDS) await pause(this.#clock, 0);
     return run;
+  }
+
+  /** See `wide-prefixes.ts`. */
+  #planScan(query: KeyQuery, averageBytes: number): KeyQuery | undefined {
+    const { key, isPrefix, latestBefore } = this.#selector;
+    if (!isPrefix || key.length === 0 || latestBefore !== undefined) return undefined;
+    const next = query.newestFirst ? query.before - 1 : query.from;
+    const coverage = this.#range && this.#index.coverageAt(next, this.#range);
+    return coverage && planScan(query, coverage, averageBytes);
   }
 
   /** As {@link #find}. Where that stops at records that are being indexed, it waits for them, until `dueMs`. */
@@ -346,7 +366,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
   }
 }
 
-/** For all records, there is no index to search. */
+/** For all records, and for a scan, there is no index to search. */
 function everyOffset({ from, before, max, newestFirst }: KeyQuery): KeyMatches {
   const length = Math.min(max, before - from);
   const offsets = Array.from({ length }, (_, at) => (newestFirst ? before - 1 - at : from + at));

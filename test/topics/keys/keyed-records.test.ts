@@ -124,6 +124,30 @@ test("a read waits for a key file and then for a long search in it, and returns 
   }
 });
 
+test("a prefix with much of a key file is scanned where its records are, and searched elsewhere", async (t) => {
+  const random = integersFrom(1);
+  const isWanted = (at: number) => at >= 2_048 && at % 8 !== 0;
+  const keyOf = (at: number) => `${isWanted(at) ? "a" : "b"}/${random(1e9)}/`.padEnd(240, "x");
+  const keys = Array.from({ length: 16_384 }, (_, at) => keyOf(at));
+  const options = { fileRecords: keys.length, segmentRecords: 32_768, keyBytesMax: 50_000_000 };
+  const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), options);
+  topic.append(keys);
+  await topic.save();
+  await topic.catchUp();
+  const records = topic.select({ key: Buffer.from("a/"), isPrefix: true });
+  const all = [...keys.keys()].filter(isWanted);
+  const page = { ...MANY, recordsMax: 100 };
+  assert.deepEqual(await readOn(records, 0, keys.length, page), all);
+  assert.deepEqual(await readBack(records, keys.length, page), all.toReversed());
+  const find = t.mock.method(topic.replica.keys, "find");
+  const middle = await records.readRun(9_000, page);
+  assert.deepEqual([middle.count, middle.offsets[0], find.mock.callCount()], [100, 9_001, 0]);
+  const first = await records.readRun(0, page);
+  assert.deepEqual([first.count, first.offsets[0]], [100, 2_049]);
+  assert.ok(find.mock.callCount() > 0);
+  await topic.replica.close();
+});
+
 test("a read ends if the work that it has waited for is needed again", async (t) => {
   const topic = await KeyedTopic.open(new SimFileSystem(makeRandom(1)), { fileRecords: 8 });
   topic.append(["a"]);
