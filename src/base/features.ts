@@ -18,6 +18,7 @@ export const LEVEL_FLOOR = 24;
 export const FEATURES = {
   keptJobs: [25, "Moving a consumer group back keeps its unfinished jobs."],
   wholeTopics: [25, "`GetTopic` accepts a partitioned topic without `include_partitions`."],
+  liveLists: [25, "The tail of a list fails when retention removes one of its keys."],
   idLookups: [25, "Record IDs hold for their whole window, however many there are."],
   erasingDeletions: [25, "A deletion erases the history of its key in new topics."],
   streamRecords: [25, "The states of HTTP streams do not count in the lag of consumer groups."],

@@ -302,8 +302,8 @@ const TABLE = {
   },
   DELETIONS_MISSED: {
     code: "out_of_range",
-    when: "The reader fell behind by more than the topic's `deletion_retention`, and compaction removed tombstones that it had not read.",
-    fix: "Discard the state built from earlier reads and start again at `firstOffset`. Pass the `clean_offset` of each response in the next request.",
+    when: "The reader fell behind by more than the topic's `deletion_retention`, and compaction removed tombstones that it had not read. Or the read continues a list, and retention or a trim has removed a listed key.",
+    fix: "Discard the state built from earlier reads, and list again or start again at `firstOffset`. Pass the `clean_offset` of each response in the next request.",
     metadata: ["offset", "marksBefore", "firstOffset", "nextOffset"],
   },
   OFFSET_MISMATCH: {

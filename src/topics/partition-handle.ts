@@ -182,6 +182,9 @@ export class PartitionHandle implements Partition {
     this.#dueTimes = new DueTimes(entry.name);
     this.#streamRecordsEnd = new StreamRecordsEnd(replica.state, replica.keys);
     replica.onDelayed = () => this.delays.update();
+    replica.onRecordsRemoved = () => {
+      for (const list of this.usage.liveLists) list.checkTopic();
+    };
     this.changes = replica.changes;
     raft.freshness.subscribe(() => this.changes.note());
     this.#clock = clock;

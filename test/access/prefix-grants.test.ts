@@ -72,7 +72,7 @@ async function outcomesOf(grants: Grant[], topic: string, prefix: string) {
   const credential = bearer("ann", await cluster.issuer.jwt("ann", grants));
   const outcomes = new Set<string>();
   for (const method of PREFIX_METHODS) {
-    const message = create(method.input, fieldsOfPrefix(topic, prefix));
+    const message = create(method.input, fieldsOfPrefix(method, topic, prefix));
     const isFollow = method === FollowService.method.follow;
     const isEnough = (body: Buffer) =>
       hasSecret(body) || (isFollow && refusalIn(body) !== undefined);
@@ -138,6 +138,17 @@ for (const server of SERVERS) {
     await failsWith(listWith(`${topicId + 1n},4,4`), "TOPIC_REPLACED");
     for (const place of ["4,5", "4,0", "4,-1", "4,1.5", "4", "x,x", "1e30,1"])
       await failsWith(listWith(`${topicId},${place}`), "FIELD_INVALID");
+  });
+
+  test(`a list of one key, or of deletable keys, needs a grant on them ${at}`, async () => {
+    const topic = await newTopic({}, ["ann", "anna", "bob"]);
+    const ann = await clientOf(reading("ann"));
+    for (const deletable of [false, true]) {
+      const { records } = await ann.listKeys({ topic, key: encodeText("ann"), deletable });
+      assert.deepEqual(keysOf(records), ["ann"]);
+      for (const fields of [{ key: encodeText("bob") }, { keyPrefix: encodeText("ann") }, {}])
+        await failsWith(ann.listKeys({ topic, deletable, ...fields }), "ACCESS_DENIED");
+    }
   });
 
   test(`a deep prefix returns only the caller's keys ${at}`, async () => {

@@ -27,26 +27,33 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
     const message = readRequest(ListKeysRequestSchema, body);
     // Ignoring a filter would list more keys than the caller means, and it may go on to delete them.
     checkKnownFields(ListKeysRequestSchema, message);
-    const { topic, keyPrefix: prefix, pageSize, pageToken } = message;
-    const place = pageToken === "" ? undefined : readPlace(pageToken, prefix);
+    const { topic, key, keyPrefix, pageSize, pageToken, deletable } = message;
+    if (key.length > 0 && keyPrefix.length > 0)
+      throw fieldError("key", "it cannot be used together with key_prefix");
+    const selector = key.length > 0 ? { key } : { key: keyPrefix, isPrefix: true };
+    const list = { selector, isForDeletion: deletable };
+    const place = pageToken === "" ? undefined : readPlace(pageToken, list);
     return {
+      ...list,
       topic,
       // A list does not continue in a topic that was created again, or in another partition.
       topicId: place?.topicId ?? Number(message.topicId),
       consistency: toConsistency(message.consistency),
-      prefix,
       pageSize,
       position: place,
       omitsValues: message.omitValues,
       sizes: sizesFor(call),
     };
   },
-  encode({ slice, readOffset, before, topicId, partition }, { prefix }) {
-    const after = [topicId, readOffset, before].join();
+  encode(result, request) {
+    const { slice, readOffset, before, part, topicId, partition } = result;
+    const after = [topicId, readOffset, before, ...(part > 0 ? [part] : [])].join();
     const rest = create(ListKeysResponseSchema, {
       readOffset: BigInt(readOffset),
       topicId: BigInt(topicId),
-      nextPageToken: before === 0 ? "" : writePageToken({ list: listOf(prefix), after }),
+      nextPageToken: before === 0 ? "" : writePageToken({ list: listOf(request), after }),
+      cleanOffset: BigInt(result.cleanOffset),
+      keepsHistory: request.isForDeletion ? result.keepsHistory : undefined,
       partition,
     });
     return encodedOf(
@@ -56,15 +63,17 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
   countRelayed: recordsAt(LIST_KEYS_RESPONSE_RECORDS_NUMBER),
 };
 
-function listOf(prefix: Uint8Array): string {
-  return `keys ${crc32(prefix)}`;
+type List = Pick<ListKeysRequest, "selector" | "isForDeletion">;
+
+function listOf({ selector: { key, isPrefix }, isForDeletion }: List): string {
+  return `${isForDeletion ? "deletable " : ""}${isPrefix ? "keys" : "key"} ${crc32(key)}`;
 }
 
 /** A caller can compute the checksum of a token, so its numbers are checked too. @throws FIELD_INVALID */
-function readPlace(token: string, prefix: Uint8Array) {
-  const numbers = readPageToken(token, listOf(prefix)).split(",").map(Number);
-  const [topicId = 0, readOffset = 0, before = 0] = numbers;
+function readPlace(token: string, list: List) {
+  const numbers = readPageToken(token, listOf(list)).split(",").map(Number);
+  const [topicId = 0, readOffset = 0, before = 0, part = 0] = numbers;
   if (!numbers.every(Number.isSafeInteger) || topicId <= 0 || before <= 0 || before > readOffset)
     throw fieldError("page_token", "it is not a valid page token");
-  return { topicId, readOffset, before };
+  return { topicId, readOffset, before, part };
 }

@@ -301,9 +301,10 @@ class TailMessages implements MessageSource {
 
   readonly #encode = (slice: RecordSlice | undefined): Encoded | undefined => {
     if (slice === undefined) return undefined;
-    const first = this.#first;
+    const { cleanOffset } = slice;
+    const extras = cleanOffset === undefined ? this.#first : { ...this.#first, cleanOffset };
     this.#first = undefined;
-    return this.#shared?.encode(slice, first) ?? encodeConsumeResponse(slice, first ?? {});
+    return this.#shared?.encode(slice, extras) ?? encodeConsumeResponse(slice, extras ?? {});
   };
 }
 

@@ -11,6 +11,7 @@ import { KEPT_BYTES_MAX, STREAM_RESERVE_BYTES } from "../limits.ts";
 import { staleReplica } from "../routing/errors.ts";
 import type { DeletionWatch } from "./deletion-watch.ts";
 import type { EarlyHeartbeats } from "./early-heartbeats.ts";
+import type { LiveList } from "./live-list.ts";
 import { emptySlice, type RecordSlice, type SliceLimits, sliceOf } from "./slices.ts";
 
 export interface CursorOptions {
@@ -31,6 +32,8 @@ export interface CursorOptions {
   readonly sharesTail: boolean;
   /** Called when records were read from disk, where some may have been removed. Absent: the caller does that. */
   readonly deletions?: DeletionWatch;
+  /** Checked after each trim. */
+  readonly list?: LiveList | undefined;
   /** Called when the topic has grown. What it throws ends the tail. */
   readonly checkTopic?: () => void;
   /** While this replica is stale, the cursor fails at its end instead of waiting or reporting that there are no records. */
@@ -85,6 +88,7 @@ export class ReadCursor implements WaitingReader {
     ];
     if (replica !== undefined)
       this.#unsubscribe.push(replica.freshness.subscribe(this.#wakeup.wake));
+    if (options.list !== undefined) topic.usage.liveLists.add(this);
   }
 
   /**
@@ -123,6 +127,7 @@ export class ReadCursor implements WaitingReader {
   /** Ends the wait and releases all memory. */
   close(): void {
     this.#topic.usage.tails.delete(this);
+    this.#topic.usage.liveLists.delete(this);
     this.#dropAhead();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     if (this.#isWaiting) this.#giveUp();
@@ -144,6 +149,7 @@ export class ReadCursor implements WaitingReader {
   checkTopic(): void {
     try {
       this.#options.checkTopic?.();
+      this.#options.list?.check();
     } catch (thrown) {
       this.#stop(thrown);
     }

@@ -1,5 +1,6 @@
 import { ProglogError } from "../../base/errors.ts";
 import type { Partition } from "../../topics/topics.ts";
+import { isOfList } from "./live-list.ts";
 import type { Selection } from "./selection.ts";
 
 type MarkedPartition = Pick<Partition, "info" | "status" | "marks">;
@@ -15,10 +16,12 @@ export class DeletionWatch {
 
   constructor(
     topic: MarkedPartition,
-    { start, cleanOffset }: Pick<Selection, "start" | "cleanOffset">,
+    { start, cleanOffset: given }: Pick<Selection, "start" | "cleanOffset">,
     offset: number,
   ) {
     this.#topic = topic;
+    // A list has records from anywhere below its offset.
+    const cleanOffset = isOfList(given) ? 0 : given;
     // A reader that names an offset may have read the records before it at any time in the past.
     const isNew = start?.at !== "offset" || offset <= topic.status().firstOffset;
     const known = cleanOffset > 0 ? cleanOffset : isNew ? Number.POSITIVE_INFINITY : offset;

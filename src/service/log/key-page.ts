@@ -2,7 +2,7 @@ import { spansOf } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { SEARCH_MS_MAX } from "../../topics/keys/keyed-records.ts";
 import { findKey } from "../../topics/records/key-hash.ts";
-import type { RecordRun } from "../../topics/records/reads.ts";
+import type { KeySelector, RecordRun } from "../../topics/records/reads.ts";
 import { withoutValue } from "../../topics/records/record.ts";
 import { emptyRun, singleRun } from "../../topics/records/runs.ts";
 import { findStreamRecords, namesStates } from "../../topics/records/stream-records.ts";
@@ -16,14 +16,19 @@ export const PAGE_BYTES_MAX = STREAM_RESERVE_BYTES / 2;
 
 const NO_RECORD = emptyRun(0);
 
-export interface PageOptions extends Pick<SliceLimits, "measure"> {
-  readonly prefix: Uint8Array;
+export interface ListPart {
+  readonly selector: KeySelector;
+  /** Returns what the page has of the records that were found, which include those of streams. */
+  readonly refine?: (run: RecordRun) => RecordRun | Promise<RecordRun>;
+}
+
+export interface PageOptions extends ListPart, Pick<SliceLimits, "measure"> {
+  readonly omitsValues: boolean;
   /** The offset as of which the keys are listed. */
   readonly readOffset: number;
   /** The page begins below this offset. */
   readonly before: number;
   readonly keysMax: number;
-  readonly omitsValues: boolean;
 }
 
 /** Reads one page of a list of keys. The `resumeOffset` of the result is the `before` of the next page, or 0 if there is none. */
@@ -32,17 +37,14 @@ export async function readKeyPage(
   context: RequestContext,
   options: PageOptions,
 ): Promise<RecordSlice> {
-  const { prefix, readOffset, keysMax, omitsValues } = options;
+  const { selector, readOffset, keysMax, omitsValues, refine } = options;
   const { clock } = context.server;
   const dueMs = clock.monotonicMs() + SEARCH_MS_MAX;
   const latestBefore = Math.min(readOffset, topic.status().nextOffset);
-  const records = topic.select({
-    key: prefix,
-    isPrefix: true,
-    latestBefore,
-    showsStreamRecords: true,
-  });
-  const listsStates = namesStates(prefix);
+  const records = topic.select(
+    selector.isOfCopies ? selector : { ...selector, latestBefore, showsStreamRecords: true },
+  );
+  const hidesStreamRecords = refine === undefined && !namesStates(selector.key);
   const runs: MeasuredRun[] = [];
   let [before, byteLength] = [Math.min(options.before, latestBefore), 0];
   // Each record that is left out widens the next search, so that many of them need few searches.
@@ -56,12 +58,13 @@ export async function readKeyPage(
       waiter: runs.length === 0 ? context : "none",
       dueMs,
     });
-    const run = omitsValues ? withoutValues(read) : read;
+    const run = (await refine?.(read)) ?? (omitsValues ? withoutValues(read) : read);
+    skippedCount += read.count - run.count;
     let count = 0;
     for (; count < run.count && runs.length < keysMax; count += 1) {
       // Responses are encoded from runs with rising offsets.
       let one = singleRun(run, count);
-      if (!listsStates && findStreamRecords(singleRun(read, count)) !== undefined) {
+      if (hidesStreamRecords && findStreamRecords(singleRun(read, count)) !== undefined) {
         const data = await listedInstead(topic, one);
         if (data === undefined) break;
         skippedCount += 1 - data.count;

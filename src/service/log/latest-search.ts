@@ -22,13 +22,21 @@ export class LatestSearch {
   readonly #before: number;
   readonly #limits: SliceLimits;
   readonly #context: RequestContext;
+  readonly #showsStreamRecords: boolean;
 
   /** @param limits for one record. Their `bytesMax` also applies to all records together */
-  constructor(topic: Partition, before: number, limits: SliceLimits, context: RequestContext) {
+  constructor(
+    topic: Partition,
+    before: number,
+    limits: SliceLimits,
+    context: RequestContext,
+    showsStreamRecords = context.usesStreamRecords,
+  ) {
     this.#topic = topic;
     this.#before = before;
     this.#limits = { ...limits, waiter: "none" };
     this.#context = context;
+    this.#showsStreamRecords = showsStreamRecords;
   }
 
   /** @returns one slice for each of the first keys that fit. It is empty if the key has no record */
@@ -53,12 +61,12 @@ export class LatestSearch {
 
   /** Whether the last record of a key is a closing mark that the caller does not get. */
   #isHidden(key: Uint8Array, run: RecordRun): boolean {
-    if (this.#context.usesStreamRecords || namesStates(key)) return false;
+    if (this.#showsStreamRecords || namesStates(key)) return false;
     return findStreamRecords(run) !== undefined;
   }
 
   #recordsOf(key: Uint8Array): KeyedRecords {
-    return this.#topic.ofKey(key, this.#context.usesStreamRecords);
+    return this.#topic.ofKey(key, this.#showsStreamRecords);
   }
 
   /** @returns undefined if `read` does */

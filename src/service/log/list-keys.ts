@@ -1,11 +1,18 @@
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
+import { ERASE_OFF } from "../../base/setting-definitions.ts";
+import type { KeySelector } from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
-import { useOfPrefix } from "../access/topic-use.ts";
+import { useOfKeys, useOfPrefix } from "../access/topic-use.ts";
 import { PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX, toCount } from "../limits.ts";
 import type { ConsistentRead, Operation } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
+import { fieldError } from "../request-errors.ts";
+import { partitionOfKeys } from "../routing/partition-choice.ts";
 import { traceDelivery } from "../tracing.ts";
-import { type PageOptions, readKeyPage } from "./key-page.ts";
+import { deletableParts } from "./deletable-keys.ts";
+import { type ListPart, readKeyPage } from "./key-page.ts";
+import { cleanOffsetOfList } from "./live-list.ts";
 import { mayDelete, resolveStart } from "./selection.ts";
 import type { RecordSlice, ResponseSizes } from "./slices.ts";
 
@@ -15,11 +22,16 @@ export interface ListPosition {
   readonly readOffset: number;
   /** The earlier pages have covered the records from this offset on. It is 0 after the last page. */
   readonly before: number;
+  /** Counts from 0. Only a list of deletable keys has several parts. */
+  readonly part: number;
 }
 
-export interface ListKeysRequest extends ConsistentRead, Pick<PageOptions, "omitsValues"> {
+export interface ListKeysRequest extends ConsistentRead {
   /** An empty prefix selects all keys. */
-  readonly prefix: Uint8Array;
+  readonly selector: Pick<KeySelector, "key" | "isPrefix">;
+  readonly omitsValues: boolean;
+  /** See `deletable-keys.ts`. */
+  readonly isForDeletion: boolean;
   /** 0 selects the default. */
   readonly pageSize: number;
   /** Undefined for the first page. */
@@ -32,11 +44,18 @@ export interface ListKeysResult extends ListPosition {
   readonly topicId: number;
   /** Absent unless the topic is partitioned. */
   readonly partition?: number | undefined;
+  /** See `live-list.ts`. It is 0 after the first page, and while some servers cannot continue a list. */
+  readonly cleanOffset: number;
+  readonly keepsHistory: boolean;
 }
 
 /** Lists the latest record of each key under a prefix, newest first and without deleted keys (ADR 105). */
 export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
-  ...withUse(FROM_REPLICA, ({ prefix }: ListKeysRequest) => useOfPrefix(prefix)),
+  ...withUse(FROM_REPLICA, ({ selector: { key, isPrefix } }: ListKeysRequest) =>
+    isPrefix ? useOfPrefix(key) : useOfKeys([key]),
+  ),
+  partitionOf: ({ selector: { key, isPrefix } }, topic) =>
+    isPrefix ? undefined : partitionOfKeys([key], topic),
   targetOf({ topic, position, consistency }) {
     const need = position === undefined ? (consistency ?? "leader") : "replica";
     return { topic, need, isByKey: true };
@@ -45,7 +64,7 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
   async serve(node, request, context, need) {
     const topic = node.topicOf(request);
     const partition = topic.partition?.index;
-    const { prefix, position, omitsValues } = request;
+    const { selector, position, omitsValues, isForDeletion } = request;
     if (position !== undefined && request.consistency !== "replica" && mayDelete(topic))
       await topic.confirm({ caller: context });
     const start = position && ({ at: "offset", offset: position.readOffset } as const);
@@ -55,9 +74,15 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
       context,
       need,
     );
-    const { readOffset = end, before = end } = position ?? {};
+    const { readOffset = end, before = end, part = 0 } = position ?? {};
+    const { firstOffset } = topic.status();
+    const parts: readonly ListPart[] = isForDeletion
+      ? deletableParts(topic, selector, { readOffset, part }, context)
+      : [{ selector }];
+    const current = parts[part];
+    if (current === undefined) throw fieldError("page_token", "it is not a valid page token");
     const page = {
-      prefix,
+      ...current,
       readOffset,
       before,
       omitsValues,
@@ -68,7 +93,19 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
     checkNotCompacted(topic, readOffset);
     topic.usage.read(slice.recordCount, slice.byteLength);
     traceDelivery(context, slice);
-    return { slice, readOffset, before: slice.resumeOffset, topicId: topic.info.id, partition };
+    const isLive =
+      position === undefined && !isForDeletion && node.view.access.featureLevel >= LEVELS.liveLists;
+    const isPartDone = slice.resumeOffset === 0 && part + 1 < parts.length;
+    return {
+      slice,
+      readOffset,
+      before: isPartDone ? readOffset : slice.resumeOffset,
+      part: part + Number(isPartDone),
+      topicId: topic.info.id,
+      partition,
+      cleanOffset: isLive ? cleanOffsetOfList(slice, firstOffset) : 0,
+      keepsHistory: topic.info.effectiveSettings.eraseDeletedKeys === ERASE_OFF,
+    };
   },
 
   meterResult(result, meter) {

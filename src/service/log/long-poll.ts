@@ -4,7 +4,8 @@ import type { RecordSource } from "../../topics/records/reads.ts";
 import { type CursorOptions, ReadCursor } from "./cursor.ts";
 import { emptySlice, joinSlices, type RecordSlice, type SliceLimits, sliceOf } from "./slices.ts";
 
-interface LongPollOptions extends Pick<CursorOptions, "limits" | "context" | "share" | "replica"> {
+interface LongPollOptions
+  extends Pick<CursorOptions, "limits" | "context" | "share" | "replica" | "list"> {
   /** How long to wait for a first record when there is none. */
   readonly waitMs: number;
   /** The topic is searched for a key, which may take several calls. */

@@ -15,6 +15,7 @@ import type { Operation, TopicRequest } from "../operation.ts";
 import { FROM_REPLICA, withUse } from "../operation.ts";
 import { traceDelivery } from "../tracing.ts";
 import { DeletionWatch } from "./deletion-watch.ts";
+import { LiveList } from "./live-list.ts";
 import { longPoll } from "./long-poll.ts";
 import { readNewestFirst } from "./newest-first.ts";
 import type { Selection } from "./selection.ts";
@@ -103,7 +104,9 @@ async function readPage(
     const isSearch = request.key.length > 0;
     const isConfirmed = mustSeeAll || need === "leader";
     const acceptsStale = waitMs === 0 && (request.consistency === "replica" || isConfirmed);
+    const list = LiveList.of(topic, request, offset);
     slice = await longPoll(source, offset, {
+      list,
       limits,
       waitMs,
       context,
@@ -113,9 +116,10 @@ async function readPage(
       replica: acceptsStale ? undefined : topic,
     });
     deletions.check(offset);
+    if (list !== undefined) slice = await list.pass(slice);
   }
   traceDelivery(context, slice);
-  const { cleanOffset } = deletions;
+  const { cleanOffset = deletions.cleanOffset } = slice;
   return { slice, topicId: topic.info.id, partition, cleanOffset };
 }
 

@@ -34,6 +34,8 @@ export interface RecordSlice {
   readonly resumeOffset: number;
   /** Offset after the last record that can be read now. */
   readonly highWatermark: number;
+  /** Set for a read that continues a list, whose value changes with each slice. See `live-list.ts`. */
+  readonly cleanOffset?: number;
 }
 
 export interface MeasuredRun {

@@ -6,6 +6,7 @@ import { traceDelivery } from "../tracing.ts";
 import { ReadCursor } from "./cursor.ts";
 import { DeletionWatch } from "./deletion-watch.ts";
 import { EarlyHeartbeats } from "./early-heartbeats.ts";
+import { LiveList } from "./live-list.ts";
 import { readNewestFirst } from "./newest-first.ts";
 import { BY_SELECTION, resolveStart, type Selection, selectorOf, sourceOf } from "./selection.ts";
 import type { RecordSlice, SliceLimits } from "./slices.ts";
@@ -74,6 +75,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       return { ...position, slices: { next: async () => (await slices.next()).value, close } };
     }
     const address = { topic: request.topic, topicId: request.topicId || position.topicId };
+    const list = LiveList.of(topic, request, offset);
     const cursor = new ReadCursor(source, {
       offset,
       limits: { ...limits, givesBack },
@@ -84,6 +86,7 @@ export const TAIL: Operation<TailRequest, TailResult> = {
       sharesTail: request.isShared,
       keepsLast: request.keepsLast,
       deletions,
+      list,
       replica: topic,
       context,
       // A read that began before the growth, and that has an end, misses nothing.
@@ -91,7 +94,8 @@ export const TAIL: Operation<TailRequest, TailResult> = {
     });
     topic.usage.tails.add(cursor);
     cursor.checkTopic();
-    return { ...position, slices: new OldestFirst(cursor, context) };
+    const slices = new OldestFirst(cursor, context);
+    return { ...position, slices: list === undefined ? slices : ofList(slices, list) };
   },
 
   meterResult(result, meter, context) {
@@ -108,6 +112,14 @@ export const TAIL: Operation<TailRequest, TailResult> = {
     };
   },
 };
+
+function ofList(slices: OldestFirst, list: LiveList): SliceSource {
+  const next = async () => {
+    const slice = await slices.next();
+    return slice && (await list.pass(slice));
+  };
+  return { next, pause: () => slices.pause(), close: () => slices.close() };
+}
 
 /** If a client reads a slice within this time, the next one is read in advance. */
 const READS_AHEAD_MS_MAX = 50;

@@ -63,6 +63,8 @@ export interface Visible {
   readonly before: number;
   /** Absent if all values below `before` count. */
   readonly isHidden?: ((value: number) => boolean) | undefined;
+  /** Also visits the keys whose highest visible value is marked. */
+  readonly withMarked?: boolean | undefined;
 }
 
 /** The highest visible value of a key. */

@@ -157,7 +157,7 @@ export class SortedBuffer implements SortedKeys {
   async forEachLast(
     range: KeyRange,
     selection: Selection,
-    { before, isHidden }: Visible,
+    { before, isHidden, withMarked }: Visible,
     visit: (lasts: readonly Last[]) => Promise<void>,
   ): Promise<void> {
     this.#sort();
@@ -175,7 +175,7 @@ export class SortedBuffer implements SortedKeys {
         const end = this.#endOfKey(order, first);
         let last = firstNotBefore(first, end, (at) => order[at]! < visibleCount) - 1;
         while (last >= first && isHidden?.(this.#valueOf(order[last]!))) last -= 1;
-        if (last >= first && (this.#values[order[last]!]! & 1) === 0) {
+        if (last >= first && (withMarked || (this.#values[order[last]!]! & 1) === 0)) {
           const value = this.#valueOf(order[last]!);
           if (selection.wants(value)) {
             const key = new KeyRange(

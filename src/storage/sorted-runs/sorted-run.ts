@@ -266,7 +266,7 @@ export class SortedRun implements SortedKeys {
     visible: Visible,
     visit: (lasts: readonly Last[]) => Promise<void>,
   ): Promise<void> {
-    const { before, isHidden } = visible;
+    const { before, isHidden, withMarked } = visible;
     return this.#walk(range, selection, isHidden ? undefined : before, (leaf) => {
       const lasts: (Last & { isUncertain: boolean })[] = [];
       /** The last of `lasts`, as long as no entry of another key has followed it. */
@@ -282,7 +282,7 @@ export class SortedRun implements SortedKeys {
         if (!hasValue) continue;
         if (open !== undefined) lasts.pop();
         open = undefined;
-        if (cursor.isMarked || !selection.wants(cursor.value)) continue;
+        if ((cursor.isMarked && !withMarked) || !selection.wants(cursor.value)) continue;
         if (end + cursor.keyBytes > keys.length) [keys, end] = [new Uint8Array(KEY_BYTES_MAX), 0];
         for (let at = 0; at < cursor.keyBytes; at += 1) keys[end + at] = cursor.key[at]!;
         const key = new KeyRange(keys, false, end, end + cursor.keyBytes);

@@ -165,6 +165,8 @@ export function tombstonesOfKeys(
   return ranges;
 }
 
+export const ALL_COPIES = rangeOf(COPIES, EMPTY_BYTES, true);
+
 /** A copy has no key. This finds a job by the offset that its producer got. */
 export function copiesOf(originalOffset: number): KeyRange {
   offsetView.setFloat64(0, originalOffset);

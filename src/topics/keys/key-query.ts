@@ -8,10 +8,12 @@ export interface KeyQuery extends OffsetRange {
   readonly max: number;
   readonly newestFirst: boolean;
   /**
-   * If it is set, only the latest committed record of each key below this offset is wanted, unless it is a tombstone. The
-   * search must be newest first, and no transaction below this offset may be open.
+   * If it is set, only the latest committed record of each key below this offset is wanted, unless it is a tombstone. No
+   * transaction below this offset may be open.
    */
   readonly latestBefore?: number | undefined;
+  /** With `latestBefore`: tombstones are wanted too. */
+  readonly withTombstones?: boolean | undefined;
 }
 
 /** Offsets of records that may have a key. */

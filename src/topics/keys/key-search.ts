@@ -37,7 +37,7 @@ type RememberedKeys = Map<number, Pick<Last, "key" | "value">>;
 export type Part = StoredKeyFile | KeyBuffer;
 
 /** The search of a list in one part. See `SearchWork`. */
-interface Listing {
+interface Listing extends Pick<KeyQuery, "withTombstones"> {
   readonly selection: Selection;
   readonly detach: () => void;
   readonly remembered: RememberedKeys;
@@ -101,7 +101,7 @@ export class KeySearch {
         let resumeOffset = newestFirst ? low : high;
         if (!part.rulesOut(range)) {
           const left = max - offsets.length;
-          const rest = { from: low, before: high, max: left, newestFirst, latestBefore };
+          const rest = { ...query, from: low, before: high, max: left };
           const found = await this.#findIn(part, range, rest, remembered);
           if (found === undefined) continue;
           for (const offset of found.offsets) offsets.push(offset);
@@ -125,10 +125,15 @@ export class KeySearch {
   ): Promise<KeyMatches | undefined> {
     const select = (selection: Selection) =>
       this.#parts.use(part, false, (keys) => keys.select(range, selection));
-    const { from, before, max, newestFirst, latestBefore } = query;
+    const { from, before, max, newestFirst, latestBefore, withTombstones } = query;
     if (latestBefore !== undefined) {
       return await this.prefixes.find(range, query, (selection, detach) =>
-        this.#selectLatest(part, range, latestBefore, { selection, detach, remembered }),
+        this.#selectLatest(part, range, latestBefore, {
+          selection,
+          detach,
+          remembered,
+          withTombstones,
+        }),
       );
     }
     if (range.isPrefix) return await this.prefixes.find(range, query, select);
@@ -136,12 +141,12 @@ export class KeySearch {
     return (await select(selection)) ? matchesOf(selection.finish(), selection, query) : undefined;
   }
 
-  /** Selects the records of a part that are the latest of their keys below `before`, without tombstones. */
+  /** Selects the records of a part that are the latest of their keys below `before`. */
   async #selectLatest(
     part: Part,
     range: KeyRange,
     before: number,
-    { selection, detach, remembered }: Listing,
+    { selection, detach, remembered, withTombstones }: Listing,
   ): Promise<boolean> {
     const parts = this.#parts;
     const wait: WaitForIndex = (indexing) => {
@@ -174,7 +179,8 @@ export class KeySearch {
     const isValid = await parts.use(part, true, async (keys) => {
       const aborted = parts.removals.abortedIn(part.facts!);
       const isHidden = aborted.rangeCount > 0 ? aborted.has.bind(aborted) : undefined;
-      await keys.forEachLast(range, selection, { before, isHidden }, async (lasts) => {
+      const visible = { before, isHidden, withMarked: withTombstones };
+      await keys.forEachLast(range, selection, visible, async (lasts) => {
         if (pending.push(...lasts.filter(mayBeLatest)) < countMax) return;
         countMax = Math.min(2 * countMax, CHECKED_KEYS_MAX);
         await check();

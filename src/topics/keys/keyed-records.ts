@@ -36,7 +36,7 @@ import type { PartitionUsage } from "../records/usage.ts";
 import { waitingRangeOf } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import { findDeleted, type WaitingTombstones } from "./deleted-records.ts";
-import { INDEXED_KEY_BYTES_MAX, recordsOfKey, recordsOfPrefix } from "./key-format.ts";
+import { ALL_COPIES, INDEXED_KEY_BYTES_MAX, recordsOfKey, recordsOfPrefix } from "./key-format.ts";
 import type { KeyIndex } from "./key-index.ts";
 import { type KeyMatches, type KeyQuery, UNKNOWN } from "./key-query.ts";
 import { KeyedRun } from "./keyed-run.ts";
@@ -92,7 +92,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
     this.#selector = selector;
     this.#index = partition.index;
     const { key, isPrefix, latestBefore } = selector;
-    if (key.length > 0 || latestBefore !== undefined)
+    if (selector.isOfCopies) this.#range = ALL_COPIES;
+    else if (key.length > 0 || latestBefore !== undefined)
       this.#range = isPrefix ? recordsOfPrefix(key) : recordsOfKey(key);
   }
 
@@ -335,8 +336,8 @@ export class PartitionKeyedRecords implements KeyedRecords {
       : { ...range, from: Math.min(before, this.#reader.skipAborted(from)) };
     if (this.#range === undefined) return everyOffset(query);
     this.#index.noteRead();
-    const { latestBefore } = this.#selector;
-    const finding = this.#index.find(this.#range, { ...query, latestBefore });
+    const { latestBefore, withTombstones } = this.#selector;
+    const finding = this.#index.find(this.#range, { ...query, latestBefore, withTombstones });
     return await waitFor(this.#clock, Math.max(0, dueMs - this.#clock.monotonicMs()), finding);
   }
 

@@ -15,6 +15,7 @@ export class KeyedRun {
   readonly #key: Uint8Array;
   readonly #isPrefix: boolean;
   readonly #hidesStreamRecords: boolean;
+  readonly #isOfCopies: boolean;
   readonly #limits: ReadLimits;
   readonly #newestFirst: boolean;
   /** Each has only wanted records. */
@@ -32,7 +33,7 @@ export class KeyedRun {
 
   /** @param averageBytes of a record in the topic */
   constructor(
-    { key, isPrefix = false, showsStreamRecords = false }: KeySelector,
+    { key, isPrefix = false, showsStreamRecords = false, isOfCopies = false }: KeySelector,
     limits: ReadLimits,
     newestFirst: boolean,
     averageBytes: number,
@@ -41,6 +42,7 @@ export class KeyedRun {
     this.#key = key;
     this.#isPrefix = isPrefix;
     this.#hidesStreamRecords = !showsStreamRecords && !namesStates(key);
+    this.#isOfCopies = isOfCopies;
     this.#limits = limits;
     this.#newestFirst = newestFirst;
   }
@@ -113,7 +115,7 @@ export class KeyedRun {
       return false;
     }
     const key = this.#key;
-    if (key.length === 0) return !isCopy(bytes, start, end);
+    if (key.length === 0) return isCopy(bytes, start, end) === this.#isOfCopies;
     return hasKey(bytes, start, end, key, this.#isPrefix);
   }
 }

@@ -32,9 +32,8 @@ class Abandoned extends Error {}
  */
 export type SearchWork = (selection: Selection, detach: () => void) => Promise<boolean>;
 
-interface Search extends Evictable {
+interface Search extends Evictable, Pick<KeyQuery, "latestBefore" | "withTombstones"> {
   readonly range: KeyRange;
-  readonly latestBefore: number | undefined;
   readonly selection: Selection;
   askedMs: number;
   /** Undefined while it runs. */
@@ -63,7 +62,9 @@ export class PrefixSearches {
     for (const known of this.#long) {
       const { selection, offsets } = known;
       if (known.latestBefore !== latestBefore || selection.isDescending !== newestFirst) continue;
-      if (!bytesEqual(known.range.bytes, range.bytes)) continue;
+      if (known.withTombstones !== query.withTombstones) continue;
+      if (known.range.isPrefix !== range.isPrefix || !bytesEqual(known.range.bytes, range.bytes))
+        continue;
       if (selection.wants(next)) search = known;
       else if (offsets && start === (newestFirst ? selection.from : selection.before)) {
         const fitting = Math.floor(this.#memory.searchBytesMax / (3 * OFFSET_BYTES));
@@ -93,14 +94,21 @@ export class PrefixSearches {
 
   /** Resolves when the search has ended, or has turned out to be long. */
   async #start(range: KeyRange, query: KeyQuery, work: SearchWork): Promise<Search> {
-    const { from, before, max, newestFirst, latestBefore } = query;
+    const { from, before, max, newestFirst, latestBefore, withTombstones } = query;
     const [memory, clock, generation] = [this.#memory, this.#clock, this.#generation];
     const selection = new Selection(from, before, max, newestFirst);
     const evict = () => {
       this.#long.delete(search);
       memory.forget(search);
     };
-    const search: Search = { range, latestBefore, selection, askedMs: clock.monotonicMs(), evict };
+    const search: Search = {
+      range,
+      latestBefore,
+      withTombstones,
+      selection,
+      askedMs: clock.monotonicMs(),
+      evict,
+    };
     const { promise, resolve, reject } = deferred<void>();
     let stepCount = 0;
     const detach = () => {

@@ -124,10 +124,14 @@ export interface KeySelector {
   /** An empty one selects all records. */
   readonly key: Uint8Array;
   readonly isPrefix?: boolean | undefined;
-  /** For a prefix that is read newest first: selects only the latest record of each key below this offset, without tombstones. */
+  /** Selects only the latest record of each key below this offset, unless it is a tombstone. */
   readonly latestBefore?: number | undefined;
   /** Also selects the records of `stream-records.ts`. A key or prefix that begins with `$stream/` always does. */
   readonly showsStreamRecords?: boolean | undefined;
+  /** With `latestBefore`: selects that record even if it is a tombstone. */
+  readonly withTombstones?: boolean | undefined;
+  /** With an empty prefix: selects the copies of delayed records, which no other selector does. */
+  readonly isOfCopies?: boolean | undefined;
 }
 
 /** All the ways to read a topic at one isolation level. */

@@ -23,6 +23,8 @@ export class PartitionUsage {
   /** From the call to the acknowledgement, in seconds; undefined: nothing was appended yet. */
   appendDurations: Histogram | undefined;
   readonly tails = new Set<TailPlace>();
+  /** The tails and long polls that keep a list current. They are checked after each trim. */
+  readonly liveLists = new Set<TailPlace>();
   readonly #total: PartitionUsage | undefined;
 
   /** @param total counts the same for all topics together */

@@ -133,6 +133,8 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   effectiveSettings: EffectiveSettings;
   /** Called while a trim is applied, whoever has proposed it. The topic's consumer groups set it. */
   onTrimmed: (() => void) | undefined;
+  /** The same, for the topic's readers. */
+  onRecordsRemoved: (() => void) | undefined;
   /** Called after an entry has added delayed records, or ended a restore. It must not propose anything. */
   onDelayed: (() => void) | undefined;
   /** Called after each entry. It must not propose anything. */
@@ -456,6 +458,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
       if (isInFiles || this.#isMostlyTrimmed) this.#options.onCheckpointDue();
       this.copies.trimmed();
       this.onTrimmed?.();
+      this.onRecordsRemoved?.();
     } else if (outcome.kind === "settings") {
       this.effectiveSettings = this.#configure();
       // A restart from an older checkpoint would delete the index again.

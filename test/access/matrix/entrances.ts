@@ -125,14 +125,15 @@ function ofKeyedRead(method: DescMethod): Entrance {
 }
 
 /** The fields that select a prefix in each of {@link PREFIX_METHODS}. */
-export function fieldsOfPrefix(topic: string, prefix: string): Fields {
+export function fieldsOfPrefix(method: DescMethod, topic: string, prefix: string): Fields {
+  if (method === LogService.method.listKeys) return { topic, keyPrefix: encodeText(prefix) };
   const read = { topic, key: encodeText(prefix), keyIsPrefix: true };
-  return { ...read, keyPrefix: read.key, subscriptions: [{ id: 1n, read }] };
+  return { ...read, subscriptions: [{ id: 1n, read }] };
 }
 
 /** A read of the keys that begin with {@link NAME_PREFIX}, which is indexed. */
 function ofPrefixRead(method: DescMethod): Entrance {
-  const entrance = ofMethod(method, ({ topic }) => fieldsOfPrefix(topic, NAME_PREFIX));
+  const entrance = ofMethod(method, ({ topic }) => fieldsOfPrefix(method, topic, NAME_PREFIX));
   return {
     ...entrance,
     name: `${entrance.name} with a prefix`,

@@ -1433,6 +1433,8 @@ type ListKeysRequest struct {
 	Consistency   ReadConsistency        `protobuf:"varint,5,opt,name=consistency,proto3,enum=proglog_go.ReadConsistency" json:"consistency,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,6,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	OmitValues    bool                   `protobuf:"varint,7,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
+	Key           []byte                 `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
+	Deletable     bool                   `protobuf:"varint,9,opt,name=deletable,proto3" json:"deletable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1516,12 +1518,28 @@ func (x *ListKeysRequest) GetOmitValues() bool {
 	return false
 }
 
+func (x *ListKeysRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ListKeysRequest) GetDeletable() bool {
+	if x != nil {
+		return x.Deletable
+	}
+	return false
+}
+
 type ListKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
 	ReadOffset    uint64                 `protobuf:"varint,2,opt,name=read_offset,json=readOffset,proto3" json:"read_offset,omitempty"`
 	TopicId       uint64                 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,5,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	KeepsHistory  *bool                  `protobuf:"varint,6,opt,name=keeps_history,json=keepsHistory,proto3,oneof" json:"keeps_history,omitempty"`
+	CleanOffset   uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	Partition     *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1583,6 +1601,20 @@ func (x *ListKeysResponse) GetNextPageToken() string {
 		return x.NextPageToken
 	}
 	return ""
+}
+
+func (x *ListKeysResponse) GetKeepsHistory() bool {
+	if x != nil && x.KeepsHistory != nil {
+		return *x.KeepsHistory
+	}
+	return false
+}
+
+func (x *ListKeysResponse) GetCleanOffset() uint64 {
+	if x != nil {
+		return x.CleanOffset
+	}
+	return 0
 }
 
 func (x *ListKeysResponse) GetPartition() uint32 {
@@ -1733,7 +1765,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\n" +
 	"_partition\"B\n" +
 	"\fLatestRecord\x122\n" +
-	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xfd\x01\n" +
+	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xad\x02\n" +
 	"\x0fListKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
@@ -1744,14 +1776,19 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\vconsistency\x18\x05 \x01(\x0e2\x1b.proglog_go.ReadConsistencyR\vconsistency\x12\x19\n" +
 	"\btopic_id\x18\x06 \x01(\x04R\atopicId\x12\x1f\n" +
 	"\vomit_values\x18\a \x01(\bR\n" +
-	"omitValues\"\xdd\x01\n" +
+	"omitValues\x12\x10\n" +
+	"\x03key\x18\b \x01(\fR\x03key\x12\x1c\n" +
+	"\tdeletable\x18\t \x01(\bR\tdeletable\"\xbc\x02\n" +
 	"\x10ListKeysResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12\x1f\n" +
 	"\vread_offset\x18\x02 \x01(\x04R\n" +
 	"readOffset\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12&\n" +
-	"\x0fnext_page_token\x18\x05 \x01(\tR\rnextPageToken\x12!\n" +
-	"\tpartition\x18\x0e \x01(\rH\x00R\tpartition\x88\x01\x01B\f\n" +
+	"\x0fnext_page_token\x18\x05 \x01(\tR\rnextPageToken\x12(\n" +
+	"\rkeeps_history\x18\x06 \x01(\bH\x00R\fkeepsHistory\x88\x01\x01\x12!\n" +
+	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
+	"\tpartition\x18\x0e \x01(\rH\x01R\tpartition\x88\x01\x01B\x10\n" +
+	"\x0e_keeps_historyB\f\n" +
 	"\n" +
 	"_partition2\xbe\x04\n" +
 	"\n" +

@@ -91,6 +91,10 @@ function firstPage(topicOf: TopicOf) {
   });
 }
 
+function deletable(topicOf: TopicOf) {
+  return async (scene: Scene) => ({ ...(await firstPage(topicOf)(scene)), deletable: true });
+}
+
 /** Only a later page looks its keys up in the key index. */
 function secondPage(topicOf: TopicOf) {
   return async (scene: Scene) => {
@@ -115,6 +119,7 @@ export const PREFIX_ROWS: readonly Row[] = [
   rpc(listKeys, secondPage(largeValues), { variant: "after the first page", count: 14 }),
   rpc(listKeys, secondPage(tinyRecords), { variant: "of tiny records", count: 7 }),
   rpc(listKeys, firstPage(deletedKeys), { variant: "of deleted keys", count: 14 }),
+  rpc(listKeys, deletable(largeValues), { variant: "of deletable keys", count: 14 }),
   rpc(
     listKeys,
     async (scene) => ({
