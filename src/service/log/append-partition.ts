@@ -5,6 +5,7 @@ import {
   offsetNeedsPartition,
   type PartitionedTopic,
   partitionRequired,
+  rangeOf,
 } from "../../topics/records/partitioning.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
 import {
@@ -36,7 +37,14 @@ export function partitionOfBatch(batch: RoutedBatch, topic: PartitionedTopic): C
   const { bytes, starts, ends, count } = batch.records;
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
   const hasKey = (at: number) => findKey(bytes, starts[at] ?? 0, ends[at] ?? 0, key);
-  for (let at = 0; at < count; at += 1) if (hasKey(at)) choice.addKey(bytes, key.start, key.end);
+  for (let at = 0; at < count; at += 1) {
+    if (!hasKey(at)) continue;
+    if (key.isDeletion && !topic.isByKey) {
+      const advice = `Append the tombstone to each partition, ${rangeOf(topic)}, or commit it in a transaction`;
+      throw partitionRequired(topic, "any of them may have records of a deleted key", advice);
+    }
+    choice.addKey(bytes, key.start, key.end);
+  }
   for (const watched of batch.unchanged?.keys ?? []) choice.addKey(watched);
   const { sharedId } = batch;
   for (const { id, index } of batch.options ?? []) {

@@ -15,11 +15,13 @@ import { keyOf, readOnlyOf } from "../../cluster/transactions/parts.ts";
 import { topicNotFound, topicReplaced } from "../../topics/definitions/errors.ts";
 import type { RecordOptions, UnchangedKeys } from "../../topics/records/appends.ts";
 import { partitionRequired } from "../../topics/records/partitioning.ts";
+import { isTombstone } from "../../topics/records/record.ts";
 import type { ProduceBatch } from "../../topics/topics.ts";
-import { TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
+import { type RequestLimits, TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
 import type { TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
+import { Deletions } from "./deletions.ts";
 
 interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
   readonly records: RecordSpans;
@@ -42,10 +44,12 @@ interface Part {
 export class CommitPlan {
   readonly #view: ClusterView;
   readonly #request: PlannedRequest;
+  readonly #limits: RequestLimits;
   /** By partition ID. */
   readonly #parts = new Map<number, Part>();
 
-  constructor(view: ClusterView, request: PlannedRequest) {
+  constructor(view: ClusterView, request: PlannedRequest, limits: RequestLimits) {
+    this.#limits = limits;
     this.#view = view;
     this.#request = request;
   }
@@ -74,8 +78,10 @@ export class CommitPlan {
   #split(): void {
     const { appends, conditions, id } = this.#request;
     this.#parts.clear();
+    const deletions = new Deletions(this.#limits);
     for (const append of appends) {
-      const count = this.#view.partitioned(append.topic)?.partitionCount;
+      const topic = this.#view.partitioned(append.topic);
+      const count = topic?.partitionCount;
       const ofKeyless = count && partitionOfId(id, count);
       const { bytes, starts, ends } = append.records;
       const optionsAt = append.options && new Map(append.options.map((one) => [one.index, one]));
@@ -83,14 +89,16 @@ export class CommitPlan {
         const record = bytes.subarray(elementAt(starts, at), elementAt(ends, at));
         const key = keyOf(record);
         const options = optionsAt?.get(at);
+        if (key && topic?.isByKey === false && isTombstone(record)) {
+          for (const one of deletions.add(topic, key, record))
+            addRecord(this.#partOf(append, one), record, options);
+          continue;
+        }
+        if (key) deletions.checkNotDeleted(append.topic, key);
         let partition = ofKeyless;
         if (count && key) partition = partitionOfKey(key, count);
         else if (count && options?.id) partition = partitionOfId(options.id, count);
-        const part = this.#partOf(append, partition);
-        const index = part.records.push(record) - 1;
-        if (options === undefined) continue;
-        part.options ??= [];
-        part.options.push({ ...options, index });
+        addRecord(this.#partOf(append, partition), record, options);
       }
     }
     for (const condition of conditions) {
@@ -119,4 +127,11 @@ export class CommitPlan {
       `a transaction may use at most ${TRANSACTION_PARTITIONS_MAX} partitions`,
     );
   }
+}
+
+function addRecord(part: Part, record: Uint8Array, options: RecordOptions | undefined): void {
+  const index = part.records.push(record) - 1;
+  if (options === undefined) return;
+  part.options ??= [];
+  part.options.push({ ...options, index });
 }

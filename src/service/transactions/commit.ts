@@ -72,7 +72,7 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
   async serve(node, request, context) {
     checkRecords(request, context.server.limits);
     checkConditions(request);
-    const plan = new CommitPlan(node.view, request);
+    const plan = new CommitPlan(node.view, request, context.server.limits);
     if (request.appends.length === 0 && request.settlement === undefined) {
       await validateReads(node.view, plan, context);
       return [];

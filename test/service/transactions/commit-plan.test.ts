@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
-import { TRANSACTION_PARTITIONS_MAX } from "../../../src/service/limits.ts";
+import { REQUEST_LIMITS, TRANSACTION_PARTITIONS_MAX } from "../../../src/service/limits.ts";
 import { CommitPlan } from "../../../src/service/transactions/commit-plan.ts";
 
 /** Plans a transaction with a condition on each of `count` topics. */
@@ -16,7 +16,9 @@ function plan(count: number) {
     since: 0,
     keys: [],
   }));
-  return new CommitPlan(view, { id: "1", appends: [], conditions }).parts(new AbortSource());
+  return new CommitPlan(view, { id: "1", appends: [], conditions }, REQUEST_LIMITS).parts(
+    new AbortSource(),
+  );
 }
 
 test("a transaction may use the largest number of partitions, and no more", async () => {
