@@ -1,6 +1,7 @@
 package proglog
 
 import (
+	"cmp"
 	"context"
 	"iter"
 
@@ -24,7 +25,8 @@ func OmitValues() ReadOption {
 
 // KeyList is the result of [Topic.ListKeys]. It holds no resources, and is not safe for concurrent use.
 type KeyList struct {
-	// Cursor is the position of the list. A read with [AfterCursor] returns exactly the later changes.
+	// Cursor is the position of the list. A read with [AfterCursor] returns exactly the later changes. It fails with
+	// [ReasonDeletionsMissed] when retention removes one of the keys. List them again in that case.
 	Cursor string
 
 	client  *Client
@@ -95,7 +97,7 @@ func (r *reading) list(ctx context.Context) (*KeyList, *Error) {
 	c := &cursor{topicID: topicID}
 	var descents []*descent
 	for slot, pages := range all {
-		c.positions = append(c.positions, position{slot, true, pages.readOffset, 0})
+		c.positions = append(c.positions, position{slot, true, pages.readOffset, pages.cleanOffset})
 		descents = append(descents, &pages.descent)
 	}
 	return &KeyList{c.String(), r.client, mergeNewestFirst(r.name, descents)}, nil
@@ -104,8 +106,8 @@ func (r *reading) list(ctx context.Context) (*KeyList, *Error) {
 // keyPages fetches the list of one partition.
 type keyPages struct {
 	descent
-	request    *pb.ListKeysRequest
-	readOffset uint64
+	request                 *pb.ListKeysRequest
+	readOffset, cleanOffset uint64
 }
 
 func (r *reading) newKeyPages(retrier *retrier, name string, topicID uint64, partitionCount int) *keyPages {
@@ -126,6 +128,7 @@ func (r *reading) newKeyPages(retrier *retrier, name string, topicID uint64, par
 			return err
 		}
 		p.partition, p.readOffset = int(response.GetPartition()), response.ReadOffset
+		p.cleanOffset = cmp.Or(p.cleanOffset, response.CleanOffset)
 		p.records, p.hasMore = response.Records, response.NextPageToken != ""
 		request.TopicId, request.PageToken, request.PageSize = response.TopicId, response.NextPageToken, keysMax
 		return nil

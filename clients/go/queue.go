@@ -24,8 +24,10 @@ type partitionQueue struct {
 	appender  *appender
 	layout    *layout
 	partition int
-	// producer and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
+	// producer, copiers and bulkDeadline belong to the goroutine. The rest is guarded by the appender's lock.
 	producer *producer
+	// copiers append the copies of tombstones, by partition.
+	copiers []*producer
 	// bulkDeadline is one timeout after the last success. The entries of an AppendAll do not expire before it.
 	bulkDeadline time.Time
 	waiting      []*entry
@@ -67,6 +69,10 @@ func (q *partitionQueue) run() {
 		round := q.take()
 		if len(round) == 0 {
 			return
+		}
+		if err := q.copyTombstones(round); err != nil {
+			q.refuse(round[0], round[1:], err)
+			continue
 		}
 		if len(round) > 1 {
 			round = q.producer.stream(round, q.acknowledge)

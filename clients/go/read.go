@@ -63,7 +63,8 @@ func AfterCursor(text string) Position {
 	return Position{cursor: c}
 }
 
-// ReadOption configures [Topic.Read], [Topic.ReadPage] or [Topic.ListKeys]. Each of them names the options that it takes.
+// ReadOption configures [Topic.Read], [Topic.ReadPage], [Topic.ListKeys] or [Topic.DeleteKeys]. Each of them names the
+// options that it takes.
 type ReadOption interface{ configureRead(*reading) *Error }
 
 func (p Position) configureRead(r *reading) *Error {
@@ -75,11 +76,11 @@ type readOption func(*reading) *Error
 
 func (o readOption) configureRead(r *reading) *Error { return o(r) }
 
-// WithKey reads only the records with this key, which has 1 to 1,024 bytes.
+// WithKey selects only the records with this key, which has 1 to 1,024 bytes.
 func WithKey(key []byte) ReadOption {
 	key = bytes.Clone(key)
 	return readOption(func(r *reading) *Error {
-		return cmp.Or(r.accepts("WithKey", "Read", "ReadPage"), r.selectKeys(key, false))
+		return cmp.Or(r.accepts("WithKey", "Read", "ReadPage", "DeleteKeys"), r.selectKeys(key, false))
 	})
 }
 
@@ -150,6 +151,9 @@ type reading struct {
 	isPrefix, follows, omitsValues bool
 	feeds                          []*feed
 	mark                           cursorMark
+
+	// erases is for DeleteKeys.
+	erases bool
 
 	// onCaughtUp is nil once it has been called.
 	onCaughtUp func()

@@ -14,7 +14,7 @@ export type * from "./jobs/types.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.ts";
-export { listKeys, readPage } from "./read/lists-and-pages.ts";
+export { deleteKeys, listKeys, readPage } from "./read/lists-and-pages.ts";
 export type {
   AnyRecord,
   Appended,
@@ -27,6 +27,8 @@ export type {
   ConnectOptions,
   CreateTopicOptions,
   Decision,
+  DeletedKeys,
+  DeleteKeysOptions,
   DeletionMark,
   Delivery,
   Duration,

@@ -252,8 +252,30 @@ export interface ListKeysOptions
  * error, another loop continues with the next record.
  */
 export interface KeyList<Read = LogRecord> extends AsyncIterable<Read> {
-  /** The position as of which the keys are listed. Pass it to `read` as `from` to get exactly the later changes. */
+  /**
+   * The position as of which the keys are listed. Pass it to `read` as `from` to get exactly the later changes.
+   * That read fails with `DELETIONS_MISSED` when retention removes one of the keys. List them again in that case.
+   */
   readonly cursor: string;
+}
+
+export type DeleteKeysOptions = (
+  | { readonly key: string | Uint8Array }
+  | { readonly keyPrefix: string | Uint8Array }
+) & {
+  /**
+   * Erases the records now, and waits until no replica has them in any file, or until `signal` aborts. This needs the permission
+   * `manage`. In a topic that keeps the history of deleted keys, it fails with `ERASURE_OFF`.
+   */
+  readonly erase?: boolean | undefined;
+  readonly signal?: AbortSignal;
+};
+
+export interface DeletedKeys {
+  /** The number of keys. A key counts once for each partition that had it. */
+  readonly count: number;
+  /** True if their earlier records stay readable, because the topic has `eraseDeletedKeys: false`. */
+  readonly keepsHistory: boolean;
 }
 
 export interface PageOptions

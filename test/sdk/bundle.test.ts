@@ -21,7 +21,7 @@ test("append and read take about 15 KB in a page", () => {
   // What a page loads at once. The code of the other methods, and of schemas and record options, comes when it is used.
   const later = ["extras", "bulk", "create-topic", "follow", "group", "keys", "schema"];
   later.push("partitioned-read", "layouts", "create-queue", "run", "health-checks", "control");
-  later.push("list-keys", "read-page");
+  later.push("list-keys", "read-page", "delete-keys");
   const flags = ["--minify", "--target=browser", "--outfile=page.js"];
   const externals = later.map((name) => `--external=*/${name}.js`);
   writeFileSync(join(dir, "main.js"), PROGRAM);

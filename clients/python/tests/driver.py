@@ -297,7 +297,7 @@ def options_of(request: Json, *names: str) -> Json:
     given = [name for name in ("key", "keyPrefix", "partition", *names) if name in request]
     options = {own.get(name, name): request[name] for name in given}
     if request.get("isFilterMissing"):
-        options["key_prefix" if request["op"] == "listKeys" else "key"] = None
+        options["key_prefix" if request["op"].endswith("Keys") else "key"] = None
     return options
 
 
@@ -564,6 +564,9 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
             return await read_page(topic, request)
         case "listKeys":
             return await list_keys(topic, request)
+        case "deleteKeys":
+            deleted = await resolve(topic.delete_keys(**options_of(request, "erase")))
+            return {"count": deleted.count, "keepsHistory": deleted.keeps_history}
         case "latest":
             records = await resolve(topic.latest(request["keys"]))
             return {"records": [from_record(record) for record in records]}

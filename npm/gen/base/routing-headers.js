@@ -11,3 +11,5 @@ export const SERVER_ID_HEADER = "proglog-server-id";
  * accept it. See `client-core/cluster-choice.ts`.
  */
 export const CLUSTER_ID_HEADER = "proglog-cluster-id";
+/** `true` if the call serves or imports HTTP streams, and so may append their states. A forwarded call always has it. */
+export const STREAM_RECORDS_HEADER = "proglog-stream-records";

@@ -172,6 +172,7 @@ export class Appender {
   async #send(queue: Queue, records: readonly Waiting[], endMs?: number): Promise<void> {
     const { topicId, partitionCount } = queue.layout;
     try {
+      if (!queue.layout.isByKey) await this.#layouts?.copyTombstones(queue, records);
       const encode = (some: readonly Waiting[]) => {
         const parts = some.map(({ bytes }) => bytes);
         if (this.#extras) parts.push(this.#extras.optionFields(some));

@@ -41,7 +41,7 @@ export async function listKeys(call: ListCall): Promise<KeyList> {
     if (error?.reason !== "PARTITION_REQUIRED") throw error;
     return openAll(call, head, layoutOf(error.metadata));
   });
-  const positions = all.map(({ readOffset }) => ({ offset: readOffset, cleanOffset: 0 }));
+  const positions = all.map(({ readOffset, cleanOffset }) => ({ offset: readOffset, cleanOffset }));
   const merged = merge(call, all);
   return {
     cursor: formatCursor({ topicId, positions, timeUs: 0 }),
@@ -87,6 +87,7 @@ async function openAll(call: ListCall, head: Uint8Array, layout: PartitionLayout
 
 class KeyPages extends Pages {
   readOffset = 0;
+  cleanOffset = 0;
   readonly #calls: ListCall["log"]["calls"];
   readonly #head: Uint8Array;
   #token: Uint8Array = new Uint8Array();
@@ -104,8 +105,9 @@ class KeyPages extends Pages {
     request.u8(LIST_KEYS_REQUEST_PAGE_SIZE_TAG).varint(keysMax);
     request.u8(LIST_KEYS_REQUEST_PAGE_TOKEN_TAG).sized(this.#token);
     const response = await this.#calls.call("LogService/ListKeys", request.finish(), signal);
-    // The records, the ID and the partition have the field numbers of a ConsumeResponse.
+    // The records, the ID, the clean offset and the partition have the field numbers of a ConsumeResponse.
     const page = new ReadMessage(splitFields(response));
+    this.cleanOffset ||= page.cleanOffset;
     this.readOffset = numberIn(response, LIST_KEYS_RESPONSE_READ_OFFSET_TAG);
     [this.#token = new Uint8Array()] = contentsOf(response, LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG);
     this.hasMore = this.#token.length > 0;

@@ -1,10 +1,18 @@
 /**
- * The entries of `listKeys` and `readPage`, whose code is loaded on first use. They are functions and not methods, because
- * programs implement `Topic`.
+ * The entries of `listKeys`, `readPage` and `deleteKeys`, whose code is loaded on first use. They are functions and not methods,
+ * because programs implement `Topic`.
  */
 import { invalid } from "../input.ts";
 import type { TopicInternals } from "../session.ts";
-import type { KeyList, ListKeysOptions, Page, PageOptions, Topic } from "../types.ts";
+import type {
+  DeletedKeys,
+  DeleteKeysOptions,
+  KeyList,
+  ListKeysOptions,
+  Page,
+  PageOptions,
+  Topic,
+} from "../types.ts";
 
 /**
  * Lists the keys of a topic, or those with a prefix, except for deleted ones. Each partition is listed as of one offset.
@@ -44,6 +52,28 @@ export async function readPage(topic: object, options: PageOptions = {}): Promis
     () => import("./read-page.ts"),
     options,
     (module, call) => module.readPage(call),
+  );
+}
+
+/**
+ * Deletes a key, or all keys with a prefix, in every partition that has them. Stop the appends to these keys first.
+ * The call is not atomic. If it fails, repeat it.
+ *
+ * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
+ * @throws {TypeError} if the key or the prefix is missing or empty
+ */
+export function deleteKeys<Written, Read, Reading>(
+  topic: Topic<Written, Read, Reading>,
+  options: DeleteKeysOptions,
+): Promise<DeletedKeys>;
+export async function deleteKeys(
+  topic: object,
+  options = {} as DeleteKeysOptions,
+): Promise<DeletedKeys> {
+  return await internalsOf(topic).later(
+    () => import("../keys/delete-keys.ts"),
+    options,
+    (module, call) => module.deleteKeys(call),
   );
 }
 

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strings"
 
 	"example.com/proglog"
 )
 
 type keyFields struct {
 	KeyPrefix                                       *string
-	IsFilterMissing, KeepsID, IsStaged              bool
+	IsFilterMissing, KeepsID, IsStaged, Erase       bool
 	Before                                          json.RawMessage
 	ReportsCaughtUp, OmitValues, Pauses, WritesBack bool
 }
@@ -22,7 +23,7 @@ func (r *request) selection() (options []proglog.ReadOption) {
 	if r.KeyPrefix != nil {
 		options = append(options, proglog.WithKeyPrefix([]byte(*r.KeyPrefix)))
 	}
-	if r.IsFilterMissing && r.Op == "listKeys" {
+	if r.IsFilterMissing && strings.HasSuffix(r.Op, "Keys") {
 		options = append(options, proglog.WithKeyPrefix(nil))
 	} else if r.IsFilterMissing {
 		options = append(options, proglog.WithKey(nil))
@@ -82,6 +83,15 @@ func (r *request) listKeys(ctx context.Context, topic *proglog.Topic) (object, e
 	}
 	count, err := r.emitRecords(list.Records(ctx))
 	return object{"count": count, "cursor": list.Cursor}, err
+}
+
+func (r *request) deleteKeys(ctx context.Context, topic *proglog.Topic) (object, error) {
+	options := r.selection()
+	if r.Erase {
+		options = append(options, proglog.Erase())
+	}
+	deleted, err := topic.DeleteKeys(ctx, options...)
+	return object{"count": deleted.Count, "keepsHistory": deleted.KeepsHistory}, err
 }
 
 func describeErasure(status *proglog.PartitionStatus) object {

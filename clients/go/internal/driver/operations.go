@@ -181,6 +181,8 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 		return r.readPage(ctx, topic)
 	case "listKeys":
 		return r.listKeys(ctx, topic)
+	case "deleteKeys":
+		return r.deleteKeys(ctx, topic)
 	case "latest":
 		records, err := topic.Latest(ctx, keys...)
 		return object{"records": mapped(records, describeRecord)}, err

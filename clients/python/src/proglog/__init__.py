@@ -5,6 +5,7 @@ from ._connections import TLS
 from ._delivery import Delivery, JobCanceledError, PermanentError, UnknownJobError
 from ._errors import LogError
 from ._job import Job, JobState, JobStatus, job_id, job_identity
+from ._key_deletion import DeletedKeys
 from ._middleware import Middleware
 from ._page import Page
 from ._records import Appended, AppendedAll, NewRecord, Record
@@ -21,6 +22,7 @@ __all__ = [
     "AppendedAll",
     "DeadLetter",
     "DelayedRecord",
+    "DeletedKeys",
     "Delivery",
     "Group",
     "GroupInfo",

@@ -428,6 +428,11 @@ class _PartitionQueue:
         return batch, first
 
     async def _send(self, batch: list[Append], deadline: float) -> None:
+        if not self._layout.is_by_key:
+            unplaced = (one.record for one in batch if one.partition is None)
+            if tombstones := [record for record in unplaced if record._deletes_key]:
+                keys = self._owner.keys
+                await keys.copy_tombstones(self._layout, self._partition, tombstones, deadline)
         request = encode_batch([append.record for append in batch])
         # The ID keeps the batch out of a later topic, whose partitions may have other keys.
         request.topic_id = self._layout.topic_id

@@ -27,7 +27,7 @@ class _Pages(Descent):
         self._request = request
         self._keys_max = min(_KEYS_MAX, _PAGES_KEYS // count)
         request.page_size = min(_FIRST_KEYS, self._keys_max)
-        self.read_offset = self.topic_id = 0
+        self.read_offset = self.clean_offset = self.topic_id = 0
 
     async def fetch(self) -> None:
         request = self._request
@@ -42,6 +42,7 @@ class _Pages(Descent):
             request.topic = partition_name(request.topic, 0)
             return
         self.partition, self.read_offset = response.partition, response.read_offset
+        self.clean_offset = self.clean_offset or response.clean_offset
         self.topic_id = request.topic_id = response.topic_id
         self.records.extend(response.records)
         self.has_more = bool(response.next_page_token)
@@ -75,7 +76,9 @@ class Listing(Source):
                 if not has_grown(error):
                     raise
         self.is_open = True
-        return format_cursor(Cursor(topic_id, [(one.read_offset, 0) for one in self._partitions]))
+        return format_cursor(
+            Cursor(topic_id, [(one.read_offset, one.clean_offset) for one in self._partitions])
+        )
 
     async def next_page(self) -> list[Record]:
         await fill(self._selection.topic, self._partitions)

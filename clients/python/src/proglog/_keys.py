@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from time import monotonic
 
 from ._conflict_timeout import ConflictTimeout
-from ._errors import LogError, in_partition
+from ._errors import LogError, in_partition, with_outcome
 from ._gen.log_service_pb2 import GetLatestRequest, GetLatestResponse
 from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._producer import Producer
@@ -17,6 +17,7 @@ from ._tasks import gather
 from ._transport import Transport
 
 _SEARCHES_MAX = 8
+_CALL_KEYS_MAX = 1_000
 
 
 @dataclass
@@ -82,6 +83,42 @@ class Keys:
         last_offsets = {read.partition or 0: response.last_offset} if count else {}
         return AppendedAll(count, len(records) - count, last_offsets)
 
+    async def copy_tombstones(
+        self, layout: Layout, own: int, tombstones: Sequence[NewRecord], deadline: float
+    ) -> None:
+        """Append each tombstone to the partitions besides `own` that have its key (ADR 105).
+
+        The originals follow, so that no copy is newer than a later record of its key.
+        """
+        keys = [record.key for record in tombstones]
+        others = (partition for partition in range(layout.count) if partition != own)
+
+        async def copy_to(name: str) -> None:
+            copies = tombstones
+            try:
+                read = await self._read(name, Snapshot(keys, topic_id=layout.topic_id))
+                copies = [one for one, found in zip(copies, read.records, strict=True) if found]
+            except LogError as error:
+                # The caller may not read the keys, or one is too long to be looked up.
+                if error.code not in ("permission_denied", "invalid_argument"):
+                    raise
+            if copies:
+                request = encode_batch(copies)
+                request.topic_id = layout.topic_id
+                await self._producer_of(name).send(request, deadline)
+
+        async def work() -> None:
+            for partition in others:
+                try:
+                    await copy_to(layout.name(partition))
+                except LogError as error:
+                    # The originals have not been sent, and have other numbers in their batch.
+                    named = in_partition(with_outcome(error, False), self._topic, partition)
+                    named.metadata.pop("recordNumber", None)
+                    raise named from None
+
+        await gather(work() for _ in range(_SEARCHES_MAX))
+
     async def _check_ids(
         self, read: Snapshot, records: Sequence[NewRecord], deadline: float
     ) -> None:
@@ -111,7 +148,7 @@ class Keys:
         while len(read.records) < len(read.keys):
             request = GetLatestRequest(
                 topic=name,
-                keys=read.keys[len(read.records) :],
+                keys=read.keys[len(read.records) :][:_CALL_KEYS_MAX],
                 read_offset=read.offset,
                 topic_id=read.topic_id,
             )

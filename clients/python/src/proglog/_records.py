@@ -94,6 +94,10 @@ class NewRecord:
         """The headers by name. A name that occurs more than once has its last value."""
         return {h["name"].decode(): h["value"] for h in (self._fields or {}).get("headers", ())}
 
+    @property
+    def _deletes_key(self) -> bool:
+        return bool(self._key and self._fields and self._fields.get("deletion"))
+
     def replace(
         self, *, value: Data | None = None, key: Data | None = None, headers: Headers | None = None
     ) -> NewRecord:

@@ -24,6 +24,7 @@ from ._connections import TLS
 from ._cron import Cron
 from ._errors import LogError
 from ._handles import Handle, Root, TopicHandle
+from ._key_deletion import DeletedKeys, KeyDeletion
 from ._key_list import Listing
 from ._logging import Logger
 from ._middleware import Middleware, appending, to_middleware
@@ -447,6 +448,28 @@ class Topic(TopicHandle[V]):
         """
         listing = Listing(self._client.transport, self.name, key_prefix, omit_values, partition)
         return KeyList(self, listing, self._client.call(listing.open()).result())
+
+    def delete_keys(
+        self,
+        *,
+        key: Data | None = None,
+        key_prefix: Data | None = None,
+        erase: bool = False,
+        erase_timeout: Duration | None = None,
+    ) -> DeletedKeys:
+        """Delete a key, or all keys with a prefix, in every partition that has them.
+
+        Stop the appends to these keys first. The call is not atomic. If it fails, repeat it.
+
+        Args:
+            erase: Erases the records now, and waits until no replica has them in any file. This
+                needs the permission `manage`. In a topic that keeps the history of deleted keys,
+                it fails with ERASURE_OFF.
+            erase_timeout: Limits that wait. The erasure continues after it.
+        """
+        transport = self._client.transport
+        deletion = KeyDeletion(transport, self.name, key, key_prefix, erase, erase_timeout)
+        return self._client.call(deletion.run()).result()
 
     def latest(
         self, keys: Iterable[Data], *, partition: int | None = None

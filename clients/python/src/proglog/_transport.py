@@ -173,6 +173,7 @@ class Transport:
         is_repeatable: bool = True,
         is_patient: bool = False,
         deadline: float | None = None,
+        wait: float = 0.0,
     ) -> M:
         """Make a call with retries, by default until the client's timeout.
 
@@ -188,7 +189,7 @@ class Transport:
         while True:
             try:
                 return await self.attempt(
-                    method, request, response, deadline, is_repeatable=is_repeatable
+                    method, request, response, deadline, wait, is_repeatable=is_repeatable
                 )
             except LogError as error:
                 attempts += 1

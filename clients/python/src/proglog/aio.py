@@ -33,6 +33,7 @@ from ._delivery import Delivery
 from ._errors import LogError
 from ._handles import Handle, Root, TopicHandle
 from ._job import AsyncJob as Job
+from ._key_deletion import DeletedKeys, KeyDeletion
 from ._key_list import Listing
 from ._logging import Logger
 from ._middleware import Middleware, appending_async, to_middleware
@@ -422,6 +423,19 @@ class Topic(TopicHandle[V]):
         """List the latest record of each key that is not deleted, most recent first."""
         listing = Listing(self._client.transport, self.name, key_prefix, omit_values, partition)
         return KeyList(self, listing, await self._client.call_async(listing.open()))
+
+    async def delete_keys(
+        self,
+        *,
+        key: Data | None = None,
+        key_prefix: Data | None = None,
+        erase: bool = False,
+        erase_timeout: Duration | None = None,
+    ) -> DeletedKeys:
+        """Delete a key, or all keys with a prefix, in every partition that has them."""
+        transport = self._client.transport
+        deletion = KeyDeletion(transport, self.name, key, key_prefix, erase, erase_timeout)
+        return await self._client.call_async(deletion.run())
 
     async def latest(
         self, keys: Iterable[Data], *, partition: int | None = None

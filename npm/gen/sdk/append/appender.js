@@ -154,6 +154,8 @@ export class Appender {
     async #send(queue, records, endMs) {
         const { topicId, partitionCount } = queue.layout;
         try {
+            if (!queue.layout.isByKey)
+                await this.#layouts?.copyTombstones(queue, records);
             const encode = (some) => {
                 const parts = some.map(({ bytes }) => bytes);
                 if (this.#extras)

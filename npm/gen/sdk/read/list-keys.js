@@ -27,7 +27,7 @@ export async function listKeys(call) {
             throw error;
         return openAll(call, head, layoutOf(error.metadata));
     });
-    const positions = all.map(({ readOffset }) => ({ offset: readOffset, cleanOffset: 0 }));
+    const positions = all.map(({ readOffset, cleanOffset }) => ({ offset: readOffset, cleanOffset }));
     const merged = merge(call, all);
     return {
         cursor: formatCursor({ topicId, positions, timeUs: 0 }),
@@ -68,6 +68,7 @@ async function openAll(call, head, layout) {
 }
 class KeyPages extends Pages {
     readOffset = 0;
+    cleanOffset = 0;
     #calls;
     #head;
     #token = new Uint8Array();
@@ -83,8 +84,9 @@ class KeyPages extends Pages {
         request.u8(/* LIST_KEYS_REQUEST_PAGE_SIZE_TAG */ 0x18).varint(keysMax);
         request.u8(/* LIST_KEYS_REQUEST_PAGE_TOKEN_TAG */ 0x22).sized(this.#token);
         const response = await this.#calls.call("LogService/ListKeys", request.finish(), signal);
-        // The records, the ID and the partition have the field numbers of a ConsumeResponse.
+        // The records, the ID, the clean offset and the partition have the field numbers of a ConsumeResponse.
         const page = new ReadMessage(splitFields(response));
+        this.cleanOffset ||= page.cleanOffset;
         this.readOffset = numberIn(response, /* LIST_KEYS_RESPONSE_READ_OFFSET_TAG */ 0x10);
         [this.#token = new Uint8Array()] = contentsOf(response, /* LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG */ 0x2a);
         this.hasMore = this.#token.length > 0;

@@ -1,5 +1,5 @@
 // Generated from src/sdk/read/lists-and-pages.ts by "npm run generate -- code". Do not edit.
-import type { KeyList, ListKeysOptions, Page, PageOptions, Topic } from "../types.js";
+import type { DeletedKeys, DeleteKeysOptions, KeyList, ListKeysOptions, Page, PageOptions, Topic } from "../types.js";
 /**
  * Lists the keys of a topic, or those with a prefix, except for deleted ones. Each partition is listed as of one offset.
  * In a topic that is partitioned by client, a key appears once for each partition that has it.
@@ -18,3 +18,11 @@ export declare function listKeys<Written, Read, Reading>(topic: Topic<Written, R
  * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
  */
 export declare function readPage<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options?: PageOptions): Promise<Page<Read>>;
+/**
+ * Deletes a key, or all keys with a prefix, in every partition that has them. Stop the appends to these keys first.
+ * The call is not atomic. If it fails, repeat it.
+ *
+ * @throws {LogError} if the server rejects a request, or one fails for `timeoutMs`
+ * @throws {TypeError} if the key or the prefix is missing or empty
+ */
+export declare function deleteKeys<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options: DeleteKeysOptions): Promise<DeletedKeys>;

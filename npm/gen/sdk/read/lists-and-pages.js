@@ -1,7 +1,7 @@
 // Generated from src/sdk/read/lists-and-pages.ts by "npm run generate -- code". Do not edit.
 /**
- * The entries of `listKeys` and `readPage`, whose code is loaded on first use. They are functions and not methods, because
- * programs implement `Topic`.
+ * The entries of `listKeys`, `readPage` and `deleteKeys`, whose code is loaded on first use. They are functions and not methods,
+ * because programs implement `Topic`.
  */
 import { invalid } from "../input.js";
 export async function listKeys(topic, options = {}) {
@@ -9,6 +9,9 @@ export async function listKeys(topic, options = {}) {
 }
 export async function readPage(topic, options = {}) {
     return await internalsOf(topic).later(() => import("./read-page.js"), options, (module, call) => module.readPage(call));
+}
+export async function deleteKeys(topic, options = {}) {
+    return await internalsOf(topic).later(() => import("../keys/delete-keys.js"), options, (module, call) => module.deleteKeys(call));
 }
 function internalsOf(topic) {
     if (topic?.later === undefined) {

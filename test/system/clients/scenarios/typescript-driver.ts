@@ -13,6 +13,7 @@ import type { Middleware } from "../../../../src/sdk/middleware-types.ts";
 import {
   addMiddleware,
   connect,
+  deleteKeys,
   JobCanceledError,
   jobId,
   jobIdentity,
@@ -26,6 +27,7 @@ import { CronTimes } from "../../../../src/sdk/schedules/cron-times.ts";
 import type { Fetch } from "../../../../src/sdk/transport/fetch-calls.ts";
 import type {
   AnyRecord,
+  DeleteKeysOptions,
   Delivery,
   Group,
   Job,
@@ -266,7 +268,7 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
   const from = toPosition(request.from);
   const given = request.lifetime && { signal };
   const selection = defined({ key: request.key, keyPrefix: request.keyPrefix, partition, signal });
-  if (request.isFilterMissing) selection[op === "listKeys" ? "keyPrefix" : "key"] = undefined;
+  if (request.isFilterMissing) selection[op.endsWith("Keys") ? "keyPrefix" : "key"] = undefined;
   switch (op) {
     case "copy": {
       const [record] = (await topic.latest([request.key])) as [LogRecord];
@@ -313,6 +315,8 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       if (request.pauses) await ask(emit, { cursor });
       return { count: await emitRecords(list, request, emit), cursor };
     }
+    case "deleteKeys":
+      return await deleteKeys(topic, { ...selection, erase: request.erase } as DeleteKeysOptions);
     case "latest":
       return { records: fromLatest(await topic.latest(keys, given)) };
     case "transact":

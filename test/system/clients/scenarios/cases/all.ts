@@ -3,6 +3,7 @@ import { ADMINISTRATION } from "./administration.ts";
 import { APPENDS } from "./appends.ts";
 import { CANCELED_JOBS } from "./canceled-jobs.ts";
 import { CONNECTIONS } from "./connections.ts";
+import { DELETIONS } from "./deletions.ts";
 import { FAILING_JOBS } from "./failing-jobs.ts";
 import { FAILOVERS } from "./failovers.ts";
 import { GROWTH } from "./growth.ts";
@@ -25,6 +26,7 @@ export const SCENARIOS: readonly Scenario[] = [
   CONNECTIONS,
   READS,
   KEYS,
+  DELETIONS,
   PARTITIONS,
   SCHEDULES,
   JOB_HANDLES,

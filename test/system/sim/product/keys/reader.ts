@@ -172,6 +172,7 @@ export class KeyReader {
     const floor = new ErasureFloor(world, topic, true);
     const all: Entry[] = [];
     const readOffsets: number[] = [];
+    let cleanOffset = 0n;
     const listAll = async () => {
       let pageToken = "";
       do {
@@ -179,6 +180,7 @@ export class KeyReader {
         const response = await log.listKeys({ ...request, pageToken });
         all.push(...response.records.map(toEntry));
         readOffsets.push(Number(response.readOffset));
+        cleanOffset ||= response.cleanOffset;
         pageToken = response.nextPageToken;
         if (tails && pageToken !== "") await world.sleep(0, 600);
       } while (pageToken !== "");
@@ -217,7 +219,63 @@ export class KeyReader {
     if (readOffsets.length > 1 && listed.some(({ key }) => changed.has(key)))
       world.count("keys: listed although a key has changed meanwhile");
     if (tails) await this.#tail(topic, prefix, readOffset);
+    if (cleanOffset > 0n)
+      await this.#checkTrimNoticed(topic, prefix, listed, readOffset, cleanOffset);
+    if (request.omitValues) await this.#checkDeletable(topic, prefix, listed);
     return undefined;
+  }
+
+  /** A read that continues a list fails once one of its keys has been trimmed. */
+  async #checkTrimNoticed(
+    topic: TopicHistory,
+    prefix: string,
+    listed: readonly Entry[],
+    from: number,
+    cleanOffset: bigint,
+  ): Promise<void> {
+    const world = this.#world;
+    const gone = listed.find((one) => one.offset < topic.now.firstOffset);
+    if (gone === undefined) return;
+    const request = {
+      ...addressOf(topic),
+      key: Buffer.from(prefix),
+      keyIsPrefix: prefix !== "",
+      start: { case: "offset", value: BigInt(from) },
+      consistency: ReadConsistency.LINEARIZABLE,
+      cleanOffset,
+    } as const;
+    const result = await world.whileStable([topic], () =>
+      world.attempt(() => this.#log.consume(request)),
+    );
+    if (result !== undefined && !result.failure && isUnchanged(topic, gone))
+      world.report(`A list of "${prefix}" in ${topic} is continued without ${describe(gone)}`);
+  }
+
+  /** The deletable keys include all listed ones. */
+  async #checkDeletable(
+    topic: TopicHistory,
+    prefix: string,
+    listed: readonly Entry[],
+  ): Promise<void> {
+    const world = this.#world;
+    const request = { ...addressOf(topic), keyPrefix: Buffer.from(prefix), deletable: true };
+    const keys = new Set<string>();
+    const listAll = async () => {
+      let pageToken = "";
+      do {
+        const response = await this.#log.listKeys({ ...request, pageToken });
+        for (const { record } of response.records) keys.add(`${Buffer.from(record?.key ?? [])}`);
+        pageToken = response.nextPageToken;
+      } while (pageToken !== "");
+    };
+    const result = await world.whileStable([topic], () => world.attempt(listAll));
+    if (result === undefined || result.failure) return;
+    const isKept = (one: Entry) => one.offset >= topic.now.firstOffset && isUnchanged(topic, one);
+    const missing = listed.find((one) => !keys.has(one.key) && isKept(one) && !isStreamRecord(one));
+    const foreign = [...keys].find((key) => !key.startsWith(prefix));
+    const what = `The deletable keys of "${prefix}" in ${topic}`;
+    if (missing !== undefined) world.report(`${what} lack ${describe(missing)}`);
+    if (foreign !== undefined) world.report(`${what} include "${foreign}"`);
   }
 
   async #tail(topic: TopicHistory, prefix: string, from: number): Promise<void> {
@@ -273,6 +331,13 @@ export class KeyReader {
     stop.abort();
     await tailing;
   }
+}
+
+/** Whether the key certainly has no later record. */
+function isUnchanged(topic: TopicHistory, { key, offset }: Entry): boolean {
+  const { logEndOffset } = topic.now;
+  if (topic.mayHaveUnseen(logEndOffset - 1)) return false;
+  return topic.between(offset + 1, logEndOffset).every((one) => one.key !== key);
 }
 
 /** A record may be missing only if a later tombstone has erased it during the list. @param live newest first */
