@@ -19,7 +19,7 @@ interface Family {
 }
 
 const FAMILIES = [
-  family("records", "Record commands", ["produce", "consume", "latest"]),
+  family("records", "Record commands", ["produce", "consume", "latest", "delete-keys"]),
   family("topics", "Topic and transaction commands", ["topic", "transaction"]),
   family("groups", "Consumer group commands", ["group"]),
   family("queues", "Queue and job commands", ["queue", "job", "schedule", "relay"]),

@@ -11,6 +11,7 @@ const TABLE: readonly Entry[] = [
     ["consume", "latest"],
     () => import("./commands/consume.ts").then((m) => [m.consumeCommand, m.latestCommand]),
   ],
+  [["delete-keys"], () => import("./commands/delete-keys.ts").then((m) => [m.deleteKeysCommand])],
   [["topic"], () => import("./commands/topic.ts").then((m) => m.TOPIC_COMMANDS)],
   [["group"], () => import("./commands/group.ts").then((m) => m.GROUP_COMMANDS)],
   [["queue"], () => import("./commands/queue.ts").then((m) => m.QUEUE_COMMANDS)],

@@ -38,7 +38,7 @@ const EVERYDAY = Object.entries({
 
 /** The first word of every command belongs to one group. */
 const GROUPS = Object.entries({
-  Records: ["produce", "consume", "latest", "topic", "transaction"],
+  Records: ["produce", "consume", "latest", "delete-keys", "topic", "transaction"],
   "Consumers and jobs": ["group", "queue", "job", "schedule", "relay"],
   Servers: ["serve", "cluster", "config", "health", "top", "doctor", "bench"],
   "Backup and repair": ["backup", "restore", "archive", "log"],

@@ -141,6 +141,7 @@ export const produceCommand = serverCommand({
     "The command continues when the topic's leader changes, and appends no record twice. With several servers, a partitioned topic or --producer-id, it also retries after any lost response, and waits for rate limits and for a server that is down. Otherwise it exits with code 5 if its server goes down, or if the response to the first batch is lost, because it opens an idempotent producer only for the second one.",
     "Use each --producer-id in only one process at a time: a new process fences the previous one. Without this flag, each run generates its own ID.",
     "In a partitioned topic, a record goes to the partition of its key, or else to that of its ID. Other records go to the partitions in turn, so only a key or --partition keeps their order. Each partition has its own producer, so its records are retried and appended exactly once. If a partition fails, the command stops reading, appends what it has read for the other partitions, and lists the lines that were not appended. To be able to run it again with the same input, set --id.",
+    "If the topic is partitioned by client, a tombstone without --partition also goes to every other partition that has its key.",
     "A condition applies to one partition, so all of its keys and records must belong to the same one. If the topic is partitioned by client, select that partition with --partition.",
     "If partitions are added to the topic, the command prints a notice at its next append and continues. The lines that it has read by then go to the earlier partitions, and later lines to all of them. A conditional append continues only with --partition.",
     "If the topic is restored, or deleted and created again, while the command is reading standard input, it prints a notice and appends the remaining lines to the new topic. With FILE or --unchanged-since, or if the new topic is partitioned differently, it exits with code 3 instead.",
@@ -303,13 +304,17 @@ async function produce(
 
   const add = (record: InputRecord) => {
     const recordBytes = encodedBytes(record.frame, record.end - record.start);
-    return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : writer.add(record);
+    return recordBytes > recordBytesMax ? addLarge(record, recordBytes) : addChecked(record);
   };
+  const addChecked = (record: InputRecord) =>
+    record.isDeletion
+      ? target.copyTombstone(record).then(() => writer.add(record))
+      : writer.add(record);
   const addLarge = async (record: InputRecord, recordBytes: number) => {
     recordBytesMax = await target.refresh();
     const countedBytes = recordBytes - clientTimeBytesOf(record.frame.after);
     if (countedBytes > recordBytesMax) throw recordTooLarge(recordBytes, recordBytesMax);
-    await writer.add(record);
+    await addChecked(record);
   };
   const say = (notice: string) => context.say(notice);
   const reader = new RecordReader(flags, source, { recordCount, add, say });

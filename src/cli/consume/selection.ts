@@ -116,8 +116,11 @@ export function readSelection(input: CommandInput): Selection {
 /** The flags that select keys. */
 export const KEY_FLAG_NAMES = ["key", "key-base64", "key-prefix", "key-prefix-base64"];
 
+const ALL_KEYS_ADVICE =
+  "To select all keys, omit the flag, and give proglog latest the flag --all-keys";
+
 /** The value of --key-prefix or --key-prefix-base64. An empty one is refused, so that an unset variable does not select all keys. @throws {UsageError} */
-export function readPrefix(input: CommandInput): Uint8Array | undefined {
+export function readPrefix(input: CommandInput, advice = ALL_KEYS_ADVICE): Uint8Array | undefined {
   const [prefix, another] = [
     ...readTexts(input, "key-prefix"),
     ...readBase64(input, "key-prefix-base64"),
@@ -131,9 +134,7 @@ export function readPrefix(input: CommandInput): Uint8Array | undefined {
   if (another !== undefined)
     throw new UsageError("Cannot read several prefixes at once: run the command once for each");
   if (prefix.length === 0) {
-    throw new UsageError(
-      `Cannot read --${given[0]}: the prefix is empty. To select all keys, omit the flag, and give proglog latest the flag --all-keys`,
-    );
+    throw new UsageError(`Cannot read --${given[0]}: the prefix is empty. ${advice}`);
   }
   return prefix;
 }

@@ -146,7 +146,7 @@ export class RecordReader {
     const own = record.headers && this.#copied.split(record.headers);
     const frame = encodeFrame({ ...record, key, headers: own?.headers ?? this.#flags.headers });
     const options = id === undefined ? own?.options : { ...own?.options, id };
-    return this.#add(frame, key, value, 0, value.length, options);
+    return this.#add(frame, key, value, 0, value.length, options, record.isDeletion);
   }
 
   /** @param own the options of the line, which take precedence over those of the flags */
@@ -157,6 +157,7 @@ export class RecordReader {
     start: number,
     end: number,
     own?: OptionFields,
+    isDeletion = this.#flags.isDeletion,
   ): Promise<void> | undefined {
     const { id, due } = this.#flags;
     const options =
@@ -167,6 +168,6 @@ export class RecordReader {
             ...(due && { due }),
             ...own,
           };
-    return this.#sink.add({ frame, key, bytes, start, end, options });
+    return this.#sink.add({ frame, key, bytes, start, end, options, isDeletion });
   }
 }

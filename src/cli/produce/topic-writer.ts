@@ -46,6 +46,7 @@ export interface InputRecord {
   readonly start: number;
   readonly end: number;
   readonly options: OptionFields | undefined;
+  readonly isDeletion?: boolean | undefined;
 }
 
 /** Decides which partition takes a record. */
