@@ -1,14 +1,16 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { encodeText } from "../base/bytes.ts";
 import { namePartitions } from "../base/partitions.ts";
+import { Action } from "../gen/proglog/v1/access_service_pb.ts";
+import { deleteKey } from "./delete-key.ts";
 import { GrantedKeys, grantedKeys, keysPlace } from "./granted-keys.tsx";
 import { placeOf } from "./hooks.ts";
 import { KeyList, PAGE_KEYS } from "./key-list.ts";
-import { Failure, Table } from "./parts.tsx";
+import { Confirmation, Failure, Table } from "./parts.tsx";
 import { DecodedPreview, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import { queryOf, searchOfKey } from "./search.ts";
-import { log, messageOf } from "./session.ts";
+import { log, may, messageOf } from "./session.ts";
 import { asSentence, clockTime, count } from "./text.ts";
 import type { Layout } from "./topic-state.ts";
 
@@ -23,8 +25,20 @@ export function KeysPart({ layout, query }: { readonly layout: Layout; readonly 
   const prefix = new URLSearchParams(query).get("prefix") ?? granted?.slice(0, -1) ?? "";
   /** Grows when the same prefix is listed again. */
   const [turn, setTurn] = useState(0);
+  const [doomed, setDoomed] = useState<Uint8Array>();
+  const [done, setDone] = useState<string>();
+  const remove = async (key: Uint8Array) => {
+    const { keepsHistory } = await deleteKey(topic, key);
+    setDone(
+      keepsHistory
+        ? "The key was deleted. Its records stay readable, because this topic has erase-deleted-keys off."
+        : "The key was deleted.",
+    );
+    setTurn(turn + 1);
+  };
   const find = (event: Event) => {
     event.preventDefault();
+    setDone(undefined);
     const wanted = `${new FormData(event.currentTarget as HTMLFormElement).get("prefix")}`;
     if (wanted === prefix) setTurn(turn + 1);
     else location.hash = keysPlace(topic, wanted);
@@ -36,7 +50,29 @@ export function KeysPart({ layout, query }: { readonly layout: Layout; readonly 
         <button type="submit">List</button>
       </form>
       <GrantedKeys topic={topic} part="keys" />
-      <Pages key={`${layout.id} ${turn} ${prefix}`} layout={layout} prefix={prefix} />
+      <Pages
+        key={`${layout.id} ${turn} ${prefix}`}
+        layout={layout}
+        prefix={prefix}
+        onDelete={may(Action.PRODUCE) ? setDoomed : undefined}
+      />
+      {done !== undefined && <p role="status">{done}</p>}
+      {doomed !== undefined && (
+        <Confirmation
+          title="Delete this key?"
+          action="Delete"
+          onConfirm={() => remove(doomed)}
+          onClose={() => setDoomed(undefined)}
+        >
+          <p class="word">
+            <DecodedPreview bytes={doomed} charactersMax={200} isNarrow />
+          </p>
+          <p>
+            Unless the topic has erase-deleted-keys off, this permanently erases all records of the
+            key.
+          </p>
+        </Confirmation>
+      )}
     </section>
   );
 }
@@ -57,8 +93,16 @@ function PrefixField({ prefix }: { readonly prefix: string }) {
   );
 }
 
-/** One list, whose props do not change. */
-function Pages({ layout, prefix }: { readonly layout: Layout; readonly prefix: string }) {
+/** Undefined if the visitor may not delete keys. */
+type OnDelete = ((key: Uint8Array) => void) | undefined;
+
+/** One list, whose topic and prefix do not change. */
+function Pages(props: {
+  readonly layout: Layout;
+  readonly prefix: string;
+  readonly onDelete: OnDelete;
+}) {
+  const { layout, prefix, onDelete } = props;
   const stop = useMemo(() => new AbortController(), []);
   const list = useMemo(() => new KeyList(log, layout, encodeText(prefix), stop.signal), []);
   const [wanted, setWanted] = useState(0);
@@ -102,9 +146,24 @@ function Pages({ layout, prefix }: { readonly layout: Layout; readonly prefix: s
         </p>
       )}
       {shown.length > 0 && (
-        <Table columns={["Key", "Latest value", "Appended", ...partitions, "Offset"]} isText>
+        <Table
+          columns={[
+            "Key",
+            "Latest value",
+            "Appended",
+            ...partitions,
+            "Offset",
+            ...(onDelete ? ["Action"] : []),
+          ]}
+          isText
+        >
           {shown.map((found) => (
-            <Row key={`${found.partition}-${found.offset}`} topic={layout.name} found={found} />
+            <Row
+              key={`${found.partition}-${found.offset}`}
+              topic={layout.name}
+              found={found}
+              onDelete={onDelete}
+            />
           ))}
         </Table>
       )}
@@ -133,7 +192,12 @@ function Pages({ layout, prefix }: { readonly layout: Layout; readonly prefix: s
   );
 }
 
-function Row({ topic, found }: { readonly topic: string; readonly found: ListedRecord }) {
+function Row(props: {
+  readonly topic: string;
+  readonly found: ListedRecord;
+  readonly onDelete: OnDelete;
+}) {
+  const { topic, found, onDelete } = props;
   const { partition, offset, appendTimeUnixUs, record } = found;
   if (record === undefined) return null;
   const history = queryOf(searchOfKey(record.key));
@@ -152,6 +216,13 @@ function Row({ topic, found }: { readonly topic: string; readonly found: ListedR
       </td>
       {partition !== undefined && <td data-label="Partition">{partition}</td>}
       <td data-label="Offset">{`${offset}`}</td>
+      {onDelete && (
+        <td>
+          <button type="button" class="danger" onClick={() => onDelete(record.key)}>
+            Delete…
+          </button>
+        </td>
+      )}
     </tr>
   );
 }

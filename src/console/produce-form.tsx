@@ -73,10 +73,16 @@ export function ProduceForm(props: {
     }
     const ofKey = () =>
       record.key.length > 0 ? partitionOfKey(record.key, partitionCount) : undefined;
-    // In all other cases the server selects the partition.
-    const chosen = isByClient
-      ? (parsePartition(`${fields.get("partition")}`, partitionCount) ?? ofKey())
+    const named = isByClient
+      ? parsePartition(`${fields.get("partition")}`, partitionCount)
       : undefined;
+    if (isByClient && named === undefined && record.deletion && record.key.length > 0) {
+      throw new RangeError(
+        "Cannot append a tombstone without a partition, because any of them may have the key. Select one, or delete the key in the Keys tab.",
+      );
+    }
+    // In all other cases the server selects the partition.
+    const chosen = isByClient ? (named ?? ofKey()) : undefined;
     const name = chosen === undefined ? topic : partitionName(topic, chosen);
     const { firstOffset, partition } = await log.produce({
       topic: name,

@@ -1365,6 +1365,27 @@ describe("the console", () => {
     await page.getByText("1 record,").waitFor();
   });
 
+  test("a key is deleted in every partition that has it", async () => {
+    const { log, topics } = server.clients();
+    const settings = { partitions: 3, partitioning: Partitioning.CLIENT };
+    await topics.createTopic({ topic: "people", settings });
+    const recordOf = (key: string) => ({ key: Buffer.from(key), value: Buffer.from("private") });
+    await log.produce({ topic: "people~0", records: [recordOf("ann"), recordOf("anna")] });
+    await log.produce({ topic: "people~2", records: [recordOf("ann")] });
+
+    await visit("#/topics/people/keys");
+    await page.getByText("Keys 1 to 3 of 3").waitFor();
+    const row = page.getByRole("row").filter({ has: keyLink("ann") });
+    await row.getByRole("button", { name: "Delete…" }).first().click();
+    await examine("delete-key");
+    await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+    await page.getByText("The key was deleted.").waitFor();
+    await page.getByText("Keys 1 to 1 of 1").waitFor();
+    assert.deepEqual(await page.getByRole("rowheader").allTextContents(), ["anna"]);
+    await visit("");
+    await topics.deleteTopic({ topic: "people" });
+  });
+
   test("a partition whose keys cannot be listed is named, and an ignored prefix shows nothing", async () => {
     await page.route("**/ListKeys", (route) =>
       route.request().postDataBuffer()?.includes("chat~1")
