@@ -19,7 +19,7 @@ import { Code } from "@connectrpc/connect";
 import { codeToString } from "@connectrpc/connect/protocol-connect";
 import { examplesOf } from "./openapi-examples.ts";
 
-const GENERATOR = "github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3@v2.34.0";
+const GENERATOR = "github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3@v2.35.0";
 const TARGET = "src/rpc/gen/openapi.ts";
 const PUBLIC_DIRS = ["proglog/v1", "log/v1"];
 const ANNOTATIONS = ["google/api/annotations.proto", "google/api/http.proto"];

@@ -1,3 +1,5 @@
+import datetime
+
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import field_mask_pb2 as _field_mask_pb2
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
@@ -6,7 +8,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -111,7 +114,7 @@ class Group(_message.Message):
     partitions: _containers.RepeatedCompositeFieldContainer[GroupPartition]
     incomplete: bool
     activity: GroupActivity
-    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., incomplete: bool = ..., activity: _Optional[_Union[GroupActivity, _Mapping]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[GroupPartition, _Mapping]]] = ..., incomplete: _Optional[bool] = ..., activity: _Optional[_Union[GroupActivity, _Mapping]] = ...) -> None: ...
 
 class GroupActivity(_message.Message):
     __slots__ = ("start_time_unix_us", "done_records", "failed_attempts", "expired_attempts", "dead_lettered_records", "workers", "wait_ms", "overdue_schedules", "postponed_attempts")
@@ -147,7 +150,7 @@ class GroupPartition(_message.Message):
     error: str
     missing: bool
     settings_differ: bool
-    def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., error: _Optional[str] = ..., missing: bool = ..., settings_differ: bool = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[GroupStatus, _Mapping]] = ..., error: _Optional[str] = ..., missing: _Optional[bool] = ..., settings_differ: _Optional[bool] = ...) -> None: ...
 
 class GroupSettings(_message.Message):
     __slots__ = ("order", "lease", "max_attempts", "retry_delay", "max_open_records", "max_aside_records", "max_keys_behind", "continue_past_aside", "holds_retention", "paused", "max_expiries", "decode_grace", "dead_letter_hold", "max_concurrency", "max_rate", "rate_period")
@@ -183,7 +186,7 @@ class GroupSettings(_message.Message):
     max_concurrency: int
     max_rate: int
     rate_period: _duration_pb2.Duration
-    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: bool = ..., holds_retention: bool = ..., paused: bool = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_concurrency: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, order: _Optional[_Union[GroupOrder, str]] = ..., lease: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., retry_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_open_records: _Optional[int] = ..., max_aside_records: _Optional[int] = ..., max_keys_behind: _Optional[int] = ..., continue_past_aside: _Optional[bool] = ..., holds_retention: _Optional[bool] = ..., paused: _Optional[bool] = ..., max_expiries: _Optional[int] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., dead_letter_hold: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_concurrency: _Optional[int] = ..., max_rate: _Optional[int] = ..., rate_period: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class GroupStatus(_message.Message):
     __slots__ = ("position", "lag_records", "oldest_open_offset", "oldest_open_time_unix_us", "in_flight_records", "waiting_records", "aside_records", "keys_behind", "active_members", "overtaken_records", "moving", "reached_limit", "partitions_at_share", "blocking_offset", "blocking_job", "blocked_records", "failed", "delayed_records", "held_back_records", "blocking_aside_records", "discarded_aside_records", "job_counts")
@@ -231,7 +234,7 @@ class GroupStatus(_message.Message):
     blocking_aside_records: int
     discarded_aside_records: int
     job_counts: JobCounts
-    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: bool = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., partitions_at_share: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_job: _Optional[str] = ..., blocked_records: _Optional[int] = ..., failed: bool = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ..., blocking_aside_records: _Optional[int] = ..., discarded_aside_records: _Optional[int] = ..., job_counts: _Optional[_Union[JobCounts, _Mapping]] = ...) -> None: ...
+    def __init__(self, position: _Optional[int] = ..., lag_records: _Optional[int] = ..., oldest_open_offset: _Optional[int] = ..., oldest_open_time_unix_us: _Optional[int] = ..., in_flight_records: _Optional[int] = ..., waiting_records: _Optional[int] = ..., aside_records: _Optional[int] = ..., keys_behind: _Optional[int] = ..., active_members: _Optional[int] = ..., overtaken_records: _Optional[int] = ..., moving: _Optional[bool] = ..., reached_limit: _Optional[_Union[ReachedLimit, str]] = ..., partitions_at_share: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_job: _Optional[str] = ..., blocked_records: _Optional[int] = ..., failed: _Optional[bool] = ..., delayed_records: _Optional[int] = ..., held_back_records: _Optional[int] = ..., blocking_aside_records: _Optional[int] = ..., discarded_aside_records: _Optional[int] = ..., job_counts: _Optional[_Union[JobCounts, _Mapping]] = ...) -> None: ...
 
 class CreateGroupRequest(_message.Message):
     __slots__ = ("topic", "group", "offset", "last_records", "append_time_unix_us", "topic_id", "settings", "include_partitions")
@@ -251,7 +254,7 @@ class CreateGroupRequest(_message.Message):
     topic_id: int
     settings: GroupSettings
     include_partitions: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., include_partitions: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., include_partitions: _Optional[bool] = ...) -> None: ...
 
 class CreateGroupResponse(_message.Message):
     __slots__ = ("group",)
@@ -271,7 +274,7 @@ class GetGroupRequest(_message.Message):
     include_lag_history: bool
     include_partitions: bool
     include_activity: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., include_lag_history: bool = ..., include_partitions: bool = ..., include_activity: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., include_lag_history: _Optional[bool] = ..., include_partitions: _Optional[bool] = ..., include_activity: _Optional[bool] = ...) -> None: ...
 
 class GetGroupResponse(_message.Message):
     __slots__ = ("group", "members", "lag_history")
@@ -289,7 +292,7 @@ class LagHistory(_message.Message):
     SAMPLES_FIELD_NUMBER: _ClassVar[int]
     interval: _duration_pb2.Duration
     samples: _containers.RepeatedCompositeFieldContainer[LagSample]
-    def __init__(self, interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., samples: _Optional[_Iterable[_Union[LagSample, _Mapping]]] = ...) -> None: ...
+    def __init__(self, interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., samples: _Optional[_Iterable[_Union[LagSample, _Mapping]]] = ...) -> None: ...
 
 class LagSample(_message.Message):
     __slots__ = ("lag_records",)
@@ -317,7 +320,7 @@ class ListGroupsRequest(_message.Message):
     page_token: str
     include_partitions: bool
     include_activity: bool
-    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_partitions: bool = ..., include_activity: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_partitions: _Optional[bool] = ..., include_activity: _Optional[bool] = ...) -> None: ...
 
 class ListGroupsResponse(_message.Message):
     __slots__ = ("groups", "next_page_token", "may_have_kafka_groups")
@@ -327,7 +330,7 @@ class ListGroupsResponse(_message.Message):
     groups: _containers.RepeatedCompositeFieldContainer[Group]
     next_page_token: str
     may_have_kafka_groups: bool
-    def __init__(self, groups: _Optional[_Iterable[_Union[Group, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., may_have_kafka_groups: bool = ...) -> None: ...
+    def __init__(self, groups: _Optional[_Iterable[_Union[Group, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., may_have_kafka_groups: _Optional[bool] = ...) -> None: ...
 
 class ListKafkaGroupsRequest(_message.Message):
     __slots__ = ("topic", "max_groups")
@@ -359,7 +362,7 @@ class KafkaGroup(_message.Message):
     incomplete: bool
     committed_partitions: int
     commit_time_unix_us: int
-    def __init__(self, name: _Optional[str] = ..., lag_records: _Optional[int] = ..., incomplete: bool = ..., committed_partitions: _Optional[int] = ..., commit_time_unix_us: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., lag_records: _Optional[int] = ..., incomplete: _Optional[bool] = ..., committed_partitions: _Optional[int] = ..., commit_time_unix_us: _Optional[int] = ...) -> None: ...
 
 class GetKafkaGroupRequest(_message.Message):
     __slots__ = ("topic", "group", "topic_id", "include_lag_history", "membership_only")
@@ -373,7 +376,7 @@ class GetKafkaGroupRequest(_message.Message):
     topic_id: int
     include_lag_history: bool
     membership_only: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., include_lag_history: bool = ..., membership_only: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., include_lag_history: _Optional[bool] = ..., membership_only: _Optional[bool] = ...) -> None: ...
 
 class GetKafkaGroupResponse(_message.Message):
     __slots__ = ("group", "partitions", "membership", "membership_error", "lag_history", "topic_id")
@@ -441,7 +444,7 @@ class KafkaMember(_message.Message):
     client_host: str
     partitions: _containers.RepeatedScalarFieldContainer[int]
     assignment_unknown: bool
-    def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., assignment_unknown: bool = ...) -> None: ...
+    def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., client_id: _Optional[str] = ..., client_host: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., assignment_unknown: _Optional[bool] = ...) -> None: ...
 
 class ResetKafkaOffsetsRequest(_message.Message):
     __slots__ = ("topic", "group", "topic_id", "offset", "last_records", "append_time_unix_us", "partitions", "validate_only")
@@ -461,7 +464,7 @@ class ResetKafkaOffsetsRequest(_message.Message):
     append_time_unix_us: int
     partitions: _containers.RepeatedCompositeFieldContainer[MovedPartition]
     validate_only: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ..., validate_only: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., topic_id: _Optional[int] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[MovedPartition, _Mapping]]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
 
 class ResetKafkaOffsetsResponse(_message.Message):
     __slots__ = ("partitions", "skipped_records")
@@ -499,7 +502,7 @@ class UpdateGroupRequest(_message.Message):
     update_mask: _field_mask_pb2.FieldMask
     topic_id: int
     include_partitions: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ..., topic_id: _Optional[int] = ..., include_partitions: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., settings: _Optional[_Union[GroupSettings, _Mapping]] = ..., update_mask: _Optional[_Union[_field_mask_pb2.FieldMask, _Mapping]] = ..., topic_id: _Optional[int] = ..., include_partitions: _Optional[bool] = ...) -> None: ...
 
 class UpdateGroupResponse(_message.Message):
     __slots__ = ("group",)
@@ -533,7 +536,7 @@ class Settlement(_message.Message):
     outcome: Outcome
     delay: _duration_pb2.Duration
     reason: str
-    def __init__(self, delivery_id: _Optional[int] = ..., offsets: _Optional[_Iterable[int]] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ...) -> None: ...
+    def __init__(self, delivery_id: _Optional[int] = ..., offsets: _Optional[_Iterable[int]] = ..., outcome: _Optional[_Union[Outcome, str]] = ..., delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id", "max_records", "max_bytes", "wait")
@@ -555,7 +558,7 @@ class ReceiveRequest(_message.Message):
     max_records: int
     max_bytes: int
     wait: _duration_pb2.Duration
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., member: _Optional[str] = ..., sequence: _Optional[int] = ..., settlements: _Optional[_Iterable[_Union[Settlement, _Mapping]]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class ReceivedRecord(_message.Message):
     __slots__ = ("record", "attempt")
@@ -597,7 +600,7 @@ class ReceiveResponse(_message.Message):
     decode_grace: _duration_pb2.Duration
     aside_blocks_key: bool
     canceled_offsets: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: bool = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: bool = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[ReceivedRecord, _Mapping]]] = ..., delivery_id: _Optional[int] = ..., lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., fencing_token: _Optional[int] = ..., fencing_scope: _Optional[str] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., all_settled: _Optional[bool] = ..., topic_id: _Optional[int] = ..., renewed_lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., max_attempts: _Optional[int] = ..., original_name: _Optional[str] = ..., decode_grace: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., aside_blocks_key: _Optional[bool] = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class SettleRequest(_message.Message):
     __slots__ = ("topic", "group", "member", "sequence", "settlements", "topic_id")
@@ -625,7 +628,7 @@ class SettleResponse(_message.Message):
     lost_offsets: _containers.RepeatedScalarFieldContainer[int]
     lost_count: int
     canceled_offsets: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, lease_ends_after: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
+    def __init__(self, lease_ends_after: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., lost_offsets: _Optional[_Iterable[int]] = ..., lost_count: _Optional[int] = ..., canceled_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class FindReadyPartitionsRequest(_message.Message):
     __slots__ = ("topic", "group", "partitions", "member", "topic_id", "wait")
@@ -641,7 +644,7 @@ class FindReadyPartitionsRequest(_message.Message):
     member: str
     topic_id: int
     wait: _duration_pb2.Duration
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., member: _Optional[str] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., partitions: _Optional[_Iterable[int]] = ..., member: _Optional[str] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class FindReadyPartitionsResponse(_message.Message):
     __slots__ = ("ready_partitions", "unavailable_partitions", "partition_count")
@@ -685,7 +688,7 @@ class MoveGroupRequest(_message.Message):
     include_partitions: bool
     skip_unfinished: bool
     validate_only: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., include_partitions: bool = ..., skip_unfinished: bool = ..., validate_only: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., include_partitions: _Optional[bool] = ..., skip_unfinished: _Optional[bool] = ..., validate_only: _Optional[bool] = ...) -> None: ...
 
 class MoveGroupResponse(_message.Message):
     __slots__ = ("offset", "in_flight_records", "partitions", "skipped_records")
@@ -729,7 +732,7 @@ class AsideRecord(_message.Message):
     due_time_unix_us: int
     blocks_key: bool
     identity: str
-    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., blocks_key: bool = ..., identity: _Optional[str] = ...) -> None: ...
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., blocks_key: _Optional[bool] = ..., identity: _Optional[str] = ...) -> None: ...
 
 class ListAsideRequest(_message.Message):
     __slots__ = ("topic", "group", "page_size", "page_token", "include_records", "include_partitions")
@@ -745,7 +748,7 @@ class ListAsideRequest(_message.Message):
     page_token: str
     include_records: bool
     include_partitions: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ..., include_partitions: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: _Optional[bool] = ..., include_partitions: _Optional[bool] = ...) -> None: ...
 
 class ListAsideResponse(_message.Message):
     __slots__ = ("records", "next_page_token")
@@ -767,7 +770,7 @@ class RetryAsideRequest(_message.Message):
     offsets: _containers.RepeatedScalarFieldContainer[int]
     topic_id: int
     include_retrying: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., include_retrying: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., include_retrying: _Optional[bool] = ...) -> None: ...
 
 class RetryAsideResponse(_message.Message):
     __slots__ = ("count",)
@@ -787,7 +790,7 @@ class SkipAsideRequest(_message.Message):
     offsets: _containers.RepeatedScalarFieldContainer[int]
     topic_id: int
     include_retrying: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., include_retrying: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offsets: _Optional[_Iterable[int]] = ..., topic_id: _Optional[int] = ..., include_retrying: _Optional[bool] = ...) -> None: ...
 
 class SkipAsideResponse(_message.Message):
     __slots__ = ("count",)
@@ -807,7 +810,7 @@ class ListRetryingRequest(_message.Message):
     page_size: int
     page_token: str
     include_records: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: _Optional[bool] = ...) -> None: ...
 
 class ListRetryingResponse(_message.Message):
     __slots__ = ("records", "next_page_token")
@@ -851,7 +854,7 @@ class Schedule(_message.Message):
     next_run_time_unix_us: int
     overdue: bool
     partition: int
-    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., start_time_unix_us: _Optional[int] = ..., last_run_time_unix_us: _Optional[int] = ..., last_offset: _Optional[int] = ..., next_run_time_unix_us: _Optional[int] = ..., overdue: bool = ..., partition: _Optional[int] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., start_time_unix_us: _Optional[int] = ..., last_run_time_unix_us: _Optional[int] = ..., last_offset: _Optional[int] = ..., next_run_time_unix_us: _Optional[int] = ..., overdue: _Optional[bool] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class ListSchedulesRequest(_message.Message):
     __slots__ = ("topic", "page_size", "page_token")
@@ -887,7 +890,7 @@ class RegisterScheduleRequest(_message.Message):
     start_time_unix_us: int
     next_times_unix_us: _containers.RepeatedScalarFieldContainer[int]
     check_unfinished: bool
-    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., start_time_unix_us: _Optional[int] = ..., next_times_unix_us: _Optional[_Iterable[int]] = ..., check_unfinished: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., name: _Optional[str] = ..., cron: _Optional[str] = ..., time_zone: _Optional[str] = ..., start_time_unix_us: _Optional[int] = ..., next_times_unix_us: _Optional[_Iterable[int]] = ..., check_unfinished: _Optional[bool] = ...) -> None: ...
 
 class RegisterScheduleResponse(_message.Message):
     __slots__ = ("schedule", "superseded", "changed", "last_appended_time_unix_us", "last_unfinished")
@@ -901,7 +904,7 @@ class RegisterScheduleResponse(_message.Message):
     changed: bool
     last_appended_time_unix_us: int
     last_unfinished: bool
-    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., superseded: bool = ..., changed: bool = ..., last_appended_time_unix_us: _Optional[int] = ..., last_unfinished: bool = ...) -> None: ...
+    def __init__(self, schedule: _Optional[_Union[Schedule, _Mapping]] = ..., superseded: _Optional[bool] = ..., changed: _Optional[bool] = ..., last_appended_time_unix_us: _Optional[int] = ..., last_unfinished: _Optional[bool] = ...) -> None: ...
 
 class DeleteScheduleRequest(_message.Message):
     __slots__ = ("topic", "name")
@@ -915,7 +918,7 @@ class DeleteScheduleResponse(_message.Message):
     __slots__ = ("deleted",)
     DELETED_FIELD_NUMBER: _ClassVar[int]
     deleted: bool
-    def __init__(self, deleted: bool = ...) -> None: ...
+    def __init__(self, deleted: _Optional[bool] = ...) -> None: ...
 
 class ListDelayedRequest(_message.Message):
     __slots__ = ("topic", "page_size", "page_token", "include_records")
@@ -927,7 +930,7 @@ class ListDelayedRequest(_message.Message):
     page_size: int
     page_token: str
     include_records: bool
-    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: _Optional[bool] = ...) -> None: ...
 
 class ListDelayedResponse(_message.Message):
     __slots__ = ("records", "next_page_token")
@@ -993,7 +996,7 @@ class Job(_message.Message):
     identity: str
     blocking_job: str
     cancel_requested: bool
-    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., ended: bool = ..., unknown_cause: _Optional[_Union[UnknownCause, str]] = ..., original_offset: _Optional[int] = ..., lease_end_time_unix_us: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_state: _Optional[_Union[JobState, str]] = ..., blocked_records: _Optional[int] = ..., identity: _Optional[str] = ..., blocking_job: _Optional[str] = ..., cancel_requested: bool = ...) -> None: ...
+    def __init__(self, offset: _Optional[int] = ..., attempts: _Optional[int] = ..., reason: _Optional[str] = ..., record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ..., partition: _Optional[int] = ..., fail_time_unix_us: _Optional[int] = ..., member: _Optional[str] = ..., due_time_unix_us: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., ended: _Optional[bool] = ..., unknown_cause: _Optional[_Union[UnknownCause, str]] = ..., original_offset: _Optional[int] = ..., lease_end_time_unix_us: _Optional[int] = ..., blocking_offset: _Optional[int] = ..., blocking_state: _Optional[_Union[JobState, str]] = ..., blocked_records: _Optional[int] = ..., identity: _Optional[str] = ..., blocking_job: _Optional[str] = ..., cancel_requested: _Optional[bool] = ...) -> None: ...
 
 class JobCounts(_message.Message):
     __slots__ = ("running", "retrying", "blocked_by_dead_letter", "blocked_by_retry", "queued", "blocked_keys", "estimated")
@@ -1011,7 +1014,7 @@ class JobCounts(_message.Message):
     queued: int
     blocked_keys: int
     estimated: bool
-    def __init__(self, running: _Optional[int] = ..., retrying: _Optional[int] = ..., blocked_by_dead_letter: _Optional[int] = ..., blocked_by_retry: _Optional[int] = ..., queued: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., estimated: bool = ...) -> None: ...
+    def __init__(self, running: _Optional[int] = ..., retrying: _Optional[int] = ..., blocked_by_dead_letter: _Optional[int] = ..., blocked_by_retry: _Optional[int] = ..., queued: _Optional[int] = ..., blocked_keys: _Optional[int] = ..., estimated: _Optional[bool] = ...) -> None: ...
 
 class GetJobRequest(_message.Message):
     __slots__ = ("topic", "group", "offset", "append_time_unix_us", "include_record", "topic_id", "wait")
@@ -1029,7 +1032,7 @@ class GetJobRequest(_message.Message):
     include_record: bool
     topic_id: int
     wait: _duration_pb2.Duration
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., include_record: bool = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., include_record: _Optional[bool] = ..., topic_id: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class GetJobResponse(_message.Message):
     __slots__ = ("job",)
@@ -1053,7 +1056,7 @@ class CancelJobRequest(_message.Message):
     topic_id: int
     all_groups: bool
     include_running: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: bool = ..., include_running: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: _Optional[bool] = ..., include_running: _Optional[bool] = ...) -> None: ...
 
 class CancelJobResponse(_message.Message):
     __slots__ = ("job",)
@@ -1081,7 +1084,7 @@ class RescheduleJobRequest(_message.Message):
     request_id: str
     delay: _duration_pb2.Duration
     not_before_unix_us: int
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: bool = ..., request_id: _Optional[str] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., not_before_unix_us: _Optional[int] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., topic_id: _Optional[int] = ..., all_groups: _Optional[bool] = ..., request_id: _Optional[str] = ..., delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., not_before_unix_us: _Optional[int] = ...) -> None: ...
 
 class RescheduleJobResponse(_message.Message):
     __slots__ = ("job",)
@@ -1101,7 +1104,7 @@ class ListRunningRequest(_message.Message):
     page_size: int
     page_token: str
     include_records: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: _Optional[bool] = ...) -> None: ...
 
 class ListRunningResponse(_message.Message):
     __slots__ = ("records", "next_page_token")
@@ -1123,7 +1126,7 @@ class ListBlockingRequest(_message.Message):
     page_size: int
     page_token: str
     include_records: bool
-    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: _Optional[bool] = ...) -> None: ...
 
 class ListBlockingResponse(_message.Message):
     __slots__ = ("records", "next_page_token")

@@ -1,9 +1,12 @@
+import datetime
+
 from google.protobuf import duration_pb2 as _duration_pb2
 from . import record_pb2 as _record_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -41,7 +44,7 @@ class RecordOptions(_message.Message):
     id: str
     delay: _duration_pb2.Duration
     not_before_unix_us: int
-    def __init__(self, index: _Optional[int] = ..., id: _Optional[str] = ..., delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., not_before_unix_us: _Optional[int] = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., id: _Optional[str] = ..., delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., not_before_unix_us: _Optional[int] = ...) -> None: ...
 
 class Producer(_message.Message):
     __slots__ = ("id", "epoch", "sequence")
@@ -73,7 +76,7 @@ class ProduceResponse(_message.Message):
     duplicate_records: _containers.RepeatedCompositeFieldContainer[DuplicateRecord]
     partition: int
     has_limited_group: bool
-    def __init__(self, first_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., durability: _Optional[_Union[_record_pb2.Durability, str]] = ..., duplicate: bool = ..., leader_hint: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., duplicate_records: _Optional[_Iterable[_Union[DuplicateRecord, _Mapping]]] = ..., partition: _Optional[int] = ..., has_limited_group: bool = ...) -> None: ...
+    def __init__(self, first_offset: _Optional[int] = ..., last_offset: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., durability: _Optional[_Union[_record_pb2.Durability, str]] = ..., duplicate: _Optional[bool] = ..., leader_hint: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., duplicate_records: _Optional[_Iterable[_Union[DuplicateRecord, _Mapping]]] = ..., partition: _Optional[int] = ..., has_limited_group: _Optional[bool] = ...) -> None: ...
 
 class DuplicateRecord(_message.Message):
     __slots__ = ("index", "offset")
@@ -143,7 +146,7 @@ class ConsumeRequest(_message.Message):
     clean_offset: int
     include_open_transactions: bool
     key_is_prefix: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ..., key_is_prefix: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition", "filtered_by_prefix")
@@ -163,7 +166,7 @@ class ConsumeResponse(_message.Message):
     clean_offset: int
     partition: int
     filtered_by_prefix: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: bool = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ...) -> None: ...
 
 class ConsumeStreamRequest(_message.Message):
     __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix")
@@ -193,7 +196,7 @@ class ConsumeStreamRequest(_message.Message):
     clean_offset: int
     include_open_transactions: bool
     key_is_prefix: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: bool = ..., key_is_prefix: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ...) -> None: ...
 
 class ConsumeStreamResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition", "filtered_by_prefix")
@@ -215,7 +218,7 @@ class ConsumeStreamResponse(_message.Message):
     clean_offset: int
     partition: int
     filtered_by_prefix: bool
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., filtered: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: bool = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ...) -> None: ...
 
 class GetLatestRequest(_message.Message):
     __slots__ = ("topic", "keys", "read_offset", "consistency", "topic_id", "max_bytes")
@@ -271,7 +274,7 @@ class ListKeysRequest(_message.Message):
     omit_values: bool
     key: bytes
     deletable: bool
-    def __init__(self, topic: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., omit_values: bool = ..., key: _Optional[bytes] = ..., deletable: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., omit_values: _Optional[bool] = ..., key: _Optional[bytes] = ..., deletable: _Optional[bool] = ...) -> None: ...
 
 class ListKeysResponse(_message.Message):
     __slots__ = ("records", "read_offset", "topic_id", "next_page_token", "keeps_history", "clean_offset", "partition")
@@ -289,4 +292,4 @@ class ListKeysResponse(_message.Message):
     keeps_history: bool
     clean_offset: int
     partition: int
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., read_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., next_page_token: _Optional[str] = ..., keeps_history: bool = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., read_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., next_page_token: _Optional[str] = ..., keeps_history: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...

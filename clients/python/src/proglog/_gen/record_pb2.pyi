@@ -2,7 +2,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -49,7 +50,7 @@ class Record(_message.Message):
     client_time_unix_us: int
     deletion: bool
     erases: bool
-    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., client_time_unix_us: _Optional[int] = ..., deletion: bool = ..., erases: bool = ...) -> None: ...
+    def __init__(self, key: _Optional[bytes] = ..., value: _Optional[bytes] = ..., headers: _Optional[_Iterable[_Union[Header, _Mapping]]] = ..., client_time_unix_us: _Optional[int] = ..., deletion: _Optional[bool] = ..., erases: _Optional[bool] = ...) -> None: ...
 
 class Header(_message.Message):
     __slots__ = ("name", "value", "is_null")
@@ -59,7 +60,7 @@ class Header(_message.Message):
     name: str
     value: bytes
     is_null: bool
-    def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ..., is_null: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ..., is_null: _Optional[bool] = ...) -> None: ...
 
 class ConsumedRecord(_message.Message):
     __slots__ = ("offset", "append_time_unix_us", "record")

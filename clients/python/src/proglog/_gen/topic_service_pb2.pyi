@@ -1,3 +1,5 @@
+import datetime
+
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import field_mask_pb2 as _field_mask_pb2
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
@@ -6,7 +8,8 @@ from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -59,7 +62,7 @@ class Topic(_message.Message):
     settings: TopicSettings
     effective_settings: TopicSettings
     kafka_configs: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[_timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., id: _Optional[int] = ..., create_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., effective_settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., kafka_configs: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class TopicSettings(_message.Message):
     __slots__ = ("max_record_bytes", "max_segment_bytes", "max_segment_records", "retention_age", "retention_bytes", "replication_factor", "conflict_window_records", "compaction", "compaction_min_lag", "compaction_max_lag", "deletion_retention", "deduplication_window", "stamp_writer", "max_delay", "partitions", "partitioning", "compression", "transactions", "key_index", "prefix_delimiter", "erase_deleted_keys")
@@ -105,7 +108,7 @@ class TopicSettings(_message.Message):
     key_index: KeyIndexMode
     prefix_delimiter: str
     erase_deleted_keys: bool
-    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: bool = ..., compaction_min_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., stamp_writer: bool = ..., max_delay: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: bool = ..., transactions: bool = ..., key_index: _Optional[_Union[KeyIndexMode, str]] = ..., prefix_delimiter: _Optional[str] = ..., erase_deleted_keys: bool = ...) -> None: ...
+    def __init__(self, max_record_bytes: _Optional[int] = ..., max_segment_bytes: _Optional[int] = ..., max_segment_records: _Optional[int] = ..., retention_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., retention_bytes: _Optional[int] = ..., replication_factor: _Optional[int] = ..., conflict_window_records: _Optional[int] = ..., compaction: _Optional[bool] = ..., compaction_min_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., compaction_max_lag: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., deletion_retention: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., deduplication_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., stamp_writer: _Optional[bool] = ..., max_delay: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., compression: _Optional[bool] = ..., transactions: _Optional[bool] = ..., key_index: _Optional[_Union[KeyIndexMode, str]] = ..., prefix_delimiter: _Optional[str] = ..., erase_deleted_keys: _Optional[bool] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("partition", "status", "error", "settings_differ")
@@ -117,7 +120,7 @@ class PartitionStatus(_message.Message):
     status: TopicStatus
     error: str
     settings_differ: bool
-    def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: bool = ...) -> None: ...
+    def __init__(self, partition: _Optional[int] = ..., status: _Optional[_Union[TopicStatus, _Mapping]] = ..., error: _Optional[str] = ..., settings_differ: _Optional[bool] = ...) -> None: ...
 
 class TopicStatus(_message.Message):
     __slots__ = ("first_offset", "next_offset", "disk_bytes", "last_append_time_unix_us", "leader", "compaction", "deduplication", "has_archived_name", "archive_verification", "open_transactions", "key_erasure")
@@ -143,7 +146,7 @@ class TopicStatus(_message.Message):
     archive_verification: ArchiveVerification
     open_transactions: TransactionSummary
     key_erasure: KeyErasureStatus
-    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: bool = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ...) -> None: ...
+    def __init__(self, first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., last_append_time_unix_us: _Optional[int] = ..., leader: _Optional[_Union[_record_pb2.LeaderHint, _Mapping]] = ..., compaction: _Optional[_Union[CompactionStatus, _Mapping]] = ..., deduplication: _Optional[_Union[DeduplicationStatus, _Mapping]] = ..., has_archived_name: _Optional[bool] = ..., archive_verification: _Optional[_Union[ArchiveVerification, _Mapping]] = ..., open_transactions: _Optional[_Union[TransactionSummary, _Mapping]] = ..., key_erasure: _Optional[_Union[KeyErasureStatus, _Mapping]] = ...) -> None: ...
 
 class KeyErasureStatus(_message.Message):
     __slots__ = ("erased_offset", "waiting_tombstones", "waiting_for", "due_time_unix_us", "rewriting_servers")
@@ -167,7 +170,7 @@ class TransactionSummary(_message.Message):
     count: int
     oldest_age: _duration_pb2.Duration
     held_back_records: int
-    def __init__(self, count: _Optional[int] = ..., oldest_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., held_back_records: _Optional[int] = ...) -> None: ...
+    def __init__(self, count: _Optional[int] = ..., oldest_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., held_back_records: _Optional[int] = ...) -> None: ...
 
 class ArchiveVerification(_message.Message):
     __slots__ = ("known", "verify_time_unix_us", "damaged_objects", "affects_latest", "damaged_ranges")
@@ -181,7 +184,7 @@ class ArchiveVerification(_message.Message):
     damaged_objects: int
     affects_latest: bool
     damaged_ranges: _containers.RepeatedCompositeFieldContainer[DamagedRange]
-    def __init__(self, known: bool = ..., verify_time_unix_us: _Optional[int] = ..., damaged_objects: _Optional[int] = ..., affects_latest: bool = ..., damaged_ranges: _Optional[_Iterable[_Union[DamagedRange, _Mapping]]] = ...) -> None: ...
+    def __init__(self, known: _Optional[bool] = ..., verify_time_unix_us: _Optional[int] = ..., damaged_objects: _Optional[int] = ..., affects_latest: _Optional[bool] = ..., damaged_ranges: _Optional[_Iterable[_Union[DamagedRange, _Mapping]]] = ...) -> None: ...
 
 class DamagedRange(_message.Message):
     __slots__ = ("first_offset", "end_offset")
@@ -201,7 +204,7 @@ class DeduplicationStatus(_message.Message):
     max_ids: int
     evicted_ids: int
     shortened_window: _duration_pb2.Duration
-    def __init__(self, ids: _Optional[int] = ..., max_ids: _Optional[int] = ..., evicted_ids: _Optional[int] = ..., shortened_window: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ...) -> None: ...
+    def __init__(self, ids: _Optional[int] = ..., max_ids: _Optional[int] = ..., evicted_ids: _Optional[int] = ..., shortened_window: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ...) -> None: ...
 
 class CompactionStatus(_message.Message):
     __slots__ = ("clean_offset", "pending_bytes", "removed_records", "freed_bytes", "deletion_marks")
@@ -241,7 +244,7 @@ class GetTopicRequest(_message.Message):
     topic: str
     consistency: _record_pb2.ReadConsistency
     include_partitions: bool
-    def __init__(self, topic: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., include_partitions: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., include_partitions: _Optional[bool] = ...) -> None: ...
 
 class GetTopicResponse(_message.Message):
     __slots__ = ("topic", "status", "partitions")
@@ -299,7 +302,7 @@ class AddPartitionsRequest(_message.Message):
     partitions: int
     partitioning: Partitioning
     validate_only: bool
-    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., validate_only: bool = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[int] = ..., partitioning: _Optional[_Union[Partitioning, str]] = ..., validate_only: _Optional[bool] = ...) -> None: ...
 
 class AddPartitionsResponse(_message.Message):
     __slots__ = ("previous_partitions",)
@@ -375,7 +378,7 @@ class FindOffsetResponse(_message.Message):
     topic_id: int
     clean_offset: int
     held_back: bool
-    def __init__(self, offset: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., clean_offset: _Optional[int] = ..., held_back: bool = ...) -> None: ...
+    def __init__(self, offset: _Optional[int] = ..., first_offset: _Optional[int] = ..., next_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., clean_offset: _Optional[int] = ..., held_back: _Optional[bool] = ...) -> None: ...
 
 class GetSchemaRequest(_message.Message):
     __slots__ = ("topic", "schema_id")

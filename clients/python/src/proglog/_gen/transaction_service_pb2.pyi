@@ -1,10 +1,13 @@
+import datetime
+
 from google.protobuf import duration_pb2 as _duration_pb2
 from . import log_service_pb2 as _log_service_pb2
 from . import record_pb2 as _record_pb2
 from google.protobuf.internal import containers as _containers
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
-from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+from collections.abc import Iterable as _Iterable, Mapping as _Mapping
+from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
@@ -20,7 +23,7 @@ class CommitRequest(_message.Message):
     appends: _containers.RepeatedCompositeFieldContainer[TransactionAppend]
     conditions: _containers.RepeatedCompositeFieldContainer[KeyCondition]
     settlement: TransactionSettlement
-    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ...) -> None: ...
 
 class TransactionAppend(_message.Message):
     __slots__ = ("topic", "records", "topic_id", "record_options")
@@ -74,7 +77,7 @@ class CommitResponse(_message.Message):
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
     ranges: _containers.RepeatedCompositeFieldContainer[CommittedRange]
     duplicate: bool
-    def __init__(self, ranges: _Optional[_Iterable[_Union[CommittedRange, _Mapping]]] = ..., duplicate: bool = ...) -> None: ...
+    def __init__(self, ranges: _Optional[_Iterable[_Union[CommittedRange, _Mapping]]] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class CommittedRange(_message.Message):
     __slots__ = ("topic", "partition", "first_offset", "last_offset")
@@ -108,7 +111,7 @@ class OpenTransaction(_message.Message):
     age: _duration_pb2.Duration
     first_offset: int
     held_back_records: int
-    def __init__(self, topic: _Optional[str] = ..., transaction: _Optional[str] = ..., native: bool = ..., owner: _Optional[str] = ..., transactional_id: _Optional[str] = ..., coordinator: _Optional[str] = ..., age: _Optional[_Union[_duration_pb2.Duration, _Mapping]] = ..., first_offset: _Optional[int] = ..., held_back_records: _Optional[int] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., transaction: _Optional[str] = ..., native: _Optional[bool] = ..., owner: _Optional[str] = ..., transactional_id: _Optional[str] = ..., coordinator: _Optional[str] = ..., age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., first_offset: _Optional[int] = ..., held_back_records: _Optional[int] = ...) -> None: ...
 
 class TransactionList(_message.Message):
     __slots__ = ("transactions", "omitted_transactions", "unknown_partition_count", "unknown_partitions")
