@@ -385,10 +385,7 @@ test("a deletion mark deletes its key, and is read as one", async () => {
   for await (const { isDeletion, value } of topic.read({ key: "a" })) {
     found.push([isDeletion, value.length]);
   }
-  assert.deepEqual(found, [
-    [false, 1],
-    [true, 0],
-  ]);
+  assert.deepEqual(found, [[true, 0]]);
   const wrong = [
     { isDeletion: true },
     { key: "", isDeletion: true },

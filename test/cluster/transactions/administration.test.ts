@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import { ERASE_AUTO } from "../../../src/base/setting-definitions.ts";
 import { nodeMetrics } from "../../../src/cluster/status/metrics.ts";
 import { GET_STATUS } from "../../../src/service/cluster.ts";
 import type { RequestContext } from "../../../src/service/context.ts";
@@ -85,7 +86,10 @@ test("a topic that forbids transactions lets only those continue that have recor
   for (const producer of [early, late]) await several.run(producer.commit());
 
   const { state } = await several.run(node.topics.backups.capture("default", id, {}));
-  assert.deepEqual(PartitionState.decode(state).settings, { transactions: 0 });
+  assert.deepEqual(PartitionState.decode(state).settings, {
+    transactions: 0,
+    eraseDeletedKeys: ERASE_AUTO,
+  });
 });
 
 test("a list covers all servers within its limit, and names the partitions that it cannot reach", async (t) => {

@@ -54,7 +54,7 @@ test("the journal and the segment are written from the buffer that received the 
   };
   const { clock, node } = await startNode({ fs });
   await node.topics.create("events", { compression: 1 });
-  await node.topics.topic("events").produce({ records });
+  await node.topics.topic("events").produce({ records, mayHaveTombstones: false });
   buffer.release();
   assert.deepEqual(await valuesOf(node), values);
   await clock.advance(1_000);

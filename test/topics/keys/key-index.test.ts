@@ -297,6 +297,8 @@ test("the pages of many keys share a few searches, which hold no reservation", a
   assert.deepEqual(await list(topic, "k", 100), offsets);
   assert.ok(lists.mock.callCount() < 8);
 
+  // Otherwise the reads would scan the log, since every key has this prefix.
+  t.mock.method(SortedRun.prototype, "bytesWithin", () => 0);
   const selects = t.mock.method(SortedRun.prototype, "select");
   const selector = { key: Buffer.from("k"), isPrefix: true };
   assert.deepEqual(await readBack(topic, selector, keys.length, 100), offsets);
