@@ -6,8 +6,6 @@ With the argument `sync`, each request has a thread, on which its coroutine neve
 `asyncio`, all requests share one event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -22,7 +20,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from typing import Any
 
@@ -47,7 +45,7 @@ from proglog._cron import Cron
 Json = dict[str, Any]
 
 IS_SYNC = sys.argv[1] == "sync"
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)
 SETTINGS = {
     "partitions": "partitions",

@@ -1,7 +1,5 @@
 """The requests of the driver that only test/system/clients/leaks.test.ts makes."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import inspect

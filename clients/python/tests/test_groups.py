@@ -4,7 +4,7 @@ import asyncio
 import concurrent.futures
 import threading
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
@@ -126,7 +126,7 @@ def test_dead_letters_and_seek(request: Any, kind: str) -> None:
     group.seek("start")
     work(group, 5, lambda record: record.dead_letter("invalid"))
     assert group.retry_dead_letters("all") == 5
-    future = datetime(2100, 1, 1, tzinfo=timezone.utc)
+    future = datetime(2100, 1, 1, tzinfo=UTC)
     assert (group.seek(future), group.seek(future, skip_unfinished=True)) == (0, 5)
     group.seek(-1, partition=last.partition)
     assert group.info().lag == 1

@@ -119,7 +119,7 @@ def test_a_canceled_shutdown_releases_the_record(url: str, topic: Topic, cancele
             worker = asyncio.create_task(log.topic(topic.name).group("g").run(handle))
             await begun.wait()
             worker.cancel()
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(worker if canceled == "run" else log.close(), 0.01)
             info = group.info()
             assert (info.lag, info.in_flight, info.dead_letters) == (1, 0, 0)

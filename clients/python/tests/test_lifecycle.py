@@ -20,7 +20,7 @@ from proglog._connections import HEALTH_CHECK, Connections
 URL = os.environ.get("PROGLOG_URL", "")
 
 
-def start(program: str, topic: Topic) -> "subprocess.Popen[str]":
+def start(program: str, topic: Topic) -> subprocess.Popen[str]:
     head = f"import sys; sys.path = {sys.path}; URL, TOPIC = {URL!r}, {topic.name!r}\n"
     # A program that hangs must not outlive the test.
     head += "import signal; signal.alarm(50)\n"
@@ -123,7 +123,7 @@ def test_a_canceled_wait_loses_no_record_and_closing_ends_a_tail(topic: Topic) -
     async def main() -> None:
         async with aio.connect(URL) as log:
             tail = log.topic(topic.name).read(follow=True)
-            with pytest.raises(asyncio.TimeoutError):
+            with pytest.raises(TimeoutError):
                 await asyncio.wait_for(anext(tail), 0.05)
             topic.append("kept")
             assert (await anext(tail)).text() == "kept"
@@ -170,7 +170,8 @@ logged.wait()
 
 
 def test_a_name_can_be_an_enum(log: Log, partitioned: Topic) -> None:
-    class Names(str, enum.Enum):
+    # Unlike a StrEnum, its members are not formatted as their values.
+    class Names(str, enum.Enum):  # noqa: UP042
         ORDERS = partitioned.name
 
     assert list(log.topic(Names.ORDERS).read()) == []

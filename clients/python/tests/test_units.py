@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 import sys
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from fractions import Fraction
 from pathlib import Path
 from time import monotonic
@@ -181,7 +181,7 @@ def untyped(value: object) -> Any:
         lambda _: NewRecord("v", headers={"proglog-other": "me"}),
         lambda _: NewRecord("v", delay=float("nan")),
         lambda _: NewRecord("v", id="\U0001f600" * 129),
-        lambda _: NewRecord("v", not_before=datetime.max.replace(tzinfo=timezone.utc)),
+        lambda _: NewRecord("v", not_before=datetime.max.replace(tzinfo=UTC)),
         lambda _: connect("http://127.0.0.1:0"),
         lambda _: connect("https://127.0.0.1:1", tls=TLS(ca_file="")),
         lambda _: connect(URL, token=untyped(get_token)),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from importlib import import_module
 from typing import Literal
@@ -36,7 +36,7 @@ class Refund:
 
 
 def test_a_dataclass_keeps_its_types() -> None:
-    codec, time = Codec(Item), datetime(2027, 1, 1, 0, 0, 0, 500_000, timezone.utc)
+    codec, time = Codec(Item), datetime(2027, 1, 1, 0, 0, 0, 500_000, UTC)
     item = Item(1, [Item(2)], Size.LARGE, {"€": Decimal("0.10")}, (UUID(int=7),), time)
     assert codec.decode(codec.encode(item)) == item
     assert codec.decode(b'{"id":1,"new":2,"time":"2027-01-01T00:00:00.5Z"}') == Item(1, time=time)

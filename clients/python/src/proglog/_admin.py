@@ -1,12 +1,10 @@
 """Creates, describes, changes and deletes topics and consumer groups."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime, timezone
-from typing import Any, Literal, TypeAlias, TypedDict, TypeVar, cast
+from datetime import UTC, datetime
+from typing import Any, Literal, TypedDict, cast
 
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
@@ -30,8 +28,7 @@ from ._gen import topic_service_pb2 as topics
 from ._partitions import call_partition
 from ._transport import Transport
 
-M = TypeVar("M", bound=Message)
-IfExists: TypeAlias = Literal["keep", "update", "fail"]
+type IfExists = Literal["keep", "update", "fail"]
 
 
 class TopicSettings(TypedDict, total=False):
@@ -165,7 +162,7 @@ def _choice_of(field: Any, number: int) -> Any:
     return next((text for text, n in _choices_of(field).items() if n == number), None)
 
 
-def encode_settings(kind: type[M], settings: Mapping[str, object]) -> M:
+def encode_settings[M: Message](kind: type[M], settings: Mapping[str, object]) -> M:
     fields = _fields_of(kind)
     encoded: dict[str, object] = {}
     for name, value in settings.items():
@@ -290,7 +287,7 @@ class TopicAdmin:
                 partitions.append(PartitionInfo(one.partition, None, None, None, one.error))
         topic = found.topic
         settings = cast(TopicSettings, _UNSET | decode_settings(topic.effective_settings))
-        created = topic.create_time.ToDatetime(timezone.utc)
+        created = topic.create_time.ToDatetime(UTC)
         return TopicInfo(topic.name, topic.id, created, settings, partitions)
 
     async def update(self, settings: Mapping[str, object]) -> None:
@@ -441,7 +438,7 @@ def _group_info(group: groups.Group) -> GroupInfo:
     status = group.status
     return GroupInfo(
         name=group.name,
-        create_time=group.create_time.ToDatetime(timezone.utc),
+        create_time=group.create_time.ToDatetime(UTC),
         settings=cast(GroupSettings, decode_settings(group.effective_settings)),
         lag=status.lag_records,
         in_flight=status.in_flight_records,

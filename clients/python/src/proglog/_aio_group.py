@@ -1,11 +1,9 @@
 """Consumer groups in the API for asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from typing import Any, Unpack
 
 from ._admin import GroupInfo, GroupSettings
 from ._arguments import Start, check_handler, to_count
@@ -14,15 +12,11 @@ from ._delivery import Delivery
 from ._handles import GroupHandle
 from ._job import AsyncJob
 from ._tasks import event_of
-from ._values import V
 from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
 from ._worker import BATCH_SIZE_MAX, Worker, WorkerOptions
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
-
-class Group(GroupHandle[V]):
+class Group[V = Any](GroupHandle[V]):
     """A handle to a consumer group. See `proglog.Group`."""
 
     async def run(

@@ -9,8 +9,6 @@ The records of a key stay in order because they take one queue. After a replacem
 the inbox until every old queue has returned its records.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import random

@@ -1,20 +1,18 @@
 """Checks and conversions of arguments. They raise TypeError or ValueError before any request."""
 
-from __future__ import annotations
-
 import inspect
 import numbers
 import re
 from collections.abc import Iterable
-from datetime import datetime, timedelta, timezone
-from typing import Any, TypeAlias
+from datetime import UTC, datetime, timedelta
+from typing import Any
 from uuid import UUID
 
-Data: TypeAlias = bytes | bytearray | memoryview | str | UUID
-Duration: TypeAlias = float | timedelta
-Start: TypeAlias = str | int | datetime
+type Data = bytes | bytearray | memoryview | str | UUID
+type Duration = float | timedelta
+type Start = str | int | datetime
 
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 COUNT_MAX = 2**53 - 1
 _SECONDS_MAX = 100_000 * 86_400
 _KEY_BYTES_MAX = 1_024
@@ -140,7 +138,7 @@ def check_function(value: object, what: str, argument_count: int) -> None:
         raise TypeError(f"{what} must be callable, not {type(value).__name__}")
     try:
         signature = inspect.signature(value, follow_wrapped=False)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         # Some built-in functions have no signature.
         return
     try:

@@ -1,14 +1,12 @@
 """One call of a handler: its records, its thread or task, and the outcome of each record."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
 import inspect
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from ._delivery import Delivery, PermanentError, UnknownJobError
 from ._failures import REASON_BYTES_MAX, failure_reason, shorten
@@ -18,7 +16,7 @@ from ._staging import Staging
 from ._tasks import Threads, for_asyncio, wrap
 from ._values import NotJSONError
 
-Handler: TypeAlias = Callable[[list[Delivery]], object]
+type Handler = Callable[[list[Delivery]], object]
 
 
 class Interrupted(Exception):
@@ -36,7 +34,7 @@ class Outcome(NamedTuple):
     """The failure concerns several jobs, and any of them may be its cause."""
 
 
-Outcomes: TypeAlias = list[tuple[Delivery, Outcome, bool]]
+type Outcomes = list[tuple[Delivery, Outcome, bool]]
 """Each record, its outcome, and whether it must wait for an earlier record."""
 
 DONE = Outcome(pb.OUTCOME_DONE)

@@ -4,8 +4,6 @@ Because no code of the program runs there, a handler that blocks delays no lease
 methods of Client are for the program's threads, and return futures that either API can wait for.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os
@@ -14,7 +12,7 @@ import weakref
 from collections.abc import Coroutine
 from concurrent.futures import Future
 from contextvars import Context, ContextVar, copy_context
-from typing import Any, TypeVar
+from typing import Any
 
 from ._appender import Appender
 from ._errors import closed
@@ -24,8 +22,6 @@ from ._records import Record
 from ._tasks import Stopped, Tasks, Threads, post, until
 from ._transport import Options, Transport
 from ._worker import Worker
-
-T = TypeVar("T")
 
 _HANDLING: ContextVar[Client | None] = ContextVar("proglog_handling", default=None)
 """The client whose handler is running."""
@@ -81,7 +77,7 @@ class Client:
         if threading.current_thread() is self._thread:
             raise RuntimeError("A client cannot be used on its own event loop")
 
-    def call(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def call[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Run `work` on the loop. Closing waits for it, and canceling the future cancels it."""
         try:
             self.check_caller()
@@ -93,7 +89,7 @@ class Client:
             work.close()
             raise
 
-    def call_async(self, work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+    def call_async[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         return asyncio.wrap_future(self.call(work))
 
     def next_page(self, read: Source) -> Future[list[Record]]:
@@ -165,7 +161,7 @@ class Client:
         self._loop.run_forever()
         self._loop.close()
 
-    async def _track(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _track[T](self, work: Coroutine[Any, Any, T]) -> T:
         return await self._calls.start(work)
 
     async def _flush(self) -> None:

@@ -4,8 +4,6 @@ A server that has lost its data may have created a second cluster at its old add
 docs/reference/client-protocol.md describes the rule.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Commits the transactions of a worker's handlers."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

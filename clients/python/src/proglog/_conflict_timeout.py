@@ -1,7 +1,5 @@
 """Ends the retries of one `transact` or `transaction` that an open transaction blocks."""
 
-from __future__ import annotations
-
 from time import monotonic
 
 from ._errors import LogError

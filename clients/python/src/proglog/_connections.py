@@ -4,8 +4,6 @@ Calls use grpcio's synchronous API, mostly futures. `grpc.aio` shares one poller
 loops of a process, so it would disturb a program that uses it on a loop of its own.
 """
 
-from __future__ import annotations
-
 import asyncio
 import codecs
 import ipaddress

@@ -4,11 +4,9 @@ cronsim finds the local times that match. They are converted to instants here, b
 proglog's libraries must agree on them when the clocks change.
 """
 
-from __future__ import annotations
-
 import re
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 _DAY = 86_400
@@ -58,8 +56,8 @@ class Cron:
         if len(fields) != 5:
             raise ValueError(f'cron must have five fields, as in "0 3 * * *", not {expression!r}')
         try:
-            self._zone = timezone.utc if time_zone == "UTC" else ZoneInfo(time_zone)
-        except (KeyError, ValueError, OSError):
+            self._zone = UTC if time_zone == "UTC" else ZoneInfo(time_zone)
+        except KeyError, ValueError, OSError:
             message = f'time_zone must be a name such as "Europe/Berlin", not {time_zone!r}'
             raise ValueError(message) from None
         for at, limits in enumerate(_FIELDS):

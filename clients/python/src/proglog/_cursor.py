@@ -3,17 +3,15 @@
 c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLEAN_OFFSET]]
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from ._arguments import COUNT_MAX
 
 # The offset and the clean offset, or None for a partition that has not been read yet.
-Position: TypeAlias = tuple[int, int] | None
+type Position = tuple[int, int] | None
 
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
 _PAIR = r"[0-9a-z]{1,11}(?:_[0-9a-z]{1,11})?"

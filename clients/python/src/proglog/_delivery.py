@@ -1,16 +1,14 @@
 """A record in the hands of a handler."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
+from typing import Any
 
 from ._arguments import Duration, to_seconds
 from ._gen.record_pb2 import ConsumedRecord
 from ._records import Record
 from ._staging import Staging
 from ._transaction import Transaction
-from ._values import V
 
 _RETRY_AFTER_SECONDS_MAX = 7 * 86_400
 
@@ -45,7 +43,7 @@ class JobCanceledError(Exception):
         return f"Job {', '.join(self.jobs)} was canceled"
 
 
-class Delivery(Record[V]):
+class Delivery[V = Any](Record[V]):
     """A record that a consumer group has delivered. For a test, use `proglog.testing.delivery`.
 
     Attributes:

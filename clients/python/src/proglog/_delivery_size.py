@@ -1,7 +1,5 @@
 """Adapts the number of records that a worker asks for."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 # A worker asks for more records at once until they take about the first time. It

@@ -9,8 +9,6 @@ while the batch has that job. The unsettled records are released after the handl
 the server cancels that job, and delivers the others again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable

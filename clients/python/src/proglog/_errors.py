@@ -1,7 +1,5 @@
 """The error of a failed request, and how it is read from a gRPC status."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """Turns the failures of a worker into settlements and log entries."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import math

@@ -1,7 +1,5 @@
 """Describes an exception for people who look at retries and dead letters."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import traceback

@@ -1,7 +1,5 @@
 """Runs a client in a program that gevent has patched, where its thread is a greenlet."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import os

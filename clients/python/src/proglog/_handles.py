@@ -4,14 +4,12 @@ They hold no thread and no connection. Each process starts its own Client when i
 and closes it when the last of these objects is dropped.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import weakref
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any, Generic
+from typing import Any
 
 from ._admin import GroupAdmin, TopicAdmin
 from ._appender import Appender
@@ -21,7 +19,7 @@ from ._middleware import Middleware
 from ._pending import Append
 from ._records import AnyRecord, Headers, NewRecord, Record, build_record, check_iterable
 from ._transport import Options
-from ._values import Codec, V
+from ._values import Codec
 from ._waiting import Waiting
 
 # A lock for each process, because an inherited one may be held by a thread that no longer exists.
@@ -60,7 +58,7 @@ class Handle:
         return self._root.client()
 
 
-class TopicHandle(Handle, Generic[V]):
+class TopicHandle[V = Any](Handle):
     _is_async = False
 
     def __init__(self, root: Root, name: str, value_type: object) -> None:
@@ -110,7 +108,7 @@ class TopicHandle(Handle, Generic[V]):
         return [] if values is None else [self.record(value) for value in values]
 
 
-class GroupHandle(Handle, Generic[V]):
+class GroupHandle[V = Any](Handle):
     def __init__(self, topic: TopicHandle[V], name: str) -> None:
         super().__init__(topic._root)
         self.name = to_name(name, "group", 64)

@@ -4,19 +4,14 @@ A frozen or cut-off server resets no connection, so without it a call would wait
 timeout. docs/reference/client-protocol.md describes the rule.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 from time import monotonic
-from typing import TypeVar
 
 from ._errors import LogError, is_unavailable
 from ._tasks import Stopped, Tasks, until
-
-T = TypeVar("T")
 
 # How long a call waits before its address is checked. Long polls are usually quiet.
 _QUIET_SECONDS = 1.0
@@ -66,7 +61,7 @@ class Health:
         self._leader_lost_at = -math.inf
         self._tasks = Tasks()
 
-    async def watch(
+    async def watch[T](
         self, url: str, call: Callable[[], Awaitable[T]], *, is_repeatable: bool, is_idle: bool
     ) -> T:
         """Make a call, unless its address fails a check before or, if it is repeatable, during it.

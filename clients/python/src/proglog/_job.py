@@ -1,14 +1,12 @@
 """Inspects and changes one job of a consumer group, in both APIs."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import uuid
 from collections.abc import Coroutine
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal, TypeAlias, TypeVar, cast
+from typing import Any, Literal, cast
 
 from ._arguments import (
     Duration,
@@ -26,13 +24,11 @@ from ._partitions import call_partition
 from ._tasks import Stopped, until_true, wait_for_end
 from ._waiting import Place, time_in
 
-T = TypeVar("T")
-
 # It is below the time in which a server must answer an ordinary call.
 _POLL_SECONDS = 5
 _OUTAGE_PAUSE_SECONDS = 0.5
 
-JobState: TypeAlias = Literal[
+JobState = Literal[
     "delayed",
     "queued",
     "blocked",
@@ -166,7 +162,7 @@ class _JobCalls(Handle):
     async def _poll_for(self, seconds: float | None) -> JobStatus:
         try:
             return await asyncio.wait_for(self._poll(), seconds)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise TimeoutError(f"the job has not ended within {seconds:g} s") from None
 
     async def _poll(self) -> JobStatus:
@@ -217,7 +213,7 @@ class Job(_JobCalls):
         """
         return self._until_done(self._wait(timeout))
 
-    def _until_done(self, work: Coroutine[Any, Any, T]) -> T:
+    def _until_done[T](self, work: Coroutine[Any, Any, T]) -> T:
         waiting = self._client.call(work)
         try:
             wait_for_end(waiting)

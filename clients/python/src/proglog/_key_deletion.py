@@ -1,7 +1,5 @@
 """Deletes keys in every partition that has them (ADR 105)."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 from time import monotonic

@@ -1,7 +1,5 @@
 """Lists the latest record of each key, in all partitions and most recent first."""
 
-from __future__ import annotations
-
 from ._arguments import Data, to_flag
 from ._cursor import Cursor, format_cursor
 from ._errors import LogError, in_partition

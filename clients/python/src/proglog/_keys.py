@@ -1,7 +1,5 @@
 """Reads the latest records of keys, and appends on the condition that they have not changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from time import monotonic

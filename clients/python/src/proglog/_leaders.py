@@ -5,20 +5,15 @@ with health checks that carry no token. Until it is found, and again after any d
 the usual route.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
-from typing import TypeVar
 
 from ._connections import HEALTH_CHECK, SERVING, Connections, to_origin
 from ._errors import LogError
 from ._tasks import Backoff, Tasks
-
-V = TypeVar("V")
 
 SERVER_ID_HEADER = "proglog-server-id"
 
@@ -122,7 +117,7 @@ class Leaders:
         return True
 
 
-def _put(cache: dict[str, V], key: str, value: V, size_max: int) -> None:
+def _put[V](cache: dict[str, V], key: str, value: V, size_max: int) -> None:
     cache[key] = value
     if len(cache) > size_max:
         del cache[next(iter(cache))]

@@ -1,7 +1,5 @@
 """The size of the pages and batches that a client transfers one after another."""
 
-from __future__ import annotations
-
 import math
 from time import monotonic
 

@@ -4,17 +4,15 @@ A program's logging handler may block, or append to a topic. On the client's eve
 delay lease renewals, or wait for the loop itself.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
-from typing import Any, TypeAlias
+from typing import Any
 
-Logger: TypeAlias = "logging.Logger | logging.LoggerAdapter[Any]"
+type Logger = "logging.Logger | logging.LoggerAdapter[Any]"
 
 
 class Reporter:

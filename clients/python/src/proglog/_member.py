@@ -1,7 +1,5 @@
 """One member of a consumer group in one partition: its calls, and the leases of its records."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy
@@ -15,7 +13,6 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
-from typing import TypeVar
 
 from google.protobuf.message import Message
 
@@ -25,8 +22,6 @@ from ._gen import group_service_pb2 as pb
 from ._gen.transaction_service_pb2 import TransactionSettlement
 from ._records import Record, identity_of
 from ._transport import Outage, Transport
-
-M = TypeVar("M", bound=Message)
 
 _RECEIVE = "GroupService/Receive"
 _SETTLE = "GroupService/Settle"
@@ -80,7 +75,7 @@ def new_worker_id() -> str:
     return f"{host or 'unknown'}.{os.getpid()}.{secrets.token_hex(8)}"
 
 
-async def persist(
+async def persist[M: Message](
     transport: Transport,
     method: str,
     request: pb.ReceiveRequest | pb.SettleRequest | pb.FindReadyPartitionsRequest,

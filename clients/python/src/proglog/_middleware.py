@@ -5,14 +5,14 @@ from __future__ import annotations
 import contextlib
 import inspect
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from ._records import NewRecord
 
 if TYPE_CHECKING:
     from ._delivery import Delivery
 
-Scope: TypeAlias = (
+type Scope = (
     contextlib.AbstractContextManager[object] | contextlib.AbstractAsyncContextManager[object]
 )
 

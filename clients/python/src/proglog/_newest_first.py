@@ -1,7 +1,5 @@
 """Merges partitions from their newest records to their oldest, for lists and pages."""
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Sequence

@@ -1,9 +1,7 @@
 """Reads the records before a position, newest first."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import Any, Generic
+from typing import Any
 
 from ._arguments import to_count
 from ._cursor import Cursor, Position, format_cursor, parse_cursor
@@ -17,14 +15,13 @@ from ._records import Record
 from ._selection import CONSUME, Consume, Selection, too_old
 from ._tasks import gather
 from ._transport import Transport
-from ._values import V
 
 _LIMIT_MAX = 1_000
 _END = {"last_records": 0, "consistency": READ_CONSISTENCY_LINEARIZABLE}
 
 
 @dataclass(frozen=True)
-class Page(Generic[V]):
+class Page[V = Any]:
     """The result of `read_page`."""
 
     records: list[Record[V]]

@@ -1,15 +1,10 @@
 """How partitions are named, and which one a record belongs to (ADR 57)."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from ._errors import LogError
-
-T = TypeVar("T")
 
 _STREAM_STATE_PREFIX = b"$stream/"
 _KAFKA_SEED = 0x9747B28C
@@ -88,7 +83,7 @@ def partition_name(topic: str, partition: int) -> str:
     return f"{topic}~{partition}"
 
 
-async def call_partition(
+async def call_partition[T](
     topic: str, partition: int | None, call: Callable[[str], Awaitable[T]]
 ) -> T:
     """Call with the name of a partition, or else with that of the topic."""

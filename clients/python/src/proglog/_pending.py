@@ -1,7 +1,5 @@
 """The appends that wait for their outcome. Any thread may use these classes."""
 
-from __future__ import annotations
-
 import os
 import threading
 from concurrent.futures import Future

@@ -7,8 +7,6 @@ The server appends a batch only once, as long as it has the same epoch and seque
    arrive. The epoch ends instead, and opening the next one fences that attempt.
 """
 
-from __future__ import annotations
-
 import asyncio
 import uuid
 from collections.abc import Callable

@@ -1,12 +1,10 @@
 """Creates a job queue: a topic, and a consumer group whose retries outlast an outage."""
 
-from __future__ import annotations
-
 import asyncio
 import bisect
 import itertools
 from collections.abc import Callable, Mapping
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from ._admin import GroupAdmin, GroupInfo, TopicAdmin
 from ._arguments import PARTITIONS_MAX, Duration, to_count, to_seconds
@@ -28,7 +26,7 @@ _FLAGS = {
     "rate_period": "rate-period",
 }
 
-AfterDeadLetter: TypeAlias = Literal["continue", "block"]
+type AfterDeadLetter = Literal["continue", "block"]
 
 
 def _retry_times(first_delay: float, attempts: int) -> list[float]:

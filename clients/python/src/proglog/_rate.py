@@ -4,8 +4,6 @@ There is a permit for each record of a period. A member reserves permits before 
 so it holds no record that would have to wait. A permit returns one period after its record began.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from ._arguments import Duration, to_count, to_positive_seconds

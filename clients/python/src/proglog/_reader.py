@@ -5,8 +5,6 @@ partition that has caught up, fails or is slow. Each partition has at most one p
 and calls start only while the program waits for records, so an abandoned read does no work.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import math
@@ -158,7 +156,7 @@ class Read(Source):
                 try:
                     patience = _PATIENCE_SECONDS if self._awaited else None
                     await asyncio.wait_for(self._changed.wait(), patience)
-                except asyncio.TimeoutError:
+                except TimeoutError:
                     self._awaited.clear()
         except Exception:
             self._fetches.cancel()

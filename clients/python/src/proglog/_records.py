@@ -1,11 +1,9 @@
 """Records as programs write and read them, and the results of appends."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 from google.protobuf.unknown_fields import UnknownFieldSet
 
@@ -20,9 +18,9 @@ from ._arguments import (
 )
 from ._gen.log_service_pb2 import ProduceRequest, ProduceResponse
 from ._gen.record_pb2 import ConsumedRecord
-from ._values import Codec, V
+from ._values import Codec
 
-Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
+type Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
 
 _RESERVED_PREFIX = "proglog-"
 # The number and wire type of the undeclared field in which the copy of a delayed record has the
@@ -188,7 +186,7 @@ def _encode_options(id: object, delay: object, not_before: object) -> dict[str, 
     return options
 
 
-class Record(Generic[V]):
+class Record[V = Any]:
     """A record that was read. Appending it again copies it, except for its ID."""
 
     __slots__ = ("_codec", "_cursor_at", "_data", "_index", "_message", "partition")
@@ -316,10 +314,7 @@ class Record(Generic[V]):
         return f"{type(self).__name__}({place}, key={self.key!r}, value={self.value!r})"
 
 
-R = TypeVar("R", bound=Record | None)
-
-
-def typed(records: list[R], codec: Codec | None) -> list[R]:
+def typed[R: Record | None](records: list[R], codec: Codec | None) -> list[R]:
     """Give records the value type of their topic."""
     if codec is not None:
         for record in records:
@@ -328,7 +323,7 @@ def typed(records: list[R], codec: Codec | None) -> list[R]:
     return records
 
 
-AnyRecord: TypeAlias = Data | NewRecord | Record
+type AnyRecord = Data | NewRecord | Record
 
 
 class Appended(NamedTuple):

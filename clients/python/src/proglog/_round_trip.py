@@ -1,12 +1,9 @@
 """Compares a typed value with what a reader would get."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import functools
 import json
-import types
 import typing
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
@@ -63,7 +60,7 @@ class RoundTrip:
         kinds = [self._value_type]
         for kind in kinds:
             kinds.extend(one for one in _parts_of(kind) if one not in kinds)
-        unions = (one for one in kinds if typing.get_origin(one) in (typing.Union, types.UnionType))
+        unions = (one for one in kinds if typing.get_origin(one) is typing.Union)
         return [[_origin_of(member) for member in typing.get_args(one)] for one in unions]
 
 

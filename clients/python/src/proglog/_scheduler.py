@@ -5,8 +5,6 @@ the condition that this key is unchanged. The caller alternates between `next` a
 its middleware runs in its own context. ADR 70 explains the stored definition.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -14,7 +12,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextvars import copy_context
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from time import time
 from typing import Any
 
@@ -157,7 +155,7 @@ class Scheduler:
             self._outage = None
             if self._next_times()[0] == reported[0]:
                 await asyncio.sleep(self._plan())
-        at = datetime.fromtimestamp(self._due, timezone.utc)
+        at = datetime.fromtimestamp(self._due, UTC)
         return NewRecord(
             self._job.value,
             key=self._key,
@@ -190,7 +188,7 @@ class Scheduler:
     def _note_latest(self, record: Record) -> None:
         try:
             at = datetime.strptime(record.headers[_HEADER].decode(), "%Y-%m-%dT%H:%M:%S%z")
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             at = record.time
             self._manual = int(at.timestamp())
         self._last = max(self._last, int(at.timestamp()))

@@ -1,7 +1,5 @@
 """Lists and deletes the stored schedules of a topic."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

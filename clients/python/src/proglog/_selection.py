@@ -1,9 +1,7 @@
 """Which records of a topic a read covers, and whether a response or a cursor fits that."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from ._arguments import Data, to_key, to_partition
 from ._cursor import Cursor
@@ -13,7 +11,7 @@ from ._partitions import Layout, has_grown
 
 CONSUME = "LogService/Consume"
 
-Consume: TypeAlias = Callable[[ConsumeRequest], Awaitable[ConsumeResponse]]
+type Consume = Callable[[ConsumeRequest], Awaitable[ConsumeResponse]]
 
 
 def too_old(what: str) -> LogError:

@@ -1,7 +1,5 @@
 """The outputs and conditions of a transaction, and its calls, which run on the client's loop."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Sequence

@@ -1,13 +1,11 @@
 """The synchronous API. Its objects can be shared between threads."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic, sleep
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import Any, Literal, TypeForm, Unpack
 
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._arguments import (
@@ -51,13 +49,8 @@ from ._sync_group import Group
 from ._tasks import Threads, wait_for_end
 from ._transaction import Transaction, check_finished
 from ._transport import Options
-from ._values import BYTES, B, V
+from ._values import BYTES
 from ._waiting import DelayedRecord, Place
-
-if TYPE_CHECKING:
-    from typing_extensions import TypeForm, Unpack
-
-T = TypeVar("T")
 
 
 def connect(
@@ -103,7 +96,7 @@ def connect(
 class Log(Handle):
     """A client, as `connect` returns it. Close it, or use it in a `with` statement."""
 
-    def topic(self, name: str, *, value_type: TypeForm[B] = BYTES) -> Topic[B]:
+    def topic[B = bytes](self, name: str, *, value_type: TypeForm[B] = BYTES) -> Topic[B]:
         """Return a handle to a topic, without sending a request.
 
         Args:
@@ -112,7 +105,7 @@ class Log(Handle):
         """
         return Topic(self._root, name, value_type)
 
-    def create_queue(
+    def create_queue[B = bytes](
         self,
         topic: str,
         group: str,
@@ -154,7 +147,7 @@ class Log(Handle):
         self._client.call(work).result()
         return queue
 
-    def create_topic(
+    def create_topic[B = bytes](
         self,
         name: str,
         *,
@@ -170,7 +163,7 @@ class Log(Handle):
     def list_topics(self, prefix: str = "") -> list[str]:
         return self._client.call(list_topics(self._client.transport, prefix)).result()
 
-    def transaction(self, work: Callable[[Transaction], T]) -> T:
+    def transaction[T](self, work: Callable[[Transaction], T]) -> T:
         """Call `work`, commit what it has staged, and return its result.
 
         If a key that it has read has changed, `work` is called again, so it should have no side
@@ -230,7 +223,7 @@ class PendingAppend:
         return self._append.result()
 
 
-class Reader(Generic[V]):
+class Reader[V = Any]:
     """An iterator over records. Any thread may close it, which ends the iteration."""
 
     def __init__(
@@ -281,7 +274,7 @@ class Reader(Generic[V]):
         self.close()
 
 
-class KeyList(Reader[V]):
+class KeyList[V = Any](Reader[V]):
     """An iterator over the latest record of each key, as `list_keys` returns it."""
 
     def __init__(self, topic: Topic[V], listing: Listing, cursor: str) -> None:
@@ -292,7 +285,7 @@ class KeyList(Reader[V]):
         """The position of the list. A read from it returns exactly the later changes."""
 
 
-class Topic(TopicHandle[V]):
+class Topic[V = Any](TopicHandle[V]):
     """A handle to a topic. Failed requests raise LogError."""
 
     def append(

@@ -1,9 +1,7 @@
 """Consumer groups in the synchronous API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import Any, Unpack
 
 from ._admin import GroupInfo, GroupSettings
 from ._arguments import Start, check_handler, check_synchronous, to_count
@@ -12,15 +10,11 @@ from ._delivery import Delivery
 from ._handles import GroupHandle
 from ._job import Job
 from ._tasks import wait_for_end
-from ._values import V
 from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
 from ._worker import BATCH_SIZE_MAX, Worker, WorkerOptions
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
-
-class Group(GroupHandle[V]):
+class Group[V = Any](GroupHandle[V]):
     """A handle to a consumer group: workers that share the records of a topic."""
 
     def run(

@@ -1,7 +1,5 @@
 """Helpers for the client's event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -9,9 +7,7 @@ import queue
 import random
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class Backoff:
@@ -39,7 +35,7 @@ class Tasks:
     def __init__(self) -> None:
         self.running: set[asyncio.Task[Any]] = set()
 
-    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(work)
         self.running.add(task)
         task.add_done_callback(self.running.discard)
@@ -79,7 +75,7 @@ class Stopped(Exception):
     """The work was interrupted by `until`."""
 
 
-async def until(stop: asyncio.Future[Any], work: Awaitable[T]) -> T:
+async def until[T](stop: asyncio.Future[Any], work: Awaitable[T]) -> T:
     """Await `work`, but cancel it and raise Stopped once `stop` is done."""
     task = asyncio.ensure_future(work)
     try:
@@ -97,7 +93,7 @@ async def poll(condition: Callable[[], bool]) -> None:
         await asyncio.sleep(0.1)
 
 
-async def until_true(condition: Callable[[], bool], work: Awaitable[T]) -> T:
+async def until_true[T](condition: Callable[[], bool], work: Awaitable[T]) -> T:
     """Await `work`, but cancel it and raise Stopped once `condition` holds."""
     stopped = asyncio.create_task(poll(condition))
     try:
@@ -106,7 +102,7 @@ async def until_true(condition: Callable[[], bool], work: Awaitable[T]) -> T:
         stopped.cancel()
 
 
-async def gather(works: Iterable[Awaitable[T]]) -> list[T]:
+async def gather[T](works: Iterable[Awaitable[T]]) -> list[T]:
     """Like asyncio.gather, but the first failure cancels the rest."""
     tasks = [asyncio.ensure_future(work) for work in works]
     try:
@@ -125,7 +121,7 @@ def for_asyncio(error: Exception) -> Exception:
     return wrapper
 
 
-def wrap(source: concurrent.futures.Future[T]) -> asyncio.Future[T]:
+def wrap[T](source: concurrent.futures.Future[T]) -> asyncio.Future[T]:
     """Unlike asyncio.wrap_future, this keeps the cause and the traceback of a TimeoutError."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()
@@ -148,14 +144,14 @@ def post(loop: asyncio.AbstractEventLoop, function: Callable[[], object]) -> Non
         loop.call_soon_threadsafe(function)
 
 
-def event_of(future: concurrent.futures.Future[T]) -> asyncio.Event:
+def event_of[T](future: concurrent.futures.Future[T]) -> asyncio.Event:
     """Return an event for the end of the future. Canceling a wait for it cancels nothing else."""
     loop, event = asyncio.get_running_loop(), asyncio.Event()
     future.add_done_callback(lambda _: post(loop, event.set))
     return event
 
 
-def wait_for_end(future: concurrent.futures.Future[T]) -> None:
+def wait_for_end[T](future: concurrent.futures.Future[T]) -> None:
     # On Windows, Ctrl-C does not interrupt a wait without a timeout.
     while not future.done():
         concurrent.futures.wait([future], 1)
@@ -173,7 +169,7 @@ class Threads:
         self._jobs: queue.SimpleQueue[Callable[[], None] | None] = queue.SimpleQueue()
         self._idle = threading.Semaphore(0)
 
-    def run(self, function: Callable[[], T]) -> asyncio.Future[T]:
+    def run[T](self, function: Callable[[], T]) -> asyncio.Future[T]:
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
         future.set_running_or_notify_cancel()
 

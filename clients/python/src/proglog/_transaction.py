@@ -11,7 +11,6 @@ from ._arguments import Data, Duration, to_keys, to_partition
 from ._middleware import appending, appending_async
 from ._records import AnyRecord, Headers, Record, typed
 from ._staging import Output, StagedRecord, Staging
-from ._values import V
 
 if TYPE_CHECKING:
     from . import aio
@@ -38,7 +37,7 @@ class Transaction:
         self._staging = staging
 
     @overload
-    def append(
+    def append[V](
         self,
         topic: Topic[V],
         value: V | AnyRecord,
@@ -52,7 +51,7 @@ class Transaction:
     ) -> None: ...
 
     @overload
-    def append(
+    def append[V](
         self,
         topic: aio.Topic[V],
         value: V | AnyRecord,
@@ -65,7 +64,7 @@ class Transaction:
         partition: int | None = None,
     ) -> Coroutine[Any, Any, None]: ...
 
-    def append(
+    def append[V](
         self,
         topic: TopicHandle[V],
         value: V | AnyRecord,
@@ -103,16 +102,16 @@ class Transaction:
         return stage()
 
     @overload
-    def latest(
+    def latest[V](
         self, topic: Topic[V], keys: Iterable[Data], *, partition: int | None = None
     ) -> list[Record[V] | None]: ...
 
     @overload
-    def latest(
+    def latest[V](
         self, topic: aio.Topic[V], keys: Iterable[Data], *, partition: int | None = None
     ) -> Coroutine[Any, Any, list[Record[V] | None]]: ...
 
-    def latest(
+    def latest[V](
         self, topic: TopicHandle[V], keys: Iterable[Data], *, partition: int | None = None
     ) -> object:
         """Return the latest record of each key, from any partitions.
@@ -132,13 +131,13 @@ class Transaction:
 
         return read()
 
-    def staged(self, topic: Topic[V] | aio.Topic[V]) -> list[Record[V]]:
+    def staged[V](self, topic: Topic[V] | aio.Topic[V]) -> list[Record[V]]:
         """Return what has been staged for a topic, for example in the test of a handler."""
         outputs = (one for one in self._staging.outputs if one.topic == topic.name)
         records: list[Record] = [StagedRecord(one).with_options(one) for one in outputs]
         return typed(records, topic._codec)
 
-    def _check(self, topic: TopicHandle[V]) -> None:
+    def _check[V](self, topic: TopicHandle[V]) -> None:
         self._staging.check_open()
         own = self._staging.transport
         if not hasattr(topic, "_is_async") or (own and own is not topic._client.transport):

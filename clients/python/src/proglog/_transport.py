@@ -1,7 +1,5 @@
 """Makes calls: chooses the server, adds the token, and retries."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import logging
@@ -10,7 +8,6 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from time import monotonic
-from typing import TypeAlias, TypeVar
 
 from google.protobuf.message import Message
 
@@ -32,9 +29,7 @@ from ._logging import Logger, Reporter
 from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE
 from ._tasks import Backoff, Threads
 
-M = TypeVar("M", bound=Message)
-T = TypeVar("T")
-TokenSource: TypeAlias = str | Callable[[Threads], Awaitable[object]] | None
+type TokenSource = str | Callable[[Threads], Awaitable[object]] | None
 
 # The longest wait for a response, besides that of a long poll and of the bytes on a slow line.
 ANSWER_SECONDS = 10.0
@@ -164,7 +159,7 @@ class Transport:
         leaders = Leaders(self._connections, self._urls, options.trusts, self.warn)
         self._leaders = leaders if options.is_direct else None
 
-    async def call(
+    async def call[M: Message](
         self,
         method: str,
         request: Message,
@@ -209,7 +204,7 @@ class Transport:
                     raise with_outcome(reported, may_be_done) from error.__cause__
             await asyncio.sleep(delay)
 
-    async def begin(self, what: str, call: Callable[[], Awaitable[T]]) -> T:
+    async def begin[T](self, what: str, call: Callable[[], Awaitable[T]]) -> T:
         """Make the first call of a worker or a tail, and repeat it during a failover.
 
         It fails if no server responds, so that a wrong address is noticed.
@@ -230,7 +225,7 @@ class Transport:
                 return result
             await self.pause(outage)
 
-    async def attempt(
+    async def attempt[M: Message](
         self,
         method: str,
         request: Message,
@@ -344,7 +339,9 @@ class Transport:
         self._connections.retire(url)
         self._probes.retire(url)
 
-    async def _route(self, leader: Leader | None, send: Callable[..., Awaitable[M]]) -> M:
+    async def _route[M: Message](
+        self, leader: Leader | None, send: Callable[..., Awaitable[M]]
+    ) -> M:
         if leader and leader.url:
             call = send(leader.url, (SERVER_ID_HEADER, leader.id))
             result = await self._direct(leader, leader.url, call)
@@ -362,7 +359,7 @@ class Transport:
         self._connections.close()
         self._probes.close()
 
-    async def _direct(self, leader: Leader, url: str, call: Awaitable[M]) -> M | None:
+    async def _direct[M: Message](self, leader: Leader, url: str, call: Awaitable[M]) -> M | None:
         """Return None if the call had no effect, and should take the usual route."""
         try:
             result = await call
@@ -386,7 +383,7 @@ class Transport:
             timeout = _RENEWAL_TOKEN_SECONDS if is_urgent else deadline - monotonic()
             try:
                 self._token = _check_token(await asyncio.wait_for(self._get_token(), timeout))
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 if not is_urgent:
                     raise timed_out("Cannot get a token: the function timed out") from None
             except Exception as error:

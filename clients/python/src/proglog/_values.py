@@ -1,45 +1,26 @@
 """Typed values, which are stored as JSON. Errors name the place in a value, never its content."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import enum
 import functools
 import json
-import re
 import sys
-import types
 import typing
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import date, datetime
 from decimal import Decimal
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any
 from uuid import UUID
 
 from ._round_trip import RoundTrip
-
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
-    V = TypeVar("V", default=Any)
-    # The type of the values of a topic that may be given no type.
-    B = TypeVar("B", default=bytes)
-else:
-    V, B = typing.TypeVar("V"), typing.TypeVar("B")
 
 # The default value type, whose values are not JSON.
 BYTES: Any = bytes
 
 # Converts parsed JSON. The second argument is its place, such as `value.items[2]`.
-Convert: TypeAlias = Callable[[Any, str], Any]
-
-
-def _to_datetime(text: str) -> datetime:
-    # Python 3.10 accepts neither "Z" nor any number of decimal places.
-    text = re.sub(r"\.\d+", lambda places: places[0][:7].ljust(7, "0"), text)
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+type Convert = Callable[[Any, str], Any]
 
 
 # The JSON types that each type accepts, and how it is made from them.
@@ -52,7 +33,7 @@ _SCALARS: dict[object, tuple[tuple[type, ...], Callable[[Any], object]]] = {
     Decimal: ((str, int), Decimal),
     UUID: ((str,), UUID),
     date: ((str,), date.fromisoformat),
-    datetime: ((str,), _to_datetime),
+    datetime: ((str,), datetime.fromisoformat),
 }
 
 
@@ -76,7 +57,7 @@ class Codec:
     def decode(self, data: bytes) -> Any:
         try:
             parsed = json.loads(data)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             raise NotJSONError("value is not valid JSON") from None
         return self._convert(parsed, "value")
 
@@ -92,9 +73,9 @@ def _adapter(kind: Any) -> Any:
 
 def _is_masked(stored: Any, given: Any) -> bool:
     if isinstance(stored, dict) and isinstance(given, Mapping):
-        return any(map(_is_masked, stored.values(), given.values()))
+        return any(map(_is_masked, stored.values(), given.values(), strict=False))
     if isinstance(stored, list) and isinstance(given, Collection):
-        return any(map(_is_masked, stored, given))
+        return any(map(_is_masked, stored, given, strict=False))
     return hasattr(given, "get_secret_value") and stored == "**********"
 
 
@@ -161,7 +142,7 @@ def _converter(kind: Any, known: dict[object, Convert]) -> Convert:
         return known.get(kind) or _class_converter(kind, known)
     if origin is typing.Literal or isinstance(kind, enum.EnumMeta):
         return functools.partial(_to_choice, list(arguments or kind))
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return functools.partial(_to_first, [_converter(one, known) for one in arguments])
     if origin in (dict, Mapping) and arguments[:1] in ((), (str,), (Any,)):
         item = _converter(arguments[1] if arguments else Any, known)

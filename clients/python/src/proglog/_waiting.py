@@ -1,26 +1,24 @@
 """Lists, retries and cancels records that wait: for their time, for a retry, or as dead letters."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Literal, NamedTuple, Protocol, TypeAlias
+from typing import Any, Literal, NamedTuple, Protocol
 
 from ._arguments import COUNT_MAX, from_micros, to_count, to_partition
 from ._gen import group_service_pb2 as pb
 from ._partitions import call_partition
 from ._records import Record, typed
 from ._transport import Transport
-from ._values import Codec, V
+from ._values import Codec
 
 _PAGE_SIZE = 1_000
 _OFFSETS_MAX = 10_000
 
 
 @dataclass(frozen=True)
-class _FailedRecord(Generic[V]):
+class _FailedRecord[V = Any]:
     offset: int
     partition: int
     attempts: int
@@ -35,19 +33,19 @@ class _FailedRecord(Generic[V]):
 
 
 @dataclass(frozen=True)
-class DeadLetter(_FailedRecord[V]):
+class DeadLetter[V = Any](_FailedRecord[V]):
     """A record that a consumer group has given up."""
 
 
 @dataclass(frozen=True)
-class RetryingRecord(_FailedRecord[V]):
+class RetryingRecord[V = Any](_FailedRecord[V]):
     """A record that has failed or was postponed, and waits for its next attempt."""
 
     due_time: datetime | None = None
 
 
 @dataclass(frozen=True)
-class DelayedRecord(Generic[V]):
+class DelayedRecord[V = Any]:
     """A record that no consumer group has received, because it is not due."""
 
     offset: int
@@ -71,8 +69,8 @@ class _Place(NamedTuple):
     partition: int
 
 
-Letters: TypeAlias = Iterable[DeadLetter] | Literal["all"]
-Selection: TypeAlias = list[DeadLetter] | None
+type Letters = Iterable[DeadLetter] | Literal["all"]
+type Selection = list[DeadLetter] | None
 
 
 def to_selection(letters: Letters) -> Selection:

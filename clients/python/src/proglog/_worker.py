@@ -6,8 +6,6 @@ or another waits. A topic without partitions needs no poll, because one Receive 
 its records. Either way, an idle worker has one call in flight.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect
@@ -330,7 +328,7 @@ class Worker:
             if response.ready_partitions:
                 # The server would name the same partitions again at once.
                 self._received.clear()
-                with contextlib.suppress(asyncio.TimeoutError):
+                with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._received.wait(), _REFRESH_SECONDS)
             method = "GroupService/FindReadyPartitions"
             call = persist(self._transport, method, request, type(response), _WAIT_SECONDS)
@@ -390,7 +388,7 @@ class Worker:
                 with member.renewing(lease):
                     await slot.take()
                     if permits.may_wait:
-                        with contextlib.suppress(Stopped, asyncio.TimeoutError):
+                        with contextlib.suppress(Stopped, TimeoutError):
                             reserving = self._reserve(permits, len(lease.records))
                             await asyncio.wait_for(reserving, _REGAIN_SECONDS)
                     await self._work(member, lease, max(partition, 0), permits)

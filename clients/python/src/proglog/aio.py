@@ -4,8 +4,6 @@ Requests and lease renewals run on a thread of the client, so they continue whil
 event loop is blocked. Canceling an append ends only the wait: the record is still sent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import inspect
@@ -21,7 +19,7 @@ from collections.abc import (
 from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar
+from typing import Any, Literal, TypeForm, Unpack
 
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._aio_group import Group
@@ -59,11 +57,8 @@ from ._staging import Staging, conflict_backoff
 from ._tasks import Threads, event_of
 from ._transaction import Transaction, check_finished
 from ._transport import Options
-from ._values import BYTES, B, V
+from ._values import BYTES
 from ._waiting import DelayedRecord, Place
-
-if TYPE_CHECKING:
-    from typing_extensions import TypeForm, Unpack
 
 __all__ = [
     "Delivery",
@@ -78,7 +73,6 @@ __all__ = [
     "connect",
 ]
 
-T = TypeVar("T")
 
 # `append_all` lets other tasks run after this many records.
 _RECORDS_PER_TURN = 1_000
@@ -124,11 +118,11 @@ async def _resolve(value: object) -> object:
 class Log(Handle):
     """A client, as `connect` returns it. Close it, or use it in an `async with` statement."""
 
-    def topic(self, name: str, *, value_type: TypeForm[B] = BYTES) -> Topic[B]:
+    def topic[B = bytes](self, name: str, *, value_type: TypeForm[B] = BYTES) -> Topic[B]:
         """Return a handle to a topic, without sending a request."""
         return Topic(self._root, name, value_type)
 
-    async def create_queue(
+    async def create_queue[B = bytes](
         self,
         topic: str,
         group: str,
@@ -152,7 +146,7 @@ class Log(Handle):
         await self._client.call_async(work)
         return queue
 
-    async def create_topic(
+    async def create_topic[B = bytes](
         self,
         name: str,
         *,
@@ -168,7 +162,7 @@ class Log(Handle):
     async def list_topics(self, prefix: str = "") -> list[str]:
         return await self._client.call_async(list_topics(self._client.transport, prefix))
 
-    async def transaction(self, work: Callable[[Transaction], Awaitable[T]]) -> T:
+    async def transaction[T](self, work: Callable[[Transaction], Awaitable[T]]) -> T:
         """Await `work` and commit what it has staged. If canceled, it may still be committed."""
         check_function(work, "work", 1)
         client, backoff = self._client, conflict_backoff()
@@ -233,7 +227,7 @@ class PendingAppend:
         return self._append.result()
 
 
-class Reader(Generic[V]):
+class Reader[V = Any]:
     """An asynchronous iterator over records. A canceled wait for the next record loses none."""
 
     def __init__(
@@ -293,7 +287,7 @@ class Reader(Generic[V]):
         await self.aclose()
 
 
-class KeyList(Reader[V]):
+class KeyList[V = Any](Reader[V]):
     """An asynchronous iterator over the latest record of each key, as `list_keys` returns it."""
 
     def __init__(self, topic: Topic[V], listing: Listing, cursor: str) -> None:
@@ -304,7 +298,7 @@ class KeyList(Reader[V]):
         """The position of the list. A read from it returns exactly the later changes."""
 
 
-class Topic(TopicHandle[V]):
+class Topic[V = Any](TopicHandle[V]):
     """A handle to a topic. See `proglog.Topic`."""
 
     _is_async = True
@@ -598,7 +592,7 @@ class Topic(TopicHandle[V]):
                     await asyncio.wrap_future(appender.when_room(append, since))
 
 
-async def _paced(records: Iterable[T]) -> AsyncIterable[T]:
+async def _paced[T](records: Iterable[T]) -> AsyncIterable[T]:
     for count, record in enumerate(records, 1):
         yield record
         if count % _RECORDS_PER_TURN == 0:

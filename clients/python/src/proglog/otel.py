@@ -1,7 +1,5 @@
 """OpenTelemetry tracing for appends and handlers. It needs the extra `otel`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Helpers for a program's tests. With pytest, use the fixtures `proglog_url` and `proglog_log`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -18,7 +16,7 @@ from ._arguments import Data, to_count
 from ._delivery import Delivery
 from ._gen.record_pb2 import ConsumedRecord
 from ._records import Headers, NewRecord, encode_batch
-from ._values import Codec, V
+from ._values import Codec
 
 __all__ = ["delivery", "server"]
 
@@ -89,7 +87,7 @@ def _wait_for_address(process: subprocess.Popen[bytes], log: Path) -> str:
         time.sleep(0.02)
 
 
-def delivery(
+def delivery[V](
     value: V,
     *,
     key: Data | None = None,
