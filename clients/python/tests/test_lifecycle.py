@@ -47,7 +47,6 @@ def test_a_full_buffer_makes_submit_wait(topic: Topic, monkeypatch: pytest.Monke
     assert [one.result().offset for one in pending] == list(range(6))
 
 
-@pytest.mark.skipif((3, 12) <= sys.version_info < (3, 12, 3), reason="starts no threads at exit")
 def test_pending_appends_are_sent_at_exit(topic: Topic) -> None:
     child = start("import proglog; proglog.connect(URL).topic(TOPIC).submit('last')", topic)
     assert child.communicate(timeout=60) == ("", "")
@@ -81,12 +80,8 @@ def test_ctrl_c_stops_a_worker_gracefully(topic: Topic, program: str) -> None:
     child.send_signal(signal.SIGINT)
     output, errors = child.communicate(timeout=60)
     assert errors.endswith("KeyboardInterrupt\n")
-    # Before Python 3.11, asyncio.run cancels all tasks at once, so the record is released.
-    is_canceled = program == ASYNC_WORKER and sys.version_info < (3, 11)
     info = group.info()
-    assert (output, info.lag, info.in_flight) == (
-        ("", 1, 0) if is_canceled else ("finished\n", 0, 0)
-    )
+    assert (output, info.lag, info.in_flight) == ("finished\n", 0, 0)
 
 
 @pytest.mark.parametrize("program", [SYNC_WORKER, ASYNC_WORKER], ids=["sync", "asyncio"])
