@@ -16,6 +16,7 @@ import pytest
 
 from proglog import TLS, GroupSettings, LogError, NewRecord, TopicSettings, connect
 from proglog._admin import _fields_of, decode_settings, encode_settings
+from proglog._arguments import check_handler
 from proglog._connections import _read_pem
 from proglog._cursor import Cursor, PageCursors, Position, format_cursor, parse_cursor
 from proglog._delivery_work import DeliveryWork
@@ -282,3 +283,9 @@ def test_a_batch_with_a_canceled_job_is_stopped_when_its_lease_is_lost() -> None
     work = DeliveryWork(member, lease, Mock(spend=int), AsyncMock(), process, lambda: False)
     asyncio.run(work.run(Mock(batch_size=2)))
     assert told == [("Job 0-0 was canceled", True)]
+
+
+def test_the_annotations_of_a_handler_are_not_evaluated() -> None:
+    def handle(record: OnlyForTypeCheckers) -> None: ...  # type: ignore[name-defined]  # noqa: F821
+
+    check_handler(handle)

@@ -3,6 +3,7 @@
 import inspect
 import numbers
 import re
+from annotationlib import Format
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -137,7 +138,8 @@ def check_function(value: object, what: str, argument_count: int) -> None:
     if not callable(value):
         raise TypeError(f"{what} must be callable, not {type(value).__name__}")
     try:
-        signature = inspect.signature(value, follow_wrapped=False)
+        # Annotations may have names that only a type checker imports.
+        signature = inspect.signature(value, follow_wrapped=False, annotation_format=Format.STRING)
     except TypeError, ValueError:
         # Some built-in functions have no signature.
         return
