@@ -44,7 +44,7 @@ const ReasonPartitionRequired Reason = "PARTITION_REQUIRED"
 // ReasonKeysSpanPartitions: The keys of a batch, a condition or a lookup, or the IDs of records without a key, belong to different partitions. A request is atomic only within one partition.
 const ReasonKeysSpanPartitions Reason = "KEYS_SPAN_PARTITIONS"
 
-// ReasonWrongPartition: The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to.
+// ReasonWrongPartition: The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to. Or a transaction appends a key to another partition than the one in which it has read the key.
 const ReasonWrongPartition Reason = "WRONG_PARTITION"
 
 // ReasonTopicExists: A topic with this name already exists. Retrying a call that succeeded also returns this error.
@@ -140,7 +140,7 @@ const ReasonOffsetOutOfRange Reason = "OFFSET_OUT_OF_RANGE"
 // ReasonDeletionsMissed: The reader fell behind by more than the topic's `deletion_retention`, and compaction removed tombstones that it had not read. Or the read continues a list, and retention or a trim has removed a listed key.
 const ReasonDeletionsMissed Reason = "DELETIONS_MISSED"
 
-// ReasonOffsetMismatch: A conditional append failed because `expected_next_offset` is not the topic's next offset. Nothing was appended.
+// ReasonOffsetMismatch: A conditional append failed because `expected_next_offset` is not the topic's next offset. The libraries also report it, with `lastOffset`, if the last record of a key is not the one that a transaction expects. Nothing was appended.
 const ReasonOffsetMismatch Reason = "OFFSET_MISMATCH"
 
 // ReasonProducerUnknown: The idempotent producer was never opened on this topic, or the topic no longer keeps its state.
@@ -166,6 +166,9 @@ const ReasonKeyChanged Reason = "KEY_CHANGED"
 
 // ReasonLeaseLost: A transaction cannot settle a record, because the record is settled already, was delivered again, or follows an unsettled record of its key. The transaction had no effect.
 const ReasonLeaseLost Reason = "LEASE_LOST"
+
+// ReasonDuplicateRecord: Some records of a transaction repeat an ID, and others do not. Nothing was committed. The metadata has the position of an earlier record with such an ID.
+const ReasonDuplicateRecord Reason = "DUPLICATE_RECORD"
 
 // ReasonCommitUnknown: A transaction was retried after the server may have forgotten its first attempt. The retry had no effect, but the first attempt may have been committed.
 const ReasonCommitUnknown Reason = "COMMIT_UNKNOWN"
@@ -429,6 +432,7 @@ func (r Reason) code() string {
 	case ReasonTopicExists,
 		ReasonGroupExists,
 		ReasonSequenceTooOld,
+		ReasonDuplicateRecord,
 		ReasonStreamDiffers,
 		ReasonServerExists,
 		ReasonServerIDTaken,
@@ -553,6 +557,7 @@ func (r Reason) retry() string {
 		ReasonFenced,
 		ReasonKeyChanged,
 		ReasonLeaseLost,
+		ReasonDuplicateRecord,
 		ReasonCommitUnknown,
 		ReasonTransactionsDisabled,
 		ReasonTransactionNotFound,

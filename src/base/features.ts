@@ -26,6 +26,7 @@ export const FEATURES = {
     25,
     "A tombstone stops the writers of its key's HTTP stream, and the expiry of a stream appends one.",
   ],
+  commitResults: [25, "A commit reports the positions of records that repeat an ID."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

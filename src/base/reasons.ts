@@ -115,7 +115,7 @@ const TABLE = {
   },
   WRONG_PARTITION: {
     code: "invalid_argument",
-    when: "The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to.",
+    when: "The topic is partitioned by key, and the request uses a key in a partition that the key does not belong to. Or a transaction appends a key to another partition than the one in which it has read the key.",
     fix: "Name only the topic, and let the server select the partition. In a client that selects partitions, use the murmur2 partitioner of Kafka's Java client. To let clients choose freely, create the topic with `--partitioning client`.",
     metadata: ["topic", "key", "partition", "expectedPartition", "partitionCount"],
   },
@@ -308,7 +308,7 @@ const TABLE = {
   },
   OFFSET_MISMATCH: {
     code: "failed_precondition",
-    when: "A conditional append failed because `expected_next_offset` is not the topic's next offset. Nothing was appended.",
+    when: "A conditional append failed because `expected_next_offset` is not the topic's next offset. The libraries also report it, with `lastOffset`, if the last record of a key is not the one that a transaction expects. Nothing was appended.",
     fix: "Read the records that were appended in the meantime, then retry if the append is still valid.",
     metadata: ["expectedNextOffset", "nextOffset"],
   },
@@ -359,6 +359,12 @@ const TABLE = {
     when: "A transaction cannot settle a record, because the record is settled already, was delivered again, or follows an unsettled record of its key. The transaction had no effect.",
     fix: "Discard the results of this delivery. If leases often expire, renew them or make them longer.",
     metadata: ["topic", "group", "offset"],
+  },
+  DUPLICATE_RECORD: {
+    code: "already_exists",
+    when: "Some records of a transaction repeat an ID, and others do not. Nothing was committed. The metadata has the position of an earlier record with such an ID.",
+    fix: "If the IDs identify a command, it has been stored before, so treat it as done. To commit the other records, call `skipDuplicates` in the transaction, or clear `refuse_partial_duplicates`.",
+    metadata: ["topic", "partition", "offset"],
   },
   COMMIT_UNKNOWN: {
     code: "failed_precondition",

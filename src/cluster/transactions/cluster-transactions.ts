@@ -61,6 +61,8 @@ export interface NativeTransaction {
   readonly writer: string | undefined;
   /** Of a consumer group of the coordinator. */
   readonly settlement: TransactionSettlement | undefined;
+  /** See `CommitRequest.refuse_partial_duplicates` in the API. */
+  readonly refusesPartialDuplicates?: boolean | undefined;
   /** True at the delegate of a transaction: see `delegation.ts`. */
   readonly isDelegated?: boolean;
   /** At a delegate, the settlement of the home. */
@@ -69,8 +71,11 @@ export interface NativeTransaction {
   plan(): Promise<readonly TransactionPart[]>;
 }
 
+/** The range is empty if all records repeat an ID. Below the level of `commitResults`, `duplicates` lists none of them. */
+export type CommittedPart = ResponseOf<"appendReporting">;
+
 /** The offsets of the records by partition ID, or undefined if an earlier attempt has committed the transaction. */
-export type Committed = ReadonlyMap<number, ResponseOf<"append">> | undefined;
+export type Committed = ReadonlyMap<number, CommittedPart> | undefined;
 
 /** The fields of a command that come from its request. */
 export type Asked<Kind extends TransactionCommand["kind"]> = Omit<

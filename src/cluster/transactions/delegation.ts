@@ -7,6 +7,7 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
+import { LEVELS, levelRefusal } from "../../base/features.ts";
 import { delegationIdOf } from "../../topics/transactions/decisions.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -46,6 +47,10 @@ export class Delegation {
         delegateId = partitionId;
     }
     if (delegateId === home.entry.id) return undefined;
+    const what =
+      "check a transaction for duplicates across topics with different replication factors";
+    const refusal = levelRefusal(this.#node.hasLevel, LEVELS.commitResults, what);
+    if (refusal !== undefined && transaction.refusesPartialDuplicates) throw refusal;
     await this.#calls.awaitLeader(delegateId);
     await this.#record(home, transaction, delegateId, caller);
     return delegateId;
@@ -76,7 +81,7 @@ export class Delegation {
   async send(
     home: LocalReplica,
     delegateId: number,
-    { firstAttemptMs, id, settlement, writer }: NativeTransaction,
+    { firstAttemptMs, id, refusesPartialDuplicates = false, settlement, writer }: NativeTransaction,
     parts: readonly TransactionPart[] | undefined,
   ): Promise<Committed> {
     const { catalogue, clock } = this.#node;
@@ -86,11 +91,17 @@ export class Delegation {
       const retryAgeMs =
         firstAttemptMs === undefined ? undefined : Math.ceil(nowMs - firstAttemptMs);
       const input = settlement && { partitionId: home.entry.id, settlement };
-      const isExtended = input !== undefined || parts?.some(({ options }) => options !== undefined);
-      const request = { id, input, parts, retryAgeMs, writer };
-      const kind = isExtended ? "commitExtended" : "commit";
+      const hasOptions = parts?.some(({ options }) => options !== undefined);
+      const request = { id, input, parts, refusesPartialDuplicates, retryAgeMs, writer };
+      let kind: "commit" | "commitExtended" | "commitReporting" = "commit";
+      if (input !== undefined || hasOptions) kind = "commitExtended";
+      if (hasOptions && (refusesPartialDuplicates || this.#node.hasLevel(LEVELS.commitResults)))
+        kind = "commitReporting";
       const ranges = await this.#calls.call(delegateId, kind, request, nowMs);
-      return ranges && new Map(ranges.map(({ partitionId, ...range }) => [partitionId, range]));
+      return (
+        ranges &&
+        new Map(ranges.map(({ partitionId, ...one }) => [partitionId, { duplicates: [], ...one }]))
+      );
     } catch (error) {
       if (!(error instanceof ProglogError) || isUncommitted(error)) throw error;
       // The call wraps those refusals of the delegate that are about an unavailable partition.
@@ -129,11 +140,12 @@ export class Delegation {
   }
 }
 
-export type DelegatedRequest = RequestOf<"commit"> & Pick<NativeTransaction, "input">;
+export type DelegatedRequest = RequestOf<"commit"> &
+  Pick<NativeTransaction, "input" | "refusesPartialDuplicates">;
 
 /** The transaction that a delegate runs for a request of the home. */
 export function delegatedTransaction(
-  { id, input, parts, retryAgeMs, writer }: DelegatedRequest,
+  { id, input, parts, refusesPartialDuplicates, retryAgeMs, writer }: DelegatedRequest,
   nowMs: number,
 ): NativeTransaction {
   return {
@@ -142,6 +154,7 @@ export function delegatedTransaction(
     firstAttemptMs: retryAgeMs === undefined ? undefined : nowMs - retryAgeMs,
     settlement: undefined,
     isDelegated: true,
+    refusesPartialDuplicates,
     input,
     async plan() {
       if (parts !== undefined) return parts;

@@ -80,6 +80,12 @@ const APPEND = {
 const RANGE = { firstOffset: INTEGER, lastOffset: INTEGER };
 const ATTEMPT = { id: TEXT, retryAgeMs: optional(INTEGER), writer: optional(TEXT) };
 const COMMITTED = optional(listOf(struct({ partitionId: INTEGER, ...RANGE })));
+const DUPLICATES = listOf(struct({ index: INTEGER, offset: INTEGER }));
+const EXTENDED_ATTEMPT = {
+  ...ATTEMPT,
+  parts: optional(listOf(struct({ ...PART, options: optional(OPTIONS) }))),
+  input: optional(struct({ partitionId: INTEGER, settlement: TRANSACTION_SETTLEMENT })),
+};
 const NOTHING = struct({});
 
 export const TRANSACTION_CALLS = {
@@ -90,6 +96,12 @@ export const TRANSACTION_CALLS = {
     tag: 51,
     request: struct({ ...APPEND, options: OPTIONS }),
     response: struct({ ...RANGE, duplicates: listOf(INTEGER) }),
+  },
+  /** As `appendWithOptions`, with the offsets of the earlier records that the duplicates repeat. */
+  appendReporting: {
+    tag: 53,
+    request: struct({ ...APPEND, options: OPTIONS }),
+    response: struct({ ...RANGE, duplicates: DUPLICATES }),
   },
   /** Keeps delivered records in flight until the transaction ends. */
   hold: {
@@ -132,14 +144,12 @@ export const TRANSACTION_CALLS = {
     response: COMMITTED,
   },
   /** As `commit`, with IDs, delays and the settlement of the home. */
-  commitExtended: {
-    tag: 52,
-    request: struct({
-      ...ATTEMPT,
-      parts: optional(listOf(struct({ ...PART, options: optional(OPTIONS) }))),
-      input: optional(struct({ partitionId: INTEGER, settlement: TRANSACTION_SETTLEMENT })),
-    }),
-    response: COMMITTED,
+  commitExtended: { tag: 52, request: struct(EXTENDED_ATTEMPT), response: COMMITTED },
+  /** As `commitExtended`, with the duplicates of each partition. */
+  commitReporting: {
+    tag: 54,
+    request: struct({ ...EXTENDED_ATTEMPT, refusesPartialDuplicates: FLAG }),
+    response: optional(listOf(struct({ partitionId: INTEGER, ...RANGE, duplicates: DUPLICATES }))),
   },
 
   // The requests of operators.

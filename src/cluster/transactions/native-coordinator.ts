@@ -17,6 +17,8 @@
 
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
+import { LEVELS } from "../../base/features.ts";
+import { parsePartitionName } from "../../base/partitions.ts";
 import { refusalError, refuse } from "../../topics/definitions/errors.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import { findLost } from "../../topics/groups/strict-settlement.ts";
@@ -25,13 +27,18 @@ import type { TransactionKey } from "../../topics/transactions/commands.ts";
 import { textOf } from "../../topics/transactions/table.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import type { Committed, NativeTransaction, TransactionPart } from "./cluster-transactions.ts";
+import type {
+  Committed,
+  CommittedPart,
+  NativeTransaction,
+  TransactionPart,
+} from "./cluster-transactions.ts";
 import type { Completer } from "./completer.ts";
 import { Delegation } from "./delegation.ts";
 import { EarlyConflicts } from "./early-conflicts.ts";
-import type { RequestOf, ResponseOf } from "./messages.ts";
+import type { RequestOf } from "./messages.ts";
 import type { PartitionCalls } from "./partition-calls.ts";
-import { withoutDuplicates } from "./parts.ts";
+import { EMPTY_RANGE, hasRecords, withoutDuplicates } from "./parts.ts";
 import { barrier, propose } from "./propose.ts";
 import type { RetryClock } from "./retry-clock.ts";
 
@@ -142,15 +149,20 @@ export class NativeCoordinator {
     // Otherwise the available partitions would hold up their readers while the transaction waits for another.
     if (parts.length > 1)
       await Promise.all(parts.map(({ partitionId }) => this.#calls.awaitLeader(partitionId)));
-    const committed = new Map<number, ResponseOf<"append">>();
+    const committed = new Map<number, CommittedPart>();
+    let repeatingId: number | undefined;
     const append = async (part: TransactionPart) => {
       assert(!used.includes(part.partitionId), "A transaction appends twice to one partition");
       used.push(part.partitionId);
-      const { duplicates, ...range } = await this.#append(part, { key, writer });
-      if (duplicates.length < part.records.length) committed.set(part.partitionId, range);
-      return withoutDuplicates(part, duplicates);
+      const { repeated, ...result } = await this.#append(part, { key, writer });
+      const isEmpty = repeated.length === part.records.length;
+      committed.set(part.partitionId, isEmpty ? { ...result, ...EMPTY_RANGE } : result);
+      if (repeated.length > 0) repeatingId ??= part.partitionId;
+      return withoutDuplicates(part, repeated);
     };
     const appended = await allEnded(await this.#conflicts.start(parts, append));
+    if (transaction.refusesPartialDuplicates && repeatingId !== undefined)
+      this.#checkAllRepeat(committed, repeatingId);
     const unwritten = parts.filter(({ records }) => records.length === 0);
     const validate = ({ partitionId, readOnly }: TransactionPart) =>
       this.#calls.call(partitionId, "validate", { conditions: readOnly });
@@ -173,16 +185,39 @@ export class NativeCoordinator {
     return committed;
   }
 
+  /** @param repeatingId a partition in which a record repeats an ID @throws DUPLICATE_RECORD */
+  #checkAllRepeat(committed: ReadonlyMap<number, CommittedPart>, repeatingId: number): void {
+    if (![...committed.values()].some(hasRecords)) return;
+    const topic = this.#node.catalogue.state.byId(repeatingId)?.name ?? "";
+    const offset = committed.get(repeatingId)?.duplicates[0]?.offset;
+    throw new ProglogError(
+      "DUPLICATE_RECORD",
+      `Cannot commit the transaction: a record repeats an ID in topic "${topic}", but other records are new. Nothing was appended`,
+      { metadata: { topic, ...parsePartitionName(topic), offset } },
+    );
+  }
+
+  /** @returns also the indexes of the records that repeat an ID */
   async #append(
     { partitionId, conditions, options, records }: TransactionPart,
     sender: Pick<RequestOf<"append">, "key" | "writer">,
-  ): Promise<ResponseOf<"appendWithOptions">> {
+  ): Promise<CommittedPart & { readonly repeated: readonly number[] }> {
     const request = { ...sender, conditions, records };
     if (options === undefined)
-      return { ...(await this.#calls.call(partitionId, "append", request)), duplicates: [] };
+      return {
+        ...(await this.#calls.call(partitionId, "append", request)),
+        duplicates: [],
+        repeated: [],
+      };
     // Without retries, two transactions with the same IDs in two partitions cannot wait for each other.
     const endMs = options.some(({ id }) => id) ? this.#node.clock.monotonicMs() : undefined;
-    return await this.#calls.call(partitionId, "appendWithOptions", { ...request, options }, endMs);
+    const withOptions = { ...request, options };
+    if (this.#node.hasLevel(LEVELS.commitResults)) {
+      const result = await this.#calls.call(partitionId, "appendReporting", withOptions, endMs);
+      return { ...result, repeated: result.duplicates.map(({ index }) => index) };
+    }
+    const result = await this.#calls.call(partitionId, "appendWithOptions", withOptions, endMs);
+    return { ...result, duplicates: [], repeated: result.duplicates };
   }
 
   /** A transaction with a settlement needs no ID, because it cannot commit twice. @throws TRANSACTION_LIMIT */

@@ -71,7 +71,7 @@ export class Participant {
       options,
     }: RequestOf<"append"> & Pick<ProduceBatch, "options">,
     caller: Abortable,
-  ): Promise<ResponseOf<"appendWithOptions">> {
+  ): Promise<ResponseOf<"appendReporting">> {
     // Each condition has its own offset. They are checked up to the end now, and from there on when the batch is applied.
     const since = await check(topic, conditions);
     this.#node.stateMemory.transactions.admitNative(topic);
@@ -80,7 +80,7 @@ export class Participant {
     const batch = { records, options, unchanged, transaction: nativeEnlistment(key, writer) };
     const appended = await topic.handle.produce(batch, { caller, sender: { writer } });
     const { firstOffset, lastOffset, duplicates = [] } = appended;
-    return { firstOffset, lastOffset, duplicates: duplicates.map(({ index }) => index) };
+    return { firstOffset, lastOffset, duplicates };
   }
 
   hold(topic: LocalReplica, { key, writer, settlement }: RequestOf<"hold">, caller: Abortable) {

@@ -85,7 +85,7 @@ export class PartitionCalls {
     endMs = this.#node.clock.monotonicMs() + RETRY_MS_MAX,
   ): Promise<ResponseOf<K>> {
     const attempt = () => this.#attempt(partitionId, kind, request);
-    const isIdempotent = kind !== "append" && kind !== "appendWithOptions";
+    const isIdempotent = !kind.startsWith("append");
     return await this.#retry(partitionId, attempt, isIdempotent, endMs);
   }
 
@@ -152,7 +152,7 @@ export class PartitionCalls {
       return await this.#serveHere(partitionId, kind, request);
     // A call responds when all of its requests are done. If a whole transaction shared it with steps of others, each
     // transaction would wait for later ones.
-    const isWhole = kind === "commit" || kind === "commitExtended";
+    const isWhole = kind.startsWith("commit");
     const key = isWhole ? `${nodeId} ${partitionId}` : nodeId;
     const send = ({ tag, body }: TaggedRequest) =>
       this.#enqueue(nodeId, key, { partitionId, tag, body });

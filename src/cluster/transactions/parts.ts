@@ -2,7 +2,13 @@
 
 import type { UnchangedKeys } from "../../topics/records/appends.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
-import type { TransactionPart } from "./cluster-transactions.ts";
+import type { CommittedPart, TransactionPart } from "./cluster-transactions.ts";
+
+export const EMPTY_RANGE = { firstOffset: 1, lastOffset: 0 } as const;
+
+export function hasRecords({ firstOffset, lastOffset }: CommittedPart): boolean {
+  return firstOffset <= lastOffset;
+}
 
 /** See `TransactionPart.readOnly`. */
 export function readOnlyOf({

@@ -15,6 +15,7 @@ import type { Claim } from "./messages.ts";
 import { NativeCoordinator } from "./native-coordinator.ts";
 import { Participant } from "./participant.ts";
 import { PartitionCalls } from "./partition-calls.ts";
+import { hasRecords } from "./parts.ts";
 import { barrier } from "./propose.ts";
 import { RetryClock } from "./retry-clock.ts";
 import { Sweeper } from "./sweeper.ts";
@@ -35,8 +36,11 @@ export class Transactions implements ClusterTransactions {
     const leaders = new PartitionLeaders(node);
     const calls = new PartitionCalls(node, leaders, {
       append: (topic, request, caller) => this.#participant.append(topic, request, caller),
-      appendWithOptions: (topic, request, caller) =>
-        this.#participant.append(topic, request, caller),
+      appendWithOptions: async (topic, request, caller) => {
+        const { duplicates, ...range } = await this.#participant.append(topic, request, caller);
+        return { ...range, duplicates: duplicates.map(({ index }) => index) };
+      },
+      appendReporting: (topic, request, caller) => this.#participant.append(topic, request, caller),
       hold: (topic, request, caller) => this.#participant.hold(topic, request, caller),
       validate: (topic, request, caller) => this.#participant.validate(topic, request, caller),
       stageOffset: (topic, request, caller) =>
@@ -47,7 +51,9 @@ export class Transactions implements ClusterTransactions {
       abort: (_topic, request, caller) => this.kafka.abort(request, caller),
       decisions: decisionsOf,
       commit: (topic, request, caller) => this.#commitDelegated(topic, request, caller),
-      commitExtended: (topic, request, caller) => this.#commitDelegated(topic, request, caller),
+      commitExtended: async (topic, request, caller) =>
+        (await this.#commitDelegated(topic, request, caller))?.filter(hasRecords),
+      commitReporting: (topic, request, caller) => this.#commitDelegated(topic, request, caller),
       list: (topic, request) => this.administration.describe(topic, request),
       deleteId: (_topic, { name }, caller) => this.kafka.delete(name, caller).then(() => ({})),
     });

@@ -91,13 +91,18 @@ function commitMethod({ callBytesMax }: RequestLimits): UnaryMethod<CommitReques
     decodedBytes: (request) => (isLarge(request) ? 0 : memoryOf(request)),
     workBytes: (request) => (isLarge(request) ? memoryOf(request) : 0),
     isWorkDecoded: true,
-    encode: (ranges) =>
+    encode: (result) =>
       encodeMessage(method.commit.output, {
-        duplicate: ranges === undefined,
-        ranges: (ranges ?? []).map((range) => ({
+        duplicate: result === undefined,
+        ranges: (result?.ranges ?? []).map((range) => ({
           ...range,
           firstOffset: BigInt(range.firstOffset),
           lastOffset: BigInt(range.lastOffset),
+        })),
+        records: (result?.records ?? []).map(({ isDuplicate, offset, partition }) => ({
+          ...(partition !== undefined && { partition }),
+          offset: BigInt(offset),
+          duplicate: isDuplicate,
         })),
       }),
   };

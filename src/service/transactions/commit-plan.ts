@@ -3,6 +3,7 @@ import type { RecordSpans } from "../../base/bytes.ts";
 import { elementAt, ProglogError } from "../../base/errors.ts";
 import { topicIdsOf } from "../../base/generations.ts";
 import {
+  parsePartitionName,
   partitionName,
   partitionOfId,
   partitionOfKey,
@@ -10,8 +11,11 @@ import {
 } from "../../base/partitions.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
-import type { TransactionPart } from "../../cluster/transactions/cluster-transactions.ts";
-import { keyOf, readOnlyOf } from "../../cluster/transactions/parts.ts";
+import type {
+  CommittedPart,
+  TransactionPart,
+} from "../../cluster/transactions/cluster-transactions.ts";
+import { hasRecords, keyOf, readOnlyOf } from "../../cluster/transactions/parts.ts";
 import { topicNotFound, topicReplaced } from "../../topics/definitions/errors.ts";
 import type { RecordOptions, UnchangedKeys } from "../../topics/records/appends.ts";
 import { partitionRequired } from "../../topics/records/partitioning.ts";
@@ -21,6 +25,7 @@ import { type RequestLimits, TRANSACTION_PARTITIONS_MAX } from "../limits.ts";
 import type { TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
+import { checkIdsDiffer, checkWrittenWhereRead } from "./commit-checks.ts";
 import { Deletions } from "./deletions.ts";
 
 interface PlannedAppend extends TopicRequest, Pick<ProduceBatch, "options"> {
@@ -31,6 +36,13 @@ export interface PlannedRequest {
   readonly id: string;
   readonly appends: readonly PlannedAppend[];
   readonly conditions: readonly (TopicRequest & UnchangedKeys)[];
+  readonly refusesPartialDuplicates?: boolean | undefined;
+}
+
+export interface CommittedRecord {
+  readonly partition: number | undefined;
+  readonly offset: number;
+  readonly isDuplicate: boolean;
 }
 
 interface Part {
@@ -47,6 +59,8 @@ export class CommitPlan {
   readonly #limits: RequestLimits;
   /** By partition ID. */
   readonly #parts = new Map<number, Part>();
+  /** The place of each record in the request. */
+  readonly #indexes = new Map<Uint8Array, number>();
 
   constructor(view: ClusterView, request: PlannedRequest, limits: RequestLimits) {
     this.#limits = limits;
@@ -64,6 +78,11 @@ export class CommitPlan {
       await this.#view.confirmCatalogue({ caller });
       this.#split();
     }
+    const parts = [...this.#parts.values()];
+    const isChosen = ({ name }: Part) =>
+      this.#view.partitioned(topicOfName(name))?.isByKey === false;
+    checkWrittenWhereRead(parts.filter(isChosen));
+    if (this.#request.refusesPartialDuplicates) parts.forEach(checkIdsDiffer);
     return Array.from(this.#parts, ([partitionId, part]) => ({
       ...part,
       partitionId,
@@ -75,9 +94,32 @@ export class CommitPlan {
     return this.#parts.get(partitionId)?.name ?? "";
   }
 
+  /** The result of each record, in the order of the request. It is empty unless all are known. */
+  recordsOf(committed: ReadonlyMap<number, CommittedPart>): CommittedRecord[] {
+    const results: CommittedRecord[] = Array(this.#indexes.size);
+    for (const [partitionId, { name, records }] of this.#parts) {
+      if (records.length === 0) continue;
+      const part = committed.get(partitionId);
+      if (part === undefined) return [];
+      const count = hasRecords(part) ? part.lastOffset - part.firstOffset + 1 : 0;
+      if (count + part.duplicates.length !== records.length) return [];
+      const partition = parsePartitionName(name)?.partition;
+      const originals = new Map(part.duplicates.map(({ index, offset }) => [index, offset]));
+      let nextOffset = part.firstOffset;
+      for (const [at, record] of records.entries()) {
+        const isDuplicate = originals.has(at);
+        const offset = originals.get(at) ?? nextOffset;
+        if (!isDuplicate) nextOffset += 1;
+        results[this.#indexes.get(record) ?? 0] = { partition, offset, isDuplicate };
+      }
+    }
+    return results;
+  }
+
   #split(): void {
     const { appends, conditions, id } = this.#request;
     this.#parts.clear();
+    this.#indexes.clear();
     const deletions = new Deletions(this.#limits);
     for (const append of appends) {
       const topic = this.#view.partitioned(append.topic);
@@ -87,6 +129,7 @@ export class CommitPlan {
       const optionsAt = append.options && new Map(append.options.map((one) => [one.index, one]));
       for (let at = 0; at < append.records.count; at += 1) {
         const record = bytes.subarray(elementAt(starts, at), elementAt(ends, at));
+        this.#indexes.set(record, this.#indexes.size);
         const key = keyOf(record);
         const options = optionsAt?.get(at);
         if (key && topic?.isByKey === false && isTombstone(record)) {

@@ -4,6 +4,7 @@ import { ProglogError, withOutcome } from "../../base/errors.ts";
 import { parsePartitionName, partitionOfId, topicOfName } from "../../base/partitions.ts";
 import type { ClusterView } from "../../cluster/cluster-view.ts";
 import type { TransactionPart } from "../../cluster/transactions/cluster-transactions.ts";
+import { hasRecords } from "../../cluster/transactions/parts.ts";
 import { sha256 } from "../../platform/sha256.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import type { TopicClaim } from "../access/rules.ts";
@@ -12,7 +13,7 @@ import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../
 import { type AppendRequest, checkAppend, checkBatchSize } from "../log/append.ts";
 import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
-import { CommitPlan, type PlannedRequest } from "./commit-plan.ts";
+import { CommitPlan, type CommittedRecord, type PlannedRequest } from "./commit-plan.ts";
 
 /** `topic` and `topicId` select the coordinator: see {@link coordinatorOf}. */
 export interface CommitRequest extends TopicRequest, PlannedRequest {
@@ -45,7 +46,9 @@ export function coordinatorOf({
 }
 
 /** Undefined if an earlier attempt has committed the transaction. */
-export type CommitResult = readonly CommittedRange[] | undefined;
+export type CommitResult =
+  | { readonly ranges: readonly CommittedRange[]; readonly records: readonly CommittedRecord[] }
+  | undefined;
 
 /** Runs a native transaction. */
 export const COMMIT: Operation<CommitRequest, CommitResult> = {
@@ -75,23 +78,26 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
     const plan = new CommitPlan(node.view, request, context.server.limits);
     if (request.appends.length === 0 && request.settlement === undefined) {
       await validateReads(node.view, plan, context);
-      return [];
+      return { ranges: [], records: [] };
     }
     const transaction = {
       id: storedIdOf(request),
       firstAttemptMs: request.firstAttemptMs,
       writer: context.writer,
       settlement: request.settlement && checkSettlement(request.settlement),
+      refusesPartialDuplicates: request.refusesPartialDuplicates,
       plan: () => plan.parts(context),
     };
     const { topicId = 0 } = request.settlement ?? request;
     const { id } = node.topicOf({ ...request, topicId }).info;
     const committed = await node.view.transactions.commit(id, transaction, context);
     if (committed === undefined) return undefined;
-    return Array.from(committed, ([partitionId, { firstOffset, lastOffset }]) => {
+    const written = [...committed].filter(([, part]) => hasRecords(part));
+    const ranges = written.map(([partitionId, { firstOffset, lastOffset }]) => {
       const topic = plan.nameOf(partitionId);
       return { topic, ...parsePartitionName(topic), firstOffset, lastOffset };
     });
+    return { ranges, records: plan.recordsOf(committed) };
   },
 
   meterRequest({ appends }, meter) {

@@ -107,6 +107,10 @@ export const TRANSACTION_SAMPLES: Samples<typeof TRANSACTION_CALLS> = {
     { ...append, options },
     { ...range, duplicates: [0] },
   ],
+  appendReporting: [
+    { ...append, options },
+    { ...range, duplicates: [{ index: 0, offset: 3 }] },
+  ],
   hold: [{ key, writer: "w", settlement }, {}],
   validate: [{ conditions }, {}],
   stageOffset: [{ claim, pending: { ...stamp, ...offset } }, "overtaken"],
@@ -119,6 +123,10 @@ export const TRANSACTION_SAMPLES: Samples<typeof TRANSACTION_CALLS> = {
   commitExtended: [
     { ...attempt, parts: [{ ...part, options }], input: { partitionId: 6, settlement } },
     undefined,
+  ],
+  commitReporting: [
+    { ...attempt, parts: [{ ...part, options }], input: undefined, refusesPartialDuplicates: true },
+    [{ partitionId: 4, ...range, duplicates: [{ index: 0, offset: 3 }] }],
   ],
   list: [
     { limit: 10 },

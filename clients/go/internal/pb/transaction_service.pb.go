@@ -23,14 +23,15 @@ const (
 )
 
 type CommitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	RetryAge      *durationpb.Duration   `protobuf:"bytes,2,opt,name=retry_age,json=retryAge,proto3" json:"retry_age,omitempty"`
-	Appends       []*TransactionAppend   `protobuf:"bytes,3,rep,name=appends,proto3" json:"appends,omitempty"`
-	Conditions    []*KeyCondition        `protobuf:"bytes,4,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	Settlement    *TransactionSettlement `protobuf:"bytes,5,opt,name=settlement,proto3" json:"settlement,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state                   protoimpl.MessageState `protogen:"open.v1"`
+	Id                      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	RetryAge                *durationpb.Duration   `protobuf:"bytes,2,opt,name=retry_age,json=retryAge,proto3" json:"retry_age,omitempty"`
+	Appends                 []*TransactionAppend   `protobuf:"bytes,3,rep,name=appends,proto3" json:"appends,omitempty"`
+	Conditions              []*KeyCondition        `protobuf:"bytes,4,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	Settlement              *TransactionSettlement `protobuf:"bytes,5,opt,name=settlement,proto3" json:"settlement,omitempty"`
+	RefusePartialDuplicates bool                   `protobuf:"varint,6,opt,name=refuse_partial_duplicates,json=refusePartialDuplicates,proto3" json:"refuse_partial_duplicates,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
@@ -96,6 +97,13 @@ func (x *CommitRequest) GetSettlement() *TransactionSettlement {
 		return x.Settlement
 	}
 	return nil
+}
+
+func (x *CommitRequest) GetRefusePartialDuplicates() bool {
+	if x != nil {
+		return x.RefusePartialDuplicates
+	}
+	return false
 }
 
 type TransactionAppend struct {
@@ -366,6 +374,7 @@ type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ranges        []*CommittedRange      `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	Duplicate     bool                   `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Records       []*CommittedRecord     `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +423,73 @@ func (x *CommitResponse) GetDuplicate() bool {
 	return false
 }
 
+func (x *CommitResponse) GetRecords() []*CommittedRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+type CommittedRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     *uint32                `protobuf:"varint,1,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
+	Duplicate     bool                   `protobuf:"varint,3,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommittedRecord) Reset() {
+	*x = CommittedRecord{}
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommittedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommittedRecord) ProtoMessage() {}
+
+func (x *CommittedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommittedRecord.ProtoReflect.Descriptor instead.
+func (*CommittedRecord) Descriptor() ([]byte, []int) {
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CommittedRecord) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *CommittedRecord) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *CommittedRecord) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
+}
+
 type CommittedRange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Topic         string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -426,7 +502,7 @@ type CommittedRange struct {
 
 func (x *CommittedRange) Reset() {
 	*x = CommittedRange{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -438,7 +514,7 @@ func (x *CommittedRange) String() string {
 func (*CommittedRange) ProtoMessage() {}
 
 func (x *CommittedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[6]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -451,7 +527,7 @@ func (x *CommittedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRange.ProtoReflect.Descriptor instead.
 func (*CommittedRange) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{6}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CommittedRange) GetTopic() string {
@@ -499,7 +575,7 @@ type OpenTransaction struct {
 
 func (x *OpenTransaction) Reset() {
 	*x = OpenTransaction{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -511,7 +587,7 @@ func (x *OpenTransaction) String() string {
 func (*OpenTransaction) ProtoMessage() {}
 
 func (x *OpenTransaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[7]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -524,7 +600,7 @@ func (x *OpenTransaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTransaction.ProtoReflect.Descriptor instead.
 func (*OpenTransaction) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{7}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OpenTransaction) GetTopic() string {
@@ -602,7 +678,7 @@ type TransactionList struct {
 
 func (x *TransactionList) Reset() {
 	*x = TransactionList{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +690,7 @@ func (x *TransactionList) String() string {
 func (*TransactionList) ProtoMessage() {}
 
 func (x *TransactionList) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[8]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +703,7 @@ func (x *TransactionList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionList.ProtoReflect.Descriptor instead.
 func (*TransactionList) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{8}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransactionList) GetTransactions() []*OpenTransaction {
@@ -668,7 +744,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +756,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[9]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +769,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{9}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListTransactionsRequest) GetTopic() string {
@@ -719,7 +795,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +807,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[10]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +820,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{10}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListTransactionsResponse) GetList() *TransactionList {
@@ -763,7 +839,7 @@ type ListClusterTransactionsRequest struct {
 
 func (x *ListClusterTransactionsRequest) Reset() {
 	*x = ListClusterTransactionsRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +851,7 @@ func (x *ListClusterTransactionsRequest) String() string {
 func (*ListClusterTransactionsRequest) ProtoMessage() {}
 
 func (x *ListClusterTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[11]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +864,7 @@ func (x *ListClusterTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListClusterTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{11}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListClusterTransactionsRequest) GetMaxTransactions() uint32 {
@@ -807,7 +883,7 @@ type ListClusterTransactionsResponse struct {
 
 func (x *ListClusterTransactionsResponse) Reset() {
 	*x = ListClusterTransactionsResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -819,7 +895,7 @@ func (x *ListClusterTransactionsResponse) String() string {
 func (*ListClusterTransactionsResponse) ProtoMessage() {}
 
 func (x *ListClusterTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[12]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -832,7 +908,7 @@ func (x *ListClusterTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClusterTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListClusterTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{12}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListClusterTransactionsResponse) GetList() *TransactionList {
@@ -852,7 +928,7 @@ type AbortTransactionRequest struct {
 
 func (x *AbortTransactionRequest) Reset() {
 	*x = AbortTransactionRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +940,7 @@ func (x *AbortTransactionRequest) String() string {
 func (*AbortTransactionRequest) ProtoMessage() {}
 
 func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[13]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +953,7 @@ func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionRequest.ProtoReflect.Descriptor instead.
 func (*AbortTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{13}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AbortTransactionRequest) GetTopic() string {
@@ -902,7 +978,7 @@ type AbortTransactionResponse struct {
 
 func (x *AbortTransactionResponse) Reset() {
 	*x = AbortTransactionResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +990,7 @@ func (x *AbortTransactionResponse) String() string {
 func (*AbortTransactionResponse) ProtoMessage() {}
 
 func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[14]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1003,7 @@ func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionResponse.ProtoReflect.Descriptor instead.
 func (*AbortTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{14}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{15}
 }
 
 type DeleteTransactionalIdRequest struct {
@@ -939,7 +1015,7 @@ type DeleteTransactionalIdRequest struct {
 
 func (x *DeleteTransactionalIdRequest) Reset() {
 	*x = DeleteTransactionalIdRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1027,7 @@ func (x *DeleteTransactionalIdRequest) String() string {
 func (*DeleteTransactionalIdRequest) ProtoMessage() {}
 
 func (x *DeleteTransactionalIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[15]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1040,7 @@ func (x *DeleteTransactionalIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTransactionalIdRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTransactionalIdRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{15}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteTransactionalIdRequest) GetTransactionalId() string {
@@ -982,7 +1058,7 @@ type DeleteTransactionalIdResponse struct {
 
 func (x *DeleteTransactionalIdResponse) Reset() {
 	*x = DeleteTransactionalIdResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1070,7 @@ func (x *DeleteTransactionalIdResponse) String() string {
 func (*DeleteTransactionalIdResponse) ProtoMessage() {}
 
 func (x *DeleteTransactionalIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[16]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1083,7 @@ func (x *DeleteTransactionalIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTransactionalIdResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTransactionalIdResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{16}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{17}
 }
 
 type DeleteCoordinatorRequest struct {
@@ -1018,7 +1094,7 @@ type DeleteCoordinatorRequest struct {
 
 func (x *DeleteCoordinatorRequest) Reset() {
 	*x = DeleteCoordinatorRequest{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1106,7 @@ func (x *DeleteCoordinatorRequest) String() string {
 func (*DeleteCoordinatorRequest) ProtoMessage() {}
 
 func (x *DeleteCoordinatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[17]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1119,7 @@ func (x *DeleteCoordinatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCoordinatorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCoordinatorRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{17}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{18}
 }
 
 type DeleteCoordinatorResponse struct {
@@ -1054,7 +1130,7 @@ type DeleteCoordinatorResponse struct {
 
 func (x *DeleteCoordinatorResponse) Reset() {
 	*x = DeleteCoordinatorResponse{}
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1142,7 @@ func (x *DeleteCoordinatorResponse) String() string {
 func (*DeleteCoordinatorResponse) ProtoMessage() {}
 
 func (x *DeleteCoordinatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_transaction_service_proto_msgTypes[18]
+	mi := &file_proglog_go_transaction_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1155,7 @@ func (x *DeleteCoordinatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCoordinatorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCoordinatorResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{18}
+	return file_proglog_go_transaction_service_proto_rawDescGZIP(), []int{19}
 }
 
 var File_proglog_go_transaction_service_proto protoreflect.FileDescriptor
@@ -1087,7 +1163,7 @@ var File_proglog_go_transaction_service_proto protoreflect.FileDescriptor
 const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"\n" +
 	"$proglog_go/transaction_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog_go/log_service.proto\x1a\x17proglog_go/record.proto\"\x8d\x02\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog_go/log_service.proto\x1a\x17proglog_go/record.proto\"\xc9\x02\n" +
 	"\rCommitRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x126\n" +
 	"\tretry_age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bretryAge\x127\n" +
@@ -1097,7 +1173,8 @@ const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"conditions\x12A\n" +
 	"\n" +
 	"settlement\x18\x05 \x01(\v2!.proglog_go.TransactionSettlementR\n" +
-	"settlement\"\xb4\x01\n" +
+	"settlement\x12:\n" +
+	"\x19refuse_partial_duplicates\x18\x06 \x01(\bR\x17refusePartialDuplicates\"\xb4\x01\n" +
 	"\x11TransactionAppend\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n" +
 	"\arecords\x18\x02 \x03(\v2\x12.proglog_go.RecordR\arecords\x12\x19\n" +
@@ -1119,10 +1196,17 @@ const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"\vdelivery_id\x18\x01 \x01(\x04R\n" +
 	"deliveryId\x12\x18\n" +
 	"\aoffsets\x18\x02 \x03(\x04R\aoffsets\x12'\n" +
-	"\x0fearlier_offsets\x18\x03 \x03(\x04R\x0eearlierOffsets\"b\n" +
+	"\x0fearlier_offsets\x18\x03 \x03(\x04R\x0eearlierOffsets\"\x99\x01\n" +
 	"\x0eCommitResponse\x122\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x1a.proglog_go.CommittedRangeR\x06ranges\x12\x1c\n" +
-	"\tduplicate\x18\x02 \x01(\bR\tduplicate\"\x9b\x01\n" +
+	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x125\n" +
+	"\arecords\x18\x03 \x03(\v2\x1b.proglog_go.CommittedRecordR\arecords\"x\n" +
+	"\x0fCommittedRecord\x12!\n" +
+	"\tpartition\x18\x01 \x01(\rH\x00R\tpartition\x88\x01\x01\x12\x16\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x1c\n" +
+	"\tduplicate\x18\x03 \x01(\bR\tduplicateB\f\n" +
+	"\n" +
+	"_partition\"\x9b\x01\n" +
 	"\x0eCommittedRange\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12!\n" +
 	"\tpartition\x18\x02 \x01(\rH\x00R\tpartition\x88\x01\x01\x12!\n" +
@@ -1188,7 +1272,7 @@ func file_proglog_go_transaction_service_proto_rawDescGZIP() []byte {
 	return file_proglog_go_transaction_service_proto_rawDescData
 }
 
-var file_proglog_go_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_proglog_go_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_proglog_go_transaction_service_proto_goTypes = []any{
 	(*CommitRequest)(nil),                   // 0: proglog_go.CommitRequest
 	(*TransactionAppend)(nil),               // 1: proglog_go.TransactionAppend
@@ -1196,53 +1280,55 @@ var file_proglog_go_transaction_service_proto_goTypes = []any{
 	(*TransactionSettlement)(nil),           // 3: proglog_go.TransactionSettlement
 	(*SettledDelivery)(nil),                 // 4: proglog_go.SettledDelivery
 	(*CommitResponse)(nil),                  // 5: proglog_go.CommitResponse
-	(*CommittedRange)(nil),                  // 6: proglog_go.CommittedRange
-	(*OpenTransaction)(nil),                 // 7: proglog_go.OpenTransaction
-	(*TransactionList)(nil),                 // 8: proglog_go.TransactionList
-	(*ListTransactionsRequest)(nil),         // 9: proglog_go.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil),        // 10: proglog_go.ListTransactionsResponse
-	(*ListClusterTransactionsRequest)(nil),  // 11: proglog_go.ListClusterTransactionsRequest
-	(*ListClusterTransactionsResponse)(nil), // 12: proglog_go.ListClusterTransactionsResponse
-	(*AbortTransactionRequest)(nil),         // 13: proglog_go.AbortTransactionRequest
-	(*AbortTransactionResponse)(nil),        // 14: proglog_go.AbortTransactionResponse
-	(*DeleteTransactionalIdRequest)(nil),    // 15: proglog_go.DeleteTransactionalIdRequest
-	(*DeleteTransactionalIdResponse)(nil),   // 16: proglog_go.DeleteTransactionalIdResponse
-	(*DeleteCoordinatorRequest)(nil),        // 17: proglog_go.DeleteCoordinatorRequest
-	(*DeleteCoordinatorResponse)(nil),       // 18: proglog_go.DeleteCoordinatorResponse
-	(*durationpb.Duration)(nil),             // 19: google.protobuf.Duration
-	(*Record)(nil),                          // 20: proglog_go.Record
-	(*RecordOptions)(nil),                   // 21: proglog_go.RecordOptions
+	(*CommittedRecord)(nil),                 // 6: proglog_go.CommittedRecord
+	(*CommittedRange)(nil),                  // 7: proglog_go.CommittedRange
+	(*OpenTransaction)(nil),                 // 8: proglog_go.OpenTransaction
+	(*TransactionList)(nil),                 // 9: proglog_go.TransactionList
+	(*ListTransactionsRequest)(nil),         // 10: proglog_go.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil),        // 11: proglog_go.ListTransactionsResponse
+	(*ListClusterTransactionsRequest)(nil),  // 12: proglog_go.ListClusterTransactionsRequest
+	(*ListClusterTransactionsResponse)(nil), // 13: proglog_go.ListClusterTransactionsResponse
+	(*AbortTransactionRequest)(nil),         // 14: proglog_go.AbortTransactionRequest
+	(*AbortTransactionResponse)(nil),        // 15: proglog_go.AbortTransactionResponse
+	(*DeleteTransactionalIdRequest)(nil),    // 16: proglog_go.DeleteTransactionalIdRequest
+	(*DeleteTransactionalIdResponse)(nil),   // 17: proglog_go.DeleteTransactionalIdResponse
+	(*DeleteCoordinatorRequest)(nil),        // 18: proglog_go.DeleteCoordinatorRequest
+	(*DeleteCoordinatorResponse)(nil),       // 19: proglog_go.DeleteCoordinatorResponse
+	(*durationpb.Duration)(nil),             // 20: google.protobuf.Duration
+	(*Record)(nil),                          // 21: proglog_go.Record
+	(*RecordOptions)(nil),                   // 22: proglog_go.RecordOptions
 }
 var file_proglog_go_transaction_service_proto_depIdxs = []int32{
-	19, // 0: proglog_go.CommitRequest.retry_age:type_name -> google.protobuf.Duration
+	20, // 0: proglog_go.CommitRequest.retry_age:type_name -> google.protobuf.Duration
 	1,  // 1: proglog_go.CommitRequest.appends:type_name -> proglog_go.TransactionAppend
 	2,  // 2: proglog_go.CommitRequest.conditions:type_name -> proglog_go.KeyCondition
 	3,  // 3: proglog_go.CommitRequest.settlement:type_name -> proglog_go.TransactionSettlement
-	20, // 4: proglog_go.TransactionAppend.records:type_name -> proglog_go.Record
-	21, // 5: proglog_go.TransactionAppend.record_options:type_name -> proglog_go.RecordOptions
+	21, // 4: proglog_go.TransactionAppend.records:type_name -> proglog_go.Record
+	22, // 5: proglog_go.TransactionAppend.record_options:type_name -> proglog_go.RecordOptions
 	4,  // 6: proglog_go.TransactionSettlement.deliveries:type_name -> proglog_go.SettledDelivery
-	6,  // 7: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
-	19, // 8: proglog_go.OpenTransaction.age:type_name -> google.protobuf.Duration
-	7,  // 9: proglog_go.TransactionList.transactions:type_name -> proglog_go.OpenTransaction
-	8,  // 10: proglog_go.ListTransactionsResponse.list:type_name -> proglog_go.TransactionList
-	8,  // 11: proglog_go.ListClusterTransactionsResponse.list:type_name -> proglog_go.TransactionList
-	0,  // 12: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
-	9,  // 13: proglog_go.TransactionService.ListTransactions:input_type -> proglog_go.ListTransactionsRequest
-	11, // 14: proglog_go.TransactionService.ListClusterTransactions:input_type -> proglog_go.ListClusterTransactionsRequest
-	13, // 15: proglog_go.TransactionService.AbortTransaction:input_type -> proglog_go.AbortTransactionRequest
-	15, // 16: proglog_go.TransactionService.DeleteTransactionalId:input_type -> proglog_go.DeleteTransactionalIdRequest
-	17, // 17: proglog_go.TransactionService.DeleteCoordinator:input_type -> proglog_go.DeleteCoordinatorRequest
-	5,  // 18: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
-	10, // 19: proglog_go.TransactionService.ListTransactions:output_type -> proglog_go.ListTransactionsResponse
-	12, // 20: proglog_go.TransactionService.ListClusterTransactions:output_type -> proglog_go.ListClusterTransactionsResponse
-	14, // 21: proglog_go.TransactionService.AbortTransaction:output_type -> proglog_go.AbortTransactionResponse
-	16, // 22: proglog_go.TransactionService.DeleteTransactionalId:output_type -> proglog_go.DeleteTransactionalIdResponse
-	18, // 23: proglog_go.TransactionService.DeleteCoordinator:output_type -> proglog_go.DeleteCoordinatorResponse
-	18, // [18:24] is the sub-list for method output_type
-	12, // [12:18] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	7,  // 7: proglog_go.CommitResponse.ranges:type_name -> proglog_go.CommittedRange
+	6,  // 8: proglog_go.CommitResponse.records:type_name -> proglog_go.CommittedRecord
+	20, // 9: proglog_go.OpenTransaction.age:type_name -> google.protobuf.Duration
+	8,  // 10: proglog_go.TransactionList.transactions:type_name -> proglog_go.OpenTransaction
+	9,  // 11: proglog_go.ListTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	9,  // 12: proglog_go.ListClusterTransactionsResponse.list:type_name -> proglog_go.TransactionList
+	0,  // 13: proglog_go.TransactionService.Commit:input_type -> proglog_go.CommitRequest
+	10, // 14: proglog_go.TransactionService.ListTransactions:input_type -> proglog_go.ListTransactionsRequest
+	12, // 15: proglog_go.TransactionService.ListClusterTransactions:input_type -> proglog_go.ListClusterTransactionsRequest
+	14, // 16: proglog_go.TransactionService.AbortTransaction:input_type -> proglog_go.AbortTransactionRequest
+	16, // 17: proglog_go.TransactionService.DeleteTransactionalId:input_type -> proglog_go.DeleteTransactionalIdRequest
+	18, // 18: proglog_go.TransactionService.DeleteCoordinator:input_type -> proglog_go.DeleteCoordinatorRequest
+	5,  // 19: proglog_go.TransactionService.Commit:output_type -> proglog_go.CommitResponse
+	11, // 20: proglog_go.TransactionService.ListTransactions:output_type -> proglog_go.ListTransactionsResponse
+	13, // 21: proglog_go.TransactionService.ListClusterTransactions:output_type -> proglog_go.ListClusterTransactionsResponse
+	15, // 22: proglog_go.TransactionService.AbortTransaction:output_type -> proglog_go.AbortTransactionResponse
+	17, // 23: proglog_go.TransactionService.DeleteTransactionalId:output_type -> proglog_go.DeleteTransactionalIdResponse
+	19, // 24: proglog_go.TransactionService.DeleteCoordinator:output_type -> proglog_go.DeleteCoordinatorResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_transaction_service_proto_init() }
@@ -1254,13 +1340,14 @@ func file_proglog_go_transaction_service_proto_init() {
 	file_proglog_go_record_proto_init()
 	file_proglog_go_transaction_service_proto_msgTypes[6].OneofWrappers = []any{}
 	file_proglog_go_transaction_service_proto_msgTypes[7].OneofWrappers = []any{}
+	file_proglog_go_transaction_service_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_transaction_service_proto_rawDesc), len(file_proglog_go_transaction_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -59,6 +59,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "FENCED": ("aborted", "no"),
     "KEY_CHANGED": ("aborted", "no"),
     "LEASE_LOST": ("aborted", "no"),
+    "DUPLICATE_RECORD": ("already_exists", "no"),
     "COMMIT_UNKNOWN": ("failed_precondition", "no"),
     "TRANSACTION_PENDING": ("unavailable", "after-backoff"),
     "TRANSACTION_LIMIT": ("resource_exhausted", "after-backoff"),

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file proglog/v1/transaction_service.proto.
  */
 export const file_proglog_v1_transaction_service: GenFile = /*@__PURE__*/
-  fileDesc("CiRwcm9nbG9nL3YxL3RyYW5zYWN0aW9uX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEi3gEKDUNvbW1pdFJlcXVlc3QSCgoCaWQYASABKAkSLAoJcmV0cnlfYWdlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KB2FwcGVuZHMYAyADKAsyHS5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uQXBwZW5kEiwKCmNvbmRpdGlvbnMYBCADKAsyGC5wcm9nbG9nLnYxLktleUNvbmRpdGlvbhI1CgpzZXR0bGVtZW50GAUgASgLMiEucHJvZ2xvZy52MS5UcmFuc2FjdGlvblNldHRsZW1lbnQijAEKEVRyYW5zYWN0aW9uQXBwZW5kEg0KBXRvcGljGAEgASgJEiMKB3JlY29yZHMYAiADKAsyEi5wcm9nbG9nLnYxLlJlY29yZBIQCgh0b3BpY19pZBgDIAEoBBIxCg5yZWNvcmRfb3B0aW9ucxgEIAMoCzIZLnByb2dsb2cudjEuUmVjb3JkT3B0aW9ucyJWCgxLZXlDb25kaXRpb24SDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDAoEa2V5cxgDIAMoDBIXCg91bmNoYW5nZWRfc2luY2UYBCABKAQieAoVVHJhbnNhY3Rpb25TZXR0bGVtZW50Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEg0KBWdyb3VwGAMgASgJEi8KCmRlbGl2ZXJpZXMYBCADKAsyGy5wcm9nbG9nLnYxLlNldHRsZWREZWxpdmVyeSJQCg9TZXR0bGVkRGVsaXZlcnkSEwoLZGVsaXZlcnlfaWQYASABKAQSDwoHb2Zmc2V0cxgCIAMoBBIXCg9lYXJsaWVyX29mZnNldHMYAyADKAQiTwoOQ29tbWl0UmVzcG9uc2USKgoGcmFuZ2VzGAEgAygLMhoucHJvZ2xvZy52MS5Db21taXR0ZWRSYW5nZRIRCglkdXBsaWNhdGUYAiABKAgicAoOQ29tbWl0dGVkUmFuZ2USDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgNSACIAQESFAoMZmlyc3Rfb2Zmc2V0GAMgASgEEhMKC2xhc3Rfb2Zmc2V0GAQgASgEQgwKCl9wYXJ0aXRpb24isAIKD09wZW5UcmFuc2FjdGlvbhINCgV0b3BpYxgBIAEoCRITCgt0cmFuc2FjdGlvbhgCIAEoCRIOCgZuYXRpdmUYAyABKAgSEgoFb3duZXIYBCABKAlIAIgBARIdChB0cmFuc2FjdGlvbmFsX2lkGAUgASgJSAGIAQESGAoLY29vcmRpbmF0b3IYBiABKAlIAogBARImCgNhZ2UYByABKAsyGS5nb29nbGUucHJvdG9idWYuRHVyYXRpb24SGQoMZmlyc3Rfb2Zmc2V0GAggASgESAOIAQESGQoRaGVsZF9iYWNrX3JlY29yZHMYCSABKARCCAoGX293bmVyQhMKEV90cmFuc2FjdGlvbmFsX2lkQg4KDF9jb29yZGluYXRvckIPCg1fZmlyc3Rfb2Zmc2V0Ip8BCg9UcmFuc2FjdGlvbkxpc3QSMQoMdHJhbnNhY3Rpb25zGAEgAygLMhsucHJvZ2xvZy52MS5PcGVuVHJhbnNhY3Rpb24SHAoUb21pdHRlZF90cmFuc2FjdGlvbnMYAiABKA0SHwoXdW5rbm93bl9wYXJ0aXRpb25fY291bnQYAyABKA0SGgoSdW5rbm93bl9wYXJ0aXRpb25zGAQgAygJIkIKF0xpc3RUcmFuc2FjdGlvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhgKEG1heF90cmFuc2FjdGlvbnMYAiABKA0iRQoYTGlzdFRyYW5zYWN0aW9uc1Jlc3BvbnNlEikKBGxpc3QYASABKAsyGy5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uTGlzdCI6Ch5MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1JlcXVlc3QSGAoQbWF4X3RyYW5zYWN0aW9ucxgBIAEoDSJMCh9MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1Jlc3BvbnNlEikKBGxpc3QYASABKAsyGy5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uTGlzdCI9ChdBYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBINCgV0b3BpYxgBIAEoCRITCgt0cmFuc2FjdGlvbhgCIAEoCSIaChhBYm9ydFRyYW5zYWN0aW9uUmVzcG9uc2UiOAocRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVxdWVzdBIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJIh8KHURlbGV0ZVRyYW5zYWN0aW9uYWxJZFJlc3BvbnNlIhoKGERlbGV0ZUNvb3JkaW5hdG9yUmVxdWVzdCIbChlEZWxldGVDb29yZGluYXRvclJlc3BvbnNlMuYEChJUcmFuc2FjdGlvblNlcnZpY2USRAoGQ29tbWl0EhkucHJvZ2xvZy52MS5Db21taXRSZXF1ZXN0GhoucHJvZ2xvZy52MS5Db21taXRSZXNwb25zZSIDkAICEmIKEExpc3RUcmFuc2FjdGlvbnMSIy5wcm9nbG9nLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXF1ZXN0GiQucHJvZ2xvZy52MS5MaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2UiA5ACARJ3ChdMaXN0Q2x1c3RlclRyYW5zYWN0aW9ucxIqLnByb2dsb2cudjEuTGlzdENsdXN0ZXJUcmFuc2FjdGlvbnNSZXF1ZXN0GisucHJvZ2xvZy52MS5MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1Jlc3BvbnNlIgOQAgESXQoQQWJvcnRUcmFuc2FjdGlvbhIjLnByb2dsb2cudjEuQWJvcnRUcmFuc2FjdGlvblJlcXVlc3QaJC5wcm9nbG9nLnYxLkFib3J0VHJhbnNhY3Rpb25SZXNwb25zZRJsChVEZWxldGVUcmFuc2FjdGlvbmFsSWQSKC5wcm9nbG9nLnYxLkRlbGV0ZVRyYW5zYWN0aW9uYWxJZFJlcXVlc3QaKS5wcm9nbG9nLnYxLkRlbGV0ZVRyYW5zYWN0aW9uYWxJZFJlc3BvbnNlEmAKEURlbGV0ZUNvb3JkaW5hdG9yEiQucHJvZ2xvZy52MS5EZWxldGVDb29yZGluYXRvclJlcXVlc3QaJS5wcm9nbG9nLnYxLkRlbGV0ZUNvb3JkaW5hdG9yUmVzcG9uc2VCAlABYgZwcm90bzM", [file_google_protobuf_duration, file_proglog_v1_log_service, file_proglog_v1_record]);
+  fileDesc("CiRwcm9nbG9nL3YxL3RyYW5zYWN0aW9uX3NlcnZpY2UucHJvdG8SCnByb2dsb2cudjEigQIKDUNvbW1pdFJlcXVlc3QSCgoCaWQYASABKAkSLAoJcmV0cnlfYWdlGAIgASgLMhkuZ29vZ2xlLnByb3RvYnVmLkR1cmF0aW9uEi4KB2FwcGVuZHMYAyADKAsyHS5wcm9nbG9nLnYxLlRyYW5zYWN0aW9uQXBwZW5kEiwKCmNvbmRpdGlvbnMYBCADKAsyGC5wcm9nbG9nLnYxLktleUNvbmRpdGlvbhI1CgpzZXR0bGVtZW50GAUgASgLMiEucHJvZ2xvZy52MS5UcmFuc2FjdGlvblNldHRsZW1lbnQSIQoZcmVmdXNlX3BhcnRpYWxfZHVwbGljYXRlcxgGIAEoCCKMAQoRVHJhbnNhY3Rpb25BcHBlbmQSDQoFdG9waWMYASABKAkSIwoHcmVjb3JkcxgCIAMoCzISLnByb2dsb2cudjEuUmVjb3JkEhAKCHRvcGljX2lkGAMgASgEEjEKDnJlY29yZF9vcHRpb25zGAQgAygLMhkucHJvZ2xvZy52MS5SZWNvcmRPcHRpb25zIlYKDEtleUNvbmRpdGlvbhINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBIMCgRrZXlzGAMgAygMEhcKD3VuY2hhbmdlZF9zaW5jZRgEIAEoBCJ4ChVUcmFuc2FjdGlvblNldHRsZW1lbnQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSDQoFZ3JvdXAYAyABKAkSLwoKZGVsaXZlcmllcxgEIAMoCzIbLnByb2dsb2cudjEuU2V0dGxlZERlbGl2ZXJ5IlAKD1NldHRsZWREZWxpdmVyeRITCgtkZWxpdmVyeV9pZBgBIAEoBBIPCgdvZmZzZXRzGAIgAygEEhcKD2VhcmxpZXJfb2Zmc2V0cxgDIAMoBCJ9Cg5Db21taXRSZXNwb25zZRIqCgZyYW5nZXMYASADKAsyGi5wcm9nbG9nLnYxLkNvbW1pdHRlZFJhbmdlEhEKCWR1cGxpY2F0ZRgCIAEoCBIsCgdyZWNvcmRzGAMgAygLMhsucHJvZ2xvZy52MS5Db21taXR0ZWRSZWNvcmQiWgoPQ29tbWl0dGVkUmVjb3JkEhYKCXBhcnRpdGlvbhgBIAEoDUgAiAEBEg4KBm9mZnNldBgCIAEoBBIRCglkdXBsaWNhdGUYAyABKAhCDAoKX3BhcnRpdGlvbiJwCg5Db21taXR0ZWRSYW5nZRINCgV0b3BpYxgBIAEoCRIWCglwYXJ0aXRpb24YAiABKA1IAIgBARIUCgxmaXJzdF9vZmZzZXQYAyABKAQSEwoLbGFzdF9vZmZzZXQYBCABKARCDAoKX3BhcnRpdGlvbiKwAgoPT3BlblRyYW5zYWN0aW9uEg0KBXRvcGljGAEgASgJEhMKC3RyYW5zYWN0aW9uGAIgASgJEg4KBm5hdGl2ZRgDIAEoCBISCgVvd25lchgEIAEoCUgAiAEBEh0KEHRyYW5zYWN0aW9uYWxfaWQYBSABKAlIAYgBARIYCgtjb29yZGluYXRvchgGIAEoCUgCiAEBEiYKA2FnZRgHIAEoCzIZLmdvb2dsZS5wcm90b2J1Zi5EdXJhdGlvbhIZCgxmaXJzdF9vZmZzZXQYCCABKARIA4gBARIZChFoZWxkX2JhY2tfcmVjb3JkcxgJIAEoBEIICgZfb3duZXJCEwoRX3RyYW5zYWN0aW9uYWxfaWRCDgoMX2Nvb3JkaW5hdG9yQg8KDV9maXJzdF9vZmZzZXQinwEKD1RyYW5zYWN0aW9uTGlzdBIxCgx0cmFuc2FjdGlvbnMYASADKAsyGy5wcm9nbG9nLnYxLk9wZW5UcmFuc2FjdGlvbhIcChRvbWl0dGVkX3RyYW5zYWN0aW9ucxgCIAEoDRIfChd1bmtub3duX3BhcnRpdGlvbl9jb3VudBgDIAEoDRIaChJ1bmtub3duX3BhcnRpdGlvbnMYBCADKAkiQgoXTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QSDQoFdG9waWMYASABKAkSGAoQbWF4X3RyYW5zYWN0aW9ucxgCIAEoDSJFChhMaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2USKQoEbGlzdBgBIAEoCzIbLnByb2dsb2cudjEuVHJhbnNhY3Rpb25MaXN0IjoKHkxpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVxdWVzdBIYChBtYXhfdHJhbnNhY3Rpb25zGAEgASgNIkwKH0xpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVzcG9uc2USKQoEbGlzdBgBIAEoCzIbLnByb2dsb2cudjEuVHJhbnNhY3Rpb25MaXN0Ij0KF0Fib3J0VHJhbnNhY3Rpb25SZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhMKC3RyYW5zYWN0aW9uGAIgASgJIhoKGEFib3J0VHJhbnNhY3Rpb25SZXNwb25zZSI4ChxEZWxldGVUcmFuc2FjdGlvbmFsSWRSZXF1ZXN0EhgKEHRyYW5zYWN0aW9uYWxfaWQYASABKAkiHwodRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVzcG9uc2UiGgoYRGVsZXRlQ29vcmRpbmF0b3JSZXF1ZXN0IhsKGURlbGV0ZUNvb3JkaW5hdG9yUmVzcG9uc2Uy5gQKElRyYW5zYWN0aW9uU2VydmljZRJECgZDb21taXQSGS5wcm9nbG9nLnYxLkNvbW1pdFJlcXVlc3QaGi5wcm9nbG9nLnYxLkNvbW1pdFJlc3BvbnNlIgOQAgISYgoQTGlzdFRyYW5zYWN0aW9ucxIjLnByb2dsb2cudjEuTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QaJC5wcm9nbG9nLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXNwb25zZSIDkAIBEncKF0xpc3RDbHVzdGVyVHJhbnNhY3Rpb25zEioucHJvZ2xvZy52MS5MaXN0Q2x1c3RlclRyYW5zYWN0aW9uc1JlcXVlc3QaKy5wcm9nbG9nLnYxLkxpc3RDbHVzdGVyVHJhbnNhY3Rpb25zUmVzcG9uc2UiA5ACARJdChBBYm9ydFRyYW5zYWN0aW9uEiMucHJvZ2xvZy52MS5BYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBokLnByb2dsb2cudjEuQWJvcnRUcmFuc2FjdGlvblJlc3BvbnNlEmwKFURlbGV0ZVRyYW5zYWN0aW9uYWxJZBIoLnByb2dsb2cudjEuRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVxdWVzdBopLnByb2dsb2cudjEuRGVsZXRlVHJhbnNhY3Rpb25hbElkUmVzcG9uc2USYAoRRGVsZXRlQ29vcmRpbmF0b3ISJC5wcm9nbG9nLnYxLkRlbGV0ZUNvb3JkaW5hdG9yUmVxdWVzdBolLnByb2dsb2cudjEuRGVsZXRlQ29vcmRpbmF0b3JSZXNwb25zZUICUAFiBnByb3RvMw", [file_google_protobuf_duration, file_proglog_v1_log_service, file_proglog_v1_record]);
 
 /**
  * A transaction. It may use up to 256 partitions.
@@ -61,6 +61,15 @@ export type CommitRequest = Message<"proglog.v1.CommitRequest"> & {
    * @generated from field: proglog.v1.TransactionSettlement settlement = 5;
    */
   settlement?: TransactionSettlement | undefined;
+
+  /**
+   * If true, the transaction fails with DUPLICATE_RECORD if some of its records repeat an ID and
+   * others do not. Two of its own records must then differ in their key or their ID. If false,
+   * the records that repeat an ID are left out, and the rest is committed.
+   *
+   * @generated from field: bool refuse_partial_duplicates = 6;
+   */
+  refusePartialDuplicates: boolean;
 };
 
 /**
@@ -100,8 +109,7 @@ export type TransactionAppend = Message<"proglog.v1.TransactionAppend"> & {
 
   /**
    * The IDs and delays of up to 10,000 records, in ascending order of `index`. They take effect
-   * only if the transaction is committed. A record that repeats an ID is left out, and the rest
-   * is committed.
+   * only if the transaction is committed. A record that repeats an ID is not appended.
    *
    * @generated from field: repeated proglog.v1.RecordOptions record_options = 4;
    */
@@ -118,7 +126,8 @@ export const TransactionAppendSchema: GenMessage<TransactionAppend> = /*@__PURE_
 /**
  * Keys of one partition that have no record at or after an offset. Records of open and aborted
  * transactions count too. The caller needs the `produce` or `read` permission on the whole
- * topic.
+ * topic. If a transaction has conditions on a key, it may append that key only to a partition
+ * that one of them names. Otherwise it fails with WRONG_PARTITION.
  *
  * There is one moment at which all conditions of a committed transaction held, and its own
  * records were already appended. Transactions are therefore serializable, also across
@@ -263,6 +272,14 @@ export type CommitResponse = Message<"proglog.v1.CommitResponse"> & {
    * @generated from field: bool duplicate = 2;
    */
   duplicate: boolean;
+
+  /**
+   * One item for each record, in the order of the request. Empty if `duplicate` is set. It is
+   * also empty if a record repeats an ID before the upgrade to this version is finalized.
+   *
+   * @generated from field: repeated proglog.v1.CommittedRecord records = 3;
+   */
+  records: CommittedRecord[];
 };
 
 /**
@@ -271,6 +288,42 @@ export type CommitResponse = Message<"proglog.v1.CommitResponse"> & {
  */
 export const CommitResponseSchema: GenMessage<CommitResponse> = /*@__PURE__*/
   messageDesc(file_proglog_v1_transaction_service, 5);
+
+/**
+ * The position of one record of a transaction.
+ *
+ * @generated from message proglog.v1.CommittedRecord
+ */
+export type CommittedRecord = Message<"proglog.v1.CommittedRecord"> & {
+  /**
+   * The partition. Set only for a partitioned topic. Of a tombstone that went to several
+   * partitions, it is one of them.
+   *
+   * @generated from field: optional uint32 partition = 1;
+   */
+  partition?: number | undefined;
+
+  /**
+   * Offset of the record, or of the first record with its key and ID.
+   *
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+
+  /**
+   * True if the record was not appended, because it repeats an ID.
+   *
+   * @generated from field: bool duplicate = 3;
+   */
+  duplicate: boolean;
+};
+
+/**
+ * Describes the message proglog.v1.CommittedRecord.
+ * Use `create(CommittedRecordSchema)` to create a new message.
+ */
+export const CommittedRecordSchema: GenMessage<CommittedRecord> = /*@__PURE__*/
+  messageDesc(file_proglog_v1_transaction_service, 6);
 
 /**
  * The records of a transaction in one partition, in the order of the request.
@@ -312,7 +365,7 @@ export type CommittedRange = Message<"proglog.v1.CommittedRange"> & {
  * Use `create(CommittedRangeSchema)` to create a new message.
  */
 export const CommittedRangeSchema: GenMessage<CommittedRange> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 6);
+  messageDesc(file_proglog_v1_transaction_service, 7);
 
 /**
  * A transaction that is open in one partition.
@@ -392,7 +445,7 @@ export type OpenTransaction = Message<"proglog.v1.OpenTransaction"> & {
  * Use `create(OpenTransactionSchema)` to create a new message.
  */
 export const OpenTransactionSchema: GenMessage<OpenTransaction> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 7);
+  messageDesc(file_proglog_v1_transaction_service, 8);
 
 /**
  * Open transactions, with one item for each partition that they use.
@@ -434,7 +487,7 @@ export type TransactionList = Message<"proglog.v1.TransactionList"> & {
  * Use `create(TransactionListSchema)` to create a new message.
  */
 export const TransactionListSchema: GenMessage<TransactionList> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 8);
+  messageDesc(file_proglog_v1_transaction_service, 9);
 
 /**
  * Request message for TransactionService.ListTransactions.
@@ -463,7 +516,7 @@ export type ListTransactionsRequest = Message<"proglog.v1.ListTransactionsReques
  * Use `create(ListTransactionsRequestSchema)` to create a new message.
  */
 export const ListTransactionsRequestSchema: GenMessage<ListTransactionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 9);
+  messageDesc(file_proglog_v1_transaction_service, 10);
 
 /**
  * Response message for TransactionService.ListTransactions.
@@ -484,7 +537,7 @@ export type ListTransactionsResponse = Message<"proglog.v1.ListTransactionsRespo
  * Use `create(ListTransactionsResponseSchema)` to create a new message.
  */
 export const ListTransactionsResponseSchema: GenMessage<ListTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 10);
+  messageDesc(file_proglog_v1_transaction_service, 11);
 
 /**
  * Request message for TransactionService.ListClusterTransactions.
@@ -506,7 +559,7 @@ export type ListClusterTransactionsRequest = Message<"proglog.v1.ListClusterTran
  * Use `create(ListClusterTransactionsRequestSchema)` to create a new message.
  */
 export const ListClusterTransactionsRequestSchema: GenMessage<ListClusterTransactionsRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 11);
+  messageDesc(file_proglog_v1_transaction_service, 12);
 
 /**
  * Response message for TransactionService.ListClusterTransactions.
@@ -527,7 +580,7 @@ export type ListClusterTransactionsResponse = Message<"proglog.v1.ListClusterTra
  * Use `create(ListClusterTransactionsResponseSchema)` to create a new message.
  */
 export const ListClusterTransactionsResponseSchema: GenMessage<ListClusterTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 12);
+  messageDesc(file_proglog_v1_transaction_service, 13);
 
 /**
  * Request message for TransactionService.AbortTransaction.
@@ -555,7 +608,7 @@ export type AbortTransactionRequest = Message<"proglog.v1.AbortTransactionReques
  * Use `create(AbortTransactionRequestSchema)` to create a new message.
  */
 export const AbortTransactionRequestSchema: GenMessage<AbortTransactionRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 13);
+  messageDesc(file_proglog_v1_transaction_service, 14);
 
 /**
  * Response message for TransactionService.AbortTransaction.
@@ -570,7 +623,7 @@ export type AbortTransactionResponse = Message<"proglog.v1.AbortTransactionRespo
  * Use `create(AbortTransactionResponseSchema)` to create a new message.
  */
 export const AbortTransactionResponseSchema: GenMessage<AbortTransactionResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 14);
+  messageDesc(file_proglog_v1_transaction_service, 15);
 
 /**
  * Request message for TransactionService.DeleteTransactionalId.
@@ -591,7 +644,7 @@ export type DeleteTransactionalIdRequest = Message<"proglog.v1.DeleteTransaction
  * Use `create(DeleteTransactionalIdRequestSchema)` to create a new message.
  */
 export const DeleteTransactionalIdRequestSchema: GenMessage<DeleteTransactionalIdRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 15);
+  messageDesc(file_proglog_v1_transaction_service, 16);
 
 /**
  * Response message for TransactionService.DeleteTransactionalId.
@@ -606,7 +659,7 @@ export type DeleteTransactionalIdResponse = Message<"proglog.v1.DeleteTransactio
  * Use `create(DeleteTransactionalIdResponseSchema)` to create a new message.
  */
 export const DeleteTransactionalIdResponseSchema: GenMessage<DeleteTransactionalIdResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 16);
+  messageDesc(file_proglog_v1_transaction_service, 17);
 
 /**
  * Request message for TransactionService.DeleteCoordinator.
@@ -621,7 +674,7 @@ export type DeleteCoordinatorRequest = Message<"proglog.v1.DeleteCoordinatorRequ
  * Use `create(DeleteCoordinatorRequestSchema)` to create a new message.
  */
 export const DeleteCoordinatorRequestSchema: GenMessage<DeleteCoordinatorRequest> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 17);
+  messageDesc(file_proglog_v1_transaction_service, 18);
 
 /**
  * Response message for TransactionService.DeleteCoordinator.
@@ -636,7 +689,7 @@ export type DeleteCoordinatorResponse = Message<"proglog.v1.DeleteCoordinatorRes
  * Use `create(DeleteCoordinatorResponseSchema)` to create a new message.
  */
 export const DeleteCoordinatorResponseSchema: GenMessage<DeleteCoordinatorResponse> = /*@__PURE__*/
-  messageDesc(file_proglog_v1_transaction_service, 18);
+  messageDesc(file_proglog_v1_transaction_service, 19);
 
 /**
  * TransactionService changes several topics atomically, and lets operators inspect and abort
@@ -657,6 +710,7 @@ export const TransactionService: GenService<{
    * Errors, in addition to those of LogService.Produce:
    * - ABORTED (KEY_CHANGED, CONDITION_EXPIRED): read the keys again, and use a new `id`.
    * - ABORTED (LEASE_LOST)
+   * - ALREADY_EXISTS (DUPLICATE_RECORD)
    * - FAILED_PRECONDITION (TRANSACTIONS_DISABLED)
    * - FAILED_PRECONDITION (COMMIT_UNKNOWN)
    * - RESOURCE_EXHAUSTED (TRANSACTION_LIMIT), UNAVAILABLE (TRANSACTION_PENDING): retry later.

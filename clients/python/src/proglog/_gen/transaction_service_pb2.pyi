@@ -12,18 +12,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class CommitRequest(_message.Message):
-    __slots__ = ("id", "retry_age", "appends", "conditions", "settlement")
+    __slots__ = ("id", "retry_age", "appends", "conditions", "settlement", "refuse_partial_duplicates")
     ID_FIELD_NUMBER: _ClassVar[int]
     RETRY_AGE_FIELD_NUMBER: _ClassVar[int]
     APPENDS_FIELD_NUMBER: _ClassVar[int]
     CONDITIONS_FIELD_NUMBER: _ClassVar[int]
     SETTLEMENT_FIELD_NUMBER: _ClassVar[int]
+    REFUSE_PARTIAL_DUPLICATES_FIELD_NUMBER: _ClassVar[int]
     id: str
     retry_age: _duration_pb2.Duration
     appends: _containers.RepeatedCompositeFieldContainer[TransactionAppend]
     conditions: _containers.RepeatedCompositeFieldContainer[KeyCondition]
     settlement: TransactionSettlement
-    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ...) -> None: ...
+    refuse_partial_duplicates: bool
+    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ..., refuse_partial_duplicates: _Optional[bool] = ...) -> None: ...
 
 class TransactionAppend(_message.Message):
     __slots__ = ("topic", "records", "topic_id", "record_options")
@@ -72,12 +74,24 @@ class SettledDelivery(_message.Message):
     def __init__(self, delivery_id: _Optional[int] = ..., offsets: _Optional[_Iterable[int]] = ..., earlier_offsets: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class CommitResponse(_message.Message):
-    __slots__ = ("ranges", "duplicate")
+    __slots__ = ("ranges", "duplicate", "records")
     RANGES_FIELD_NUMBER: _ClassVar[int]
     DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
     ranges: _containers.RepeatedCompositeFieldContainer[CommittedRange]
     duplicate: bool
-    def __init__(self, ranges: _Optional[_Iterable[_Union[CommittedRange, _Mapping]]] = ..., duplicate: _Optional[bool] = ...) -> None: ...
+    records: _containers.RepeatedCompositeFieldContainer[CommittedRecord]
+    def __init__(self, ranges: _Optional[_Iterable[_Union[CommittedRange, _Mapping]]] = ..., duplicate: _Optional[bool] = ..., records: _Optional[_Iterable[_Union[CommittedRecord, _Mapping]]] = ...) -> None: ...
+
+class CommittedRecord(_message.Message):
+    __slots__ = ("partition", "offset", "duplicate")
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    DUPLICATE_FIELD_NUMBER: _ClassVar[int]
+    partition: int
+    offset: int
+    duplicate: bool
+    def __init__(self, partition: _Optional[int] = ..., offset: _Optional[int] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class CommittedRange(_message.Message):
     __slots__ = ("topic", "partition", "first_offset", "last_offset")
