@@ -60,7 +60,7 @@ await listKeys(log.topic("a"));
 `;
 
 /** The member of each type whose change has an upgrade note. */
-const CHANGED: Readonly<Record<string, string>> = { Admin: "seekGroup" };
+const CHANGED: Readonly<Record<string, string>> = { Admin: "seekGroup", TestJob: "given" };
 
 const { version, revision } = PREVIOUS_RELEASE;
 mkdirSync("dist", { recursive: true });
@@ -92,7 +92,16 @@ function assertCompiles(programs: Readonly<Record<string, string>>): void {
   assert.equal(status, 0, stdout);
 }
 
-test(`no type of ${version} has gained a required member`, () => {
+test(`no type of ${version} has gained a required member`, (t) => {
+  // `Transaction` has an upgrade note. The types that hand one out are checked with the current one.
+  const sdk = join(released, "npm/gen/sdk/types.d.ts");
+  const original = read(sdk);
+  t.after(() => writeFileSync(sdk, original));
+  const alias = `export type Transaction = import("${resolve("npm/gen/sdk/types.js")}").Transaction;`;
+  writeFileSync(
+    sdk,
+    original.replace("export interface Transaction {", `${alias}\ninterface Old {`),
+  );
   const declarations = globSync(join(released, "npm/gen/**/*.d.ts")).map(read).join("\n");
   const { exports } = JSON.parse(read(join(released, "package.json")));
   const lines = Object.entries<{ types?: string }>(exports).flatMap(([entry, { types }], index) => {
