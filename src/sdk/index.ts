@@ -14,6 +14,7 @@ export type * from "./jobs/types.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.ts";
+export { cursorCovers } from "./read/cursor-covers.ts";
 export { deleteKeys, listKeys, readPage } from "./read/lists-and-pages.ts";
 export type {
   AnyRecord,
@@ -32,10 +33,12 @@ export type {
   DeletionMark,
   Delivery,
   Duration,
+  ExpectedKey,
   Group,
   Handler,
   InvalidRecord,
   Job,
+  KeyHistoryOptions,
   KeyList,
   KnownReason,
   ListKeysOptions,
@@ -55,6 +58,7 @@ export type {
   RunOptions,
   Schema,
   SchemaIssue,
+  Staged,
   Topic,
   TopicOptions,
   Transaction,

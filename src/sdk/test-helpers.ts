@@ -18,6 +18,7 @@ import {
 import { startProgram } from "../platform/start-program.ts";
 import { toRetryDelayMs } from "./groups/attempts.ts";
 import { checkKnown } from "./input.ts";
+import { readsOfGiven } from "./transactions/given-records.ts";
 import { Staging, stagedRecord } from "./transactions/staging.ts";
 import type {
   AnyRecord,
@@ -26,6 +27,7 @@ import type {
   Job,
   LogRecord,
   Schema,
+  Topic,
   TopicOptions,
   TypedNewRecord,
   TypedRecord,
@@ -106,7 +108,15 @@ export interface TestJob<Read = LogRecord> extends Job<Read>, WithTransaction {
   readonly retryAfterMs?: number;
   /** The error that was passed to `fail`. */
   readonly error?: unknown;
-  /** The records that were staged in its transaction, which is never committed. A delay counts from `record.time`. @throws {SchemaError} */
+  /**
+   * Adds records to what its transaction finds in a topic. Their offsets count from 0. After the first call, the transaction
+   * reads only such records, and calls no server.
+   */
+  given<Written>(
+    topic: Topic<Written, unknown>,
+    records: readonly [Written][Written extends unknown ? 0 : never][],
+  ): Promise<void>;
+  /** The records that were staged in its transaction, which is never committed. A delay counts from `record.time`. @throws {SchemaError}, or {LogError} if an expectation fails */
   staged(): Promise<{ readonly topic: string; readonly record: LogRecord }[]>;
 }
 
@@ -156,6 +166,14 @@ export async function testJob(
   if (refusal) throw refusal;
   const signal = options.signal ?? new AbortController().signal;
   const transaction = new Staging(undefined, () => signal);
+  const state = new Staging(undefined, () => signal);
+  const reads = readsOfGiven(async (name) =>
+    (await state.outputs())
+      .filter(({ topic }) => topic === name)
+      .map((one, offset) =>
+        Object.assign(withOptions(stagedRecord(one), one.options, record.time), { offset }),
+      ),
+  );
   const job: TestJob = {
     record,
     attempt,
@@ -163,11 +181,18 @@ export async function testJob(
     idempotencyKey,
     signal,
     transaction,
-    staged: async () =>
-      (await transaction.outputs()).map((one) => ({
+    async given(topic, records) {
+      transaction.readFrom(reads);
+      for (const one of records) state.append(topic, one);
+      await state.outputs();
+    },
+    async staged() {
+      await transaction.prepare();
+      return (await transaction.outputs()).map((one) => ({
         topic: one.topic,
         record: withOptions(stagedRecord(one), one.options, record.time),
-      })),
+      }));
+    },
     retryAfter: (delay: Duration) =>
       void Object.assign(job, { retryAfterMs: toRetryDelayMs(delay) }),
     fail: (error) => void Object.assign(job, { error }),

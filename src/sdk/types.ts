@@ -307,6 +307,31 @@ export interface PartitionOption {
   readonly partition?: number | undefined;
 }
 
+export interface KeyHistoryOptions extends PartitionOption {
+  readonly key: string | Uint8Array;
+  /** The offset at which to start, such as the one after the last record of a snapshot. The default is the key's first record. */
+  readonly from?: number | undefined;
+}
+
+export interface ExpectedKey extends PartitionOption {
+  readonly key: string | Uint8Array;
+  /** The offset of the key's last record, or null if the key must have no record or be deleted. */
+  readonly lastOffset: number | null;
+}
+
+/**
+ * The result of a staged record, which the commit fills in. Pass it to `cursorCovers`, `jobIdentity` or `Group.job`. If
+ * the response to the commit was lost, it is filled in only if the transaction has read or expected the record's key.
+ */
+export interface Staged {
+  /** The offset of the record, or of the first record with its ID. */
+  readonly offset: number | undefined;
+  /** Undefined unless the topic is partitioned. */
+  readonly partition: number | undefined;
+  /** True if the record was not appended, because it repeats an ID. */
+  readonly isDuplicate: boolean | undefined;
+}
+
 /**
  * Reads and appends on any topics of one client, which take effect together or not at all. It is committed when its handler
  * or function returns, and cannot be used afterwards. See docs/guides/transactions.md.
@@ -314,7 +339,8 @@ export interface PartitionOption {
 export interface Transaction {
   /**
    * Stages a record without sending a request. If the topic's schema or middleware refuses it, the transaction fails. An
-   * `id`, `delay` or `notBefore` takes effect only with the commit, which leaves out a record that repeats an ID.
+   * `id`, `delay` or `notBefore` takes effect only with the commit. If all records repeat an ID, the commit appends
+   * nothing. If only some do, it fails with `DUPLICATE_RECORD`.
    *
    * @throws {TypeError} if the record or an option is invalid, or the transaction has ended
    */
@@ -323,11 +349,11 @@ export interface Transaction {
     // The index keeps the record out of the inference, as `NoInfer` does from TypeScript 5.4.
     record: [Written][Written extends unknown ? 0 : never],
     options?: PartitionOption & RecordOptions,
-  ): void;
+  ): Staged;
   /**
    * Returns the latest record of each key, from any partitions. The transaction commits only if these keys are then
-   * unchanged. For a key that it has staged, the result is the staged record, whose `offset` is -1. A topic that is
-   * partitioned by client needs `partition`.
+   * unchanged. For a key that it has staged, the result is the staged record, whose `offset` is -1. In a topic that is
+   * partitioned by client, it searches all partitions unless you pass `partition`.
    *
    * @throws {LogError} if the server rejects the request or the timeout expires
    */
@@ -336,6 +362,22 @@ export interface Transaction {
     keys: readonly (string | Uint8Array)[],
     options?: PartitionOption,
   ): Promise<readonly (Read | undefined)[]>;
+  /**
+   * Returns the records of a key, oldest first, followed by those that the transaction has staged. The transaction commits
+   * only if the key is then unchanged. `Topic.read` sets no such condition.
+   *
+   * @throws {LogError} if the server rejects the request or cannot be reached
+   */
+  read<Read>(topic: Topic<unknown, Read>, options: KeyHistoryOptions): Promise<readonly Read[]>;
+  /**
+   * Makes the commit depend on the last record of a key, however old that is. If the key has another, the transaction
+   * fails with `OFFSET_MISMATCH`, and is not run again. Staged records do not count.
+   *
+   * @throws {TypeError} if an option is invalid, or the transaction has ended
+   */
+  expect(topic: Topic<unknown, unknown>, options: ExpectedKey): void;
+  /** Makes the commit leave out the records that repeat an ID, and append the others. */
+  skipDuplicates(): void;
 }
 
 /** Information about the delivery of a record to a handler. */
@@ -527,7 +569,7 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
   /**
    * Performs an atomic read-modify-write on 1 to 1,000 keys, using optimistic concurrency. It reads the latest record
    * of each key, passes the records to `decide`, and appends the result atomically if none of the keys has changed in
-   * the meantime. On a conflict it reads the keys and calls `decide` again, so `decide` should have no side effects.
+   * the meantime. On a conflict it reads and calls `decide` again, for up to `timeoutMs`, so `decide` should have no side effects.
    * The keys and the records must belong to one partition; otherwise the call fails with `KEYS_SPAN_PARTITIONS`.
    *
    * Use it only if the caller's grant is limited to keys, or the topic forbids transactions. Otherwise use
@@ -793,7 +835,7 @@ export interface Log {
   createQueue(topic: string, group: string, options?: QueueOptions): Promise<Topic>;
   /**
    * Calls `work`, commits what it has staged, and returns its result. If a key that it has read has changed, `work` is
-   * called again, so it should have no side effects. If it throws, nothing is appended.
+   * called again, for up to `timeoutMs`, so it should have no side effects. If it throws, nothing is appended.
    *
    * @throws {LogError} if the commit fails. If `mayBeDone` is true, the transaction may have been committed.
    */
@@ -813,6 +855,7 @@ export interface Log {
 export type KnownReason =
   | "OFFSET_MISMATCH"
   | "KEY_CHANGED"
+  | "DUPLICATE_RECORD"
   | "OFFSET_OUT_OF_RANGE"
   | "TOPIC_NOT_FOUND"
   | "TOPIC_EXISTS"

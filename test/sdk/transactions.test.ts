@@ -342,12 +342,11 @@ test("a transaction reads its own outputs, and keys of several partitions", asyn
   );
 });
 
-test("a read needs a partition if clients choose the partitions of the topic", async () => {
+test("a read searches all partitions if clients choose the partitions of the topic", async () => {
   const topic = await log.createTopic("chosen", { partitions: 2, partitioning: "client" });
-  await assert.rejects(
-    log.transaction((one) => one.latest(topic, ["k"])),
-    /read these keys in a transaction/,
-  );
+  await topic.append({ key: "k", value: "found" }, { partition: 1 });
+  const [found] = await log.transaction((one) => one.latest(topic, ["k"]));
+  assert.equal(found?.partition, 1);
 });
 
 for (const ending of ["returns", "throws"])

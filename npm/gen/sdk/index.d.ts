@@ -10,8 +10,9 @@ export type * from "./jobs/types.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.js";
+export { cursorCovers } from "./read/cursor-covers.js";
 export { deleteKeys, listKeys, readPage } from "./read/lists-and-pages.js";
-export type { AnyRecord, Appended, AppendedAll, AppendedToPartition, AppendOptions, BatchHandler, BatchOptions, Bytes, ConnectOptions, CreateTopicOptions, Decision, DeletedKeys, DeleteKeysOptions, DeletionMark, Delivery, Duration, Group, Handler, InvalidRecord, Job, KeyList, KnownReason, ListKeysOptions, Log, LogDetails, Logger, LogRecord, NewRecord, Page, PageOptions, PartitionOption, QueueOptions, ReadOptions, RecordHeaders, RecordOptions, Resumable, RunOptions, Schema, SchemaIssue, Topic, TopicOptions, Transaction, TransactionBatchHandler, TransactionHandler, TransactOptions, TypedNewRecord, TypedReadOptions, TypedRecord, TypedTopic, Value, WithTransaction, } from "./types.js";
+export type { AnyRecord, Appended, AppendedAll, AppendedToPartition, AppendOptions, BatchHandler, BatchOptions, Bytes, ConnectOptions, CreateTopicOptions, Decision, DeletedKeys, DeleteKeysOptions, DeletionMark, Delivery, Duration, ExpectedKey, Group, Handler, InvalidRecord, Job, KeyHistoryOptions, KeyList, KnownReason, ListKeysOptions, Log, LogDetails, Logger, LogRecord, NewRecord, Page, PageOptions, PartitionOption, QueueOptions, ReadOptions, RecordHeaders, RecordOptions, Resumable, RunOptions, Schema, SchemaIssue, Staged, Topic, TopicOptions, Transaction, TransactionBatchHandler, TransactionHandler, TransactOptions, TypedNewRecord, TypedReadOptions, TypedRecord, TypedTopic, Value, WithTransaction, } from "./types.js";
 export { SchemaError } from "./values/schema-error.js";
 /**
  * Creates a client. No request is sent until you use it.

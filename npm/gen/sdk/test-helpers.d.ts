@@ -1,6 +1,6 @@
 // Generated from src/sdk/test-helpers.ts by "npm run generate -- code". Do not edit.
 /** Helpers for the tests of a program: a real server, and jobs without one. See docs/guides/testing.md. */
-import type { AnyRecord, Job, LogRecord, TopicOptions, TypedNewRecord, TypedRecord, WithTransaction } from "./types.js";
+import type { AnyRecord, Job, LogRecord, Topic, TopicOptions, TypedNewRecord, TypedRecord, WithTransaction } from "./types.js";
 export interface TestServer {
     /** The server's URL. Pass it to `connect`. */
     readonly address: string;
@@ -23,7 +23,12 @@ export interface TestJob<Read = LogRecord> extends Job<Read>, WithTransaction {
     readonly retryAfterMs?: number;
     /** The error that was passed to `fail`. */
     readonly error?: unknown;
-    /** The records that were staged in its transaction, which is never committed. A delay counts from `record.time`. @throws {SchemaError} */
+    /**
+     * Adds records to what its transaction finds in a topic. Their offsets count from 0. After the first call, the transaction
+     * reads only such records, and calls no server.
+     */
+    given<Written>(topic: Topic<Written, unknown>, records: readonly [Written][Written extends unknown ? 0 : never][]): Promise<void>;
+    /** The records that were staged in its transaction, which is never committed. A delay counts from `record.time`. @throws {SchemaError}, or {LogError} if an expectation fails */
     staged(): Promise<{
         readonly topic: string;
         readonly record: LogRecord;

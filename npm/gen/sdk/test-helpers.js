@@ -11,6 +11,7 @@ import { contentsOf, numberIn } from "../client-core/wire.js";
 import { startProgram } from "../platform/start-program.js";
 import { toRetryDelayMs } from "./groups/attempts.js";
 import { checkKnown } from "./input.js";
+import { readsOfGiven } from "./transactions/given-records.js";
 import { Staging, stagedRecord } from "./transactions/staging.js";
 import { addData } from "./values/schema.js";
 import { bytesOf, partsOf } from "./values/values.js";
@@ -101,6 +102,10 @@ export async function testJob(given, options = {}) {
         throw refusal;
     const signal = options.signal ?? new AbortController().signal;
     const transaction = new Staging(undefined, () => signal);
+    const state = new Staging(undefined, () => signal);
+    const reads = readsOfGiven(async (name) => (await state.outputs())
+        .filter(({ topic }) => topic === name)
+        .map((one, offset) => Object.assign(withOptions(stagedRecord(one), one.options, record.time), { offset })));
     const job = {
         record,
         attempt,
@@ -108,10 +113,19 @@ export async function testJob(given, options = {}) {
         idempotencyKey,
         signal,
         transaction,
-        staged: async () => (await transaction.outputs()).map((one) => ({
-            topic: one.topic,
-            record: withOptions(stagedRecord(one), one.options, record.time),
-        })),
+        async given(topic, records) {
+            transaction.readFrom(reads);
+            for (const one of records)
+                state.append(topic, one);
+            await state.outputs();
+        },
+        async staged() {
+            await transaction.prepare();
+            return (await transaction.outputs()).map((one) => ({
+                topic: one.topic,
+                record: withOptions(stagedRecord(one), one.options, record.time),
+            }));
+        },
         retryAfter: (delay) => void Object.assign(job, { retryAfterMs: toRetryDelayMs(delay) }),
         fail: (error) => void Object.assign(job, { error }),
     };

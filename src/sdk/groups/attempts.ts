@@ -281,7 +281,7 @@ export class Attempts {
       // In a task of its own, `AsyncLocalStorage.enterWith` cannot change the worker's context.
       await Promise.resolve().then(start);
       transaction.end();
-      if (transaction.isUsed) await transaction.outputs();
+      if (transaction.isUsed) await transaction.prepare();
     } catch (thrown) {
       transaction.end();
       fill(results, places, failure(thrown, places.length));

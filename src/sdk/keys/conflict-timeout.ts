@@ -1,37 +1,48 @@
 import type { Clock } from "../../base/environment.ts";
 import { LogError } from "../log-error.ts";
 
-/**
- * Ends the retries of one `transact` or `transaction` that an open transaction blocks. Under ordinary contention, each run
- * reads at a later offset, and the retries continue.
- */
+/** Ends the retries of one `transact` or `transaction` when the client's timeout has passed since its first conflict. */
 export class ConflictTimeout {
   readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #timeoutMs: number;
-  /** The read offset of each partition's last conflict, and the time of the first conflict with that offset. */
-  readonly #last = new Map<string, { readonly offset: string; readonly sinceMs: number }>();
+  #endMs: number | undefined;
+  /** The read offset of each partition's last conflict. */
+  readonly #offsets = new Map<string, string>();
+  #error: LogError | undefined;
 
   constructor(clock: Pick<Clock, "monotonicMs">, timeoutMs: number) {
     this.#clock = clock;
     this.#timeoutMs = timeoutMs;
   }
 
-  /** @throws {LogError} TRANSACTION_PENDING if the read offset has not advanced within the timeout */
+  /** @throws {LogError} after the timeout: TRANSACTION_PENDING if the read offset has not advanced, or else the conflict */
   note(conflict: LogError): void {
     const { topic = "", unchangedSince: offset = "" } = conflict.metadata;
     const nowMs = this.#clock.monotonicMs();
-    const last = this.#last.get(topic);
-    if (last?.offset !== offset) this.#last.set(topic, { offset, sinceMs: nowMs });
-    else if (nowMs - last.sinceMs >= this.#timeoutMs)
-      throw new LogError(
-        `Cannot use the keys of topic "${topic}" yet: an open transaction holds up the records from offset ${offset} on; try again`,
-        {
-          code: "unavailable",
-          reason: "TRANSACTION_PENDING",
-          metadata: { topic, stableOffset: offset },
-          isRetryable: true,
-          cause: conflict,
-        },
-      );
+    this.#endMs ??= nowMs + this.#timeoutMs;
+    if (nowMs >= this.#endMs) {
+      this.#error ??=
+        this.#offsets.get(topic) === offset ? blocked(conflict, topic, offset) : late(conflict);
+      throw this.#error;
+    }
+    this.#offsets.set(topic, offset);
   }
+}
+
+function blocked(cause: LogError, topic: string, stableOffset: string): LogError {
+  return new LogError(
+    `Cannot use the keys of topic "${topic}" yet: an open transaction holds up the records from offset ${stableOffset} on; try again`,
+    {
+      code: "unavailable",
+      reason: "TRANSACTION_PENDING",
+      metadata: { topic, stableOffset },
+      isRetryable: true,
+      cause,
+    },
+  );
+}
+
+function late(cause: LogError): LogError {
+  const message = `Every attempt until the timeout had a conflict: ${cause.message}`;
+  return new LogError(message, { ...cause, isRetryable: true, cause });
 }

@@ -11,7 +11,7 @@ import type { Session } from "../session.ts";
 import { type CommitRequest, encodeCommit } from "./request.ts";
 
 /** These refusals also hold for an earlier attempt that is still in the network. */
-const CONCLUSIVE = [...FAILED_CONDITIONS, "LEASE_LOST"];
+const CONCLUSIVE = [...FAILED_CONDITIONS, "LEASE_LOST", "DUPLICATE_RECORD"];
 
 /** Whether a commit had no effect, and may succeed if the keys are read again. */
 export function isConflict(thrown: unknown): boolean {
@@ -24,12 +24,12 @@ export function conflictBackoff(random: JitterSource): Backoff {
   return new Backoff(random, 5, 1_000);
 }
 
-/** @throws {LogError} with `mayBeDone` unless the transaction is certain to have no effect */
+/** @returns the response @throws {LogError} with `mayBeDone` unless the transaction is certain to have no effect */
 export async function commit(
   { calls, timeoutMs }: Session,
   request: CommitRequest,
   signal: AbortSignal | undefined,
-): Promise<void> {
+): Promise<Uint8Array> {
   const { clock, random } = calls;
   const hasEffect = request.outputs.length > 0 || request.settlement !== undefined;
   const body = encodeCommit(request);
@@ -73,9 +73,9 @@ function withRetryAge(body: Uint8Array, ageMs: number): Uint8Array {
 }
 
 /** A call does not notice the signal while it waits for the application's token function. */
-async function unlessAborted(call: Promise<unknown>, signal: AbortSignal | undefined) {
+async function unlessAborted<T>(call: Promise<T>, signal: AbortSignal | undefined) {
   let stop = () => {};
-  await new Promise((resolve, reject) => {
+  return await new Promise<T>((resolve, reject) => {
     if (signal) stop = onAbort(signal, () => reject(canceled(signal, true)));
     call.then(resolve, reject);
   }).finally(stop);

@@ -1,16 +1,22 @@
-/** Encodes the request of TransactionService.Commit. */
+/** Encodes the request of TransactionService.Commit, and decodes its response. */
 import { ByteWriter } from "../../base/bytes.ts";
 import { randomId } from "../../client-core/random.ts";
-import { encodePacked } from "../../client-core/wire.ts";
+import { contentsOf, encodePacked, FieldCursor, numberIn } from "../../client-core/wire.ts";
 import {
   COMMIT_REQUEST_APPENDS_TAG,
   COMMIT_REQUEST_CONDITIONS_TAG,
   COMMIT_REQUEST_ID_TAG,
+  COMMIT_REQUEST_REFUSE_PARTIAL_DUPLICATES_TAG,
   COMMIT_REQUEST_SETTLEMENT_TAG,
+  COMMIT_RESPONSE_RECORDS_TAG,
+  COMMITTED_RECORD_DUPLICATE_TAG,
+  COMMITTED_RECORD_OFFSET_TAG,
+  COMMITTED_RECORD_PARTITION_TAG,
   KEY_CONDITION_KEYS_TAG,
   KEY_CONDITION_TOPIC_ID_TAG,
   KEY_CONDITION_TOPIC_TAG,
   KEY_CONDITION_UNCHANGED_SINCE_TAG,
+  RECORD_OPTIONS_ID_TAG,
   RECORD_OPTIONS_INDEX_TAG,
   SETTLED_DELIVERY_DELIVERY_ID_TAG,
   SETTLED_DELIVERY_EARLIER_OFFSETS_TAG,
@@ -23,6 +29,7 @@ import {
   TRANSACTION_SETTLEMENT_TOPIC_ID_TAG,
   TRANSACTION_SETTLEMENT_TOPIC_TAG,
 } from "../../gen/fields.ts";
+import type { Staged } from "../types.ts";
 
 export interface Output {
   readonly topic: string;
@@ -57,37 +64,79 @@ export interface CommitRequest {
   readonly outputs: readonly Output[];
   readonly conditions: readonly Condition[];
   readonly settlement?: Settlement | undefined;
+  readonly skipsDuplicates?: boolean;
+}
+
+export function idOf({ options }: Output): string | undefined {
+  const [id] = options ? contentsOf(options, RECORD_OPTIONS_ID_TAG) : [];
+  return id && new TextDecoder("utf-8", { ignoreBOM: true }).decode(id);
+}
+
+/** The result of each output. It is empty if the response has none, as after an earlier attempt that was committed. */
+export function decodeResults(
+  response: Uint8Array,
+  outputs: readonly Output[],
+): Map<Output, Staged> {
+  const items = contentsOf(response, COMMIT_RESPONSE_RECORDS_TAG);
+  const sent = itemsOf(outputs).flatMap((item) => item.outputs);
+  if (items.length !== sent.length) return new Map();
+  return new Map(items.map((item, at) => [sent[at] as Output, decodeResult(item)]));
+}
+
+function decodeResult(item: Uint8Array): Staged {
+  let partition: number | undefined;
+  const field = new FieldCursor();
+  for (field.reset(item); field.next(); )
+    if (field.tag === COMMITTED_RECORD_PARTITION_TAG) partition = field.safeInteger();
+  const isDuplicate = numberIn(item, COMMITTED_RECORD_DUPLICATE_TAG) === 1;
+  return { offset: numberIn(item, COMMITTED_RECORD_OFFSET_TAG), partition, isDuplicate };
 }
 
 /** The request gets a new ID. */
-export function encodeCommit({ outputs, conditions, settlement }: CommitRequest): Uint8Array {
+export function encodeCommit({
+  outputs,
+  conditions,
+  settlement,
+  skipsDuplicates,
+}: CommitRequest): Uint8Array {
   const request = new ByteWriter().u8(COMMIT_REQUEST_ID_TAG).text(randomId());
   if (settlement) request.u8(COMMIT_REQUEST_SETTLEMENT_TAG).sized(encodeSettlement(settlement));
-  for (const item of encodeAppends(outputs))
-    request.u8(COMMIT_REQUEST_APPENDS_TAG).sized(item.bytes);
+  if (!skipsDuplicates && outputs.length > 1 && outputs.some(idOf))
+    request.u8(COMMIT_REQUEST_REFUSE_PARTIAL_DUPLICATES_TAG).u8(1);
+  for (const item of itemsOf(outputs))
+    request.u8(COMMIT_REQUEST_APPENDS_TAG).sized(encodeAppend(item));
   for (const item of encodeConditions(conditions))
     request.u8(COMMIT_REQUEST_CONDITIONS_TAG).sized(item.bytes);
   return request.finish();
 }
 
+interface AppendItem {
+  readonly topic: string;
+  readonly name: string;
+  readonly outputs: Output[];
+}
+
 /** A record joins the last item of its name, unless a later item may have records of the same partition. */
-function encodeAppends(outputs: readonly Output[]): ByteWriter[] {
-  const items: { topic: string; name: string; writer: ByteWriter; count: number }[] = [];
-  for (const { topic, name, bytes, options } of outputs) {
-    let item = items.findLast((other) => mayOverlap(other, topic, name));
-    if (item?.name !== name) {
-      const writer = new ByteWriter().u8(TRANSACTION_APPEND_TOPIC_TAG).text(name);
-      item = { topic, name, writer, count: 0 };
-      items.push(item);
-    }
-    item.writer.u8(TRANSACTION_APPEND_RECORDS_TAG).raw(bytes);
-    if (options?.length) {
-      const message = new ByteWriter().u8(RECORD_OPTIONS_INDEX_TAG).varint(item.count).raw(options);
-      item.writer.u8(TRANSACTION_APPEND_RECORD_OPTIONS_TAG).sized(message.bytes);
-    }
-    item.count += 1;
+function itemsOf(outputs: readonly Output[]): AppendItem[] {
+  const items: AppendItem[] = [];
+  for (const output of outputs) {
+    const { topic, name } = output;
+    const item = items.findLast((other) => mayOverlap(other, topic, name));
+    if (item?.name === name) item.outputs.push(output);
+    else items.push({ topic, name, outputs: [output] });
   }
-  return items.map(({ writer }) => writer);
+  return items;
+}
+
+function encodeAppend({ name, outputs }: AppendItem): Uint8Array {
+  const writer = new ByteWriter().u8(TRANSACTION_APPEND_TOPIC_TAG).text(name);
+  for (const [index, { bytes, options }] of outputs.entries()) {
+    writer.u8(TRANSACTION_APPEND_RECORDS_TAG).raw(bytes);
+    if (!options?.length) continue;
+    const message = new ByteWriter().u8(RECORD_OPTIONS_INDEX_TAG).varint(index).raw(options);
+    writer.u8(TRANSACTION_APPEND_RECORD_OPTIONS_TAG).sized(message.bytes);
+  }
+  return writer.bytes;
 }
 
 /** Whether an output may go to `name`, which is `topic` or one of its partitions. */

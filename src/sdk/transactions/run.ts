@@ -29,17 +29,17 @@ export async function run(
     try {
       result = await work(staging);
       staging.end();
-      await staging.outputs();
+      await staging.prepare();
     } catch (thrown) {
       staging.end();
-      const error = await staging.checkReads(signal);
+      const error = await staging.checkReads(signal, timeout);
       if (!isConflict(error)) throw thrown;
       timeout.note(error as LogError);
       continue;
     }
     if (signal.aborted) break;
     // `close` waits for a commit, because canceling it would leave its outcome unknown.
-    const committing = staging.commit(options.signal);
+    const committing = staging.commit(options.signal, undefined, timeout);
     log.commits?.add(committing);
     try {
       await committing;

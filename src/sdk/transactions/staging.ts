@@ -1,20 +1,23 @@
 import { concat, EMPTY_BYTES } from "../../base/bytes.ts";
-import { partitionName, partitionOfKey, topicOfName } from "../../base/partitions.ts";
+import { partitionName, topicOfName } from "../../base/partitions.ts";
+import { waitFor } from "../../base/wait.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { layoutOf } from "../../client-core/partition-layout.ts";
 import { CONSUMED_RECORD_RECORD_TAG } from "../../gen/fields.ts";
 import { encodeOptions, NOTHING_APPENDED } from "../append/record-options.ts";
 import { toKey } from "../arguments.ts";
 import { checkKnown, invalid, toCount } from "../input.ts";
-import { checkRecords, readSnapshot, type SnapshotCall } from "../keys/keys.ts";
+import { ConflictTimeout } from "../keys/conflict-timeout.ts";
+import { checkRecords } from "../keys/keys.ts";
 import type { LogError } from "../log-error.ts";
-import { partitionRequired } from "../partition-errors.ts";
 import type { Session, TopicInternals } from "../session.ts";
 import type {
   AnyRecord,
+  ExpectedKey,
+  KeyHistoryOptions,
   LogRecord,
   PartitionOption,
   RecordOptions,
+  Staged,
   Transaction,
 } from "../types.ts";
 import { checkParts } from "../values/schema.ts";
@@ -26,16 +29,21 @@ import {
   RECORD_OPTIONS,
   Received,
 } from "../values/values.ts";
-import { commit, isConflict } from "./commit.ts";
-import { type Condition, mayOverlap, type Output, type Settlement } from "./request.ts";
+import { commit, conflictBackoff, isConflict } from "./commit.ts";
+import { readHistory, type Source } from "./key-reads.ts";
+import { ReadSet } from "./read-set.ts";
+import { decodeResults, idOf, mayOverlap, type Output, type Settlement } from "./request.ts";
 
 const KEYS_MAX = 1_000;
 
-interface Staged extends Output {
+interface StagedOutput extends Output {
   /** The bytes of the key, joined. */
   key: string;
+  isDeletion?: boolean;
   /** Settles when the middleware and the schema have accepted the record. */
   ready?: Promise<unknown> | undefined;
+  /** What `append` has returned. */
+  readonly result: Staged;
 }
 
 type Handle = { readonly name: string };
@@ -44,12 +52,10 @@ type Handle = { readonly name: string };
 export class Staging implements Transaction {
   readonly #log: Session | undefined;
   readonly #signal: () => AbortSignal;
-  readonly #outputs: Staged[] = [];
-  /** The earliest read of each key. */
-  #conditions: Map<string, Condition> | undefined;
-  #snapshotCount = 0;
-  /** The error of a read that may succeed later. */
-  #outage: LogError | undefined;
+  readonly #outputs: StagedOutput[] = [];
+  readonly #expectations: (() => Promise<void>)[] = [];
+  #reads: ReadSet | undefined;
+  #skipsDuplicates = false;
   #isEnded = false;
 
   /** @param log undefined for a test job, which is never committed @param signal returns the signal that cancels a read */
@@ -59,20 +65,28 @@ export class Staging implements Transaction {
   }
 
   get isUsed(): boolean {
-    return this.#outputs.length > 0 || this.#snapshotCount > 0 || this.#outage !== undefined;
+    const hasRead = this.#reads && (this.#reads.snapshotCount > 0 || this.#reads.outage);
+    return this.#outputs.length + this.#expectations.length > 0 || Boolean(hasRead);
+  }
+
+  /** A test job replaces the reads with those of its given records. */
+  readFrom(reads: ReadSet): void {
+    this.#reads = reads;
   }
 
   /** Keeps the transaction out of the JSON of a delivery. */
   toJSON(): void {}
 
-  append(handle: Handle, record: unknown, options: PartitionOption & RecordOptions = {}): void {
+  append(handle: Handle, record: unknown, options: PartitionOption & RecordOptions = {}): Staged {
     const { log, schema, topic, name } = this.#resolve(handle, options, RECORD_OPTIONS);
     const given = optionsOf(options);
-    const output: Staged = { topic, name, key: "", bytes: EMPTY_BYTES };
+    const result = { offset: undefined, partition: undefined, isDuplicate: undefined };
+    const output: StagedOutput = { topic, name, key: "", bytes: EMPTY_BYTES, result };
     const encode = (one: AnyRecord) => {
       const parts = partsOf(one, schema !== undefined);
       output.options = encodeOptions(parts.options, given);
       output.key = bytesOf(parts.key).join();
+      output.isDeletion = parts.isDeletion;
       output.bytes = encodeParts(parts).subarray(1);
       return schema && checkParts(schema, parts);
     };
@@ -84,6 +98,7 @@ export class Staging implements Transaction {
     // `outputs` reports the error.
     output.ready?.catch(() => {});
     this.#outputs.push(output);
+    return result;
   }
 
   async latest<Read>(
@@ -103,17 +118,53 @@ export class Staging implements Transaction {
       const own = staged.findLast((output) => output.key === text);
       if (own) found.set(key, stagedRecord(own));
     }
-    const sender = { calls: log.calls, timeoutMs: log.timeoutMs, topic: handle };
     const missing = wanted.filter((key) => !found.has(key));
-    if (missing.length > 0)
-      await this.#read({ sender, options, signal: this.#signal() }, missing, found);
+    if (missing.length > 0) {
+      const read = await this.#readSet().latest(this.#source(log, handle, options), missing);
+      for (const [at, key] of missing.entries()) found.set(key, read[at]);
+    }
     const records = wanted.map((key) => found.get(key));
     await checkRecords(schema, records);
     return records as (Read | undefined)[];
   }
 
+  async read<Read>(handle: Handle, options: KeyHistoryOptions): Promise<Read[]> {
+    const { log, schema, topic, name } = this.#resolve(handle, options, { key: 1, from: 1 });
+    const key = Uint8Array.from(toKey(options.key));
+    const from = toCount(options.from ?? 0, "from");
+    const text = key.join();
+    const staged = (await this.outputs()).filter(
+      (output) => output.key === text && mayOverlap(output, topic, name),
+    );
+    const stored = await this.#readSet().history(this.#source(log, handle, options), key, from);
+    const records = [...stored, ...staged.map(stagedRecord)];
+    await checkRecords(schema, records);
+    return records as Read[];
+  }
+
+  expect(handle: Handle, options: ExpectedKey): void {
+    const { log } = this.#resolve(handle, options, { key: 1, lastOffset: 1 });
+    const key = Uint8Array.from(toKey(options.key));
+    const { lastOffset } = options;
+    if (lastOffset !== null && !(Number.isSafeInteger(lastOffset) && lastOffset >= 0))
+      throw invalid(lastOffset, "lastOffset", "an offset, or null for a key without a record");
+    const source = this.#source(log, handle, options);
+    this.#expectations.push(() => this.#readSet().expect(source, key, lastOffset));
+  }
+
+  skipDuplicates(): void {
+    this.#checkOpen();
+    this.#skipsDuplicates = true;
+  }
+
+  /** Completes the work of a handler or function that has returned. @throws the error of an output or an expectation */
+  async prepare(): Promise<void> {
+    await this.outputs();
+    for (const check of this.#expectations) await check();
+  }
+
   /** What has been staged so far. @throws the first error of middleware or a schema */
-  async outputs(): Promise<readonly Staged[]> {
+  async outputs(): Promise<readonly StagedOutput[]> {
     const outputs = [...this.#outputs];
     for (const { ready } of outputs) if (ready) await ready;
     return outputs;
@@ -122,10 +173,12 @@ export class Staging implements Transaction {
   /** Discards what `work` has staged if it throws. Middleware may catch the error, or call the handler again. */
   async undoOnError(work: () => unknown): Promise<unknown> {
     const { length } = this.#outputs;
+    const expectationCount = this.#expectations.length;
     try {
       return await work();
     } catch (thrown) {
       this.#outputs.length = Math.min(length, this.#outputs.length);
+      this.#expectations.splice(expectationCount);
       throw thrown;
     }
   }
@@ -136,46 +189,120 @@ export class Staging implements Transaction {
   }
 
   /** @throws {LogError} */
-  async commit(signal: AbortSignal | undefined, settlement?: Settlement): Promise<void> {
+  async commit(
+    signal: AbortSignal | undefined,
+    settlement?: Settlement,
+    timeout?: ConflictTimeout,
+  ): Promise<void> {
     const outputs = this.#outputs;
+    const snapshotCount = this.#reads?.snapshotCount ?? 0;
     // A single read is linearizable, and checking it would need more than a grant on its keys.
-    if (outputs.length === 0 && settlement === undefined && this.#snapshotCount < 2) return;
+    if (outputs.length === 0 && settlement === undefined && snapshotCount < 2) return;
+    // The server sends a tombstone to every partition that may have its key.
+    for (const output of outputs.filter((one) => one.name === one.topic && !one.isDeletion))
+      output.name = this.#reads?.homeOf(output.topic, output.key) ?? output.name;
+    let response: Uint8Array;
     try {
-      await this.#send(outputs, signal, settlement);
+      response = await this.#send(outputs, signal, settlement, timeout);
     } catch (thrown) {
       const { reason, mayBeDone, metadata } = thrown as LogError;
       if (reason !== "TOPIC_NOT_FOUND" || mayBeDone) throw thrown;
       // A topic with one partition has no `NAME~0`, so the request is repeated with `NAME`.
       const first = partitionName(topicOfName(metadata["topic"] ?? ""), 0);
-      const misnamed = outputs.filter(({ name }) => name === first);
+      const misnamed = outputs.filter(
+        ({ name, topic, key }) => name === first && this.#reads?.homeOf(topic, key) !== first,
+      );
       if (first !== metadata["topic"] || misnamed.length === 0) throw thrown;
       for (const output of misnamed) output.name = output.topic;
-      await this.commit(signal, settlement);
+      return await this.commit(signal, settlement, timeout);
     }
+    const results = decodeResults(response, outputs);
+    for (const output of outputs) Object.assign(output.result, results.get(output));
+    if (results.size === 0 && settlement === undefined) await this.#findResults(signal);
   }
 
   /**
    * Checks the reads of a handler or function that has failed.
    * @returns a conflict if they may have seen a state that never existed, or a retryable error if a key is unavailable
    */
-  async checkReads(signal: AbortSignal): Promise<LogError | undefined> {
-    if (this.#outage || this.#snapshotCount === 0) return this.#outage;
-    return await this.#send([], signal).then(
+  async checkReads(signal: AbortSignal, timeout?: ConflictTimeout): Promise<LogError | undefined> {
+    if (this.#reads?.outage || !this.#reads?.snapshotCount) return this.#reads?.outage;
+    return await this.#send([], signal, undefined, timeout).then(
       () => undefined,
       (error: LogError) =>
         isConflict(error) || error.isRetryable || signal.aborted ? error : undefined,
     );
   }
 
-  async #send(outputs: readonly Output[], signal?: AbortSignal, settlement?: Settlement) {
-    const conditions = [...(this.#conditions?.values() ?? [])];
-    await commit(this.#log as Session, { outputs, conditions, settlement }, signal);
+  /** Renews the conditions whenever the records of other keys have made one expire. @returns the response */
+  async #send(
+    outputs: readonly Output[],
+    signal: AbortSignal | undefined,
+    settlement: Settlement | undefined,
+    given: ConflictTimeout | undefined,
+  ): Promise<Uint8Array> {
+    const [log, reads, skipsDuplicates] = [
+      this.#log as Session,
+      this.#reads,
+      this.#skipsDuplicates,
+    ];
+    const { clock, random } = log.calls;
+    const timeout = given ?? new ConflictTimeout(clock, log.timeoutMs);
+    const backoff = conflictBackoff(random);
+    for (;;) {
+      const conditions = reads?.conditions ?? [];
+      try {
+        return await commit(log, { outputs, conditions, settlement, skipsDuplicates }, signal);
+      } catch (thrown) {
+        const error = thrown as LogError;
+        if (!reads || !isConflict(error) || error.reason !== "CONDITION_EXPIRED") throw error;
+        timeout.note(error);
+        await waitFor(clock, backoff.nextDelayMs(), signal);
+        // If the keys cannot be read, the next run reports why.
+        if (!(await reads.renew(log, signal ?? log.closing).catch(() => false))) throw error;
+      }
+    }
+  }
+
+  /** Finds the records of a commit whose response was lost. Those of a key that was read are its first after that read. */
+  async #findResults(signal: AbortSignal | undefined): Promise<void> {
+    const log = this.#log as Session;
+    for (const { name, key, since } of this.#reads?.conditions ?? []) {
+      const text = key.join();
+      const own = this.#outputs.filter(
+        (one) => one.key === text && mayOverlap(one, topicOfName(name), name),
+      );
+      if (own.length === 0) continue;
+      const source = { log, name, signal: signal ?? log.closing };
+      // The commit has succeeded, so a failure only leaves the positions unknown.
+      const history = await readHistory(source, key, since).catch(() => undefined);
+      const records = history?.records.slice(0, own.length) ?? [];
+      const isOwn = (one: Output, at: number) =>
+        records[at]?.id === idOf(one) &&
+        records[at]?.value.join() === stagedRecord(one).value.join();
+      if (!own.every(isOwn)) continue;
+      for (const [at, { offset, partition }] of records.entries())
+        Object.assign((own[at] as StagedOutput).result, { offset, partition, isDuplicate: false });
+    }
+  }
+
+  #readSet(): ReadSet {
+    this.#reads ??= new ReadSet();
+    return this.#reads;
+  }
+
+  #source(log: Session, { name }: Handle, { partition }: PartitionOption): Source {
+    return { log, name, partition, signal: this.#signal() };
+  }
+
+  #checkOpen(): void {
+    if (this.#isEnded)
+      throw new TypeError("Cannot use a transaction after its handler or function has ended");
   }
 
   /** Checks the arguments, and returns the topic or partition that they select. @throws {TypeError} */
   #resolve(handle: Handle, options: PartitionOption, otherNames = {}) {
-    if (this.#isEnded)
-      throw new TypeError("Cannot use a transaction after its handler or function has ended");
+    this.#checkOpen();
     const [log, schema] = (handle as Partial<TopicInternals>)?.internals?.() ?? [];
     if (log === undefined || log.host !== (this.#log ?? log).host)
       throw invalid(handle?.name ?? handle, "a topic", "a handle from the transaction's client");
@@ -186,39 +313,6 @@ export class Staging implements Transaction {
         ? handle.name
         : partitionName(handle.name, toCount(partition, "partition"));
     return { log, schema, name, topic: topicOfName(handle.name) };
-  }
-
-  /** Reads keys of any partitions into `found`, and adds their conditions. */
-  async #read(
-    call: SnapshotCall,
-    keys: readonly Uint8Array[],
-    found: Map<Uint8Array, LogRecord | undefined>,
-  ): Promise<void> {
-    const topic = topicOfName(call.sender.topic.name);
-    try {
-      const { records, partition, topicId, readOffset: since = 0 } = await readSnapshot(call, keys);
-      const name = partition === undefined ? topic : partitionName(topic, partition);
-      this.#snapshotCount += 1;
-      this.#conditions ??= new Map();
-      for (const [at, key] of keys.entries()) {
-        found.set(key, records[at]);
-        const id = `${name} ${topicId} ${key.join()}`;
-        if (since <= (this.#conditions.get(id)?.since ?? since))
-          this.#conditions.set(id, { name, topicId, since, key });
-      }
-    } catch (thrown) {
-      const { reason, metadata, isRetryable } = Object(thrown) as LogError;
-      if (isRetryable) this.#outage = thrown as LogError;
-      if (reason === "PARTITION_REQUIRED")
-        throw partitionRequired(topic, layoutOf(metadata), "read these keys in a transaction");
-      if (reason !== "KEYS_SPAN_PARTITIONS") throw thrown;
-      const partitions = keys.map((key) => partitionOfKey(key, layoutOf(metadata).partitionCount));
-      const parts = [...new Set(partitions)].map((one) =>
-        keys.filter((_, at) => partitions[at] === one),
-      );
-      if (parts.length < 2) throw thrown;
-      await Promise.all(parts.map((part) => this.#read(call, part, found)));
-    }
   }
 }
 

@@ -243,7 +243,7 @@ export class Attempts {
             await Promise.resolve().then(start);
             transaction.end();
             if (transaction.isUsed)
-                await transaction.outputs();
+                await transaction.prepare();
         }
         catch (thrown) {
             transaction.end();

@@ -1,11 +1,11 @@
 // Generated from src/sdk/jobs/types.ts by "npm run generate -- code". Do not edit.
 /** The types of `Group.job`. */
 /**
- * Identifies a job within its topic: the result of `append`, a record, an item of a listing, or the text that
+ * Identifies a job within its topic: the result of `append`, also in a committed transaction, a record, an item of a listing, or the text that
  * `jobIdentity` or `jobId` returns.
  */
 export type JobRef = string | {
-    readonly offset: number;
+    readonly offset: number | undefined;
     readonly partition?: number | undefined;
     readonly originalOffset?: number | undefined;
     readonly record?: {

@@ -9,7 +9,7 @@ import { encodeDuration } from "../../client-core/wire.js";
 import { canceled, LogError, toReport, withMore } from "../log-error.js";
 import { encodeCommit } from "./request.js";
 /** These refusals also hold for an earlier attempt that is still in the network. */
-const CONCLUSIVE = [...FAILED_CONDITIONS, "LEASE_LOST"];
+const CONCLUSIVE = [...FAILED_CONDITIONS, "LEASE_LOST", "DUPLICATE_RECORD"];
 /** Whether a commit had no effect, and may succeed if the keys are read again. */
 export function isConflict(thrown) {
     return (thrown instanceof LogError && !thrown.mayBeDone && FAILED_CONDITIONS.includes(thrown.reason));
@@ -17,7 +17,7 @@ export function isConflict(thrown) {
 export function conflictBackoff(random) {
     return new Backoff(random, 5, 1_000);
 }
-/** @throws {LogError} with `mayBeDone` unless the transaction is certain to have no effect */
+/** @returns the response @throws {LogError} with `mayBeDone` unless the transaction is certain to have no effect */
 export async function commit({ calls, timeoutMs }, request, signal) {
     const { clock, random } = calls;
     const hasEffect = request.outputs.length > 0 || request.settlement !== undefined;
@@ -59,7 +59,7 @@ function withRetryAge(body, ageMs) {
 /** A call does not notice the signal while it waits for the application's token function. */
 async function unlessAborted(call, signal) {
     let stop = () => { };
-    await new Promise((resolve, reject) => {
+    return await new Promise((resolve, reject) => {
         if (signal)
             stop = onAbort(signal, () => reject(canceled(signal, true)));
         call.then(resolve, reject);

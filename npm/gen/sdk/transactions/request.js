@@ -1,37 +1,65 @@
 // Generated from src/sdk/transactions/request.ts by "npm run generate -- code". Do not edit.
-/** Encodes the request of TransactionService.Commit. */
+/** Encodes the request of TransactionService.Commit, and decodes its response. */
 import { ByteWriter } from "../../base/bytes.js";
 import { randomId } from "../../client-core/random.js";
-import { encodePacked } from "../../client-core/wire.js";
+import { contentsOf, encodePacked, FieldCursor, numberIn } from "../../client-core/wire.js";
+export function idOf({ options }) {
+    const [id] = options ? contentsOf(options, /* RECORD_OPTIONS_ID_TAG */ 0x12) : [];
+    return id && new TextDecoder("utf-8", { ignoreBOM: true }).decode(id);
+}
+/** The result of each output. It is empty if the response has none, as after an earlier attempt that was committed. */
+export function decodeResults(response, outputs) {
+    const items = contentsOf(response, /* COMMIT_RESPONSE_RECORDS_TAG */ 0x1a);
+    const sent = itemsOf(outputs).flatMap((item) => item.outputs);
+    if (items.length !== sent.length)
+        return new Map();
+    return new Map(items.map((item, at) => [sent[at], decodeResult(item)]));
+}
+function decodeResult(item) {
+    let partition;
+    const field = new FieldCursor();
+    for (field.reset(item); field.next();)
+        if (field.tag === /* COMMITTED_RECORD_PARTITION_TAG */ 0x08)
+            partition = field.safeInteger();
+    const isDuplicate = numberIn(item, /* COMMITTED_RECORD_DUPLICATE_TAG */ 0x18) === 1;
+    return { offset: numberIn(item, /* COMMITTED_RECORD_OFFSET_TAG */ 0x10), partition, isDuplicate };
+}
 /** The request gets a new ID. */
-export function encodeCommit({ outputs, conditions, settlement }) {
+export function encodeCommit({ outputs, conditions, settlement, skipsDuplicates, }) {
     const request = new ByteWriter().u8(/* COMMIT_REQUEST_ID_TAG */ 0x0a).text(randomId());
     if (settlement)
         request.u8(/* COMMIT_REQUEST_SETTLEMENT_TAG */ 0x2a).sized(encodeSettlement(settlement));
-    for (const item of encodeAppends(outputs))
-        request.u8(/* COMMIT_REQUEST_APPENDS_TAG */ 0x1a).sized(item.bytes);
+    if (!skipsDuplicates && outputs.length > 1 && outputs.some(idOf))
+        request.u8(/* COMMIT_REQUEST_REFUSE_PARTIAL_DUPLICATES_TAG */ 0x30).u8(1);
+    for (const item of itemsOf(outputs))
+        request.u8(/* COMMIT_REQUEST_APPENDS_TAG */ 0x1a).sized(encodeAppend(item));
     for (const item of encodeConditions(conditions))
         request.u8(/* COMMIT_REQUEST_CONDITIONS_TAG */ 0x22).sized(item.bytes);
     return request.finish();
 }
 /** A record joins the last item of its name, unless a later item may have records of the same partition. */
-function encodeAppends(outputs) {
+function itemsOf(outputs) {
     const items = [];
-    for (const { topic, name, bytes, options } of outputs) {
-        let item = items.findLast((other) => mayOverlap(other, topic, name));
-        if (item?.name !== name) {
-            const writer = new ByteWriter().u8(/* TRANSACTION_APPEND_TOPIC_TAG */ 0x0a).text(name);
-            item = { topic, name, writer, count: 0 };
-            items.push(item);
-        }
-        item.writer.u8(/* TRANSACTION_APPEND_RECORDS_TAG */ 0x12).raw(bytes);
-        if (options?.length) {
-            const message = new ByteWriter().u8(/* RECORD_OPTIONS_INDEX_TAG */ 0x08).varint(item.count).raw(options);
-            item.writer.u8(/* TRANSACTION_APPEND_RECORD_OPTIONS_TAG */ 0x22).sized(message.bytes);
-        }
-        item.count += 1;
+    for (const output of outputs) {
+        const { topic, name } = output;
+        const item = items.findLast((other) => mayOverlap(other, topic, name));
+        if (item?.name === name)
+            item.outputs.push(output);
+        else
+            items.push({ topic, name, outputs: [output] });
     }
-    return items.map(({ writer }) => writer);
+    return items;
+}
+function encodeAppend({ name, outputs }) {
+    const writer = new ByteWriter().u8(/* TRANSACTION_APPEND_TOPIC_TAG */ 0x0a).text(name);
+    for (const [index, { bytes, options }] of outputs.entries()) {
+        writer.u8(/* TRANSACTION_APPEND_RECORDS_TAG */ 0x12).raw(bytes);
+        if (!options?.length)
+            continue;
+        const message = new ByteWriter().u8(/* RECORD_OPTIONS_INDEX_TAG */ 0x08).varint(index).raw(options);
+        writer.u8(/* TRANSACTION_APPEND_RECORD_OPTIONS_TAG */ 0x22).sized(message.bytes);
+    }
+    return writer.bytes;
 }
 /** Whether an output may go to `name`, which is `topic` or one of its partitions. */
 export function mayOverlap(output, topic, name) {

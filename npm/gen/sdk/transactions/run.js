@@ -23,11 +23,11 @@ export async function run(log, ...[work, options = {}]) {
         try {
             result = await work(staging);
             staging.end();
-            await staging.outputs();
+            await staging.prepare();
         }
         catch (thrown) {
             staging.end();
-            const error = await staging.checkReads(signal);
+            const error = await staging.checkReads(signal, timeout);
             if (!isConflict(error))
                 throw thrown;
             timeout.note(error);
@@ -36,7 +36,7 @@ export async function run(log, ...[work, options = {}]) {
         if (signal.aborted)
             break;
         // `close` waits for a commit, because canceling it would leave its outcome unknown.
-        const committing = staging.commit(options.signal);
+        const committing = staging.commit(options.signal, undefined, timeout);
         log.commits?.add(committing);
         try {
             await committing;

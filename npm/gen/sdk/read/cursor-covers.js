@@ -1,0 +1,19 @@
+// Generated from src/sdk/read/cursor-covers.ts by "npm run generate -- code". Do not edit.
+import { parseCursor } from "../../client-core/cursor.js";
+import { invalid } from "../input.js";
+/**
+ * Returns whether a read with this cursor has passed a record. Use it to wait until a read model has a user's own write.
+ *
+ * @param cursor of a read that includes the record's topic and partition
+ * @param record the result of an append, a committed record of a transaction, or a record that was read
+ * @throws {TypeError} if the cursor is invalid, or the record has no offset
+ */
+export function cursorCovers(cursor, record) {
+    const positions = typeof cursor === "string" ? parseCursor(cursor)?.positions : undefined;
+    if (positions === undefined)
+        throw invalid(cursor, "a cursor", "the whole cursor of a read");
+    const { offset, partition = 0 } = record;
+    if (offset === undefined || !(offset >= 0))
+        throw invalid(offset, "the offset", "that of an appended or committed record");
+    return (positions[positions.length === 1 ? 0 : partition]?.offset ?? 0) > offset;
+}

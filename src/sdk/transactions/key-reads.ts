@@ -1,0 +1,129 @@
+/** The requests with which a transaction reads keys. */
+import { partitionName, partitionOfKey, topicOfName } from "../../base/partitions.ts";
+import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { layoutOf } from "../../client-core/partition-layout.ts";
+import { read } from "../../client-core/reader.ts";
+import { readSnapshot } from "../keys/keys.ts";
+import type { LogError } from "../log-error.ts";
+import type { Session } from "../session.ts";
+import type { LogRecord } from "../types.ts";
+import { Received } from "../values/values.ts";
+import type { Condition } from "./request.ts";
+
+const TRIES_MAX = 10;
+
+/** The partitions that are searched at a time. Browsers have six connections to a server. */
+const CALLS_MAX = 4;
+
+/** A topic or one of its partitions, as a client reads it. */
+export interface Source {
+  readonly log: Session;
+  readonly name: string;
+  readonly partition?: number | undefined;
+  readonly signal: AbortSignal;
+}
+
+/** What a read has found out about a key in one partition. */
+export interface KeyState extends Condition {
+  /** The key's last record. It is null if there is none, and undefined if the read began after it. */
+  readonly last: LogRecord | null | undefined;
+  /** The request has named the partition, so the key may also have records in others. */
+  readonly isNamed: boolean;
+}
+
+/** Reads keys of any partitions. A topic that is partitioned by client gives a state for each key in each partition. */
+export async function readStates(source: Source, keys: readonly Uint8Array[]): Promise<KeyState[]> {
+  const { log, partition: chosen, signal } = source;
+  const topic = topicOfName(source.name);
+  const sender = { calls: log.calls, timeoutMs: log.timeoutMs, topic: source };
+  try {
+    const found = await readSnapshot({ sender, options: { partition: chosen }, signal }, keys);
+    const { records, partition, topicId, readOffset: since = 0 } = found;
+    const name = partition === undefined ? topic : partitionName(topic, partition);
+    return keys.map((key, at) => ({
+      name,
+      topicId,
+      since,
+      key,
+      last: records[at] ?? null,
+      isNamed: namesPartition(source),
+    }));
+  } catch (thrown) {
+    const { reason, metadata } = Object(thrown) as LogError;
+    if (reason === "PARTITION_REQUIRED" && chosen === undefined)
+      return await searchAll(source, keys, layoutOf(metadata).partitionCount);
+    if (reason !== "KEYS_SPAN_PARTITIONS") throw thrown;
+    const partitions = keys.map((key) => partitionOfKey(key, layoutOf(metadata).partitionCount));
+    const parts = [...new Set(partitions)].map((one) =>
+      keys.filter((_, at) => partitions[at] === one),
+    );
+    if (parts.length < 2) throw thrown;
+    return (await Promise.all(parts.map((part) => readStates(source, part)))).flat();
+  }
+}
+
+function namesPartition({ name, partition }: Source): boolean {
+  return partition !== undefined || name !== topicOfName(name);
+}
+
+async function searchAll(source: Source, keys: readonly Uint8Array[], partitionCount: number) {
+  const states: KeyState[] = [];
+  for (let first = 0; first < partitionCount; first += CALLS_MAX) {
+    const reads = Array.from({ length: Math.min(CALLS_MAX, partitionCount - first) }, (_, at) =>
+      readStates({ ...source, partition: first + at }, keys),
+    );
+    states.push(...(await Promise.all(reads)).flat());
+  }
+  return states;
+}
+
+export interface History {
+  readonly records: LogRecord[];
+  readonly state: KeyState;
+}
+
+/** Reads the records of a key in one partition, from an offset on. @throws {LogError} */
+export async function readHistory(source: Source, key: Uint8Array, from: number): Promise<History> {
+  try {
+    return await readRecords(source, key, from);
+  } catch (thrown) {
+    const { reason } = Object(thrown) as LogError;
+    // The only partition of a topic has the topic's own name.
+    if (reason === "TOPIC_NOT_FOUND" && source.partition === 0)
+      return await readHistory({ ...source, partition: undefined }, key, from);
+    throw thrown;
+  }
+}
+
+async function readRecords(source: Source, key: Uint8Array, from: number): Promise<History> {
+  const { log, partition: chosen, signal } = source;
+  const { calls } = log;
+  const topic = topicOfName(source.name);
+  const messages = read({
+    calls,
+    clock: calls.clock,
+    random: calls.random,
+    topic: chosen === undefined ? source.name : partitionName(source.name, chosen),
+    topicId: 0,
+    start: from === 0 ? {} : { offset: from },
+    selection: { key, isNewestFirst: false },
+    end: "end",
+    triesMax: TRIES_MAX,
+    waitsForServer: true,
+    signal,
+  });
+  const records: LogRecord[] = [];
+  const record = new ConsumedRecord();
+  let end = { name: topic, topicId: 0, since: 0 };
+  for await (const message of messages) {
+    const { partition, topicId, resumeOffset: since } = message;
+    message.forEachRecord(record, () => records.push(new Received(record, partition)) > 0);
+    end = {
+      name: partition === undefined ? topic : partitionName(topic, partition),
+      topicId,
+      since,
+    };
+  }
+  const last = records.at(-1) ?? (from === 0 ? null : undefined);
+  return { records, state: { ...end, key, last, isNamed: namesPartition(source) } };
+}
