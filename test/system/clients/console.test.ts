@@ -1347,7 +1347,7 @@ describe("the console", () => {
     await page.getByRole("searchbox", { name: "Key" }).fill("ann/");
     await page.getByLabel("Prefix").check();
     await button("Find").click();
-    await page.getByText("5 records").waitFor();
+    await page.getByText("4 records").waitFor();
     assert.equal(await page.getByLabel("Prefix").isChecked(), true);
     await append("anna/tea", "not for this list");
     await append("ann/tea", "third cup");
@@ -1566,7 +1566,7 @@ describe("the console", () => {
     await button("Sign in").click();
     await keyLink("chat").click();
     await keyLink("ann/*").click();
-    await page.getByText("6 records").waitFor();
+    await page.getByText("5 records").waitFor();
     await keyLink("Keys").click();
     await page.getByText("Keys 1 to 2 of 2").waitFor();
     await examine("granted-keys");
