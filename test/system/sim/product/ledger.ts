@@ -1,4 +1,5 @@
 import type { Clock } from "../../../../src/base/environment.ts";
+import { partitionOfKey } from "../../../../src/base/partitions.ts";
 import { describe, type Entry, RECORD_IDS, type TopicHistory } from "./history.ts";
 import type { Witness } from "./witness.ts";
 
@@ -11,6 +12,8 @@ export interface Sent {
   readonly sentUs: number;
   /** A Kafka producer has sent it. */
   isFromKafka?: true;
+  /** A library or the CLI selects its partition. It also copies a tombstone to the others that have the key. */
+  isPlacedByClient?: true;
   /** "unknown" until the actor knows better: the record may be appended once, or not at all. */
   outcome: "unknown" | "acknowledged" | "refused";
   /** Checks the record's condition at the place where it is appended. @returns how it is broken */
@@ -25,6 +28,8 @@ export class Ledger {
   readonly dueUs = new Map<string, number>();
   readonly #sent = new Map<string, Sent>();
   readonly #stored = new Map<string, string>();
+  /** Of tombstones. A client appends them before the original, which may then fail. */
+  readonly #copies = new Set<Entry>();
   readonly #clock: Clock;
   readonly #witness: Witness;
   readonly #report: (text: string) => void;
@@ -97,31 +102,36 @@ export class Ledger {
     const isOfServer =
       entry.content.match(RECORD_IDS) === null && /^(\{|stream-)/.test(entry.content);
     if (isOfServer || this.imported.has(topic.whole.name)) return;
-    const problem = this.#problemOf(topic, entry);
+    const isCopy = this.#isCopy(topic, entry);
+    if (isCopy) this.#copies.add(entry);
+    const problem = this.#problemOf(topic, entry, isCopy);
     if (problem !== undefined) this.#report(`${topic} has appended ${describe(entry)}, ${problem}`);
-    this.#stored.set(entry.content, `at offset ${entry.offset} of ${topic}`);
+    if (!isCopy) this.#stored.set(entry.content, `at offset ${entry.offset} of ${topic}`);
   }
 
-  #problemOf(topic: TopicHistory, entry: Entry): string | undefined {
+  #isCopy({ whole, partition }: TopicHistory, { content, isDeletion, key }: Entry): boolean {
+    if (!isDeletion || whole.isByKey || !this.#sent.get(content)?.isPlacedByClient) return false;
+    return partitionOfKey(Buffer.from(key), whole.partitionCount) !== partition;
+  }
+
+  #problemOf(topic: TopicHistory, entry: Entry, isCopy: boolean): string | undefined {
     const { content, key, isDeletion, offset, erases = false, isDelayed } = entry;
     const sent = this.#sent.get(content);
     if (sent?.topic !== topic.whole.name || sent.key !== key || sent.isDeletion !== isDeletion) {
       return "which nobody has sent";
     }
-    if (sent.outcome === "refused") return "which was refused";
+    if (sent.outcome === "refused" && !isCopy) return "which was refused";
     if (erases && sent.isFromKafka) return "which erases although it is Kafka's null value";
     const hasAlwaysErased = topic.moments.every(({ erasesKeys }) => erasesKeys);
     const isOwnDeletion = isDeletion && !sent.isFromKafka && !isDelayed && !this.dueUs.has(content);
     if (isOwnDeletion && hasAlwaysErased && !erases) return "which does not erase its key";
     // A retry may reach a later topic of the same name. It is a duplicate only if that topic has the record too.
-    const earlier = topic.entries.all.find(
-      (one) => one.content === content && one.offset !== offset,
-    );
+    // After a growth, the original of a tombstone may belong to a partition that has its copy.
+    const isSame = (one: Entry) => one.content === content && this.#copies.has(one) === isCopy;
+    const earlier = topic.entries.all.find((one) => isSame(one) && one.offset !== offset);
     if (earlier !== undefined) return `which it already has at offset ${earlier.offset}`;
-    const other = topic.siblings.find(
-      (one) => one !== topic && one.entries.all.some((old) => old.content === content),
-    );
-    if (other !== undefined) return `which ${other} has too`;
+    const other = topic.siblings.find((one) => one !== topic && one.entries.all.some(isSame));
+    if (other !== undefined && !isCopy) return `which ${other} has too`;
     return sent.condition?.(topic, offset);
   }
 }

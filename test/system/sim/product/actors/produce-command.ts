@@ -31,7 +31,7 @@ export const PRODUCE_COMMAND: Feature = {
 
     const fromArguments = async () => {
       const topic = world.pick(RECORD_TOPICS);
-      const records = newRecords(world, topic, 6);
+      const records = newLines(world, topic, 6);
       world.ledger.requireOrder(records);
       const result = await produce(
         topic,
@@ -53,7 +53,7 @@ export const PRODUCE_COMMAND: Feature = {
         undo();
       });
       for (let left = world.integer(5, 30); left > 0 && !hasExited && !world.isEnding; left -= 1) {
-        const more = newRecords(world, topic, 3);
+        const more = newLines(world, topic, 3);
         records.push(...more);
         world.ledger.requireOrder(records);
         pipe.write(more.map((sent) => `${toLine(sent)}\n`).join(""));
@@ -77,6 +77,12 @@ export const PRODUCE_COMMAND: Feature = {
     };
   },
 };
+
+function newLines(world: ActorContext, topic: string, countMax: number): Sent[] {
+  const records = newRecords(world, topic, countMax);
+  for (const sent of records) sent.isPlacedByClient = true;
+  return records;
+}
 
 /** A line for `--input json`. */
 function toLine({ id, key, isDeletion }: Sent): string {

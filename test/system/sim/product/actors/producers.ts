@@ -79,7 +79,7 @@ async function append(world: ActorContext, topic: Topic, sent: Sent): Promise<st
       (history.partition ?? 0) === partition
         ? undefined
         : `which was sent to partition ${partition}`;
-  }
+  } else sent.isPlacedByClient = true;
   const { value, failure } = await world.attempt(() => topic.append(toRecord(sent), { partition }));
   if (failure !== undefined) {
     world.trace(`append ${sent.id} to ${topic.name}: ${failure.reason} ${failure.message}`);
@@ -98,6 +98,7 @@ async function append(world: ActorContext, topic: Topic, sent: Sent): Promise<st
 
 async function appendAll(world: ActorContext, topic: Topic): Promise<void> {
   const records = newRecords(world, topic.name, 8);
+  for (const sent of records) sent.isPlacedByClient = true;
   world.ledger.requireOrder(records);
   const { value, failure } = await world.attempt(() => topic.appendAll(records.map(toRecord)));
   const count = failure === undefined ? records.length : ((failure as LogError).appendedCount ?? 0);
