@@ -2,7 +2,7 @@
 # where DIR is the directory of this file:
 #
 #   npm install @bufbuild/protobuf@2.17.0 @connectrpc/connect@2.4.2
-#   npm install --save-dev @bufbuild/buf@1.75.0 @bufbuild/protoc-gen-es@2.17.0
+#   npm install --save-dev @bufbuild/buf@1.76.0 @bufbuild/protoc-gen-es@2.17.0
 #   npx buf generate DIR --template DIR/buf.gen.typescript.yaml
 #
 # A web page also needs a transport, and a bundler such as esbuild:

@@ -1,7 +1,6 @@
 /** Parses source files with the TypeScript compiler, and finds the places that a test can reach. */
-import * as ast from "typescript/unstable/ast";
-import { API } from "typescript/unstable/async";
-import { createVirtualFileSystem } from "typescript/unstable/fs";
+import * as ast from "typescript/ast";
+import { API } from "typescript/async";
 
 export interface Site {
   /**
@@ -27,20 +26,12 @@ export interface Source {
 }
 
 export async function parseSources(files: readonly Omit<Source, "sites">[]): Promise<Source[]> {
-  const config = "/sources/tsconfig.json";
-  const nameOf = (index: number) => `/sources/${index}.ts`;
-  const fs = createVirtualFileSystem({
-    ...Object.fromEntries(files.map(({ text }, index) => [nameOf(index), text])),
-    [config]: JSON.stringify({ compilerOptions: { noLib: true, noResolve: true, types: [] } }),
-  });
-  const api = new API({ fs });
+  const api = new API();
   try {
-    const project = (await api.updateSnapshot({ openProjects: [config] })).getProject(config);
     const sources: Source[] = [];
     for (const [index, file] of files.entries()) {
-      const tree = await project?.program.getSourceFile(nameOf(index));
-      if (tree === undefined) throw new Error(`The compiler did not parse ${file.path}.`);
-      sources.push({ ...file, sites: sitesOf(tree) });
+      const { sourceFile } = await api.createSourceFile(`/sources/${index}.ts`, file.text);
+      sources.push({ ...file, sites: sitesOf(sourceFile) });
     }
     return sources;
   } finally {

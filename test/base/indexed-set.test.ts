@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { IndexedSet } from "../../src/base/indexed-set.ts";
 
 const itemsOf = (count: number) => Array.from({ length: count }, (_, id) => ({ id, index: -1 }));

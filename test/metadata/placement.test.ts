@@ -266,7 +266,7 @@ test("of an even number of replicas the one on a draining server goes", () => {
 // Goal: leaders are spread, and leave draining nodes. Method: random leaders; the plan is carried out, and must be
 // the last; where every node votes on everything the counts must be the same but one.
 test("leaders leave draining nodes, and are spread as far as votes are", () => {
-  const seeds = fc.infiniteStream(fc.nat());
+  const seeds = fc.iterator(fc.nat());
   fc.assert(
     fc.property(events, seeds, (all, seed) => {
       const world = new PlacementWorld();

@@ -147,7 +147,7 @@ function findTable(rows: readonly Row[], options: CsvOptions): readonly Row[] {
 function rowsOf(text: string, delimiter: string, firstLine: number, options: CsvOptions): Row[] {
   const rows: Row[] = [];
   let line = firstLine;
-  const add = (cells: string[]) => {
+  const add = (cells: string[]): undefined => {
     if (widthOf(cells) > 0) rows.push({ line, cells });
     line += lineCountOf(cells);
   };

@@ -109,7 +109,8 @@ export class CsvParser implements InputParser {
       max_record_size: LINE_BYTES_MAX,
       raw: true,
       // A stream would discard the rows that precede an error.
-      on_record: (row: RawRow) => void this.#rows.push(row),
+      // The library's types do not describe the rows of `raw`.
+      on_record: (row: unknown) => void this.#rows.push(row as RawRow),
     });
     // The error also reaches `#drain`.
     this.#parser = parser.on("error", () => {});

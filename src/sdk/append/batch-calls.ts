@@ -78,7 +78,8 @@ export class BatchCalls {
 /** The answers to single batches in the response of a stream. @throws the error with which it ends, after them */
 async function* answersIn(response: Uint8Array): AsyncGenerator<Uint8Array> {
   const field = new FieldCursor();
-  for await (const message of messagesIn(new Blob([response]).stream(), "the server")) {
+  const body = new Blob([response as Uint8Array<ArrayBuffer>]).stream();
+  for await (const message of messagesIn(body, "the server")) {
     field.reset(message);
     while (field.next()) {
       if (field.tag === PRODUCE_STREAM_RESPONSE_ACKNOWLEDGEMENTS_TAG)

@@ -94,7 +94,7 @@ async function startServer(t: TestContext, random: Random): Promise<string> {
     sessions.push(session);
     session.on("error", () => {});
   });
-  server.on("stream", (stream, { "x-plan": plan }) => {
+  server.on("stream", (stream: http2.ServerHttp2Stream, { "x-plan": plan }) => {
     stream.on("error", () => {});
     if (stream.session !== undefined) lastIds.set(stream.session, stream.id ?? 0);
     void serve(stream, plan as Plan, random);

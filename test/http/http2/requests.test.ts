@@ -170,7 +170,7 @@ async function seenByNode(t: TestContext, pairs: Pairs): Promise<http2.IncomingH
   const server = http2.createServer();
   t.after(() => server.close());
   const headers = new Promise<http2.IncomingHttpHeaders>((resolve) =>
-    server.on("stream", (stream, found) => {
+    server.on("stream", (stream: http2.ServerHttp2Stream, found) => {
       stream.respond({ ":status": 200 }, { endStream: true });
       resolve(found);
     }),

@@ -57,7 +57,7 @@ class Calls {
 
   end(...numbers: readonly number[]): Promise<void> {
     for (const number of numbers) this.all[number]?.end();
-    return new Promise(setImmediate);
+    return new Promise((resolve) => setImmediate(resolve));
   }
 }
 

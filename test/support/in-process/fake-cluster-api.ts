@@ -68,7 +68,7 @@ export async function startStub(
     sessions.add(session);
     session.on("error", () => {});
   });
-  server.on("stream", (stream, headers) => {
+  server.on("stream", (stream: http2.ServerHttp2Stream, headers) => {
     calls += 1;
     stream.on("error", () => {});
     onStream(stream, headers);

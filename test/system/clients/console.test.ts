@@ -50,7 +50,6 @@ import { withChromium } from "./browser/chromium.ts";
 // Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
 // server; the tests follow each other as a visit does. `SCREENSHOTS=DIR` saves pictures, among them those of docs/guides/console.md.
 
-// biome-ignore lint/performance/useDomNodeTextContent: the tests check the visible text and its line breaks.
 const renderedText = (locator: Locator) => locator.innerText();
 
 const SCREENSHOTS = process.env["SCREENSHOTS"];

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { HttpClient } from "../../../src/http/client.ts";
 import type { ResponseEnding } from "../../../src/http/http2/client-connection.ts";

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { isMalformed } from "../../../src/base/bytes.ts";
 import { KafkaCall } from "../../../src/kafka/call.ts";
 import { PRODUCE, type ProduceRequest } from "../../../src/kafka/gen/messages.ts";

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync, zstdCompressSync } from "node:zlib";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { ProglogError } from "../../../src/base/errors.ts";
 import * as messages from "../../../src/kafka/gen/messages.ts";
 import { readBatch } from "../../../src/kafka/records/decode-batch.ts";

@@ -39,7 +39,7 @@ async function recordHello(): Promise<Uint8Array> {
   const hello = new Promise<Uint8Array>((resolve) => {
     listener.once("connection", (socket) => {
       socket.on("error", () => {});
-      socket.once("data", (chunk) => {
+      socket.once("data", (chunk: Buffer) => {
         resolve(Uint8Array.from(chunk));
         socket.destroy();
       });

@@ -115,9 +115,7 @@ test("a damaged ProduceStreamRequest means to the scanner what it means to proto
       }
       assert.equal(found.length, wanted.batches.length);
       for (const [index, batch] of wanted.batches.entries()) {
-        const same = found[index];
-        assert.ok(same);
-        assertSame(same, batch);
+        assertSame(found[index] ?? assert.fail(), batch);
       }
     }),
     runs(2_000),

@@ -37,7 +37,7 @@ export async function expectedFiles(archive: string): Promise<string[]> {
 export async function filesIn(archive: string): Promise<string[]> {
   const names: string[] = [];
   if (archive.endsWith(".zip")) names.push(...Object.keys(unzipSync(readFileSync(archive))));
-  else await list({ file: archive, onReadEntry: ({ path }) => void names.push(path) });
+  else await list({ file: archive, onEntry: ({ path }) => void names.push(path) });
   return names.filter((name) => !name.endsWith("/")).sort();
 }
 

@@ -10,7 +10,7 @@ import {
 } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import type { TestContext } from "node:test";
-import { create } from "tar";
+import { createSync } from "tar";
 import { shellCommand } from "../../../npm/launcher.js";
 import { outside } from "./first-record.ts";
 import { Job, oldNodeDirectory } from "./job.ts";
@@ -93,6 +93,6 @@ function pack(checkout: string, name: string, version: string, program?: string)
     const real = shellCommand([resolve("node_modules", name, program)]);
     writeFileSync(join(cwd, "package", program), `#!/bin/sh\nexec ${real} "$@"\n`, { mode: 0o755 });
   }
-  create({ file: join(checkout, file), cwd, gzip: true, sync: true }, ["package"]);
+  createSync({ file: join(checkout, file), cwd, gzip: true }, ["package"]);
   return { [name]: `file:${join(checkout, file)}` };
 }

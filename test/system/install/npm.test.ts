@@ -18,12 +18,9 @@ test("the npm package is small, and has only what runs and the protos, with the 
   let notice = "";
   await list({
     file: tarball,
-    onReadEntry: (entry) => {
+    onEntry: async (entry) => {
       paths.push(entry.path.replace(/^package\//, ""));
-      if (!entry.path.endsWith("/NOTICE")) return;
-      entry.on("data", (chunk) => {
-        notice += chunk.toString();
-      });
+      if (entry.path.endsWith("/NOTICE")) notice = await entry.text();
     },
   });
   const documents = ["LICENSE", "NOTICE", "README.md", "CHANGELOG.md", "package.json"];

@@ -12,7 +12,7 @@ import { directOf, pinsBeside, productionPackages } from "../../../scripts/build
 const ADVICE = 'Run "npm run pin"';
 
 /** The second versions of packages, which cannot be pinned. Each must be the last release that its range allows. */
-const UNPINNED = ["tslib@1.14.1"];
+const UNPINNED = ["csv-parse@5.6.0", "tslib@1.14.1"];
 
 const { dependencies, optionalDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
 const locked = productionPackages();

@@ -7,7 +7,7 @@ import { loadRaftModule } from "../../../src/server/raft-core.ts";
 async function elect(): Promise<void> {
   const core = WasmCore.create(await loadRaftModule(), {
     random: (bytes) => {
-      crypto.getRandomValues(bytes);
+      crypto.getRandomValues(bytes as Uint8Array<ArrayBuffer>);
     },
     monotonicNs: () => process.hrtime.bigint(),
   });

@@ -24,6 +24,9 @@ const ENTRY_POINTS = [
   "src/server/load-settings.ts",
 ];
 
+/** The tests run with the packages of this checkout, and this module adapts one of them. */
+const FAST_CHECK = "test/support/fast-check.ts";
+
 /** Tests that replace a part of the product from within, which they cannot do in another version. */
 const SKIPPED_FILES = ["test/cli/replica-recipes.test.ts", "test/cli/unarchived-deletion.test.ts"];
 const SKIPPED_TESTS: Readonly<Record<string, RegExp>> = {
@@ -35,7 +38,7 @@ const SKIPPED_TESTS: Readonly<Record<string, RegExp>> = {
 };
 
 test(`the CLI's tests of ${release.version} pass`, { concurrency: FILES_AT_ONCE }, async (t) => {
-  const checkout = new ReleasedCheckout("cli", release, [...ENTRY_POINTS, "proto"]);
+  const checkout = new ReleasedCheckout("cli", release, [...ENTRY_POINTS, FAST_CHECK, "proto"]);
   applyUpgradeSteps(checkout.dir);
   const pattern = new RegExp(process.env["ONLY"] ?? "");
   const all = globSync("test/cli/**/*.test.ts", { cwd: checkout.dir }).sort();

@@ -15,6 +15,7 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncIt
     if (type !== "test:fail") continue;
     const { error } = data.details;
     if ("failureType" in error && error.failureType === "subtestsFailed") continue;
-    yield line({ name: data.name, error: error.cause?.stack ?? error.message });
+    const cause = error.cause as Partial<Error> | undefined;
+    yield line({ name: data.name, error: cause?.stack ?? error.message });
   }
 }

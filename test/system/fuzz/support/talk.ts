@@ -61,6 +61,7 @@ async function turns(): Promise<void> {
 
 /** A socket that TLS does not know as one: Node 24 crashes when a socket under TLS is reset. */
 function veiled(socket: net.Socket): Duplex {
+  // @ts-expect-error: the types allow only a pair of web streams.
   return Duplex.from({ readable: socket, writable: socket });
 }
 
