@@ -34,7 +34,7 @@ interface TraceRequest {
 
 interface SentMetric {
   readonly name: string;
-  readonly unit: string;
+  readonly unit?: string;
 }
 
 interface MetricsRequest {

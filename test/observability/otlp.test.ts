@@ -143,7 +143,8 @@ test("metrics are sent by the names of the conventions, at the latest when the s
   const units = new Map(collector.metrics.map(({ name, unit }) => [name, unit]));
   assert.equal(units.get("rpc.server.call.duration"), "s");
   assert.equal(units.get("process.memory.usage"), "By");
-  assert.equal(units.get("proglog_topic_append_records_total"), "");
+  assert.ok(units.has("proglog_topic_append_records_total"));
+  assert.equal(units.get("proglog_topic_append_records_total"), undefined);
 });
 
 const SENDER = JSON.stringify(

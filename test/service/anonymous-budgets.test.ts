@@ -7,6 +7,7 @@ import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { Code } from "@connectrpc/connect";
 import { NO_LIMITS } from "../../src/access/access-state.ts";
 import { actionsOf } from "../../src/access/grants.ts";
+import { ANONYMOUS_BYTES_PART } from "../../src/base/budget-table.ts";
 import { KIB, MIB } from "../../src/base/units.ts";
 import { ServerReflectionRequestSchema } from "../../src/gen/grpc/reflection/v1/reflection_pb.ts";
 import {
@@ -114,7 +115,8 @@ test("unfinished anonymous requests do not use the memory for the requests of ot
 });
 
 test("requests that wait in a connection for a paused anonymous stream are charged", async (t) => {
-  const limits = { requestBytesMax: KIB, bodyBytesMax: 1.5 * MIB };
+  // The connection's part, 768 KiB, exceeds what the call holds before it pauses, however the bytes arrive.
+  const limits = { requestBytesMax: KIB, bodyBytesMax: (2.25 * MIB) / ANONYMOUS_BYTES_PART };
   const { calls, port } = await start(t, limits);
   const messageRequest = { case: "listServices", value: "x".repeat(1_000) } as const;
   const one = create(ServerReflectionRequestSchema, { messageRequest });
