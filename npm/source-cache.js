@@ -127,7 +127,7 @@ function openDirectory({ XDG_CACHE_HOME = "", HOME = "", NODE_DISABLE_COMPILE_CA
  */
 function createIn(parent, name, user) {
   const path = join(realpathSync(parent), name);
-  for (let above = path; above !== dirname(above); ) {
+  for (let above = path; above !== dirname(above);) {
     above = dirname(above);
     const { uid, mode } = lstatSync(above);
     const isOwned = uid === user || uid === ROOT_USER;

@@ -61,7 +61,7 @@ async function copyNatively(server: Deployment, log: Log, topic: string, flags: 
     ...[...server.system.program.command, "topic", "create", topic, ...flags],
     ...["--max-segment-records", `${SEGMENT_RECORDS}`, "--server", server.clientAddress(0)],
   ]);
-  for (let offset = 0n; offset < RECORDS; ) {
+  for (let offset = 0n; offset < RECORDS;) {
     const page = await log.consume({ topic: SOURCE, start: { case: "offset", value: offset } });
     await log.produce({ topic, records: page.records.flatMap(({ record }) => record ?? []) });
     offset = page.resumeOffset;

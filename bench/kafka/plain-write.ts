@@ -12,7 +12,7 @@ export function timePlainWrite(dir: string, byteCount: number): number {
   const file = openSync(path, "wx");
   try {
     const startMs = performance.now();
-    for (let left = Math.ceil(byteCount); left > 0; )
+    for (let left = Math.ceil(byteCount); left > 0;)
       left -= writeSync(file, bytes, 0, Math.min(left, WRITE_BYTES));
     fdatasyncSync(file);
     return (performance.now() - startMs) / 1_000;

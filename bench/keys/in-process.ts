@@ -171,7 +171,7 @@ async function measureMemory(dir: string): Promise<void> {
   const began = performance.now();
   const cpuBefore = process.cpuUsage();
   const records = topic.ofKey(Buffer.from("nobody"));
-  for (let at = topic.status().nextOffset; at > 0; ) {
+  for (let at = topic.status().nextOffset; at > 0;) {
     at = (await records.readBack(at, ONE)).resumeOffset;
   }
   const firstSearchMs = Math.round(performance.now() - began);
@@ -262,7 +262,7 @@ async function measureReads(dir: string): Promise<void> {
 async function readAll(topic: KeyedTopic, key: string, limits: ReadLimits): Promise<number> {
   const records = topic.ofKey(key);
   let found = 0;
-  for (let before = topic.status().nextOffset; before > 0 && found < limits.recordsMax; ) {
+  for (let before = topic.status().nextOffset; before > 0 && found < limits.recordsMax;) {
     const run = await records.readBack(before, limits);
     found += run.count;
     before = run.resumeOffset;

@@ -71,7 +71,7 @@ async function startAppender(testbed: Testbed, cluster: ProglogCluster) {
   /** Appends start regardless of earlier ones. Otherwise a slow period would contribute too few samples. */
   async function medianMs(seconds: number): Promise<number> {
     const samples: Promise<number>[] = [];
-    for (const endMs = performance.now() + seconds * 1_000; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + seconds * 1_000; performance.now() < endMs;) {
       const startMs = performance.now();
       const sample = topic.append("x").then(() => performance.now() - startMs);
       // A failure is reported below.

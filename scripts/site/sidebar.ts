@@ -4,8 +4,7 @@ import { posix } from "node:path";
 import { slugOf } from "./pages.ts";
 
 type Entry =
-  | { label: string; link: string }
-  | { label: string; collapsed: boolean; items: Entry[] };
+  { label: string; link: string } | { label: string; collapsed: boolean; items: Entry[] };
 
 const INDEX = "docs/README.md";
 

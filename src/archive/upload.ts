@@ -259,7 +259,7 @@ export class Upload {
     if (this.#archive.head === undefined && !(await this.#archive.commit(head))) return false;
     let isNew = head.renewal !== undefined || this.#isTooLarge(head);
     let records: ArchivedRecords = head.renewal ?? (isNew ? { ...NO_RECORDS, life } : head);
-    for (let [next, parts] = [0, 0]; ; ) {
+    for (let [next, parts] = [0, 0]; ;) {
       next = Math.max(endOf(records) ?? 0, startOffset);
       if (next >= nextOffset) break;
       const more = await this.#uploadPart(next, records);

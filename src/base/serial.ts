@@ -11,7 +11,7 @@ export class Serial {
 
   /** Resolves when nothing runs or waits. */
   async idle(): Promise<void> {
-    for (let last: unknown; last !== this.#last; ) {
+    for (let last: unknown; last !== this.#last;) {
       last = this.#last;
       await last;
     }

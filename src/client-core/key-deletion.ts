@@ -66,7 +66,7 @@ export async function deleteListedKeys(
       pageToken = page.nextPageToken;
     } while (pageToken !== "");
   };
-  for (let layout: PartitionLayout | undefined; ; ) {
+  for (let layout: PartitionLayout | undefined; ;) {
     try {
       await forEachOf(placesOf(topic, layout), calls.callsAtOnce, deleteIn);
       return result;

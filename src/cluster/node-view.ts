@@ -502,7 +502,7 @@ function namesIn(state: CatalogueState, topic: string, first = ""): readonly str
 function* partitionNames(state: CatalogueState, first = ""): Generator<string> {
   if (first !== "") yield first;
   let isClusterNext = first < CLUSTER_TOPIC_NAME;
-  for (let after = first; ; ) {
+  for (let after = first; ;) {
     const topics = state.list({ after, limit: NAMES_AT_ONCE });
     for (const { name } of topics) {
       if (isClusterNext && name > CLUSTER_TOPIC_NAME) {

@@ -7,10 +7,7 @@ import { type Layout, parsePartition } from "./topic-state.ts";
 
 /** A place in one partition. */
 export type PartitionPlace =
-  | "start"
-  | "end"
-  | { readonly offset: bigint }
-  | { readonly timeUs: bigint };
+  "start" | "end" | { readonly offset: bigint } | { readonly timeUs: bigint };
 
 export type Place = PartitionPlace | { readonly cursor: Cursor };
 

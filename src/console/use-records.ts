@@ -145,7 +145,7 @@ async function read(
     isMerged
       ? window.open(search.place, stop)
       : window.open(placeInPartition(search.place, partition ?? 0), stop);
-  for (let isOpen = false; !stop.aborted; ) {
+  for (let isOpen = false; !stop.aborted;) {
     let restMs = LOOK_MS;
     try {
       if (!isOpen) await open();

@@ -82,7 +82,7 @@ export class RequestBody {
   async skip(count: number): Promise<void> {
     this.#claim(count);
     const input = this.#input;
-    for (let left = count; left > 0; ) {
+    for (let left = count; left > 0;) {
       await this.#receive(1, () => input.whenArrived(1));
       const dropped = Math.min(left, input.byteCount);
       input.drop(dropped);

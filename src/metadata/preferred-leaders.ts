@@ -103,7 +103,7 @@ function spreadTopics(choices: readonly Choice[]): Leaders {
     const first = smallest(able, (nodeId) => [countOf(nodeId)]);
     if (first !== undefined) give(partitionId, first);
   }
-  for (let isMoved = true; isMoved; ) {
+  for (let isMoved = true; isMoved;) {
     isMoved = false;
     for (const { partitionId, able } of choices) {
       const leader = leaders.get(partitionId);
@@ -134,7 +134,7 @@ function spreadPartitions(choices: readonly Choice[]): Leaders {
     if (first !== undefined) led.get(first)?.add(choice);
   }
   const countOf = (nodeId = ""): number => led.get(nodeId)?.size ?? 0;
-  for (let isMoved = true; isMoved; ) {
+  for (let isMoved = true; isMoved;) {
     nodeIds.sort((left, right) => countOf(right) - countOf(left));
     const countMin = countOf(nodeIds.at(-1));
     isMoved = nodeIds.some(

@@ -24,7 +24,7 @@ export function spread(model: PlacementModel, plans: readonly Spreadable[]): voi
   const topics = Map.groupBy(plans, ({ topic }) => topic);
   topics.delete(undefined);
   const targets = model.available();
-  for (let isMoved = true; isMoved; ) {
+  for (let isMoved = true; isMoved;) {
     for (const plan of plans) separate(model, plan, targets);
     isMoved = false;
     for (const [topic, partitions] of topics) {

@@ -62,7 +62,7 @@ export class LogOutput {
     while (this.#lines.length > 0) {
       const bytes = Buffer.from(this.#lines.join(""));
       this.#lines = [];
-      for (let at = 0; at < bytes.length; ) at += await this.#writeSome(bytes.subarray(at));
+      for (let at = 0; at < bytes.length;) at += await this.#writeSome(bytes.subarray(at));
       this.#waitingBytes -= bytes.length;
       const gap = this.#gap;
       if (gap === 0 || this.#waitingBytes >= WAITING_BYTES_MAX) continue;

@@ -142,7 +142,7 @@ export function issuersOf(
 ): Certificate[] {
   const candidates = [...authorities.toSorted((a, b) => b.endMs - a.endMs), ...intermediates];
   const issuers: Certificate[] = [];
-  for (let last = leaf; issuers.length < ISSUERS_MAX; ) {
+  for (let last = leaf; issuers.length < ISSUERS_MAX;) {
     const issuer = candidates.find((one) => !issuers.includes(one) && last.isIssuedBy(one));
     if (issuer === undefined) break;
     issuers.push(issuer);

@@ -267,7 +267,7 @@ class OverlayFile implements File {
 
 /** Splits `bytes`, which begin at `position` of a file, at the page boundaries. `start` is the place in the page. */
 function* piecesOf(bytes: Uint8Array, position: number) {
-  for (let done = 0; done < bytes.length; ) {
+  for (let done = 0; done < bytes.length;) {
     const number = Math.floor((position + done) / PAGE_BYTES);
     const start = position + done - number * PAGE_BYTES;
     const piece = bytes.subarray(done, done + PAGE_BYTES - start);

@@ -30,7 +30,7 @@ export async function stopTree(child: ChildProcess, graceMs: number): Promise<vo
   const tree = new Tree(child);
   stopping.set(child, tree);
   tree.update(await listWithin(0));
-  for (const endMs = performance.now() + graceMs; !tree.hasEnded && performance.now() < endMs; ) {
+  for (const endMs = performance.now() + graceMs; !tree.hasEnded && performance.now() < endMs;) {
     tree.terminate();
     tree.update(await listWithin(POLL_MS));
   }
@@ -91,7 +91,7 @@ class Tree {
     const groups = this.#groups;
     const pids = new Set<number>();
     const used = new Set<number>();
-    for (let sizeBefore = -1; pids.size > sizeBefore; ) {
+    for (let sizeBefore = -1; pids.size > sizeBefore;) {
       sizeBefore = pids.size;
       for (const { pid, parent, group, session = group } of listed) {
         if (!pids.has(parent) && !groups.has(group) && !groups.has(session)) continue;

@@ -71,7 +71,7 @@ export class EntryCache<B> {
 
   /** Drops `index` and all below it. */
   dropThrough(index: number): void {
-    for (let entry = this.#entries[this.#head]; entry !== undefined && entry.index <= index; ) {
+    for (let entry = this.#entries[this.#head]; entry !== undefined && entry.index <= index;) {
       this.#count(-heldBytes(entry));
       // The list keeps its front for a while.
       entry.payload = undefined;
@@ -95,7 +95,7 @@ export class EntryCache<B> {
     }
     this.#releaseProposals(first.index, appliedIndex);
     this.dropThrough(appliedIndex - KEPT_ENTRIES_MAX);
-    for (let entry = this.#entries[this.#head]; entry !== undefined; ) {
+    for (let entry = this.#entries[this.#head]; entry !== undefined;) {
       if (entry.index > appliedIndex || (this.bytes <= keptBytes && !this.isOver)) return;
       if (this.#entries.length - this.#head <= 1) return;
       this.dropThrough(entry.index);

@@ -112,7 +112,7 @@ export class Relay {
   async #standBy(outbox: Outbox): Promise<boolean> {
     const { clock, stop } = this.#options;
     await waitFor(clock, WAIT_MS_MAX, stop, this.#server.firstCheck);
-    for (let comparedMs = clock.monotonicMs(); !stop.aborted; ) {
+    for (let comparedMs = clock.monotonicMs(); !stop.aborted;) {
       if (this.#hasLasted(comparedMs, this.#checkMs)) comparedMs = await this.#compare(outbox);
       const { isServing, fault } = this.#server;
       if (isServing) {
@@ -136,7 +136,7 @@ export class Relay {
     this.#backoff.relax();
     const active = new ActiveRelay(outbox, this.#options);
     try {
-      for (let comparedMs = clock.monotonicMs(); !stop.aborted; ) {
+      for (let comparedMs = clock.monotonicMs(); !stop.aborted;) {
         this.#appendedCount += await active.step();
         this.#endRound(outbox, active);
         if (this.#hasLasted(this.#server.fault?.sinceMs, this.#patienceMs)) return 0;

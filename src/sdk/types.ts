@@ -85,11 +85,7 @@ export interface DeletionMark<
  * It has an ID only if you set one, as in `{ ...record, id: record.id }`.
  */
 export type AnyRecord =
-  | string
-  | Uint8Array
-  | NewRecord<RecordHeaders>
-  | DeletionMark<RecordHeaders>
-  | LogRecord;
+  string | Uint8Array | NewRecord<RecordHeaders> | DeletionMark<RecordHeaders> | LogRecord;
 
 /**
  * A byte array that `Response`, `Blob` and `crypto.subtle` accept. This is `Uint8Array<ArrayBuffer>`, written in a form

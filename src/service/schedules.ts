@@ -82,7 +82,7 @@ async function findLatest(
   context: RequestContext,
 ): Promise<Occurrence | undefined> {
   const records = topic.ofKey(keyOfSchedule(name));
-  for (let before = topic.status().nextOffset; before > 0; ) {
+  for (let before = topic.status().nextOffset; before > 0;) {
     if (context.reason !== undefined) throw context.reason;
     const run = await records.readBack(before, { recordsMax: 1, bytesMax: 1, waiter: context });
     before = run.resumeOffset;

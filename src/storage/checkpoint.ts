@@ -176,7 +176,7 @@ export async function* verifyCheckpoint(
   if (window === undefined || head === undefined)
     return yield { readBytes: window?.readBytes ?? 0, found: "damaged" };
   const { bodyBytes, storedCrc } = window;
-  for (let [at, crc] = [0, 0]; ; ) {
+  for (let [at, crc] = [0, 0]; ;) {
     const { bytes, readBytes } = window;
     crc = crc32(bytes, crc);
     at += VERIFIED_BYTES;

@@ -432,7 +432,7 @@ export class Log {
     const reader = new LogReader(segments, this.#writer.pending, this.#files);
     const limits = { bytesMax, end: toOffset(endOffset) };
     try {
-      for (let next = firstOffset; next < endOffset; ) {
+      for (let next = firstOffset; next < endOffset;) {
         this.#refuseClosed();
         const piece = await reader.readForPeer(toOffset(next), limits);
         next = endOfFrames(piece);
@@ -681,7 +681,7 @@ function naming<T>({ dir }: ReadOnlyOptions, open: () => Promise<T>): Promise<T>
 function piecesOf(segments: SegmentList, { firstOffset, frames }: StoredFrames) {
   const pieces = [];
   const end = firstOffset + frames.length;
-  for (let next = firstOffset; next < end; ) {
+  for (let next = firstOffset; next < end;) {
     const segment = segments.find(toOffset(next));
     const until = Math.min(end, segment.nextOffset);
     const part = frames.slice(next - firstOffset, until - firstOffset);

@@ -100,7 +100,7 @@ export async function* expandRuns(pieces: Pieces): AsyncGenerator<StoredFrames, 
       continue;
     }
     const stored = verified(piece);
-    for (let [next, end] = [piece.firstOffset, endOfFrames(piece)]; next < end; ) {
+    for (let [next, end] = [piece.firstOffset, endOfFrames(piece)]; next < end;) {
       const range = framePerOffset(stored, toOffset(next), EXPANDED_LIMITS);
       yield toPeerFrames(range);
       next += range.ends.length;
@@ -122,7 +122,7 @@ export async function* expandBatches(pieces: Pieces): AsyncGenerator<StoredFrame
     }
     for (const frame of leadingBatchFrames(verified(piece))) {
       const batch = decodeBatchFrame(frame);
-      for (let next = batch.firstOffset; next < batch.endOffset; ) {
+      for (let next = batch.firstOffset; next < batch.endOffset;) {
         const range = framesOfBatch(batch, toOffset(next), EXPANDED_LIMITS);
         yield toPeerFrames(range);
         next += range.ends.length;

@@ -42,7 +42,7 @@ export class RecordLayout {
     this.isTombstone = false;
     this.headerCount = 0;
     let timeUs = Number.POSITIVE_INFINITY;
-    for (let at = starts[index]!, end = ends[index]!; at < end; ) {
+    for (let at = starts[index]!, end = ends[index]!; at < end;) {
       at = readField(bytes, at, end);
       if (at < 0) break;
       const { tag, start } = field;
@@ -62,7 +62,7 @@ export class RecordLayout {
 
   #readHeader(bytes: Uint8Array, from: number, end: number): void {
     let [nameStart, nameLength, valueStart, valueLength, isNull] = [0, 0, 0, 0, false];
-    for (let at = from; at < end; ) {
+    for (let at = from; at < end;) {
       at = readField(bytes, at, end);
       if (at < 0) break;
       const { tag, start } = field;

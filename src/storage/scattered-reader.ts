@@ -92,7 +92,7 @@ export class ScatteredReader {
       const stretches = Array.isArray(finding) ? finding : await finding;
       let next = 0;
       const sources = cached.map((record) => record ?? stretches[next++]);
-      for (let first = 0; first < some.length; ) {
+      for (let first = 0; first < some.length;) {
         const round = this.#plan(some, sources, first, limits);
         if (!round.plan.isEmpty) await round.plan.read(store, batchCache);
         const count = this.#take(some, sources, first, round, into);

@@ -92,7 +92,7 @@ export class CopiedProducers {
     const copied = await unlessRemoved(this.#log.look(place, call, (state.copiedOffset ?? 0) + 1));
     const isOfEarlierVersion = copied?.state !== undefined && copied.state.topicId === undefined;
     if (isOfEarlierVersion && (await this.#log.describe(place, call)).hasArchivedName) return true;
-    for (let [left, before] = [messages.length, stateOffset]; left > 0; ) {
+    for (let [left, before] = [messages.length, stateOffset]; left > 0;) {
       if (before <= state.start) return false;
       const options = { isNewestFirst: true, recordsMax: left, consistency: "leader" } as const;
       const page = await unlessRemoved(this.#log.read(place, before, options, call));
@@ -116,7 +116,7 @@ export class CopiedProducers {
     call: RequestContext,
   ): Promise<number | undefined> {
     let found: number | undefined;
-    for (let [low, high] = [start, copiedOffset + 1]; low < high; ) {
+    for (let [low, high] = [start, copiedOffset + 1]; low < high;) {
       const middle = Math.floor((low + high) / 2);
       const then = await unlessRemoved(this.#look(place, producer, call, middle + 1));
       const last = then?.state && then.stateOffset >= start && lastOf(then.state, producer.id);

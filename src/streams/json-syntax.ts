@@ -24,7 +24,7 @@ export function isJson(bytes: Uint8Array): boolean {
   /** The open brackets. Most texts need few, so it grows on demand. */
   let open = new Uint8Array(32);
   let depth = 0;
-  for (let at = 0; at <= bytes.length; ) {
+  for (let at = 0; at <= bytes.length;) {
     // A value begins here, after its name if it is in an object.
     if (depth > 0 && open[depth - 1] === OBJECT) at = afterName(bytes, at);
     at = afterSpace(bytes, at);

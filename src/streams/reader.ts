@@ -225,7 +225,7 @@ export class StreamReader {
     const more = { isNewestFirst: true, recordsMax: 1, consistency: "leader" } as const;
     let bytes: Uint8Array = EMPTY_BYTES;
     try {
-      for (let end = offset; end > start && bytes.length < INCOMPLETE_BYTES_MAX; ) {
+      for (let end = offset; end > start && bytes.length < INCOMPLETE_BYTES_MAX;) {
         const { records, resumeOffset } = await this.#consume(place, end, more, false, call);
         const [found] = records;
         const value = found && found.offset >= start ? found.value : undefined;

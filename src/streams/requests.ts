@@ -109,7 +109,7 @@ export function messagesOfJson(body: Uint8Array, countMax: number): Messages {
 export function messagesOfLines(body: Uint8Array, countMax: number): Messages {
   const messages = new Messages(body);
   let line = 0;
-  for (let at = startOf(body); at < body.length; ) {
+  for (let at = startOf(body); at < body.length;) {
     const found = body.indexOf(LINE_FEED, at);
     const end = found < 0 ? body.length : found;
     const message = trimmed(body, at, end);
@@ -135,7 +135,7 @@ export function messageCountBound(body: Uint8Array): number {
 /** Cuts between UTF-8 characters, so that each record of a text can be decoded by itself. */
 export function piecesOfBytes(body: Uint8Array): Messages {
   const pieces = new Messages(body);
-  for (let at = 0; at < body.length; ) {
+  for (let at = 0; at < body.length;) {
     const piece = body.subarray(at, at + PIECE_BYTES);
     const isLast = at + piece.length === body.length;
     const length = piece.length - (isLast ? 0 : incompleteBytes(piece));

@@ -242,7 +242,7 @@ export class StreamWriter {
     /** The topic in which the producer was checked, and the one that needs the next check. */
     let [checkedId, uncheckedId] = [-1, -1];
     const write = async (cut: Cut) => {
-      for (let done = 0; ; ) {
+      for (let done = 0; ;) {
         let [from, end, count] = [0, 0, 0];
         const decide = (known: Known) => {
           memory.require();
@@ -269,7 +269,7 @@ export class StreamWriter {
         await call.meter?.whenFree(call);
       }
     };
-    for (const endMs = this.#clock.monotonicMs() + OVERTAKEN_MS; ; ) {
+    for (const endMs = this.#clock.monotonicMs() + OVERTAKEN_MS; ;) {
       try {
         return await memory.run(() => this.#inBatches(place, request, call, write));
       } catch (thrown) {
@@ -345,7 +345,7 @@ export class StreamWriter {
     const messages = recordsOf(request.type, body);
     return await this.#inBatches(place, request, call, async (cut) => {
       let receipt: Receipt | undefined;
-      for (let from = 0; from < messages.length; ) {
+      for (let from = 0; from < messages.length;) {
         if (from > 0) await call.meter?.whenFree(call);
         const to = cut(messages, from);
         const records = messages.slice(from, to).map((value) => ({ value }));

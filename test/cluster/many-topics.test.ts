@@ -129,7 +129,7 @@ test("pages of replicas are those of all topics in order, and look only at their
   assert.deepEqual(new Set(all.map(({ topic }) => topic)).size, names.length + 2);
   for (const filter of [{}, { nodeId: cluster.server("b").id }, { topic: "z" }]) {
     const paged: ReplicaInfo[] = [];
-    for (let page = view.replicas({ ...filter, limit: 7 }); page.length > 0; ) {
+    for (let page = view.replicas({ ...filter, limit: 7 }); page.length > 0;) {
       paged.push(...page);
       const after = page.at(-1) ?? assert.fail();
       page = view.replicas({ ...filter, after, limit: 7 });

@@ -183,7 +183,7 @@ async function readBatches(topic: Partition, firstOffset: number, nextOffset: nu
   const found = new Map<number, { firstOffset: number; appendTimeUs: number }>();
   let lastTimeUs = 0;
   let wanted: { number: number; place: number; size: number } | undefined;
-  for (let at = firstOffset; at < nextOffset; ) {
+  for (let at = firstOffset; at < nextOffset;) {
     const result = await readRecords(topic, at, { recordsMax: 50, bytesMax: 4000 });
     assert.ok(result.records.length > 0);
     for (const record of result.records) {

@@ -32,7 +32,7 @@ function exhaustFiles({ fs }: Server): () => void {
 async function starve(cluster: Several, durationMs: number): Promise<void> {
   const { clock } = cluster;
   const records = texts("x".repeat(2 * KIB));
-  for (const endMs = clock.monotonicMs() + durationMs; clock.monotonicMs() < endMs; ) {
+  for (const endMs = clock.monotonicMs() + durationMs; clock.monotonicMs() < endMs;) {
     for (const { life } of cluster.running()) {
       for (const topic of TOPICS) {
         const produced = cluster.leader(topic)?.node.topics.topic(topic).produce({ records });

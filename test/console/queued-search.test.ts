@@ -40,7 +40,7 @@ describe("the search for queued jobs", () => {
         log.produce({ topic, records: keys.map((key) => ({ key: Buffer.from(key) })) }),
       /** Receives jobs, which keep running without an outcome. */
       async work(count: number, outcome?: Outcome, seconds = 0n) {
-        for (let left = count; left > 0; ) {
+        for (let left = count; left > 0;) {
           const request = { ...member, maxRecords: left, wait: { seconds: 30n } };
           const { deliveryId, records } = await groups.receive(request);
           const offsets = records.flatMap(({ record }) => record?.offset ?? []);

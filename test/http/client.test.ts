@@ -216,7 +216,9 @@ test("nobody at the address is an error, and the next call tries again", async (
     code: "ECONNREFUSED",
   });
   const server = http2.createServer();
-  server.on("stream", (stream: http2.ServerHttp2Stream) => stream.respond({ ":status": 200, ...STATUS }));
+  server.on("stream", (stream: http2.ServerHttp2Stream) =>
+    stream.respond({ ":status": 200, ...STATUS }),
+  );
   await new Promise<void>((resolve) => server.listen(port, "127.0.0.1", resolve));
   t.after(() => server.close());
   (await open(client, address)).call.cancel();

@@ -62,7 +62,7 @@ async function fetchBatches(
   const topics = [{ topic: TOPIC, partitions: [{ partition: 0, fetchOffset, partitionMaxBytes }] }];
   const { responses } = await client.call(FETCH, { topics }, version);
   const batches: Buffer[] = [];
-  for (let rest = Buffer.from(responses[0]?.partitions[0]?.records ?? []); rest.length > 0; ) {
+  for (let rest = Buffer.from(responses[0]?.partitions[0]?.records ?? []); rest.length > 0;) {
     const size = BATCH.leaderEpochAt + rest.readInt32BE(BATCH.lengthAt);
     batches.push(rest.subarray(0, size));
     rest = rest.subarray(size);
@@ -129,7 +129,7 @@ for (const type of ["CreateTime", "LogAppendTime"])
     const expected = sent.flat().map(({ offset, value }) => ({ offset, value }));
     const consume = async (partitionMaxBytes: number) => {
       const client = await connect();
-      for (let next = 0; next < expected.length; ) {
+      for (let next = 0; next < expected.length;) {
         const { records } = await fetchFrom(client, TOPIC, next, {
           maxWaitMs: 500,
           partitionMaxBytes,

@@ -30,7 +30,7 @@ async function start(t: TestContext) {
   /** Follows the advice of errors until the call succeeds. @returns how many errors it got */
   const follow = async (...[method, first]: JsonCall) => {
     const errors: string[] = [];
-    for (let request = first; ; ) {
+    for (let request = first; ;) {
       const { error } = await send(method, request);
       if (error === undefined) return errors.length;
       errors.push(error);

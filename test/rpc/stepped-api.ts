@@ -84,7 +84,7 @@ export const TAIL = encode(ConsumeStreamRequestSchema, {
 export function messagesOf<D extends DescMessage>(desc: D, bytes: Uint8Array) {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const messages = [];
-  for (let at = 0; at + 5 <= bytes.length; ) {
+  for (let at = 0; at + 5 <= bytes.length;) {
     const end = at + 5 + view.getUint32(at + 1);
     if (end > bytes.length) break;
     if (view.getUint8(at) === 0) messages.push(fromBinary(desc, bytes.subarray(at + 5, end)));

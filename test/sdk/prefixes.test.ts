@@ -67,7 +67,7 @@ async function all<T>(records: AsyncIterable<T>): Promise<T[]> {
 /** The texts of all pages. Only the last one may be short, and it is empty only if it is the first. */
 async function scroll(topic: Topic, options: PageOptions): Promise<string[]> {
   const texts: string[] = [];
-  for (let { before } = options; ; ) {
+  for (let { before } = options; ;) {
     const { records, older } = await readPage(topic, { ...options, before });
     assert.ok(records.length > 0 || texts.length === 0);
     texts.push(...records.map(textOf));

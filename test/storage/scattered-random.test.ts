@@ -111,7 +111,7 @@ class RandomLog {
 
   async #readAll(all: readonly number[]): Promise<void> {
     const bytesMax = this.#pick(500, 20 * KIB, MIB, MIB);
-    for (let offsets = all; offsets.length > 0; ) {
+    for (let offsets = all; offsets.length > 0;) {
       const into = new RunBuilder(offsets.length, bytesMax);
       const count = await this.#log.readScattered(offsets, into, this.#random() < 0.2);
       const expected: string[] = [];

@@ -76,7 +76,7 @@ for (const isFinalized of [true, false]) {
     assert.equal(await read("latest orders --all-keys"), "b=2;a=3;");
     assert.match(await read("latest orders --key $stream/a"), /"closed":true/);
     const pages: string[] = [];
-    for (let pageToken = ""; pages.length === 0 || pageToken !== ""; ) {
+    for (let pageToken = ""; pages.length === 0 || pageToken !== "";) {
       const request = { topic: "orders", pageSize: 1, omitValues: true, pageToken };
       const { body } = await call("LogService/ListKeys", request);
       pages.push(JSON.stringify(body["records"]));

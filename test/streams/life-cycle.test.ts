@@ -67,7 +67,7 @@ async function start(t: TestContext, settings: TopicSettings = {}) {
   const stored = async () => {
     const found: string[] = [];
     const { machine } = node.work.replicas.find("t");
-    for (let at = machine.state.startOffset; at < machine.state.nextOffset; ) {
+    for (let at = machine.state.startOffset; at < machine.state.nextOffset;) {
       const run = await machine.unfiltered.readRun(at, { recordsMax: 1_000, bytesMax: 2 ** 20 });
       for (let index = 0; index < run.count; index += 1) {
         const bytes = run.bytes.subarray(run.starts[index], run.ends[index]);

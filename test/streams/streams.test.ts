@@ -42,7 +42,7 @@ async function startStreams(
     const limits = { recordsMax: 1_000, bytesMax: 1e6 };
     const topic = node.topics.topic("default");
     const records: StoredRecord[] = [];
-    for (let offset = 0; offset < topic.status().nextOffset; ) {
+    for (let offset = 0; offset < topic.status().nextOffset;) {
       const run = await topic.readStored(offset, limits);
       records.push(...recordsOf(run));
       offset = run.resumeOffset;
@@ -431,7 +431,7 @@ test("each page of a text can be decoded by itself", async (t) => {
   }
   for (const name of ["one", "many"]) {
     let [read, next] = ["", "-1"];
-    for (let isAtEnd = false; !isAtEnd; ) {
+    for (let isAtEnd = false; !isAtEnd;) {
       const page = await send(`default/${name}?offset=${next}`);
       [read, next] = [read + page.text, page.next ?? ""];
       isAtEnd = page.headers.has("stream-up-to-date");

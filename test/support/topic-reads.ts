@@ -48,7 +48,7 @@ export async function readToEnd(
   limits: ReadLimits,
 ): Promise<StoredRecord[]> {
   const found: StoredRecord[] = [];
-  for (let at = offset; at < topic.status().nextOffset; ) {
+  for (let at = offset; at < topic.status().nextOffset;) {
     const { records, resumeOffset } = await readRecords(topic, at, limits);
     if (resumeOffset <= at) throw new Error(`Reading stands still at ${at}`);
     found.push(...records);

@@ -312,7 +312,7 @@ for (const [behind, next] of [
       topic.produce({ records: keys.map((key) => keyed(key, "x")) });
     const offsets: number[] = [];
     const work = async (member: string, first: ReceiveResult) => {
-      for (let result = first; offsetsOf(result).length > 0; ) {
+      for (let result = first; offsetsOf(result).length > 0;) {
         offsets.push(...offsetsOf(result));
         result = await receive(life, "g", member, { waitMs: 100, settlements: allDone(result) });
       }

@@ -115,7 +115,7 @@ export class CutWriter {
     if (first === undefined) return member;
     const save = async () => {
       const bytes = new Uint8Array(first.totalBytes);
-      for (let position = 0; position < bytes.length; ) {
+      for (let position = 0; position < bytes.length;) {
         const piece = position === 0 ? first : await readAt(position);
         if (!piece?.bytes.length) return member;
         bytes.set(piece.bytes, position);

@@ -63,7 +63,7 @@ function isThrottled({ metadata }: ProglogError): boolean {
 
 /** The key of another object that the store has just read, as near to `key` as possible. */
 async function findReadable(store: ArchiveStore, key: string): Promise<string | undefined> {
-  for (let tried = key; /\/./.test(tried); ) {
+  for (let tried = key; /\/./.test(tried);) {
     const directory = tried.replace(/[^/]+\/?$/, "");
     let left = NEIGHBOURS_MAX;
     for await (const object of store.list(directory)) {

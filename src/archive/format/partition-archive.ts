@@ -550,7 +550,7 @@ class PartLists {
   /** Writes the lists that are not there yet. */
   async save(records: ArchivedRecords): Promise<StoredRecords> {
     const levels: StoredPart[][] = [];
-    for (let items = records.parts; items.length > 0; ) {
+    for (let items = records.parts; items.length > 0;) {
       const lists = listsOf(items);
       const listed = lists.reduce((count, list) => count + list.length, 0);
       levels.push(items.slice(listed).map(toStored));

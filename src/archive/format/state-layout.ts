@@ -65,7 +65,7 @@ const GEAR = Int32Array.from({ length: 256 }, (_, byte) => {
 export async function chunksOf(state: Uint8Array): Promise<readonly Chunk[]> {
   const chunks: Chunk[] = [];
   let stepStart = 0;
-  for (let start = 0; start < state.length; ) {
+  for (let start = 0; start < state.length;) {
     const bytes = state.subarray(start, chunkEnd(state, start));
     chunks.push({ bytes, digest: hash("sha256", bytes, "base64") });
     start += bytes.length;

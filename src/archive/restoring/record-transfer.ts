@@ -233,7 +233,7 @@ export class RecordTransfer {
         if (sent.length === SENT_MAX && !(await settleOldest())) return;
       }
     };
-    for (let from = -1; from < this.#nextOffset && this.#nextOffset < endOffset; ) {
+    for (let from = -1; from < this.#nextOffset && this.#nextOffset < endOffset;) {
       from = this.#nextOffset;
       await sendFrom(from);
       while (sent.length > 0) await settleOldest();

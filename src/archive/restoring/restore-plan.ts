@@ -617,7 +617,7 @@ export class RestorePlanner {
     const backups = [before, after, newest].flatMap((one) => (one?.life === life ? [one] : []));
     const forgotten: number[] = [];
     // A state forgets the resets before its first offset, so each next backup must begin where the previous one ends.
-    for (let known = after; known !== undefined; ) {
+    for (let known = after; known !== undefined;) {
       const previous = known;
       const { nextOffset } = previous.state;
       if (newest.life === life && newest.state.startOffset < nextOffset) break;

@@ -541,7 +541,7 @@ async function* partsOf(
   let pieces: Uint8Array[] = [];
   let byteCount = 0;
   for await (const piece of body instanceof Uint8Array ? [body] : body) {
-    for (let at = 0; at < piece.length; ) {
+    for (let at = 0; at < piece.length;) {
       const next = piece.subarray(at, at + PART_BYTES - byteCount);
       pieces.push(next);
       byteCount += next.length;

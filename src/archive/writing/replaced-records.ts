@@ -58,7 +58,7 @@ export async function findReplaced(
 /** The last block of a range in which the topic has a record. */
 async function lastBlockOf(source: PartitionSource, first: number, end: number) {
   let last: RecordBlock | undefined;
-  for (let next = first; next < end; ) {
+  for (let next = first; next < end;) {
     const block = decodeBlock((await source.read(next, end)).block);
     if (block.count > 0) last = block;
     next = block.endOffset;

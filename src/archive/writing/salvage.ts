@@ -101,7 +101,7 @@ function lastBlocks(bytes: Uint8Array, start: number, from: number, to: number):
     readVarint(bytes, candidate, length);
     if (length.next < 0 || !startsLikeBlock(bytes, from, to, length.next)) continue;
     const blocks: SalvagedBlock[] = [];
-    for (let position = candidate; position < bytes.length; ) {
+    for (let position = candidate; position < bytes.length;) {
       const next = blocks.at(-1)?.end;
       const { block, after } = blockAt(bytes, position, next ?? from, to);
       budget -= after - position;

@@ -351,7 +351,7 @@ export const latestCommand = serverCommand({
     let topicId = 0n;
     let missing = 0;
     const deletions: string[] = [];
-    for (let at = 0; at < keys.length; ) {
+    for (let at = 0; at < keys.length;) {
       const request = { topic, topicId, keys: keys.slice(at, at + 1_000) };
       const asOf = readOffset === undefined ? {} : { readOffset };
       const answer = await server.log.getLatest({ ...request, ...asOf });

@@ -150,7 +150,7 @@ async function erase(
   topic: string,
   context: CommandContext,
 ): Promise<void> {
-  for (let said: string | undefined; ; ) {
+  for (let said: string | undefined; ;) {
     try {
       // The first call is short, so that the user learns what the erasure waits for.
       await topics.eraseDeletedKeys(

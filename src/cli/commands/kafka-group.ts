@@ -31,8 +31,7 @@ interface KafkaCall extends Pick<ServerConnection, "groups" | "transactions"> {
 }
 
 type KafkaVariant =
-  | { readonly help: string; run(call: KafkaCall): Promise<void> }
-  | { readonly whyNot: string };
+  { readonly help: string; run(call: KafkaCall): Promise<void> } | { readonly whyNot: string };
 
 const NO_DEAD_LETTERS = {
   whyNot:

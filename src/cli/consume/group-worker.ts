@@ -139,7 +139,7 @@ class GroupWorker {
     const { topic, group } = this.#what;
     const options = { ...this.#server.callOptions, signal: this.#stopped };
     // A limit may have ended between the last Receive and the status, so a second round decides.
-    for (let idleCount = 0; idleCount < 2; ) {
+    for (let idleCount = 0; idleCount < 2;) {
       const countBefore = this.#count;
       await this.#runPartitions();
       const settings = this.#recordsMax() > 0 ? await this.#settingsOf(topic) : undefined;
@@ -160,7 +160,7 @@ class GroupWorker {
     const ended = new AbortController();
     const check = async () => this.#notePaused((await this.#settingsOf(this.#what.topic))?.paused);
     const watch = async () => {
-      for (let count = this.#count; !ended.signal.aborted; ) {
+      for (let count = this.#count; !ended.signal.aborted;) {
         if (count === this.#count || this.#isPaused) await check();
         count = this.#count;
         await waitFor(this.#clock, PAUSE_CHECK_MS, ended.signal);

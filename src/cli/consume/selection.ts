@@ -185,7 +185,7 @@ export async function findSelectedPlace(
   if (place.at !== "last" || key.length === 0) return found;
   let offset = found.nextOffset;
   let left = place.count;
-  for (let before = offset; left > 0 && before > 0; ) {
+  for (let before = offset; left > 0 && before > 0;) {
     const answer = await server.log.consume({
       topic,
       topicId: found.topicId,

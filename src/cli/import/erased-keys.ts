@@ -62,7 +62,7 @@ export class ErasedKeys {
   static async read(log: Log, range: ErasingRange): Promise<ErasedKeys> {
     const erased = new ErasedKeys();
     const end = Math.min(Math.max(range.before, range.supersededEnd), log.nextOffset);
-    for (let next = Math.max(range.start, range.from); next < end; ) {
+    for (let next = Math.max(range.start, range.from); next < end;) {
       try {
         for await (const { offset, data } of log.scan(toOffset(next))) {
           if (offset >= end) break;

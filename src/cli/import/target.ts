@@ -33,8 +33,7 @@ const KEYS_MAX = 1_000;
 
 /** A record of the imported log: a serialized `proglog.v1.Record`, or only the value of one. */
 export type ImportedRecord =
-  | { readonly body: Uint8Array; readonly appendTimeUs: number }
-  | { readonly value: Uint8Array };
+  { readonly body: Uint8Array; readonly appendTimeUs: number } | { readonly value: Uint8Array };
 
 const NO_KEY = encodeFrame({ key: EMPTY_BYTES, headers: [] });
 
@@ -201,7 +200,7 @@ export class ImportTarget {
       topicId: this.#topicId,
       readOffset: BigInt(this.#firstOffset),
     };
-    for (let from = 0; from < names.length; ) {
+    for (let from = 0; from < names.length;) {
       const asked = names.slice(from, from + KEYS_MAX);
       const { results } = await log.getLatest({ ...before, keys: asked.map(keyOf) });
       for (const [at, { record }] of results.entries()) yield [asked[at] ?? "", record];

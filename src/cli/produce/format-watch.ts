@@ -101,7 +101,7 @@ export class FormatWatch {
 
 /** True when a line of CSV ends within a quoted field. */
 function endsInQuotes(line: string): boolean {
-  for (let open = line.indexOf('"'); open >= 0; ) {
+  for (let open = line.indexOf('"'); open >= 0;) {
     if (open > 0 && !SEPARATORS.includes(line.charAt(open - 1))) return false;
     const close = closingQuote(line, open + 1);
     if (close < 0) return true;

@@ -2,14 +2,7 @@ import { messageOf, shortened } from "../../base/errors.ts";
 
 /** What the archiver does: identify the archive, compare visits, save new data or a cut, delete expired objects, find the latest cut, read a compacted topic again, or verify. */
 export type ArchiveTask =
-  | "identify"
-  | "visit"
-  | "upload"
-  | "cut"
-  | "find-cut"
-  | "tidy"
-  | "renew"
-  | "verify";
+  "identify" | "visit" | "upload" | "cut" | "find-cut" | "tidy" | "renew" | "verify";
 
 interface Failure {
   readonly task: ArchiveTask;

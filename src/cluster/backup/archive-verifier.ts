@@ -171,7 +171,7 @@ export class ArchiveVerifier {
   async #run(): Promise<void> {
     if (this.#isRunning) return;
     this.#isRunning = true;
-    for (let hasMore = true; hasMore && !this.#session.signal.aborted; ) {
+    for (let hasMore = true; hasMore && !this.#session.signal.aborted;) {
       hasMore = false;
       for (const subject of this.#subjects()) {
         const mode = this.#modeOf(subject);

@@ -43,7 +43,7 @@ export async function compareRestored(
     throw refusalError(refuse("TOPIC_NOT_EMPTY", {}), entry.name);
   const sum = new RecordSum();
   const limits = { recordsMax: BLOCK_OFFSETS_MAX, bytesMax: BLOCK_BYTES_MAX, endOffset };
-  for (let next = firstOffset; next < endOffset && state.isRestoring; ) {
+  for (let next = firstOffset; next < endOffset && state.isRestoring;) {
     if (caller?.reason !== undefined) throw caller.reason;
     const { startOffset, nextOffset } = state;
     if (endOffset > nextOffset)

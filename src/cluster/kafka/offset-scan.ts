@@ -112,7 +112,7 @@ async function scanServer(
   selection: Omit<RequestOf<"scan">, "firstId">,
 ): Promise<ServerScan | undefined> {
   const replicas = new Map<number, ReplicaOffsets>();
-  for (let firstId: number | undefined = 0; firstId !== undefined; ) {
+  for (let firstId: number | undefined = 0; firstId !== undefined;) {
     const request: RequestOf<"scan"> = { ...selection, firstId };
     const page = await callServer(node, nodeId, kind, request);
     if (page instanceof ProglogError) return undefined;

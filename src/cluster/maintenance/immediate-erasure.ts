@@ -101,7 +101,7 @@ export class ImmediateErasure {
     const { node, stopping } = this.#parts;
     const { clock } = node;
     const backoff = new Backoff(NO_JITTER, PAUSE_MS_MIN, PAUSE_MS_MAX);
-    for (let cause: Cause | undefined; ; ) {
+    for (let cause: Cause | undefined; ;) {
       this.#requireLeader();
       const stepping = step().then((found) => ({ found }));
       // A step may wait for a silent server or store. The caller should still learn the cause in time.

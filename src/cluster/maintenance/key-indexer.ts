@@ -73,7 +73,7 @@ export class KeyIndexer {
   async catchUp(): Promise<void> {
     const { clock, replicaIndex } = this.#node;
     this.#workingSinceMs = clock.monotonicMs();
-    for (let hasAdvanced = true; hasAdvanced; ) {
+    for (let hasAdvanced = true; hasAdvanced;) {
       hasAdvanced = false;
       for (const replica of replicaIndex.using("keyIndex")) {
         if (this.#stopping.aborted) return;

@@ -374,7 +374,7 @@ export class Retention {
   async compressAll(): Promise<void> {
     // A segment that fails is tried again in the next round.
     const passed = new Map<number, number>();
-    for (let hasAdvanced = true; hasAdvanced; ) {
+    for (let hasAdvanced = true; hasAdvanced;) {
       hasAdvanced = false;
       const topics = this.#node.replicaIndex.using("compression");
       const first = topics.findIndex(({ entry }) => entry.id === this.#lastCompressedId) + 1;

@@ -84,7 +84,7 @@ export class StreamRemnants {
   async #read(offsets: readonly number[]): Promise<Deletion[]> {
     const { tombstones } = this.#replica.machine;
     const deletions: Deletion[] = [];
-    for (let at = 0; at < offsets.length; ) {
+    for (let at = 0; at < offsets.length;) {
       for (const name of (await ifSound(tombstones.firstKeysAt(offsets.slice(at)))) ?? [
         undefined,
       ]) {

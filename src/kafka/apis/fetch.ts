@@ -149,7 +149,7 @@ class Fetch {
       if (this.#byteCount > 0) this.#isFull = true;
       else await share.take(reserved);
     }
-    for (let next = 0; next < available.length && !this.#isFull; ) {
+    for (let next = 0; next < available.length && !this.#isFull;) {
       const sources = this.#fitting(available, next, reserved);
       next += sources.length;
       await this.#readTogether(sources);

@@ -65,7 +65,7 @@ export class MessageCheck {
       return isPlain && piece.length <= this.size.bytesMax ? decodingBytesOf(this.#call, piece) : 0;
     }
     let bytes = 0;
-    for (let at = 0; at + ENVELOPE_HEADER_BYTES <= piece.length; ) {
+    for (let at = 0; at + ENVELOPE_HEADER_BYTES <= piece.length;) {
       const start = at + ENVELOPE_HEADER_BYTES;
       const end = start + readLength(piece, at);
       // The library refuses a message that is too large or incomplete.

@@ -250,7 +250,7 @@ function splitRepeated(
   const reader = new WireReader();
   const items: Uint8Array[] = [];
   const rest = new ByteWriter();
-  for (reader.open(message); reader.at < message.length; ) {
+  for (reader.open(message); reader.at < message.length;) {
     const start = reader.at;
     reader.readTag();
     if (reader.number === number) items.push(reader.readBytes());
@@ -275,7 +275,7 @@ function toSlice(
   const reader = new WireReader();
   for (const [at, record] of records.entries()) {
     const base = record.byteOffset - bytes.byteOffset;
-    for (reader.open(record); reader.at < record.length; ) {
+    for (reader.open(record); reader.at < record.length;) {
       reader.readTag();
       if (reader.number === CONSUMED_RECORD_OFFSET_NUMBER) offsets[at] = reader.readSafeInteger();
       else if (reader.number === CONSUMED_RECORD_APPEND_TIME_UNIX_US_NUMBER)

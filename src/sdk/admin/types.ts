@@ -251,14 +251,7 @@ export interface ListOptions {
 
 /** docs/operations/security.md describes what each action permits. */
 export type Action =
-  | "read"
-  | "append"
-  | "work"
-  | "consume"
-  | "produce"
-  | "manage"
-  | "monitor"
-  | "admin";
+  "read" | "append" | "work" | "consume" | "produce" | "manage" | "monitor" | "admin";
 
 export interface Grant {
   readonly actions: readonly Action[];

@@ -174,7 +174,7 @@ export function groupCalls(calls: FetchCalls): PartitionedGroupCalls<GroupRecord
 
 function decodePacked(packed: Uint8Array): number[] {
   const numbers: number[] = [];
-  for (const reader = new ByteReader(packed); reader.remaining > 0; ) numbers.push(reader.varint());
+  for (const reader = new ByteReader(packed); reader.remaining > 0;) numbers.push(reader.varint());
   return numbers;
 }
 

@@ -29,7 +29,7 @@ export async function* readFromCursor(
   saved: string,
   timeMs = -1,
 ): AsyncGenerator<LogRecord> {
-  for (let from = saved; ; ) {
+  for (let from = saved; ;) {
     let last: LogRecord | undefined;
     try {
       for await (last of topic.read({ ...options, from })) yield last;

@@ -45,7 +45,7 @@ export class CronTimes {
   due(lastMs: number, nowMs: number): number {
     let dueMs = this.after(lastMs);
     // This is a binary search, because years of minutes may have been missed. None lies between `highMs` and now.
-    for (let highMs = nowMs; dueMs < highMs; ) {
+    for (let highMs = nowMs; dueMs < highMs;) {
       const middleMs = Math.floor((dueMs + highMs) / 2);
       const nextMs = this.after(middleMs);
       if (nextMs > middleMs && nextMs <= nowMs) dueMs = nextMs;

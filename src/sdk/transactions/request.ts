@@ -86,7 +86,7 @@ export function decodeResults(
 function decodeResult(item: Uint8Array): Staged {
   let partition: number | undefined;
   const field = new FieldCursor();
-  for (field.reset(item); field.next(); )
+  for (field.reset(item); field.next();)
     if (field.tag === COMMITTED_RECORD_PARTITION_TAG) partition = field.safeInteger();
   const isDuplicate = numberIn(item, COMMITTED_RECORD_DUPLICATE_TAG) === 1;
   return { offset: numberIn(item, COMMITTED_RECORD_OFFSET_TAG), partition, isDuplicate };

@@ -35,7 +35,7 @@ export async function* messagesIn(
   const take = async (size: number) => {
     if (chunk.length >= size) return cut(size);
     const result = new Uint8Array(size);
-    for (let at = 0; at < size; ) {
+    for (let at = 0; at < size;) {
       if (chunk.length === 0) {
         const { done, value } = await reader.read();
         if (done) throw new Error("the connection was lost");

@@ -59,7 +59,7 @@ export const FIND_KAFKA_OFFSET = operation(
 
 /** The first record from a place on, with its append time. */
 async function recordAt(topic: PartitionView, place: StartPlace): Promise<TimedOffset | undefined> {
-  for (let offset = await topic.resolve(place); offset < topic.status().nextOffset; ) {
+  for (let offset = await topic.resolve(place); offset < topic.status().nextOffset;) {
     try {
       const run = await topic.readRun(offset, { recordsMax: 1, bytesMax: KIB });
       if (run.count > 0)

@@ -91,7 +91,7 @@ async function filterByLatest(
   const limits = { recordsMax: 1, bytesMax: PAGE_BYTES_MAX, measure: measureStored };
   const search = new LatestSearch(topic, before, limits, context, true);
   const kept: Found[] = [];
-  for (let at = 0; at < records.length; ) {
+  for (let at = 0; at < records.length;) {
     for (const { runs } of await search.read(records.slice(at).map(({ key }) => key))) {
       const record = elementAt(records, at);
       if (keep(record, runs.flatMap((one) => recordsOf(one.run))[0])) kept.push(record);

@@ -49,7 +49,7 @@ export async function readKeyPage(
   let [before, byteLength] = [Math.min(options.before, latestBefore), 0];
   // Each record that is left out widens the next search, so that many of them need few searches.
   let skippedCount = 0;
-  for (let isLast = before === 0; !isLast; ) {
+  for (let isLast = before === 0; !isLast;) {
     if (context.reason !== undefined) throw context.reason;
     // One more record shows whether another page is needed.
     const read = await records.readBack(before, {

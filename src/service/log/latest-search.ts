@@ -116,7 +116,7 @@ export class LatestSearch {
   async #find(key: Uint8Array) {
     const records = this.#recordsOf(key);
     const limits = { ...this.#limits, waiter: this.#context };
-    for (let before = this.#before; before > 0; ) {
+    for (let before = this.#before; before > 0;) {
       this.#throwIfAborted();
       const run = await records.readBack(before, limits);
       if (run.count > 0)

@@ -164,7 +164,7 @@ export class SortedBuffer implements SortedKeys {
     // Other searches may sort new entries in between.
     const order = this.#order.slice(...this.#placesOf(range));
     const visibleCount = this.#countBelow(before);
-    for (let first = 0; first < order.length; ) {
+    for (let first = 0; first < order.length;) {
       selection.onStep?.();
       const lasts: Last[] = [];
       for (let count = 0; count < STEP_KEYS && first < order.length; count += 1) {

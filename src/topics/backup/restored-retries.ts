@@ -122,7 +122,7 @@ async function compare(
   const limits = { recordsMax: count, bytesMax: MIB, endOffset: firstOffset + count };
   let equalCount = 0;
   try {
-    for (let offset = firstOffset; offset < limits.endOffset; ) {
+    for (let offset = firstOffset; offset < limits.endOffset;) {
       const run = await topic.readRun(offset, limits);
       for (let at = 0; at < run.count; at += 1) {
         const number = elementAt(run.offsets, at) - firstOffset;

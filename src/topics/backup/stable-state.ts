@@ -59,7 +59,7 @@ async function findReleased(
 ) {
   const originals: number[] = [];
   const copy: FoundCopy = { originalOffset: 0, start: 0 };
-  for (let next = state.delays.copies.nextFrom(first); next < endOffset; ) {
+  for (let next = state.delays.copies.nextFrom(first); next < endOffset;) {
     const run = await uncommitted.readKept(next, { ...READ_LIMITS, endOffset });
     if (run === undefined) break;
     for (let at = 0; at < run.count; at += 1) {

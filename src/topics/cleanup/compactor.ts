@@ -331,7 +331,7 @@ export class Compactor {
   async #scan(segment: SegmentInfo, end: number, pacer: Pacer, visit: VisitKey): Promise<Tally> {
     const segmentEnd = Math.min(end, segment.nextOffset);
     let [goneCount, abortedCount] = [0, 0];
-    for (let next: number = segment.base; next < segmentEnd; ) {
+    for (let next: number = segment.base; next < segmentEnd;) {
       const read = await this.#read(next, segmentEnd, pacer, visit);
       goneCount += read.goneCount;
       abortedCount += read.abortedCount;
@@ -388,7 +388,7 @@ export function readPiece(topic: StoredPartition, start: number, end: number): P
 
 /** Works again after a damaged record was repaired, as often as it then gets further. */
 export async function repairing<T>(topic: StoredPartition, work: () => Promise<T>): Promise<T> {
-  for (let reached = -1; ; ) {
+  for (let reached = -1; ;) {
     try {
       return await work();
     } catch (error) {

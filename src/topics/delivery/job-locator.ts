@@ -182,7 +182,7 @@ async function findCopyOf(
   const { copies } = state.delays;
   const before = copies.end;
   const nextFrom = (offset: number) => copies.nextFrom(Math.max(offset, state.startOffset));
-  for (let from = nextFrom(original + 1); from < before; ) {
+  for (let from = nextFrom(original + 1); from < before;) {
     const query = { from, before, newestFirst: false, max: MATCHES_MAX };
     const { offsets, resumeOffset } = await search(replica, copiesOf(original), query, caller);
     let failure: unknown;

@@ -54,7 +54,7 @@ export async function countSkipped(
 
 function countRetriedLetters({ packed, position }: GroupState, to: number): number {
   if (to >= position) return packed.retriedCount;
-  for (let [from, count] = [0, 0]; ; ) {
+  for (let [from, count] = [0, 0]; ;) {
     const letters = packed.letters.list("retried", from, LETTERS_AT_ONCE);
     const below = letters.filter(({ offset }) => offset < to);
     count += below.length;

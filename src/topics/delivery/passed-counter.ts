@@ -97,7 +97,7 @@ export async function* countPassed(
 ): AsyncGenerator<{ count: number; shouldPause: boolean }, void, void> {
   const laneAt = laneReader(settings.order);
   let bytes = 0;
-  for (let from = startOffset; from < endOffset; ) {
+  for (let from = startOffset; from < endOffset;) {
     const run = await reader.readRun(from, { ...READ_LIMITS, endOffset });
     let count = 0;
     for (let at = 0; at < run.count; at += 1) {

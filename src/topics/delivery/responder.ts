@@ -122,7 +122,7 @@ export class Responder {
 
   /** Offers all records of a batch to the cache while the batch is still decoded. */
   async #offerAhead(first: number, end: number): Promise<void> {
-    for (let offset = first; offset < end && this.#ahead.isUseful; ) {
+    for (let offset = first; offset < end && this.#ahead.isUseful;) {
       const run = await readAt(this.#groups.reader, offset, end, "none");
       if (run === undefined || run === "damaged" || run.resumeOffset <= offset) return;
       this.#ahead.offer(run);

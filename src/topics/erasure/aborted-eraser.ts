@@ -73,7 +73,7 @@ export class AbortedEraser {
   /** Compaction, the sender of a copy or an earlier run may have removed them already. */
   async #hasAborted(first: number, end: number, host: CompactionHost): Promise<boolean> {
     const { state } = this.#topic;
-    for (let next = first; ; ) {
+    for (let next = first; ;) {
       const { aborted } = state.transactions;
       next = aborted.nextFrom(Math.max(next, state.startOffset));
       if (next >= end) return false;

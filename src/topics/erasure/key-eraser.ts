@@ -93,7 +93,7 @@ export class KeyEraser {
       const recordsEnd = Math.max(erasedEnd, pass.supersededEnd);
       this.deletedKeys = pass;
       try {
-        for (let next: number = log.firstOffset; next < recordsEnd; ) {
+        for (let next: number = log.firstOffset; next < recordsEnd;) {
           const segment = log.segments().find(({ nextOffset }) => nextOffset > next);
           if (segment === undefined) break;
           const end = Math.min(segment.nextOffset, recordsEnd);
@@ -171,7 +171,7 @@ export class KeyEraser {
       for (let offset = first; offset < end; offset += 1)
         if (found.push(offset) > countMax) return undefined;
     for (const { range, from, before, isOfKey } of searches) {
-      for (let at = Math.max(from, state.startOffset); at < before; ) {
+      for (let at = Math.max(from, state.startOffset); at < before;) {
         const query = { from: at, before, newestFirst: false, max: LISTED_MAX };
         const { offsets, resumeOffset, indexing } = await keys.find(range, query);
         if (found.push(...offsets) > countMax) return undefined;
@@ -204,7 +204,7 @@ export class KeyEraser {
       const erased = await this.#findErased(segment.base, end, pass, host);
       if (erased.rangeCount === 0) return;
       await host.withRoom(() => this.#rewrite(segment.base, erased, host));
-      for (let next = erased.nextFrom(state.delays.waiting.oldestOffset); next < end; ) {
+      for (let next = erased.nextFrom(state.delays.waiting.oldestOffset); next < end;) {
         const waiting: number[] = [];
         for (; next < end && waiting.length < LISTED_MAX; next = erased.nextFrom(next + 1))
           if (state.delays.waiting.has(next)) waiting.push(next);
@@ -221,7 +221,7 @@ export class KeyEraser {
     const { candidates, deleted } = pass;
     const erased = new ExactRanges();
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    for (let next = first; next < end; ) {
+    for (let next = first; next < end;) {
       let readEnd = end;
       // The index does not list the trimmed records that a file still has.
       if (candidates !== undefined && next >= this.#topic.state.startOffset) {

@@ -68,7 +68,7 @@ export class CancelRequests {
   ): void {
     if (bytes === undefined) return;
     const byOffset = new Map(records.map((record) => [record.offset, record]));
-    for (const reader = new ByteReader(bytes); reader.remaining > 0; ) {
+    for (const reader = new ByteReader(bytes); reader.remaining > 0;) {
       const [record, forgetsIdAt] = [byOffset.get(reader.varint()), reader.varint()];
       if (record?.status === IN_FLIGHT) this.add(record, forgetsIdAt);
     }

@@ -104,7 +104,7 @@ export class Suspects {
     if (bytes === undefined) return;
     const reader = new ByteReader(bytes);
     const open = new Set(records.map(({ offset }) => offset));
-    for (let offset = 0; reader.remaining > 0; ) {
+    for (let offset = 0; reader.remaining > 0;) {
       offset += reader.varint();
       if (!open.has(offset)) throw new MalformedBytesError(`Suspect ${offset} is not pending`);
       const [expiries, limit, isolatedExpiries] = [

@@ -95,7 +95,7 @@ export async function listBlocking(
     found.set(offset, { ...unfinishedJob(groups, state, offset, lane), blockedRecords });
   }
   const sizeMax = found.size + limit;
-  for (let next = from; found.size < sizeMax && counter.hasPackedFollowers; ) {
+  for (let next = from; found.size < sizeMax && counter.hasPackedFollowers;) {
     const letters = packed.letters.list("dead", next, SEARCHED_LETTERS);
     const sizeBefore = found.size;
     for (const letter of letters) {

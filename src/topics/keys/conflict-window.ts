@@ -133,7 +133,7 @@ export class ConflictWindow implements LatestKeys, Evictable {
     const key = deleted ?? wanted;
     const hash = hashOfKey(key);
     const found: RecordKey = { start: 0, end: 0, isDeletion: false };
-    for (let end = before; ; ) {
+    for (let end = before; ;) {
       if (!this.isKnown(since)) await this.read(since);
       const keys = this.#keys;
       if (keys === undefined) return "unknown";

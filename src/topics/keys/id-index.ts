@@ -148,7 +148,7 @@ export class IdIndex {
   /** By offset, for those of the records that are still there. */
   async #appendTimesOf(listed: readonly number[], skipsCorrupt: boolean) {
     const timesUs = new Map<number, number>();
-    for (let rest = [...new Set(listed)].sort((one, other) => one - other); rest.length > 0; ) {
+    for (let rest = [...new Set(listed)].sort((one, other) => one - other); rest.length > 0;) {
       let doneCount = 1;
       try {
         const read = await this.#reader.readScattered(rest, { bytesMax: READ_BYTES });

@@ -286,7 +286,7 @@ export class KeyIndex implements Evictable, Parts {
   #firstMissing(): number | undefined {
     const files = this.#files;
     const filesEnd = files.firstOf(this.#state.nextOffset);
-    for (let first = files.firstOf(this.#state.startOffset); first < filesEnd; ) {
+    for (let first = files.firstOf(this.#state.startOffset); first < filesEnd;) {
       const end = first + files.recordsOf(0);
       const file = files.at(first, "skip");
       const isPassed = end <= this.#state.startOffset || this.unindexed.hasAnyBetween(first, end);

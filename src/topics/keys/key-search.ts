@@ -204,7 +204,7 @@ export class KeySearch {
     const [parts, state] = [this.#parts, this.#state];
     const found = keys.map(() => NONE);
     let missing = keys.map((_, at) => at);
-    for (let end = before; missing.length > 0 && end > Math.max(from, state.startOffset); ) {
+    for (let end = before; missing.length > 0 && end > Math.max(from, state.startOffset);) {
       const part = parts.partAt(end - 1);
       if (part === undefined) {
         const indexing = parts.index(end - 1);

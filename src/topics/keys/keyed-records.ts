@@ -115,7 +115,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
       return await this.#topic.resolve(start);
     let offset = this.status().nextOffset;
     let before = offset;
-    for (let left = start.count; left > 0 && before > 0; ) {
+    for (let left = start.count; left > 0 && before > 0;) {
       if (caller?.reason !== undefined) throw caller.reason;
       // No records outlive a step, because the next one may wait for its reservation.
       const step = async () => {
@@ -301,7 +301,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
     const start = newestFirst ? query.before : query.from;
     let resumeOffset = start;
     // Work that is needed again at the same offset has been in vain, and might be so forever.
-    for (let awaited: KeyMatches["work"][] = []; ; ) {
+    for (let awaited: KeyMatches["work"][] = []; ;) {
       const rest = newestFirst ? { before: resumeOffset } : { from: resumeOffset };
       const matches = await this.#find(
         { ...query, ...rest, max: query.max - offsets.length },
@@ -350,7 +350,7 @@ export class PartitionKeyedRecords implements KeyedRecords {
   ) {
     let hiddenCount = 0;
     try {
-      for (let at = 0; at < offsets.length && !result.isFull; ) {
+      for (let at = 0; at < offsets.length && !result.isFull;) {
         const bytesMax = Math.min(READ_BYTES, result.bytesLeft);
         const some = offsets.slice(at, at + result.recordsFor(bytesMax));
         const { run, doneCount } = await this.#reader.readScattered(some, { bytesMax });

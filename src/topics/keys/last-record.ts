@@ -60,7 +60,7 @@ async function findLast(source: Source, first: number, end: number): Promise<Fou
 }
 
 async function findFirst({ reader, state }: Source, from: number, endOffset: number) {
-  for (let at = Math.max(from, state.startOffset); at < endOffset; ) {
+  for (let at = Math.max(from, state.startOffset); at < endOffset;) {
     const run = await reader.readKept(at, { recordsMax: 1, bytesMax: KIB, endOffset });
     if (run !== undefined && run.count > 0)
       return { offset: elementAt(run.offsets, 0), timeUs: elementAt(run.appendTimesUs, 0) };

@@ -64,7 +64,7 @@ export class NewestKeys {
   /** Adds the records at {@link nextOffset}. Hot: called for every applied entry. */
   add({ bytes, starts, ends, count }: RecordSpans): void {
     const first = this.nextOffset;
-    for (let record = 0; record < count; ) {
+    for (let record = 0; record < count;) {
       const { keys, end } = this.at(first + record);
       for (const last = Math.min(count, end - first); record < last; record += 1)
         this.#addRecord(keys, bytes, starts[record]!, ends[record]!, first + record);

@@ -33,7 +33,7 @@ export class RecentKeys {
   /** Adds the records at {@link nextOffset}. Hot: called for every applied entry. */
   add(records: RecordSpans): void {
     let block = this.#blocks.at(-1);
-    for (let record = 0; record < records.count; ) {
+    for (let record = 0; record < records.count;) {
       if (block === undefined || block.isFull) block = this.#begin();
       record = block.add(records, record);
     }
@@ -42,7 +42,7 @@ export class RecentKeys {
 
   /** Adds records that were read at {@link nextOffset}. What was removed between them has no key. */
   addRun({ bytes, starts, ends, offsets, count, resumeOffset }: RecordRun): void {
-    for (let first = 0; first < count; ) {
+    for (let first = 0; first < count;) {
       this.skipTo(offsets[first]!);
       let end = first + 1;
       while (end < count && offsets[end] === offsets[end - 1]! + 1) end += 1;

@@ -34,7 +34,7 @@ export async function* findLatest(
   { from, before }: OffsetRange,
 ): AsyncGenerator<readonly number[]> {
   const query = { newestFirst: true, max: PAGE_RECORDS, latestBefore: state.stableOffset };
-  for (let at = before; at > Math.max(from, state.startOffset); ) {
+  for (let at = before; at > Math.max(from, state.startOffset);) {
     const { offsets, resumeOffset, indexing } = await keys.find(listed, {
       ...query,
       from,

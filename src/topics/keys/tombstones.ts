@@ -119,7 +119,7 @@ export class Tombstones {
 
   async #verifiedLastOf(key: Uint8Array, range: ListedRange, wait = ALWAYS_WAIT) {
     const { from, before, markedFrom, listing } = range;
-    for (let at = before; at > Math.max(from, this.#state.startOffset); ) {
+    for (let at = before; at > Math.max(from, this.#state.startOffset);) {
       const query = { from, before: at, newestFirst: true, max: CANDIDATES_MAX };
       const { offsets, resumeOffset, indexing } = await this.#index.find(
         tombstonesOfKey(key, listing),
@@ -150,7 +150,7 @@ export class Tombstones {
     const state = this.#state;
     const found: number[] = [];
     for (const { from, before, listing } of byListing(range))
-      for (let at = Math.max(from, state.startOffset); at < before && found.length < max; ) {
+      for (let at = Math.max(from, state.startOffset); at < before && found.length < max;) {
         const query = { from: at, before, newestFirst: false, max };
         const { offsets, resumeOffset, indexing } = await this.#index.find(listing.all, query);
         found.push(...offsets.filter((offset) => !state.transactions.aborted.has(offset)));

@@ -87,7 +87,7 @@ export class ClientTimeIndex {
     const layout = new RecordLayout();
     let { timeMsMax } = known;
     let first: TimedOffset | undefined;
-    for (let next = Math.max(number * RANGE_OFFSETS, known.endOffset); ; ) {
+    for (let next = Math.max(number * RANGE_OFFSETS, known.endOffset); ;) {
       next = Math.min(Math.max(next, topic.status().firstOffset), endOffset);
       if (next === endOffset || next > this.#known(number).endOffset)
         this.#ranges.set(number, { endOffset: next, timeMsMax });

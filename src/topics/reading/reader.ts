@@ -165,7 +165,7 @@ export class PartitionReader {
       end = this.visibleEnd(end);
       const start = Math.max(this.#state.startOffset, end - size);
       const offsets: number[] = [];
-      for (let next = start; next < end; ) {
+      for (let next = start; next < end;) {
         const run = await this.readVisible(next, { ...SEARCH_LIMITS, endOffset: end });
         for (let record = 0; record < run.count; record += 1)
           offsets.push(elementAt(run.offsets, record));
@@ -431,7 +431,7 @@ export class PartitionReader {
   /** The append time of the first record from `offset` on; undefined if there is none below `end`. */
   async #timeBetween(offset: number, end: number): Promise<number | undefined> {
     const limits = { recordsMax: 1, bytesMax: KIB, endOffset: end };
-    for (let next = offset; next < end; ) {
+    for (let next = offset; next < end;) {
       if (next >= this.#state.gapEnd && !this.#aborted.has(next))
         return await this.appendTimeAt(toOffset(next));
       // Trimmed meanwhile: it counts as older than any other.

@@ -20,7 +20,7 @@ const ERASES_NOTHING = new ByteWriter().varint(RECORD_ERASES_TAG).u8(0).finish()
 /** The field of the valid record in [start, end); undefined if it is absent. */
 export function markOf(bytes: Uint8Array, start = 0, end = bytes.length): boolean | undefined {
   let mark: boolean | undefined;
-  for (let at = start; at >= 0 && at < end; ) {
+  for (let at = start; at >= 0 && at < end;) {
     at = readField(bytes, at, end);
     if (at >= 0 && field.tag === RECORD_ERASES_TAG)
       mark = varintValue(bytes, field.start, at) !== 0;

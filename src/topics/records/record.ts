@@ -98,7 +98,7 @@ export function recordInvalid(recordNumber: number, fault: string): ProglogError
 export function valueOfRecord(bytes: Uint8Array, start = 0, end = bytes.length): Uint8Array {
   let valueStart = start;
   let valueEnd = start;
-  for (let at = start; at >= 0 && at < end; ) {
+  for (let at = start; at >= 0 && at < end;) {
     at = readField(bytes, at, end);
     const { tag } = field;
     if (tag !== RECORD_VALUE_TAG || at < 0) continue;
@@ -178,7 +178,7 @@ export function headerOf(
   start = 0,
   end = bytes.length,
 ): Uint8Array | undefined {
-  for (let at = start; at >= 0 && at < end; ) {
+  for (let at = start; at >= 0 && at < end;) {
     at = readField(bytes, at, end);
     const { tag } = field;
     if (tag !== RECORD_HEADERS_TAG || at < 0) continue;
@@ -316,7 +316,7 @@ function eachField(
   bytes: Uint8Array,
   visit: (tag: number, start: number, end: number) => void,
 ): void {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     at = readField(bytes, at, bytes.length);
     const { tag } = field;
     if (at < 0) return; // not a valid record: its reader reports the error
@@ -331,7 +331,7 @@ function findFault(
   end: number,
   kind: "record" | "header",
 ): string | undefined {
-  for (let at = start; at < end; ) {
+  for (let at = start; at < end;) {
     const content = readTag(bytes, at, end);
     if (content < 0 || content - at > TAG_BYTES_MAX) return "it has a malformed field tag";
     const number = Math.floor(field.tag / 8);

@@ -202,7 +202,7 @@ export class PartitionState {
   /** The first offset from `offset` on that is neither aborted, nor known to be in {@link streamRecords} or that set of `DelayTable`. */
   skipHidden(offset: number, hidden: "originals" | "copies"): number {
     const { delays, streamRecords, transactions } = this.#data;
-    for (let at = offset; ; ) {
+    for (let at = offset; ;) {
       const next = transactions.aborted.skip(streamRecords.skip(delays[hidden].skip(at)));
       if (next === at) return at;
       at = next;

@@ -30,8 +30,7 @@ export interface CoordinatorState {
 
 /** The state of the transactional ID after a command. */
 export type IdOutcome =
-  | { readonly kind: "transactional-id"; readonly id: TransactionalId }
-  | Refusal;
+  { readonly kind: "transactional-id"; readonly id: TransactionalId } | Refusal;
 
 type Cause = NonNullable<TransactionalId["previous"]>["cause"];
 

@@ -61,7 +61,7 @@ for (const seed of seedsFromEnv(1)) {
       const wanted = integerFrom(random, 0, KEYS - 1);
       const offsets: bigint[] = [];
       // A read searches for a second at most, which may not suffice on a slow machine.
-      for (let offset = 0n; offset < BATCHES * BATCH_RECORDS; ) {
+      for (let offset = 0n; offset < BATCHES * BATCH_RECORDS;) {
         const start = { case: "offset", value: offset } as const;
         const page = await open().consume({ topic, key: keyOf(wanted), start });
         offsets.push(...page.records.map((record) => record.offset));

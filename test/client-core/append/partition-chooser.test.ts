@@ -7,7 +7,7 @@ import { TurnLength } from "../../../src/client-core/append/partition-chooser.ts
 /** Returns the lengths of the turns of `count` records that are appended at once. */
 function turnsOf(length: TurnLength, count: number, partitionCount: number, nowMs = 0): number[] {
   const turns: number[] = [];
-  for (let left = count; left > 0; ) {
+  for (let left = count; left > 0;) {
     length.begin({ partitionCount, mayHaveGroups: true }, nowMs);
     const before = left;
     do length.countRecord();

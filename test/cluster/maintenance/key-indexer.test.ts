@@ -154,7 +154,7 @@ const fileCounts = (cluster: Several) => NAMES.map((name) => keyFilesOn(cluster,
 
 async function scanFor(cluster: Several, name: string, key: string): Promise<number | undefined> {
   const topic = cluster.node(name).topics.topic("t");
-  for (let before = topic.status().nextOffset; before > 0; ) {
+  for (let before = topic.status().nextOffset; before > 0;) {
     const run = await cluster.run(topic.ofKey(Buffer.from(key)).readBack(before, ONE));
     if (run.count > 0) return run.offsets[0];
     before = run.resumeOffset;

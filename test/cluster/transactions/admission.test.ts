@@ -50,7 +50,7 @@ async function begin(t: TestContext, producerCount: number, bytesMax = 32 * KIB)
   /** The producers take turns to send a batch to each of the partitions, and retry. @returns how each has finished */
   const flush = async (partitions: readonly number[], commits: boolean) => {
     const all = producers.map((producer) => ({ producer, sentCount: 0, result: "" }));
-    for (let waitedMs = 0; all.some(({ result }) => result === ""); ) {
+    for (let waitedMs = 0; all.some(({ result }) => result === "");) {
       const verdicts = [];
       for (const one of all.filter(({ result }) => result === "")) {
         const verdict = await send(one.producer, `t~${partitions[one.sentCount]}`);

@@ -41,7 +41,7 @@ async function sendPieces(
   write: (piece: Buffer) => boolean,
   whenDrained: (listener: () => void) => void,
 ): Promise<void> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + integerFrom(random, 1, random() < 0.5 ? 100_000 : 5_000);
     if (!write(bytes.subarray(at, end))) {
       await new Promise<void>((resolve) => whenDrained(resolve));

@@ -71,7 +71,7 @@ async function openInPieces(t: TestContext, random: Random): Promise<number> {
     socket.on("error", () => {});
     socket.on("close", () => connection.onClose());
     socket.on("data", (chunk: Buffer) => {
-      for (let at = 0; at < chunk.length; ) {
+      for (let at = 0; at < chunk.length;) {
         const bytes = random() < 0.3 ? integerFrom(random, 1, 12) : integerFrom(random, 1, 70_000);
         connection.take(Buffer.from(chunk.subarray(at, at + bytes)));
         at += bytes;

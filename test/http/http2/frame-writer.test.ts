@@ -16,7 +16,7 @@ function writesOf(bodyBytes: number, isToServer: boolean): readonly number[] {
     isToServer,
   );
   const body = new Uint8Array(bodyBytes);
-  for (let sent = 0; sent < bodyBytes; ) {
+  for (let sent = 0; sent < bodyBytes;) {
     const count = Math.min(bodyBytes - sent, FRAME_BYTES_MAX, writer.dataRoom());
     writer.data(1, 0, body, sent, sent + count);
     sent += count;

@@ -128,7 +128,7 @@ export class FrameClient {
   /** Sends in pieces of so many bytes, each in a turn of its own. */
   async sendInPieces(bytes: Buffer, pieceBytes: number | (() => number)): Promise<void> {
     this.#isInPieces = true;
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const end = at + (typeof pieceBytes === "number" ? pieceBytes : pieceBytes());
       this.socket.write(bytes.subarray(at, end));
       at = end;

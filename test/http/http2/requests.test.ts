@@ -51,7 +51,7 @@ function randomRequest(random: Random): Request {
 /** Random cuts of `bytes`, some of them empty. */
 function cut(random: Random, bytes: Uint8Array, lengthMax: number): Uint8Array[] {
   const pieces: Uint8Array[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = integerFrom(random, random() < 0.1 ? 0 : 1, lengthMax);
     pieces.push(bytes.subarray(at, at + length));
     at += length;
@@ -132,7 +132,7 @@ for (const seed of seedsFromEnv(RUNS)) {
     );
     // Streams begin in their order; from then on they mix.
     const open: { readonly id: number; readonly rest: Buffer[] }[] = [];
-    for (let next = 0; next < queues.length || open.length > 0; ) {
+    for (let next = 0; next < queues.length || open.length > 0;) {
       if (next < queues.length && (open.length === 0 || random() < 0.3)) {
         open.push({ id: 2 * next + 1, rest: queues[next] ?? [] });
         next += 1;

@@ -256,7 +256,7 @@ for (const seed of seedsFromEnv(RUNS)) {
       if (!state.isEnded) state.stream.end(undefined, TRAILER);
       state.isEnded = true;
     }
-    for (let left = true; left; ) {
+    for (let left = true; left;) {
       socket.take();
       if (bytesMax < 2 ** 20) allowAll(bytesMax);
       await turn();

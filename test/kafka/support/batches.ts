@@ -97,7 +97,7 @@ export function readBatches(fetched: Uint8Array | null, { showsMarkers = false }
     at += Math.max(0, length);
     return length < 0 ? null : body.toString("latin1", at - length, at);
   };
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const end = start + 12 + bytes.readInt32BE(start + 8);
     assert.equal(bytes.readUInt32BE(start + 17), crc32c(bytes, start + 21, end));
     const baseOffset = Number(bytes.readBigInt64BE(start));

@@ -15,7 +15,7 @@ export async function startScene(...options: Parameters<typeof startKafka>) {
   /** The committed values. */
   const read = async (topic: string, partition = 0) => {
     const values: unknown[] = [];
-    for (let fetchOffset = 0; fetchOffset >= 0; ) {
+    for (let fetchOffset = 0; fetchOffset >= 0;) {
       const topics = [
         { topic, partitions: [{ partition, fetchOffset, partitionMaxBytes: 1 << 20 }] },
       ];

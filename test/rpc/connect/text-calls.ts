@@ -47,7 +47,7 @@ export interface Frame {
 export function framesOf(bytes: Uint8Array): Frame[] {
   const frames: Frame[] = [];
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + 5 + view.getUint32(at + 1);
     assert.ok(end <= bytes.length, "a frame is cut off");
     frames.push({ flags: bytes[at] ?? 0, content: bytes.subarray(at + 5, end) });

@@ -34,7 +34,7 @@ async function readAll(log: Log, prefix: string, isNewestFirst: boolean, maxReco
   const direction = isNewestFirst ? ReadDirection.NEWEST_FIRST : ReadDirection.UNSPECIFIED;
   const request = { ...byPrefix(prefix), direction, maxRecords };
   const found: ConsumedRecord[] = [];
-  for (let page = await log.consume(request); ; ) {
+  for (let page = await log.consume(request); ;) {
     assert.equal(page.filteredByPrefix, true);
     found.push(...page.records);
     if (page.resumeOffset === (isNewestFirst ? 0n : page.highWatermark)) return found;

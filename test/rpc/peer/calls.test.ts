@@ -157,7 +157,7 @@ function source(pieces: number, count: number, bytes: number) {
   const state = { asked: 0, isLeft: false };
   async function* copy(request: CopyRequest): AsyncGenerator<CopyPiece> {
     try {
-      for (; state.asked < pieces; ) {
+      for (; state.asked < pieces;) {
         const firstOffset = request.firstOffset + state.asked * count;
         state.asked += 1;
         const frames = Array.from({ length: count }, (_, at) =>
@@ -265,7 +265,7 @@ test("a copy over a slow link lasts while bytes arrive, however long a piece tak
 
   const pieces = one.network.peers.copyRange("two", COPY)[Symbol.asyncIterator]();
   const first = pieces.next();
-  for (let passedBytes = 0; passedBytes < 250_000; ) {
+  for (let passedBytes = 0; passedBytes < 250_000;) {
     await eventually("the sender's bytes", () => waiting.length > 0);
     const passed = waiting.subarray(0, 10_000);
     waiting = waiting.subarray(passed.length);

@@ -315,7 +315,7 @@ test("a peer that speaks and then reads nothing costs no more than what may wait
   await two.host.until(() => two.host.received.length === 1);
   proxy.freeze();
   let sent = 0;
-  for (let refused = 0; refused < 20; ) {
+  for (let refused = 0; refused < 20;) {
     if (one.network.send("two", append(1, new Uint8Array(MIB)))) sent += 1;
     else refused += 1;
     await nextTurn();

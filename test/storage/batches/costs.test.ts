@@ -40,7 +40,7 @@ test("the records that compaction has left at the end of a segment take few read
   const end = log.nextOffset;
   await log.rewrite(toOffset(0), end, { ...REWRITING, isRemoved: (at) => at < total - 1_000 });
   const { count } = await readsOf(async () => {
-    for (let at = total - 1_000; at < end; )
+    for (let at = total - 1_000; at < end;)
       at =
         (await log.readRun(toOffset(at), { bytesMax: 256 * KIB, recordsMax: end - at, end }))
           ?.resumeOffset ?? assert.fail();

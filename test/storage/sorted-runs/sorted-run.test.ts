@@ -134,7 +134,7 @@ for (const seed of shareOfTier(seedsFromEnv(6), 2)) {
 
     const runs: SortedRun[] = [];
     const cache = new BlockCache(() => random(2) * 8 * MIB);
-    for (let value = base; entries.length < 16_000; ) {
+    for (let value = base; entries.length < 16_000;) {
       const first = entries.length;
       for (let left = 1 + random(random(2) === 0 ? 40 : 6_000); left > 0; left -= 1) {
         const entry = { key: someKey(), value, isMarked: random(5) === 0 };

@@ -55,7 +55,7 @@ export class SmallDisk {
   /** Also takes the space that {@link fill} leaves, which can be several MiB on btrfs. */
   fillEveryBlock(): void {
     this.fill();
-    for (let bytes = 2 ** 22; bytes >= 2 ** 12; ) if (!this.#take(bytes)) bytes /= 4;
+    for (let bytes = 2 ** 22; bytes >= 2 ** 12;) if (!this.#take(bytes)) bytes /= 4;
   }
 
   /** @returns false if the disk has no room for all of them */

@@ -1121,7 +1121,7 @@ describe("the console", () => {
     const member = { ...group, member: "worker-1" };
     await topics.createTopic({ topic: group.topic });
     await groups.createGroup(group);
-    for (let count = 0; count < 21_000; ) {
+    for (let count = 0; count < 21_000;) {
       await log.produce({
         topic: group.topic,
         records: Array(1_000).fill({ value: Buffer.from("late") }),

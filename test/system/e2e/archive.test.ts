@@ -73,7 +73,7 @@ test("a cluster that is lost with all its folders is restored from its archive",
     assert.equal(code, 0, text);
     const { log, groups } = (await found.leaderOf("orders")).calls;
     const restored = new Map<number, string>();
-    for (let offset = 0n; offset < nextOffset; ) {
+    for (let offset = 0n; offset < nextOffset;) {
       const page = await log.consume({
         topic: "orders",
         start: { case: "offset", value: offset },

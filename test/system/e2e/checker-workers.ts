@@ -133,7 +133,7 @@ export class WorkLoad {
     const [targets, random] = [targetsOf(0), randomOf(0)];
     const id = "work-producer";
     let epoch: bigint | undefined;
-    for (let sequence = 0n; !isStopped(); ) {
+    for (let sequence = 0n; !isStopped();) {
       const keys = Array.from({ length: integerFrom(random, 1, BATCH_RECORDS_MAX) }, () =>
         integerFrom(random, 0, KEYS - 1),
       );
@@ -142,7 +142,7 @@ export class WorkLoad {
         this.#appended[key] = number + 1;
         return { key: Buffer.from(`${key}`), value: Buffer.from(`${number}`) };
       });
-      for (let isDone = false; !isDone; ) {
+      for (let isDone = false; !isDone;) {
         if (this.#options.isOver()) return;
         try {
           const { log } = targets.clients;

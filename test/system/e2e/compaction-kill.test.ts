@@ -111,7 +111,7 @@ async function readKeys(server: ServerProcess): Promise<ReadonlyMap<string, numb
   const { log } = server.clients();
   const found = new Map<string, number>();
   let cleanOffset = 0n;
-  for (let offset = 0n; ; ) {
+  for (let offset = 0n; ;) {
     const start = { case: "offset" as const, value: offset };
     const answer = await log.consume({ topic: "t", start, cleanOffset, maxRecords: 100 });
     if (answer.records.length === 0) return found;

@@ -26,7 +26,7 @@ type Clients = Pick<ReturnType<ServerProcess["clients"]>, "log" | "topics">;
 /** Appends until the disk is full. @returns how many records were acknowledged */
 async function fill({ log }: Clients, topic: string): Promise<number> {
   const records = Array.from({ length: 64 }, (_, at) => ({ value: Buffer.alloc(8_000, `${at} `) }));
-  for (let acknowledged = 0, refusals = 0; ; ) {
+  for (let acknowledged = 0, refusals = 0; ;) {
     try {
       await log.produce({ topic, records }, { timeoutMs: 20_000 });
       acknowledged += records.length;

@@ -90,7 +90,7 @@ test("each committed order is in the queue once, while the relay, PostgreSQL and
     eventually("PostgreSQL", () => postgres.connect().catch((error: Error) => error));
   const write = async (from: number, to: number) => {
     let client = await connect();
-    for (let id = from; id < to; ) {
+    for (let id = from; id < to;) {
       // The transaction can be repeated if the response to its commit is lost.
       const sql = `BEGIN;
         WITH placed AS (INSERT INTO orders VALUES (${id}) ON CONFLICT DO NOTHING RETURNING id)

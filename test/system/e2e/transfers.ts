@@ -81,7 +81,7 @@ export class Bank {
     const { epoch } = await insist(({ log }) =>
       log.openProducer({ topic, producerId: name }, timeout),
     );
-    for (let sequence = 0; sequence < count && !this.#isStopped; ) {
+    for (let sequence = 0; sequence < count && !this.#isStopped;) {
       const id = `${name}-${sequence}`;
       const keys = this.#twoAccounts();
       const read = await insist(({ log }) => log.getLatest({ topic, keys }, timeout));

@@ -52,7 +52,7 @@ function readLz4Block(block: Uint8Array): number[] | undefined {
   const next = () => input.shift() ?? Number.NaN;
   const length = (part: number, max = 15): number =>
     part === max ? part + length(next(), 255) : part;
-  for (let matchAt = 0; input.length > 0; ) {
+  for (let matchAt = 0; input.length > 0;) {
     const token = next();
     const count = length(token >> 4);
     if (!(count <= input.length)) return undefined;

@@ -45,7 +45,7 @@ function readByPieces(pieces: readonly Uint8Array[], endFlag: number): Reading {
 function readAtOnce(bytes: Uint8Array, endFlag: number): Reading {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const messages: string[] = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     if (at + HEADER_BYTES > bytes.length) return { messages, end: "cut" };
     const flags = view.getUint8(at);
     const length = view.getUint32(at + 1);

@@ -41,7 +41,7 @@ async function append(server: ServerProcess, count: number, prefix: string): Pro
 async function work(server: ServerProcess, outcome: Outcome): Promise<number> {
   const { groups } = server.clients();
   const member = { ...GROUP, member: "worker" };
-  for (let count = 0; ; ) {
+  for (let count = 0; ;) {
     const { deliveryId, records, allSettled } = await groups.receive({
       ...member,
       maxRecords: BATCH,

@@ -30,7 +30,7 @@ const STILL_MS = 250;
 
 async function untilStill(floods: readonly Flood[]): Promise<void> {
   let last = "";
-  for (const endMs = performance.now() + FLOOD_MS; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + FLOOD_MS; performance.now() < endMs;) {
     await pause(STILL_MS);
     const now = `${floods.map(({ progress }) => progress)}`;
     if (now === last) return;

@@ -45,7 +45,7 @@ export async function readRange(
   { from, end, recordsMax }: { readonly from: number; readonly end: number; recordsMax: number },
 ): Promise<StoredRecord[]> {
   const found: StoredRecord[] = [];
-  for (let at = from; at < end; ) {
+  for (let at = from; at < end;) {
     const limits = { recordsMax, bytesMax: 100 * recordsMax, endOffset: end };
     const { records, resumeOffset } = await readRecords(topic, at, limits);
     if (resumeOffset <= at) throw new Error(`Reading stands still at ${at}, before ${end}`);

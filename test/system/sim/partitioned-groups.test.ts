@@ -291,7 +291,7 @@ test("lag, seeking and dead letters are available for the topic and for each par
     await world.until(async () => (await admin.getGroup("events", "g")).deadLetters === 9);
     await world.stopWorkers();
     const paged: string[] = [];
-    for (let pageToken: string | undefined; pageToken !== ""; ) {
+    for (let pageToken: string | undefined; pageToken !== "";) {
       const page = await rpc.groups.listAside({
         ...NAMES,
         pageSize: 2,

@@ -287,7 +287,7 @@ export class Mirror {
   async read(): Promise<string[]> {
     const { startOffset, nextOffset } = this.replica.state;
     const found: string[] = [];
-    for (let at = startOffset; at < nextOffset; ) {
+    for (let at = startOffset; at < nextOffset;) {
       const run = await this.replica.reader.readRun(at, { recordsMax: 7, bytesMax: 500 });
       for (const { offset, body } of recordsOf(run)) found.push(`${offset} ${toText(body)}`);
       at = run.resumeOffset;
@@ -299,7 +299,7 @@ export class Mirror {
   async find(index: number): Promise<number | undefined> {
     const { nextOffset } = this.replica.state;
     const start = { at: "time", timeUs: FIRST_US + index } as const;
-    for (let next = await this.replica.reader.resolve(start); next < nextOffset; ) {
+    for (let next = await this.replica.reader.resolve(start); next < nextOffset;) {
       const run = await this.replica.reader.readRun(next, { recordsMax: 1, bytesMax: 1 });
       if (run.count > 0) return run.offsets[0];
       next = run.resumeOffset;

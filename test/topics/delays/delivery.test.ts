@@ -276,7 +276,7 @@ test("a restore does not release a record again whose copy was compacted between
   const { state } = await backups.capture("t", 0, {});
   await backups.begin("copy", state, 0, {});
   await backups.restore("copy", 0, "source", first.block, {});
-  for (let offset = 1; offset < 4; ) {
+  for (let offset = 1; offset < 4;) {
     const { block, endOffset } = await backups.read(topic, offset, 4);
     await backups.restore("copy", 0, "source", block, {});
     offset = endOffset;

@@ -62,7 +62,7 @@ export function settle(
 /** Receives and acknowledges everything that a consumer group can deliver now. @returns the values */
 export async function drain(topic: Partition, group: string): Promise<string[]> {
   const values: string[] = [];
-  for (let result = await receive(topic, group); jobsOf(result).length > 0; ) {
+  for (let result = await receive(topic, group); jobsOf(result).length > 0;) {
     values.push(...jobsOf(result).map(({ value }) => value));
     await settle(topic, group, result);
     result = await receive(topic, group);

@@ -92,7 +92,7 @@ for (const [order, keys] of Object.entries(BACKLOGS)) {
       const lastOffsets = new Map<string | undefined, number>();
       let doneCount = 0;
       const work = async (member: string) => {
-        for (let held: Settlement[] = []; doneCount < RECORDS; ) {
+        for (let held: Settlement[] = []; doneCount < RECORDS;) {
           held = await receive(life, member, held);
           for (const offset of held[0]?.offsets ?? []) {
             assert.ok(offset > (lastOffsets.get(keys[offset]) ?? -1), `${offset} is out of order`);

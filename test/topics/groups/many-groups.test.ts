@@ -65,7 +65,7 @@ test("groups that hold all that a topic allows stop, the others continue, and al
   for (const name of [...hoarders, "healthy"]) await topic.groups.create(name, 0, LARGE);
   for (let batch = 0; batch < 10; batch += 1) await topic.produce({ records: recordsOf(1_000) });
   for (const group of hoarders) {
-    for (let held = 0; held < LARGE.deadLettersMax; ) {
+    for (let held = 0; held < LARGE.deadLettersMax;) {
       const { deliveryId, offsets } = await receive(life, group);
       assert.ok(offsets.length > 0);
       const settlement = {

@@ -103,7 +103,7 @@ export class Queue {
     const { backups } = this.life.node.topics;
     const name = `${this.name}c`;
     await backups.begin(name, state, 0, {});
-    for (let offset = 0; offset < endOffset; ) {
+    for (let offset = 0; offset < endOffset;) {
       const part = await backups.read(this.topic, offset, endOffset);
       await backups.restore(name, 0, "source", part.block, {});
       offset = part.endOffset;

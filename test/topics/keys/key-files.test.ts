@@ -38,7 +38,7 @@ async function openWith(fs: FileSystem, count: number): Promise<KeyedTopic> {
 async function offsetsOf(topic: KeyedTopic, key: string): Promise<number[]> {
   const records = topic.ofKey(key);
   const found: number[] = [];
-  for (let before = topic.status().nextOffset; before > 0; ) {
+  for (let before = topic.status().nextOffset; before > 0;) {
     const run = await records.readBack(before, MANY);
     found.push(...run.offsets);
     before = run.resumeOffset;

@@ -40,7 +40,7 @@ const keyFiles = async (fs: FileSystem) =>
 
 async function readBack(topic: KeyedTopic, selector: KeySelector, before: number, max: number) {
   const found: number[] = [];
-  for (let at = before; at > 0; ) {
+  for (let at = before; at > 0;) {
     const run = await topic.select(selector).readBack(at, { recordsMax: max, bytesMax: MIB });
     found.push(...run.offsets);
     at = run.resumeOffset;
@@ -120,7 +120,7 @@ for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 60 : 12), 3))
       const selector = { key: Buffer.from(key), isPrefix };
       assert.deepEqual(await readBack(topic, selector, before, max), matching.toReversed());
       const forwards: number[] = [];
-      for (let at = firstOffset; at < before; ) {
+      for (let at = firstOffset; at < before;) {
         const limits = { recordsMax: max, bytesMax: MIB, endOffset: before };
         const run = await topic.select(selector).readRun(at, limits);
         forwards.push(...run.offsets);

@@ -21,7 +21,7 @@ const MANY: ReadLimits = { recordsMax: 1_000, bytesMax: 1_000_000 };
 /** Offsets from `from` to `before`, read until there are no more. */
 async function readOn(records: KeyedRecords, from: number, before: number, limits = MANY) {
   const found: number[] = [];
-  for (let at = from; at < before; ) {
+  for (let at = from; at < before;) {
     const run = await records.readRun(at, { ...limits, endOffset: before });
     assert.ok(run.count <= limits.recordsMax);
     assert.ok(run.resumeOffset > at);
@@ -33,7 +33,7 @@ async function readOn(records: KeyedRecords, from: number, before: number, limit
 
 async function readBack(records: KeyedRecords, before: number, limits = MANY) {
   const found: number[] = [];
-  for (let at = before; at > 0; ) {
+  for (let at = before; at > 0;) {
     const run = await records.readBack(at, limits);
     assert.ok(run.resumeOffset < at);
     found.push(...run.offsets.subarray(0, run.count));

@@ -11,7 +11,7 @@ const SIZE = 3_000;
 function compare(ranges: ExactRanges, list: boolean[], base: number, pick: () => number): void {
   const runsIn = (first: number, end: number) => {
     const runs: [number, number][] = [];
-    for (let at = list.indexOf(true, first); at >= 0 && at < end; ) {
+    for (let at = list.indexOf(true, first); at >= 0 && at < end;) {
       const runEnd = Math.min(end, list.indexOf(false, at));
       runs.push([base + at, base + runEnd]);
       at = list.indexOf(true, runEnd);

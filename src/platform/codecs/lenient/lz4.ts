@@ -20,7 +20,7 @@ const LENGTH_CONTINUES = 15;
  */
 export function decodeLz4(source: Uint8Array, output: Lz77Output): void {
   const { length } = source;
-  for (let at = 0; at < length; ) {
+  for (let at = 0; at < length;) {
     if (readLittleEndian(source, at, 4, length) !== FRAME_MAGIC)
       throw new MalformedBytesError("A frame has the wrong magic number");
     const flags = readLittleEndian(source, at + 4, 1, length);

@@ -17,7 +17,7 @@ export function decodeSnappy(source: Uint8Array, output: Lz77Output): void {
     return;
   }
   const view = viewOf(source);
-  for (let at = XERIAL_HEADER.length; at < source.length; ) {
+  for (let at = XERIAL_HEADER.length; at < source.length;) {
     const start = at + 4;
     at = start + (start > source.length ? 0 : view.getUint32(at));
     if (at > source.length) throw new MalformedBytesError("A block is truncated");
@@ -31,7 +31,7 @@ function decodeBlock(source: Uint8Array, start: number, end: number, output: Lz7
   if (declared.next < 0 || declared.next > end)
     throw new MalformedBytesError("A block has no length");
   const expectedSize = output.size + declared.value;
-  for (let at = declared.next; at < end; ) {
+  for (let at = declared.next; at < end;) {
     const tag = source[at++]!;
     const [kind, upper] = [tag & 3, tag >>> 2];
     if (kind === LITERAL) {

@@ -134,9 +134,9 @@ function assignUniformly(
     return false;
   };
   // Each move lowers the sum of the squared loads, so this ends. The heaviest member gives first, which moves the least.
-  for (let hasMoved = shares.length > 1; hasMoved; ) {
+  for (let hasMoved = shares.length > 1; hasMoved;) {
     hasMoved = false;
-    for (const givers = new Set(shares); givers.size > 0; ) {
+    for (const givers = new Set(shares); givers.size > 0;) {
       const giver = heaviest([...givers]);
       if (giver.partitions.size < lightest(shares).partitions.size + 2) break;
       steps += 2 * givers.size + shares.length;

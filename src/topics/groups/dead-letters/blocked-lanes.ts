@@ -212,7 +212,7 @@ function readRow(reader: ByteReader): BlockedLane {
 
 function rowsOf({ bytes }: Page): BlockedLane[] {
   const rows: BlockedLane[] = [];
-  for (const reader = new ByteReader(bytes); reader.remaining > 0; ) rows.push(readRow(reader));
+  for (const reader = new ByteReader(bytes); reader.remaining > 0;) rows.push(readRow(reader));
   return rows;
 }
 

@@ -93,7 +93,7 @@ export function toChunk(rows: Uint8Array, failures: Uint8Array, lastTimeUs: numb
 export function readRows(bytes: Uint8Array): LetterRow[] {
   const rows: LetterRow[] = [];
   let offset = 0;
-  for (const reader = new ByteReader(bytes); reader.remaining > 0; ) {
+  for (const reader = new ByteReader(bytes); reader.remaining > 0;) {
     const rise = reader.varint();
     if (rise === 0 && rows.length > 0) throw malformed("has an offset twice");
     if (rows.length === CHUNK_LETTERS_MAX) throw malformed("is too long");

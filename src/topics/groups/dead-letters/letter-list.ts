@@ -78,7 +78,7 @@ export class LetterList {
     change: (known: Letter | undefined, offset: number) => Letter | undefined,
   ): void {
     const rising = offsets.toSorted((left, right) => left - right);
-    for (let next = 0; next < rising.length; ) {
+    for (let next = 0; next < rising.length;) {
       const lastIndex = Math.max(0, this.#chunks.length - 1);
       const at = Math.min(this.#indexOf(elementAt(rising, next)), lastIndex);
       const chunk = this.#chunks[at];
@@ -117,7 +117,7 @@ export class LetterList {
    */
   limitRows(bytesMax: number): number {
     let end = 0;
-    for (let at = 0; at < this.#chunks.length - 1 && this.#totals.rowBytes > bytesMax; ) {
+    for (let at = 0; at < this.#chunks.length - 1 && this.#totals.rowBytes > bytesMax;) {
       const { retriedCount, lastOffset } = elementAt(this.#chunks, at);
       if (retriedCount > 0) at += 1;
       else {

@@ -7,14 +7,7 @@ import type { Ending } from "./endings.ts";
 export type BlockingState = "retrying" | "dead-letter";
 
 export type JobState =
-  | BlockingState
-  | "delayed"
-  | "queued"
-  | "blocked"
-  | "running"
-  | "done"
-  | "canceled"
-  | "unknown";
+  BlockingState | "delayed" | "queued" | "blocked" | "running" | "done" | "canceled" | "unknown";
 
 export type UnknownCause = Exclude<Ending, "canceled"> | "removed" | "aborted" | "open-transaction";
 

@@ -81,7 +81,7 @@ export class Servers {
     const { node } = this;
     const { status } = await node.calls.topics.getTopic({ topic });
     const all = [];
-    for (let offset = 0n; offset < (status?.nextOffset ?? 0n); ) {
+    for (let offset = 0n; offset < (status?.nextOffset ?? 0n);) {
       const start = { case: "offset", value: offset } as const;
       const page = await node.calls.log.consume({ topic, start });
       all.push(...page.records);

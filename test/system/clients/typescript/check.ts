@@ -91,7 +91,7 @@ export async function readAll(
   from = 0n,
 ): Promise<ConsumedRecord[]> {
   const records: ConsumedRecord[] = [];
-  for (let offset = from; ; ) {
+  for (let offset = from; ;) {
     const answer = await log.consume({ topic, start: { case: "offset", value: offset } });
     records.push(...answer.records);
     if (answer.resumeOffset === answer.highWatermark) return records;

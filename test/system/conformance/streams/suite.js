@@ -6,7 +6,7 @@ import { runConformanceTests } from "@durable-streams/server-conformance-tests";
 // The suite is for vitest. Bun's runner takes its place, but for these two.
 describe.runIf = describe.if;
 vi.waitFor = async (look, { timeout, interval }) => {
-  for (const endMs = performance.now() + timeout; ; ) {
+  for (const endMs = performance.now() + timeout; ;) {
     try {
       return await look();
     } catch (error) {

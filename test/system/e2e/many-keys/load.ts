@@ -137,7 +137,7 @@ export class Load {
   async #read(): Promise<void> {
     const { key, value } = this.#drawKey();
     let last: string | undefined;
-    for (let offset = 0n; offset < this.#filledEnd; ) {
+    for (let offset = 0n; offset < this.#filledEnd;) {
       const start = { case: "offset", value: offset } as const;
       const response = await this.#log.consume({ topic: TOPIC, key, start }, CALL);
       last = textOf(response.records.at(-1)) ?? last;

@@ -25,7 +25,7 @@ function textOf(answer: Buffer): string | undefined {
 function streamOf(answer: Buffer): string | undefined {
   const parts: Uint8Array[] = [];
   let headerCount = 0;
-  for (let at = 0; at + FRAME_HEADER_BYTES <= answer.length; ) {
+  for (let at = 0; at + FRAME_HEADER_BYTES <= answer.length;) {
     const length = answer.readUIntBE(at, 3);
     const end = at + FRAME_HEADER_BYTES + length;
     if (end > answer.length) return undefined;

@@ -69,7 +69,7 @@ export class Http2Client {
 
   /** Each stream sends one frame in its turn. */
   #sendBodies(): void {
-    for (let hasSent = true; hasSent; ) {
+    for (let hasSent = true; hasSent;) {
       hasSent = false;
       for (const [id, stream] of this.#streams) {
         if (this.#socket.writableNeedDrain || this.#socket.destroyed) return;

@@ -9,8 +9,7 @@ import { REQUEST_LIMITS } from "../../../../src/service/limits.ts";
 import { OMISSIONS, type Omission } from "./omissions.ts";
 
 export type ProbeRequest =
-  | { readonly collect: "none" | "minor" | "major" }
-  | { readonly omit: Omission | null };
+  { readonly collect: "none" | "minor" | "major" } | { readonly omit: Omission | null };
 
 export interface Measurement {
   /** The heap and the buffers outside it. It includes garbage, unless a major collection has just run. */

@@ -160,7 +160,7 @@ export class Reads {
   async readAll(replica: PlacedReplica): Promise<number[]> {
     const { state, uncommitted } = replica.machine;
     const offsets: number[] = [];
-    for (let from = state.startOffset; from < state.nextOffset; ) {
+    for (let from = state.startOffset; from < state.nextOffset;) {
       const expected = { shows: () => true, keyErasure: state.keyErasure };
       const run = await uncommitted.readRun(toOffset(from), { recordsMax: 500, bytesMax: 2 ** 20 });
       this.#check(replica, "The last read", run, [from, run.resumeOffset], expected);

@@ -91,7 +91,7 @@ async function backUp(leader: PlacedReplica, draw: Draw): Promise<Backup | undef
   const captured = await backups.capture(leader.entry.name, 0, {});
   const { state, startOffset, nextOffset: endOffset } = captured;
   const blocks: Uint8Array[] = [];
-  for (let next = startOffset; blocks.length === 0 || next < endOffset; ) {
+  for (let next = startOffset; blocks.length === 0 || next < endOffset;) {
     const before = Math.min(endOffset, next + draw.integer(1, 20));
     const read = await backups.read(leader.handle, next, before);
     blocks.push(read.block);

@@ -163,7 +163,7 @@ export class ServerUnderTest {
   /** Reads all records, which must not be compressed. */
   async read(topic: string) {
     const all = [];
-    for (let offset = Number(await this.offsetAt(topic, EARLIEST)); ; ) {
+    for (let offset = Number(await this.offsetAt(topic, EARLIEST)); ;) {
       const fetched = await this.fetch(topic, offset);
       assert.equal(outcome(fetched), "accepted");
       const { position, records } = readBatches(fetched.records);

@@ -47,7 +47,7 @@ export const EXPIRY: Feature = {
       await world.insist(`read ${name}`, async () => {
         try {
           const { startOffset, nextOffset } = await source.capture();
-          for (let next = startOffset; next < nextOffset; ) {
+          for (let next = startOffset; next < nextOffset;) {
             const { block, endOffset } = await source.read(next, nextOffset);
             for (const offset of decodeBlock(block).offsets) offsets.add(offset);
             next = endOffset;

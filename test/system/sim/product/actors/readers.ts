@@ -265,7 +265,7 @@ async function follow(world: ActorContext, log: Log, name: string): Promise<void
       );
     };
     await world.attempt(async () => {
-      for (let from = "end", isStopped = true; isStopped; ) {
+      for (let from = "end", isStopped = true; isStopped;) {
         isStopped = false;
         for await (const record of log.topic(name).read({ from, follow: true })) {
           check(record);

@@ -322,7 +322,7 @@ class SettingsActor implements Actor {
         LogService,
         this.#host.connection(url, world.cluster.administratorToken).transport,
       );
-      for (let offset = BigInt(topic.now.firstOffset); offset < topic.now.nextOffset; ) {
+      for (let offset = BigInt(topic.now.firstOffset); offset < topic.now.nextOffset;) {
         const response = await log.consume({
           topic: topic.name,
           start: { case: "offset", value: offset },

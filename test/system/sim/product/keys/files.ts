@@ -32,7 +32,7 @@ function erasedOf(topic: TopicHistory, { erasedTo, unmarkedTo }: Erased): Entry[
 
 async function offsetsOf({ machine: { state } }: LocalReplica, reader: PartitionReader) {
   const offsets = new Set<number>();
-  for (let at = state.startOffset, endOffset = state.nextOffset; at < endOffset; ) {
+  for (let at = state.startOffset, endOffset = state.nextOffset; at < endOffset;) {
     const run = await reader.readKept(at, { ...LIMITS, endOffset });
     for (const offset of run?.offsets.slice(0, run.count) ?? []) offsets.add(offset);
     at = Math.max(run?.resumeOffset ?? endOffset, state.startOffset);

@@ -131,7 +131,7 @@ export class KeyReader {
     const all: Entry[] = [];
     let offset = isBackwards ? nextOffset : firstOffset;
     const readAll = async () => {
-      for (let cleanOffset = 0n; isBackwards ? offset > 0 : offset < nextOffset; ) {
+      for (let cleanOffset = 0n; isBackwards ? offset > 0 : offset < nextOffset;) {
         const start = { case: "offset", value: BigInt(offset) } as const;
         const response = await this.#direct().consume({ ...request, start, cleanOffset });
         if (request.keyIsPrefix && response.filteredByPrefix !== true)
