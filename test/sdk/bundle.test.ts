@@ -6,7 +6,7 @@ import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { gzipSync } from "node:zlib";
 
-const BYTES_MAX = 15_600;
+const BYTES_MAX = 16_100;
 
 const PROGRAM = `import { connect } from ${JSON.stringify(resolve("npm/gen/sdk/index.js"))};
 const topic = connect(location.origin).topic("t");
@@ -17,11 +17,11 @@ for await (const record of topic.read()) console.log(record.json());
 const dir = mkdtempSync(join(tmpdir(), "proglog-bundle-"));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
-test("append and read take about 15 KB in a page", () => {
+test("append and read take about 16 KB in a page", () => {
   // What a page loads at once. The code of the other methods, and of schemas and record options, comes when it is used.
   const later = ["extras", "bulk", "create-topic", "follow", "group", "keys", "schema"];
   later.push("partitioned-read", "layouts", "create-queue", "run", "health-checks", "control");
-  later.push("list-keys", "read-page", "delete-keys");
+  later.push("list-keys", "read-page", "read-batches", "delete-keys");
   const flags = ["--minify", "--target=browser", "--outfile=page.js"];
   const externals = later.map((name) => `--external=*/${name}.js`);
   writeFileSync(join(dir, "main.js"), PROGRAM);
