@@ -252,8 +252,14 @@ test("conditions, latest and transact work within one partition, and are refused
   const [last] = await topic.latest([key]);
   assert.deepEqual([last?.json(), last?.partition], [3, 0]);
   const spanning = { reason: "KEYS_SPAN_PARTITIONS", message: new RegExp(`"${key}".*"${other}"`) };
-  await assert.rejects(topic.latest([key, other]), spanning);
-  await assert.rejects(topic.latest([...range(1_000).map(() => key), other]), spanning);
+  await topic.append({ key: other, value: 4 });
+  for (const count of [1, 1_000]) {
+    const found = await topic.latest([...range(count).map(() => key), other, key]);
+    assert.deepEqual(
+      found.slice(-3).map((record) => record?.json()),
+      [3, 4, 3],
+    );
+  }
   await assert.rejects(
     topic.transact([key, other], () => []),
     spanning,

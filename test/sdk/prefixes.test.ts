@@ -16,6 +16,7 @@ import {
 } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { z } from "zod";
+import { partitionOfKey } from "../../src/base/partitions.ts";
 import {
   ConsumeRequestSchema,
   ConsumeStreamRequestSchema,
@@ -265,9 +266,12 @@ test("lost responses and empty pages change no result", async () => {
 });
 
 test("a tail has caught up only when every partition has, and says so once", async () => {
-  const topic = await log.createTopic("waiting", LAYOUTS.chosen);
-  for (const partition of [0, 1, 2])
-    await topic.append({ key: "ann/1", value: `${partition}` }, { partition });
+  const topic = await log.createTopic("waiting", LAYOUTS.keyed);
+  const keys = Array.from({ length: 20 }, (_, at) => `ann/${at}`);
+  for (const partition of [0, 1, 2]) {
+    const key = keys.find((one) => partitionOfKey(Buffer.from(one), 3) === partition) as string;
+    await topic.append({ key, value: `${partition}` });
+  }
   const events: string[] = [];
   const failing: Parameters<typeof withFetch>[0] = async (real, url, init) =>
     events.length < 2 &&

@@ -46,13 +46,18 @@ await log.transaction(async (transaction) => {
   // @ts-expect-error The value does not match the schema.
   transaction.append(typed, { value: { at: 1 } });
   const [latest] = await transaction.latest(typed, ["key"]);
-  latest?.data.at satisfies Date | undefined;
+  // Since the upgrade note "A tombstone's \`data\` is undefined", programs must check for one.
+  if (latest?.isDeletion === false) latest.data.at satisfies Date;
 });
 `;
 
 const NEW_CALLS = `
-import { listKeys, readPage } from "proglog";
-(await readPage(typed)).records[0]?.data.at satisfies Date | undefined;
+import { listKeys, readBatches, readPage } from "proglog";
+(await readPage(typed)).records[0]?.data?.at satisfies Date | undefined;
+// @ts-expect-error A tombstone has no data.
+await typed.group("a").run(({ data }) => data.at);
+await typed.group("a").run(({ data, isDeletion }) => isDeletion || data.at);
+for await (const { records } of readBatches(typed)) records[0]?.data?.at satisfies Date | undefined;
 for await (const { data } of await listKeys(typed)) data.at satisfies Date;
 // @ts-expect-error A list without values has no data.
 for await (const { data } of await listKeys(typed, { omitValues: true }));

@@ -43,7 +43,7 @@ for (const [name, schema] of Object.entries(schemas)) {
 
     await topic.appendAll([{ key: "k", value: GOOD, id: "one" }]);
     await topic.transact(["k"], ([last]) => [
-      { key: "k", value: { ...GOOD, count: (last?.data.count ?? 0) + 1 } },
+      { key: "k", value: { ...GOOD, count: (last?.data?.count ?? 0) + 1 } },
     ]);
     const read = [];
     for await (const record of topic.read()) read.push(record);
@@ -67,8 +67,8 @@ test("the types come from the schema", async () => {
   await assert.rejects(second.append({ value: { count: 1 } }), SchemaError);
   await second.append({ key: "k", value: GOOD });
   const times: (Date | undefined)[] = [
-    (await first.latest(["k"]))[0]?.data.at,
-    (await second.latest(["k"]))[0]?.data.at,
+    (await first.latest(["k"]))[0]?.data?.at,
+    (await second.latest(["k"]))[0]?.data?.at,
   ];
   assert.deepEqual(times, [new Date(AT), new Date(AT)]);
   for (const options of [{ shema: zod }, { schema: {} }, { schema: zod, strict: true }]) {
@@ -88,7 +88,7 @@ test("what is validated is the stored JSON", async () => {
   await texts.appendAll([{ value: "18" }, { key: "k", isDeletion: true }]);
   assert.deepEqual(await textsOf(plain.read()), ['"17"', '"18"', ""]);
   const [tombstone] = await texts.latest(["k"]);
-  assert.throws(() => tombstone?.data, /tombstone/);
+  assert.deepEqual([tombstone?.isDeletion, tombstone?.data], [true, undefined]);
 });
 
 test("a value that readers would get in another form is refused", async () => {
@@ -142,7 +142,7 @@ test("an invalid record stops a reader, unless it asks to be told, and a group d
   });
   const stop = new AbortController();
   const handled: number[] = [];
-  await topic.group("g").run(({ data }) => handled.push(data) === 2 && stop.abort(), {
+  await topic.group("g").run(({ data }) => handled.push(Number(data)) === 2 && stop.abort(), {
     signal: stop.signal,
   });
   const letters = await createAdmin(log).listDeadLetters("mixed", "g");
