@@ -79,7 +79,7 @@ type TopicSettings struct {
 	Compression *bool
 	// Transactions allows transactions to append to the topic. It is true by default.
 	Transactions *bool
-	// Partitioning is PartitionByKey by default. It cannot be changed later.
+	// Partitioning is PartitionByKey by default. It changes only when a topic with one partition grows.
 	Partitioning Partitioning
 	// KeyIndex is KeyIndexAuto by default. Set it as in KeyIndex: new(KeyIndexOn).
 	KeyIndex *KeyIndexMode

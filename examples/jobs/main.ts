@@ -34,7 +34,7 @@ const startMs = Date.now();
 /** A job may be delivered again after it was done. A real program keeps these keys in its database. */
 const sent = new Set<string>();
 const working = mailer.run(({ data, notBefore }, { idempotencyKey }) => {
-  if (sent.has(idempotencyKey)) return;
+  if (data === undefined || sent.has(idempotencyKey)) return;
   if (!templates.has(data.template))
     throw new PermanentError(`There is no template ${data.template}`);
   const waited = notBefore ? ` after ${Date.now() - startMs} ms` : "";

@@ -103,7 +103,7 @@ export const TOPIC_SETTINGS = {
     max: 1,
     fallback: 0,
     isFixed: true,
-    help: "Whether the hash of a record's key or the client selects its partition. It cannot be changed after the topic is created.",
+    help: "Whether the hash of a record's key or the client selects its partition. It changes only when a topic with one partition grows.",
     hint: "Whether the key or the client selects a record's partition. It cannot be changed.",
   },
   /** It includes what the server adds to a record (ENVELOPE_BYTES_MAX). */

@@ -112,12 +112,16 @@ export class ConsumedRecord {
     return found;
   }
 
-  /** The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions. */
-  otherFields(): Uint8Array {
+  /**
+   * The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions.
+   * @param omittedTag is left out too
+   */
+  otherFields(omittedTag?: number): Uint8Array {
     const parts: Uint8Array[] = [];
     const cursor = this.#recordCursor();
     for (let start = this.#recordStart; cursor.next(); start = cursor.end) {
-      if (!MAIN_TAGS.includes(cursor.tag)) parts.push(this.bytes.subarray(start, cursor.end));
+      if (!MAIN_TAGS.includes(cursor.tag) && cursor.tag !== omittedTag)
+        parts.push(this.bytes.subarray(start, cursor.end));
     }
     return parts.length === 0 ? EMPTY_BYTES : concat(parts);
   }

@@ -89,6 +89,7 @@ const CHANGES_MIN = 256;
  * and a list of the changes since, which a mark shares. The cost of the copy is spread over as many changes.
  */
 export class CursorTracker {
+  moveCount = 0;
   #base: Cursor;
   /** The partition, offset and clean offset of each change. */
   #changes: number[] = [];
@@ -103,6 +104,7 @@ export class CursorTracker {
       this.#changes = [];
     }
     this.#changes.push(partition, offset, cleanOffset);
+    this.moveCount += 1;
   }
 
   get cursor(): Cursor {

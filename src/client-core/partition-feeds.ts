@@ -49,6 +49,14 @@ export interface FeedOptions
   readonly calls: PartitionCalls;
   /** Waits for new records, and retries without limit. Otherwise each partition ends where it did at its first page. */
   readonly follows: boolean;
+  /**
+   * False if a key may have records in several partitions. To keep them in order, no record is then delivered while a partition
+   * that may have an older one is not available. A follower needs this only until it has caught up: later, a key moves only
+   * when the topic grows, which begins new feeds.
+   */
+  readonly isByKey: boolean;
+  /** Without `follows`: each partition ends before the first record for which this is true. */
+  readonly isPastEnd?: ((record: ConsumedRecord) => boolean) | undefined;
   /** Without `follows`: how often in a row a partition is retried, within 30 seconds. Default 0. */
   readonly triesMax?: number;
   /** Told once when a partition cannot be read, and once when it can again. */
@@ -106,14 +114,17 @@ export class Feed {
   /** Set while it waits for its turn to fetch a page. */
   grant: (() => void) | undefined;
   windowBytes = PAGE_BYTES_MIN;
-  /** The high watermark of the first response. */
+  /** The high watermark of the first response, unless the read ends earlier. */
   firstEnd: number | undefined;
   isBehind = true;
   isDone = false;
   /** True from a failure until the next response. */
   isLost = false;
+  /** It begins at the end of its partition. */
+  readonly isTail: boolean;
 
   constructor({ partition, ...position }: FeedStart) {
+    this.isTail = position.start.lastRecords === 0;
     this.partition = partition;
     this.position = position;
   }
@@ -123,6 +134,8 @@ export class PartitionFeeds {
   readonly all: readonly Feed[];
   /** The feeds without records whose next ones are on their way. The reader may remove those that take too long. */
   readonly awaited = new Set<Feed>();
+  /** The feeds without records that the reader must wait for, however long they take. See {@link FeedOptions.isByKey}. */
+  readonly needed = new Set<Feed>();
   /** The feeds that have got records since the reader emptied this list. */
   readonly filled: Feed[] = [];
   /** The feeds from which the reader has not taken all records that existed at their first response. */
@@ -164,13 +177,13 @@ export class PartitionFeeds {
     this.all = starts.map((start) => new Feed(start));
     this.openCount = starts.length;
     for (const feed of this.all) {
-      this.awaited.add(feed);
       this.catchingUp.add(feed);
+      this.#update(feed);
       void this.#run(feed);
     }
   }
 
-  /** True if no more is fetched until the reader has taken records. */
+  /** True if only the needed feeds fetch more until the reader has taken records. */
   get isFull(): boolean {
     return this.#heldBytes >= HELD_BYTES_MAX;
   }
@@ -340,16 +353,19 @@ export class PartitionFeeds {
     const { highWatermark } = message;
     const isNewestFirst = this.#isNewestFirst;
     if (!this.#options.follows || isNewestFirst) position.end ??= highWatermark;
+    const records = message.fields.filter(({ no }) => no === CONSUME_RESPONSE_RECORDS_NUMBER);
+    const { isPastEnd } = this.#options;
+    const past = isPastEnd && !isNewestFirst && records.find((one) => isPastEnd(decoded(one)));
+    if (past) position.end = Math.min(Number(position.end), offsetOf(past));
     const end = isNewestFirst
       ? Number.POSITIVE_INFINITY
       : Number(position.end ?? Number.POSITIVE_INFINITY);
     const resumeOffset = Math.min(message.resumeOffset, end);
     const cleanOffset = message.cleanOffset || position.cleanOffset;
-    const records = message.fields.filter(({ no }) => no === CONSUME_RESPONSE_RECORDS_NUMBER);
     while (message.resumeOffset > end && offsetOf(records.at(-1)) >= end) records.pop();
     position.start = { offset: resumeOffset };
     position.cleanOffset = cleanOffset;
-    feed.firstEnd ??= highWatermark;
+    feed.firstEnd = Math.min(feed.firstEnd ?? highWatermark, end);
     feed.isDone = isNewestFirst ? resumeOffset === 0 : resumeOffset >= end;
     feed.isBehind = !feed.isDone && !isStreamed && (isNewestFirst || resumeOffset < highWatermark);
     if (feed.isDone) this.openCount -= 1;
@@ -402,7 +418,15 @@ export class PartitionFeeds {
     if (feed.pages.length === 0 && feed.isBehind && !feed.isLost) this.awaited.add(feed);
     else this.awaited.delete(feed);
     if (this.catchingUp.has(feed) && hasCaughtUp(feed)) this.catchingUp.delete(feed);
+    if (this.#isNeeded(feed)) this.needed.add(feed);
+    else this.needed.delete(feed);
     this.#enqueue(feed);
+  }
+
+  #isNeeded(feed: Feed): boolean {
+    const { follows, isByKey } = this.#options;
+    if (isByKey || feed.pages.length > 0 || feed.isDone) return false;
+    return !follows || (this.catchingUp.has(feed) && !feed.isTail && !this.#isNewestFirst);
   }
 
   #enqueue(feed: Feed): void {
@@ -414,9 +438,10 @@ export class PartitionFeeds {
   }
 
   #dispatch(): void {
-    while (this.#callCount < CALLS_MAX && !this.isFull) {
+    while (this.#callCount < CALLS_MAX) {
       const mayPrefetch = this.#empty.size === 0 && this.#heldBytes < PREFETCH_BYTES_MAX;
-      const [next] = mayPrefetch ? this.#low : this.#empty;
+      const waiting = mayPrefetch ? this.#low : this.#empty;
+      const [next] = this.isFull ? [...this.needed].filter(({ grant }) => grant) : waiting;
       if (next === undefined) return;
       next.grant?.();
     }
@@ -446,9 +471,13 @@ function decodeHead({ head, pages, at }: Feed): void {
   decode(head, pages[0]?.records[at] as EncodedField);
 }
 
+/** The result is valid until the next call. */
+function decoded(field: EncodedField): ConsumedRecord {
+  decode(scratch, field);
+  return scratch;
+}
+
 /** @returns -1 without a record */
 function offsetOf(field: EncodedField | undefined): number {
-  if (field === undefined) return -1;
-  decode(scratch, field);
-  return scratch.offset;
+  return field === undefined ? -1 : decoded(field).offset;
 }

@@ -1,6 +1,6 @@
 /**
- * Reads a partitioned topic as one: in order within each partition, and so within each key. Between partitions it goes by
- * append time. It waits for a page that is on its way, but not for a partition that has caught up, fails or is slow.
+ * Reads a partitioned topic as one, by append time and in order within each partition. It waits for a page that is on its
+ * way. For a partition that fails or is slow, it waits only if the order of a key depends on that: see `FeedOptions.isByKey`.
  */
 import { onAbort } from "../base/abortable.ts";
 import { deferred } from "../base/deferred.ts";
@@ -30,8 +30,11 @@ export interface PartitionedReadOptions
   readonly start: Omit<ReadStart, "offset"> | Cursor;
   /** The partitions to read. Default: all. */
   readonly partitions?: readonly number[];
-  /** Adds a message with `isCaughtUp` to a read in offset order, and another one after the topic has grown. */
-  readonly reportsCaughtUp?: boolean;
+  /**
+   * For a read in offset order. Adds a message with `isCaughtUp`, another one after the topic has grown, and one without
+   * records when only the cursor has moved.
+   */
+  readonly reportsProgress?: boolean;
 }
 
 /** Records that are ready. */
@@ -91,6 +94,7 @@ export class PartitionedReader {
         lastRecords = undefined;
         // An empty topic leaves no partition to read.
         if (starts.length > 0) yield* merge(this.#options, starts, this.#tracker);
+        else if (this.#options.reportsProgress) yield CAUGHT_UP;
         return;
       } catch (thrown) {
         const cursor =
@@ -101,6 +105,7 @@ export class PartitionedReader {
           ...this.#options,
           topicId: cursor.topicId,
           partitionCount: cursor.positions.length,
+          isByKey: false,
         };
       }
     }
@@ -164,11 +169,12 @@ async function* merge(
   let changed = deferred<void>();
   const wake = () => changed.resolve();
   const feeds = new PartitionFeeds(options, starts, tracker, wake, count);
-  const { awaited, filled } = feeds;
+  const { awaited, filled, needed } = feeds;
   onStart?.(feeds.all);
   const ready = new ByTime(selection?.isNewestFirst === true);
   const isLost = () => count !== undefined && !follows && feeds.all.some((feed) => feed.isLost);
-  const mayDeliver = () => awaited.size === 0 || feeds.isFull;
+  const mayDeliver = () => needed.size === 0 && (awaited.size === 0 || feeds.isFull);
+  let reportedMoves = tracker.moveCount;
   const message: MergedMessage = {
     forEachRecord(visit) {
       for (const feed of filled.splice(0)) ready.add(feed);
@@ -176,6 +182,7 @@ async function* merge(
         const feed = ready.take();
         if (feed === undefined) return;
         feeds.pass(feed);
+        reportedMoves = tracker.moveCount;
         const wantsMore = visit(feed.head, feed.partition);
         if (feeds.advance(feed)) ready.add(feed);
         if (!wantsMore) return;
@@ -190,7 +197,8 @@ async function* merge(
   let cancel = () => {};
   /** The number of awaited feeds when the timer was set. */
   let timedCount = 0;
-  let owesReport = options.reportsCaughtUp && count === undefined;
+  const reportsProgress = options.reportsProgress && count === undefined;
+  let owesReport = reportsProgress;
   try {
     for (;;) {
       changed = deferred();
@@ -212,9 +220,11 @@ async function* merge(
           });
         }
       }
-      if (hasRecords && mayDeliver() && !isLost()) {
+      const hasMoved = reportsProgress && tracker.moveCount !== reportedMoves;
+      if ((hasRecords || hasMoved) && mayDeliver() && !isLost()) {
         cancel();
         timedCount = 0;
+        reportedMoves = tracker.moveCount;
         yield message;
         continue;
       }

@@ -46,9 +46,7 @@ export function encodeFrame(meta: RecordMeta): RecordFrame {
   if (meta.key.length > 0) before.u8(RECORD_KEY_TAG).sized(meta.key);
   const after = AFTER.reset();
   for (const header of meta.headers) after.u8(RECORD_HEADERS_TAG).sized(encodeHeader(header));
-  if (meta.clientTimeUs !== undefined) {
-    after.u8(RECORD_CLIENT_TIME_UNIX_US_TAG).raw(encodeInt64(meta.clientTimeUs));
-  }
+  if (meta.clientTimeUs !== undefined) after.raw(encodeClientTime(meta.clientTimeUs));
   if (meta.isDeletion === true) after.u8(RECORD_DELETION_TAG).u8(1);
   if (meta.erases !== undefined) after.raw(encodeErases(meta.erases));
   return { before: before.finish(), after: after.finish() };
@@ -68,10 +66,10 @@ function encodeHeader(header: RecordHeader): Uint8Array {
   return writer.finish();
 }
 
-/** A varint of 64 bits; a negative number takes all ten bytes. */
-function encodeInt64(value: bigint): Uint8Array {
-  const bytes: number[] = [];
-  let rest = BigInt.asUintN(64, value);
+/** The field of a record. A negative time takes all ten bytes of its varint. */
+export function encodeClientTime(timeUs: bigint): Uint8Array {
+  const bytes: number[] = [RECORD_CLIENT_TIME_UNIX_US_TAG];
+  let rest = BigInt.asUintN(64, timeUs);
   while (rest >= 128n) {
     bytes.push(Number(rest & 127n) | 128);
     rest >>= 7n;

@@ -156,7 +156,12 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.ConsumeRequest": { topic: TOPIC, ...START },
   "proglog.v1.ConsumeStreamRequest": { topic: TOPIC, ...START },
   "proglog.v1.GetLatestRequest": { topic: TOPIC, read_offset: ANY },
-  "proglog.v1.ListKeysRequest": { topic: TOPIC, page_token: PAGE_TOKEN },
+  "proglog.v1.ListKeysRequest": {
+    topic: TOPIC,
+    page_token: PAGE_TOKEN,
+    read_offset: ANY,
+    before_offset: ANY,
+  },
 
   "proglog.v1.Subscription": {
     read: { min: 1, max: 1 },

@@ -9,11 +9,13 @@ import {
   wrongKind,
 } from "../base/option-names.ts";
 import { EVERYTHING, type ReadStart, type Selection } from "../client-core/reader.ts";
+import type { Until } from "./read/log-records.ts";
 import type { ReadOptions, Schema, TopicOptions, TypedReadOptions } from "./types.ts";
 import { toBytes } from "./values/values.ts";
 
 export const READ_OPTIONS: Names<TypedReadOptions> = {
   from: 1,
+  until: 1,
   key: 1,
   keyPrefix: 1,
   partition: 1,
@@ -72,6 +74,15 @@ export function selectionOf(options: Pick<ReadOptions, "key" | "keyPrefix">): Se
     throw new TypeError(`Cannot use the keyPrefix: expected 1 to ${PREFIX_BYTES_MAX} bytes`);
   }
   return { ...EVERYTHING, key: prefix, isPrefix: true };
+}
+
+/** @throws {TypeError} */
+export function readEnd({ until, follow }: ReadOptions): Until | undefined {
+  if (until === undefined) return undefined;
+  if (follow) throw new TypeError("Cannot use until with follow");
+  if (until instanceof Date ? !Number.isNaN(+until) : Number.isSafeInteger(until) && until >= 0)
+    return readStart(until);
+  throw new TypeError(`Cannot read until ${until}: expected an offset or a Date`);
 }
 
 /** @throws {TypeError} */

@@ -15,7 +15,7 @@ export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.ts";
 export { cursorCovers } from "./read/cursor-covers.ts";
-export { deleteKeys, listKeys, readPage } from "./read/lists-and-pages.ts";
+export { deleteKeys, listKeys, readBatches, readPage } from "./read/lists-and-pages.ts";
 export type {
   AnyRecord,
   Appended,
@@ -24,6 +24,7 @@ export type {
   AppendOptions,
   BatchHandler,
   BatchOptions,
+  BatchReadOptions,
   Bytes,
   ConnectOptions,
   CreateTopicOptions,
@@ -52,6 +53,7 @@ export type {
   PartitionOption,
   QueueOptions,
   ReadOptions,
+  RecordBatch,
   RecordHeaders,
   RecordOptions,
   Resumable,

@@ -19,7 +19,7 @@ export { jobId, jobIdentity } from "./jobs/job-id.ts";
 export { LogError } from "./log-error.ts";
 export { addMiddleware } from "./middleware.ts";
 export { cursorCovers } from "./read/cursor-covers.ts";
-export { deleteKeys, listKeys, readPage } from "./read/lists-and-pages.ts";
+export { deleteKeys, listKeys, readBatches, readPage } from "./read/lists-and-pages.ts";
 export { SchemaError } from "./values/schema-error.ts";
 
 /** See `index.ts`, which has the declarations. */

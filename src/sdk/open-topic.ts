@@ -1,12 +1,10 @@
 import { checkKnown } from "../base/option-names.ts";
 import { Appender } from "./append/appender.ts";
 import { BatchSender } from "./append/batch-sender.ts";
-import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKeys } from "./arguments.ts";
+import { checkGroup, READ_OPTIONS, schemaOf, toKeys } from "./arguments.ts";
 import type * as Control from "./jobs/control.ts";
 import type { JobRef } from "./jobs/types.ts";
-import type { LogError } from "./log-error.ts";
-import type { Reading } from "./read/cursors.ts";
-import { logRecords } from "./read/log-records.ts";
+import { readMessages } from "./read/messages.ts";
 import type { Session, TopicCall, TopicInternals } from "./session.ts";
 import type {
   AnyRecord,
@@ -26,9 +24,6 @@ import type {
   TransactOptions,
   TypedReadOptions,
 } from "./types.ts";
-
-/** How often in a row a lost connection is made again while a part of a topic is read. */
-const TRIES_MAX = 10;
 
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
 export class OpenTopic implements Topic, TopicInternals {
@@ -125,62 +120,25 @@ export class OpenTopic implements Topic, TopicInternals {
 
   async *#read(options: ReadOptions): AsyncGenerator<LogRecord, undefined> {
     checkKnown(options, READ_OPTIONS);
-    const { from = "start", follow, partition, signal } = options;
     let { onCaughtUp } = options;
-    const log = this.#log;
-    const { calls, closing } = log;
-    const stopping = this.#orClosing(signal);
-    const reading: Reading = {
-      selection: selectionOf(options),
-      calls: follow ? await log.following() : calls,
-      clock: calls.clock,
-      random: calls.random,
-      topic: this.name,
-      topicId: 0,
-      end: follow ? undefined : "end",
-      triesMax: TRIES_MAX,
-      waitsForServer: log.waitsForServer,
-      signal: stopping,
-    };
-    // A cursor begins with "c". Such a read is not tried as a plain one.
-    let isPlain = partition === undefined && (from as string)?.[0] !== "c";
-    let required: LogError | undefined;
-    const report = async () => {
-      const [callback, wasPlain] = [onCaughtUp, isPlain];
-      // An error of the callback must not be taken for a refusal of this read.
-      [onCaughtUp, isPlain] = [undefined, false];
-      stopping.throwIfAborted();
-      await callback?.();
-      isPlain = wasPlain;
-    };
-    const progress = { ...options };
-    for (;;) {
-      try {
-        const messages = isPlain
-          ? logRecords({ ...reading, start: readStart(from) }, progress)
-          : (await import("./read/partitioned-read.ts")).readPartitions(
-              log,
-              reading,
-              progress,
-              required,
-            );
-        for await (const { records, isCaughtUp } of messages) {
-          for (const one of records) {
-            stopping.throwIfAborted();
-            yield one;
-          }
-          if (follow && isCaughtUp && onCaughtUp) await report();
+    const stopping = this.#orClosing(options.signal);
+    const messages = readMessages(this.#log, this.name, options, stopping);
+    try {
+      for await (const { records, isCaughtUp } of messages) {
+        for (const one of records) {
+          stopping.throwIfAborted();
+          yield one;
         }
-        if (onCaughtUp) await report();
-        return;
-      } catch (thrown) {
-        // What follows a topic has no end that it could miss.
-        if (follow && thrown === closing.reason) return;
-        required = thrown as LogError;
-        if (!isPlain || required?.reason !== "PARTITION_REQUIRED") throw thrown;
-        isPlain = false;
+        if (!isCaughtUp || !onCaughtUp) continue;
+        stopping.throwIfAborted();
+        await onCaughtUp();
+        onCaughtUp = undefined;
       }
+    } catch (thrown) {
+      // What follows a topic has no end that it could miss.
+      if (!options.follow || thrown !== this.#log.closing.reason) throw thrown;
     }
+    return undefined;
   }
 
   group(name: string, extra?: unknown): Group {

@@ -58,7 +58,12 @@ export function wrongPartition(topic: string, placed: Placed, partition: number)
   });
 }
 
-export function keysSpanPartitions(topic: string, one: Placed, other: Placed): LogError {
+export function keysSpanPartitions(
+  topic: string,
+  partitionCount: number,
+  one: Placed,
+  other: Placed,
+): LogError {
   const named = ({ selector }: Placed) =>
     `${typeof selector === "string" ? "record ID" : "key"} ${JSON.stringify(shown(selector))}`;
   const message =
@@ -69,6 +74,7 @@ export function keysSpanPartitions(topic: string, one: Placed, other: Placed): L
     reason: "KEYS_SPAN_PARTITIONS",
     metadata: {
       topic,
+      partitionCount: `${partitionCount}`,
       key: shown(one.selector),
       otherKey: shown(other.selector),
       partition: `${one.partition}`,

@@ -156,6 +156,7 @@ export async function testJob(
     value: copy(parts.value),
     headers: Object.fromEntries(parts.headers.map(([name, value]) => [name, copy(value)])),
     isDeletion: parts.isDeletion,
+    clientTime: (given as Partial<LogRecord>).clientTime,
     notBefore: parts.options?.notBefore,
     text: () => new TextDecoder("utf-8", { ignoreBOM: true }).decode(record.value),
     json: () => JSON.parse(record.text()),

@@ -75,6 +75,6 @@ function warnOfDifferences(
   if (differences.length === 0) return;
   warnOnce(
     `topic "${topic}" already exists and keeps its settings: ${differences.join("; ")}.`,
-    ' Partitions cannot be changed. To change other settings, pass ifExists: "update".',
+    ' To change settings other than the partitions, pass ifExists: "update".',
   );
 }

@@ -93,7 +93,8 @@ simulated(
       .topic("jobs", { schema: z.int() })
       .group("workers")
       .runBatches((jobs) => {
-        if (batches.push(jobs.map(({ record }) => record.data)) === 1) jobs[1]?.fail("once");
+        if (batches.push(jobs.map(({ record }) => Number(record.data))) === 1)
+          jobs[1]?.fail("once");
       });
     await sim.sleep(3_000);
     assert.deepEqual(batches.flat(), [1, 2, 3, 2, 3]);
@@ -219,7 +220,7 @@ simulated("createTopic returns a handle with the given schema", async (sim) => {
   await assert.rejects(topic.append({ value: 1.5 }), { name: "SchemaError" });
   await topic.append({ value: 2 });
   const numbers: number[] = [];
-  for await (const { data } of topic.read()) numbers.push(data);
+  for await (const { data } of topic.read()) numbers.push(Number(data));
   assert.deepEqual(numbers, [2]);
 });
 

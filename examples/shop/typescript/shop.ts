@@ -8,6 +8,7 @@ import { z } from "zod";
 
 export const schema = z.object({ id: z.int(), email: z.email() });
 export const mail: Handler<TypedRecord<z.infer<typeof schema>>> = async ({ data }, { signal }) => {
+  if (data === undefined) return;
   const post = { method: "POST", headers: { "content-type": "application/json" }, signal };
   const sent = await fetch(`${process.env["MAILER_URL"]}`, { ...post, body: JSON.stringify(data) });
   if (!sent.ok) throw new Error(`The mailer responded with ${sent.status}`);

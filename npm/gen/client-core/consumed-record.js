@@ -95,12 +95,15 @@ export class ConsumedRecord {
                 found = cursor.isTrue();
         return found;
     }
-    /** The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions. */
-    otherFields() {
+    /**
+     * The encoded fields besides key, value, headers and deletion: the client time, and those of newer versions.
+     * @param omittedTag is left out too
+     */
+    otherFields(omittedTag) {
         const parts = [];
         const cursor = this.#recordCursor();
         for (let start = this.#recordStart; cursor.next(); start = cursor.end) {
-            if (!MAIN_TAGS.includes(cursor.tag))
+            if (!MAIN_TAGS.includes(cursor.tag) && cursor.tag !== omittedTag)
                 parts.push(this.bytes.subarray(start, cursor.end));
         }
         return parts.length === 0 ? EMPTY_BYTES : concat(parts);

@@ -68,6 +68,7 @@ const CHANGES_MIN = 256;
  * and a list of the changes since, which a mark shares. The cost of the copy is spread over as many changes.
  */
 export class CursorTracker {
+    moveCount = 0;
     #base;
     /** The partition, offset and clean offset of each change. */
     #changes = [];
@@ -80,6 +81,7 @@ export class CursorTracker {
             this.#changes = [];
         }
         this.#changes.push(partition, offset, cleanOffset);
+        this.moveCount += 1;
     }
     get cursor() {
         return withChanges(this.#base, this.#changes, this.#changes.length);

@@ -52,13 +52,16 @@ export class Feed {
     /** Set while it waits for its turn to fetch a page. */
     grant;
     windowBytes = PAGE_BYTES_MIN;
-    /** The high watermark of the first response. */
+    /** The high watermark of the first response, unless the read ends earlier. */
     firstEnd;
     isBehind = true;
     isDone = false;
     /** True from a failure until the next response. */
     isLost = false;
+    /** It begins at the end of its partition. */
+    isTail;
     constructor({ partition, ...position }) {
+        this.isTail = position.start.lastRecords === 0;
         this.partition = partition;
         this.position = position;
     }
@@ -67,6 +70,8 @@ export class PartitionFeeds {
     all;
     /** The feeds without records whose next ones are on their way. The reader may remove those that take too long. */
     awaited = new Set();
+    /** The feeds without records that the reader must wait for, however long they take. See {@link FeedOptions.isByKey}. */
+    needed = new Set();
     /** The feeds that have got records since the reader emptied this list. */
     filled = [];
     /** The feeds from which the reader has not taken all records that existed at their first response. */
@@ -97,12 +102,12 @@ export class PartitionFeeds {
         this.all = starts.map((start) => new Feed(start));
         this.openCount = starts.length;
         for (const feed of this.all) {
-            this.awaited.add(feed);
             this.catchingUp.add(feed);
+            this.#update(feed);
             void this.#run(feed);
         }
     }
-    /** True if no more is fetched until the reader has taken records. */
+    /** True if only the needed feeds fetch more until the reader has taken records. */
     get isFull() {
         return this.#heldBytes >= HELD_BYTES_MAX;
     }
@@ -278,17 +283,21 @@ export class PartitionFeeds {
         const isNewestFirst = this.#isNewestFirst;
         if (!this.#options.follows || isNewestFirst)
             position.end ??= highWatermark;
+        const records = message.fields.filter(({ no }) => no === /* CONSUME_RESPONSE_RECORDS_NUMBER */ 1);
+        const { isPastEnd } = this.#options;
+        const past = isPastEnd && !isNewestFirst && records.find((one) => isPastEnd(decoded(one)));
+        if (past)
+            position.end = Math.min(Number(position.end), offsetOf(past));
         const end = isNewestFirst
             ? Number.POSITIVE_INFINITY
             : Number(position.end ?? Number.POSITIVE_INFINITY);
         const resumeOffset = Math.min(message.resumeOffset, end);
         const cleanOffset = message.cleanOffset || position.cleanOffset;
-        const records = message.fields.filter(({ no }) => no === /* CONSUME_RESPONSE_RECORDS_NUMBER */ 1);
         while (message.resumeOffset > end && offsetOf(records.at(-1)) >= end)
             records.pop();
         position.start = { offset: resumeOffset };
         position.cleanOffset = cleanOffset;
-        feed.firstEnd ??= highWatermark;
+        feed.firstEnd = Math.min(feed.firstEnd ?? highWatermark, end);
         feed.isDone = isNewestFirst ? resumeOffset === 0 : resumeOffset >= end;
         feed.isBehind = !feed.isDone && !isStreamed && (isNewestFirst || resumeOffset < highWatermark);
         if (feed.isDone)
@@ -344,7 +353,17 @@ export class PartitionFeeds {
             this.awaited.delete(feed);
         if (this.catchingUp.has(feed) && hasCaughtUp(feed))
             this.catchingUp.delete(feed);
+        if (this.#isNeeded(feed))
+            this.needed.add(feed);
+        else
+            this.needed.delete(feed);
         this.#enqueue(feed);
+    }
+    #isNeeded(feed) {
+        const { follows, isByKey } = this.#options;
+        if (isByKey || feed.pages.length > 0 || feed.isDone)
+            return false;
+        return !follows || (this.catchingUp.has(feed) && !feed.isTail && !this.#isNewestFirst);
     }
     #enqueue(feed) {
         if (feed.grant === undefined)
@@ -357,9 +376,10 @@ export class PartitionFeeds {
         this.#empty.add(feed);
     }
     #dispatch() {
-        while (this.#callCount < CALLS_MAX && !this.isFull) {
+        while (this.#callCount < CALLS_MAX) {
             const mayPrefetch = this.#empty.size === 0 && this.#heldBytes < PREFETCH_BYTES_MAX;
-            const [next] = mayPrefetch ? this.#low : this.#empty;
+            const waiting = mayPrefetch ? this.#low : this.#empty;
+            const [next] = this.isFull ? [...this.needed].filter(({ grant }) => grant) : waiting;
             if (next === undefined)
                 return;
             next.grant?.();
@@ -384,10 +404,12 @@ function decode(record, { data }) {
 function decodeHead({ head, pages, at }) {
     decode(head, pages[0]?.records[at]);
 }
+/** The result is valid until the next call. */
+function decoded(field) {
+    decode(scratch, field);
+    return scratch;
+}
 /** @returns -1 without a record */
 function offsetOf(field) {
-    if (field === undefined)
-        return -1;
-    decode(scratch, field);
-    return scratch.offset;
+    return field === undefined ? -1 : decoded(field).offset;
 }

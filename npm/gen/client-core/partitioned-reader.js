@@ -1,7 +1,7 @@
 // Generated from src/client-core/partitioned-reader.ts by "npm run generate -- code". Do not edit.
 /**
- * Reads a partitioned topic as one: in order within each partition, and so within each key. Between partitions it goes by
- * append time. It waits for a page that is on its way, but not for a partition that has caught up, fails or is slow.
+ * Reads a partitioned topic as one, by append time and in order within each partition. It waits for a page that is on its
+ * way. For a partition that fails or is slow, it waits only if the order of a key depends on that: see `FeedOptions.isByKey`.
  */
 import { onAbort } from "../base/abortable.js";
 import { deferred } from "../base/deferred.js";
@@ -53,6 +53,8 @@ export class PartitionedReader {
                 // An empty topic leaves no partition to read.
                 if (starts.length > 0)
                     yield* merge(this.#options, starts, this.#tracker);
+                else if (this.#options.reportsProgress)
+                    yield CAUGHT_UP;
                 return;
             }
             catch (thrown) {
@@ -64,6 +66,7 @@ export class PartitionedReader {
                     ...this.#options,
                     topicId: cursor.topicId,
                     partitionCount: cursor.positions.length,
+                    isByKey: false,
                 };
             }
         }
@@ -120,11 +123,12 @@ async function* merge(options, starts, tracker, count, onStart) {
     let changed = deferred();
     const wake = () => changed.resolve();
     const feeds = new PartitionFeeds(options, starts, tracker, wake, count);
-    const { awaited, filled } = feeds;
+    const { awaited, filled, needed } = feeds;
     onStart?.(feeds.all);
     const ready = new ByTime(selection?.isNewestFirst === true);
     const isLost = () => count !== undefined && !follows && feeds.all.some((feed) => feed.isLost);
-    const mayDeliver = () => awaited.size === 0 || feeds.isFull;
+    const mayDeliver = () => needed.size === 0 && (awaited.size === 0 || feeds.isFull);
+    let reportedMoves = tracker.moveCount;
     const message = {
         forEachRecord(visit) {
             for (const feed of filled.splice(0))
@@ -134,6 +138,7 @@ async function* merge(options, starts, tracker, count, onStart) {
                 if (feed === undefined)
                     return;
                 feeds.pass(feed);
+                reportedMoves = tracker.moveCount;
                 const wantsMore = visit(feed.head, feed.partition);
                 if (feeds.advance(feed))
                     ready.add(feed);
@@ -150,7 +155,8 @@ async function* merge(options, starts, tracker, count, onStart) {
     let cancel = () => { };
     /** The number of awaited feeds when the timer was set. */
     let timedCount = 0;
-    let owesReport = options.reportsCaughtUp && count === undefined;
+    const reportsProgress = options.reportsProgress && count === undefined;
+    let owesReport = reportsProgress;
     try {
         for (;;) {
             changed = deferred();
@@ -173,9 +179,11 @@ async function* merge(options, starts, tracker, count, onStart) {
                     });
                 }
             }
-            if (hasRecords && mayDeliver() && !isLost()) {
+            const hasMoved = reportsProgress && tracker.moveCount !== reportedMoves;
+            if ((hasRecords || hasMoved) && mayDeliver() && !isLost()) {
                 cancel();
                 timedCount = 0;
+                reportedMoves = tracker.moveCount;
                 yield message;
                 continue;
             }

@@ -10,9 +10,8 @@ export function encodeFrame(meta) {
     const after = AFTER.reset();
     for (const header of meta.headers)
         after.u8(/* RECORD_HEADERS_TAG */ 0x1a).sized(encodeHeader(header));
-    if (meta.clientTimeUs !== undefined) {
-        after.u8(/* RECORD_CLIENT_TIME_UNIX_US_TAG */ 0x20).raw(encodeInt64(meta.clientTimeUs));
-    }
+    if (meta.clientTimeUs !== undefined)
+        after.raw(encodeClientTime(meta.clientTimeUs));
     if (meta.isDeletion === true)
         after.u8(/* RECORD_DELETION_TAG */ 0x28).u8(1);
     if (meta.erases !== undefined)
@@ -33,10 +32,10 @@ function encodeHeader(header) {
         writer.u8(/* HEADER_IS_NULL_TAG */ 0x18).u8(1);
     return writer.finish();
 }
-/** A varint of 64 bits; a negative number takes all ten bytes. */
-function encodeInt64(value) {
-    const bytes = [];
-    let rest = BigInt.asUintN(64, value);
+/** The field of a record. A negative time takes all ten bytes of its varint. */
+export function encodeClientTime(timeUs) {
+    const bytes = [/* RECORD_CLIENT_TIME_UNIX_US_TAG */ 0x20];
+    let rest = BigInt.asUintN(64, timeUs);
     while (rest >= 128n) {
         bytes.push(Number(rest & 127n) | 128);
         rest >>= 7n;

@@ -5,6 +5,7 @@ import { EVERYTHING } from "../client-core/reader.js";
 import { toBytes } from "./values/values.js";
 export const READ_OPTIONS = {
     from: 1,
+    until: 1,
     key: 1,
     keyPrefix: 1,
     partition: 1,
@@ -60,6 +61,16 @@ export function selectionOf(options) {
         throw new TypeError(`Cannot use the keyPrefix: expected 1 to ${PREFIX_BYTES_MAX} bytes`);
     }
     return { ...EVERYTHING, key: prefix, isPrefix: true };
+}
+/** @throws {TypeError} */
+export function readEnd({ until, follow }) {
+    if (until === undefined)
+        return undefined;
+    if (follow)
+        throw new TypeError("Cannot use until with follow");
+    if (until instanceof Date ? !Number.isNaN(+until) : Number.isSafeInteger(until) && until >= 0)
+        return readStart(until);
+    throw new TypeError(`Cannot read until ${until}: expected an offset or a Date`);
 }
 /** @throws {TypeError} */
 export function readStart(from) {

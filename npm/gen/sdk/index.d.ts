@@ -11,8 +11,8 @@ export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export type { HandlerCall, Middleware, OutgoingRecord } from "./middleware-types.js";
 export { cursorCovers } from "./read/cursor-covers.js";
-export { deleteKeys, listKeys, readPage } from "./read/lists-and-pages.js";
-export type { AnyRecord, Appended, AppendedAll, AppendedToPartition, AppendOptions, BatchHandler, BatchOptions, Bytes, ConnectOptions, CreateTopicOptions, Decision, DeletedKeys, DeleteKeysOptions, DeletionMark, Delivery, Duration, ExpectedKey, Group, Handler, InvalidRecord, Job, KeyHistoryOptions, KeyList, KnownReason, ListKeysOptions, Log, LogDetails, Logger, LogRecord, NewRecord, Page, PageOptions, PartitionOption, QueueOptions, ReadOptions, RecordHeaders, RecordOptions, Resumable, RunOptions, Schema, SchemaIssue, Staged, Topic, TopicOptions, Transaction, TransactionBatchHandler, TransactionHandler, TransactOptions, TypedNewRecord, TypedReadOptions, TypedRecord, TypedTopic, Value, WithTransaction, } from "./types.js";
+export { deleteKeys, listKeys, readBatches, readPage } from "./read/lists-and-pages.js";
+export type { AnyRecord, Appended, AppendedAll, AppendedToPartition, AppendOptions, BatchHandler, BatchOptions, BatchReadOptions, Bytes, ConnectOptions, CreateTopicOptions, Decision, DeletedKeys, DeleteKeysOptions, DeletionMark, Delivery, Duration, ExpectedKey, Group, Handler, InvalidRecord, Job, KeyHistoryOptions, KeyList, KnownReason, ListKeysOptions, Log, LogDetails, Logger, LogRecord, NewRecord, Page, PageOptions, PartitionOption, QueueOptions, ReadOptions, RecordBatch, RecordHeaders, RecordOptions, Resumable, RunOptions, Schema, SchemaIssue, Staged, Topic, TopicOptions, Transaction, TransactionBatchHandler, TransactionHandler, TransactOptions, TypedNewRecord, TypedReadOptions, TypedRecord, TypedTopic, Value, WithTransaction, } from "./types.js";
 export { SchemaError } from "./values/schema-error.js";
 /**
  * Creates a client. No request is sent until you use it.

@@ -11,7 +11,7 @@ export { jobId, jobIdentity } from "./jobs/job-id.js";
 export { LogError } from "./log-error.js";
 export { addMiddleware } from "./middleware.js";
 export { cursorCovers } from "./read/cursor-covers.js";
-export { deleteKeys, listKeys, readPage } from "./read/lists-and-pages.js";
+export { deleteKeys, listKeys, readBatches, readPage } from "./read/lists-and-pages.js";
 export { SchemaError } from "./values/schema-error.js";
 export function connect(url, options = {}, ...platform) {
     const [urls, timeoutMs] = readOptions(url, options);

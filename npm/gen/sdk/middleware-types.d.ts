@@ -4,6 +4,7 @@ import type { Job, RecordOptions, Value } from "./types.js";
 export interface OutgoingRecord extends RecordOptions {
     readonly key?: string | Uint8Array | undefined;
     readonly value?: Value | undefined;
+    readonly clientTime?: Date | undefined;
     readonly isDeletion?: boolean | undefined;
     readonly headers: readonly (readonly [name: string, value: string | Uint8Array])[];
 }

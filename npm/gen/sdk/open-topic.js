@@ -2,10 +2,8 @@
 import { checkKnown } from "../base/option-names.js";
 import { Appender } from "./append/appender.js";
 import { BatchSender } from "./append/batch-sender.js";
-import { checkGroup, READ_OPTIONS, readStart, schemaOf, selectionOf, toKeys } from "./arguments.js";
-import { logRecords } from "./read/log-records.js";
-/** How often in a row a lost connection is made again while a part of a topic is read. */
-const TRIES_MAX = 10;
+import { checkGroup, READ_OPTIONS, schemaOf, toKeys } from "./arguments.js";
+import { readMessages } from "./read/messages.js";
 /** A handle to a topic. Only `append` and `read` are here. The code of the other methods is loaded on first use. */
 export class OpenTopic {
     #log;
@@ -70,62 +68,28 @@ export class OpenTopic {
     }
     async *#read(options) {
         checkKnown(options, READ_OPTIONS);
-        const { from = "start", follow, partition, signal } = options;
         let { onCaughtUp } = options;
-        const log = this.#log;
-        const { calls, closing } = log;
-        const stopping = this.#orClosing(signal);
-        const reading = {
-            selection: selectionOf(options),
-            calls: follow ? await log.following() : calls,
-            clock: calls.clock,
-            random: calls.random,
-            topic: this.name,
-            topicId: 0,
-            end: follow ? undefined : "end",
-            triesMax: TRIES_MAX,
-            waitsForServer: log.waitsForServer,
-            signal: stopping,
-        };
-        // A cursor begins with "c". Such a read is not tried as a plain one.
-        let isPlain = partition === undefined && from?.[0] !== "c";
-        let required;
-        const report = async () => {
-            const [callback, wasPlain] = [onCaughtUp, isPlain];
-            // An error of the callback must not be taken for a refusal of this read.
-            [onCaughtUp, isPlain] = [undefined, false];
-            stopping.throwIfAborted();
-            await callback?.();
-            isPlain = wasPlain;
-        };
-        const progress = { ...options };
-        for (;;) {
-            try {
-                const messages = isPlain
-                    ? logRecords({ ...reading, start: readStart(from) }, progress)
-                    : (await import("./read/partitioned-read.js")).readPartitions(log, reading, progress, required);
-                for await (const { records, isCaughtUp } of messages) {
-                    for (const one of records) {
-                        stopping.throwIfAborted();
-                        yield one;
-                    }
-                    if (follow && isCaughtUp && onCaughtUp)
-                        await report();
+        const stopping = this.#orClosing(options.signal);
+        const messages = readMessages(this.#log, this.name, options, stopping);
+        try {
+            for await (const { records, isCaughtUp } of messages) {
+                for (const one of records) {
+                    stopping.throwIfAborted();
+                    yield one;
                 }
-                if (onCaughtUp)
-                    await report();
-                return;
-            }
-            catch (thrown) {
-                // What follows a topic has no end that it could miss.
-                if (follow && thrown === closing.reason)
-                    return;
-                required = thrown;
-                if (!isPlain || required?.reason !== "PARTITION_REQUIRED")
-                    throw thrown;
-                isPlain = false;
+                if (!isCaughtUp || !onCaughtUp)
+                    continue;
+                stopping.throwIfAborted();
+                await onCaughtUp();
+                onCaughtUp = undefined;
             }
         }
+        catch (thrown) {
+            // What follows a topic has no end that it could miss.
+            if (!options.follow || thrown !== this.#log.closing.reason)
+                throw thrown;
+        }
+        return undefined;
     }
     group(name, extra) {
         checkGroup(name, extra);

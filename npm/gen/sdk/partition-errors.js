@@ -40,7 +40,7 @@ export function wrongPartition(topic, placed, partition) {
         metadata: { topic, key, partition: `${partition}`, expectedPartition: `${placed.partition}` },
     });
 }
-export function keysSpanPartitions(topic, one, other) {
+export function keysSpanPartitions(topic, partitionCount, one, other) {
     const named = ({ selector }) => `${typeof selector === "string" ? "record ID" : "key"} ${JSON.stringify(shown(selector))}`;
     const message = `Cannot use ${named(one)} and ${named(other)} of topic "${topic}" in one call: they belong to ` +
         `partitions ${one.partition} and ${other.partition}, and a call is atomic only within one partition`;
@@ -49,6 +49,7 @@ export function keysSpanPartitions(topic, one, other) {
         reason: "KEYS_SPAN_PARTITIONS",
         metadata: {
             topic,
+            partitionCount: `${partitionCount}`,
             key: shown(one.selector),
             otherKey: shown(other.selector),
             partition: `${one.partition}`,

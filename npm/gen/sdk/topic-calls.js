@@ -49,5 +49,5 @@ function warnOfDifferences(topic, wanted, present) {
     });
     if (differences.length === 0)
         return;
-    warnOnce(`topic "${topic}" already exists and keeps its settings: ${differences.join("; ")}.`, ' Partitions cannot be changed. To change other settings, pass ifExists: "update".');
+    warnOnce(`topic "${topic}" already exists and keeps its settings: ${differences.join("; ")}.`, ' To change settings other than the partitions, pass ifExists: "update".');
 }

@@ -48,6 +48,8 @@ export interface NewRecord<Headers extends RecordHeaders = Readonly<Record<strin
      */
     readonly key?: string | Uint8Array;
     readonly headers?: Headers;
+    /** When the event happened. It is stored for readers, and has no effect on order, retention or reads by time. */
+    readonly clientTime?: Date | undefined;
 }
 /**
  * A tombstone: a record that marks its key as deleted. It erases the earlier records of the key, unless it is delayed or
@@ -57,12 +59,13 @@ export interface DeletionMark<Headers extends RecordHeaders = Readonly<Record<st
     readonly key: string | Uint8Array;
     readonly isDeletion: true;
     readonly headers?: Headers;
+    readonly clientTime?: Date | undefined;
 }
 /**
  * Anything that can be appended. A string or a `Uint8Array` becomes the value of a record without a key.
  *
  * You can also append a record that you have read. The copy keeps the key, the value, all headers (including repeated
- * names) and the timestamp set by the original producer. It keeps `notBefore`, and gets a new `offset`, `time` and `writer`.
+ * names) and `clientTime`. It keeps `notBefore`, and gets a new `offset`, `time` and `writer`.
  * It has an ID only if you set one, as in `{ ...record, id: record.id }`.
  */
 export type AnyRecord = string | Uint8Array | NewRecord<RecordHeaders> | DeletionMark<RecordHeaders> | LogRecord;
@@ -82,6 +85,8 @@ export interface LogRecord {
     readonly partition?: number | undefined;
     /** The time at which the server appended the record. */
     readonly time: Date;
+    /** The time that the producer gave the record, if any. For a Kafka producer, this is its timestamp. */
+    readonly clientTime?: Date | undefined;
     /** The key, or an empty array if the record has no key. */
     readonly key: Bytes;
     readonly value: Bytes;
@@ -174,12 +179,17 @@ export interface ReadOptions {
      *
      * - `"start"` (default): at the oldest retained record.
      * - `"end"`: after the newest record.
-     * - The `cursor` of a record: after that record.
+     * - The `cursor` of a record, a batch, a list or a page: after it.
      * - An offset: at that offset. A partitioned topic needs `partition` for this, or a `key` that determines one.
      * - A negative number `-n`: at the last `n` records.
      * - A `Date`: at the first record appended at or after that time.
      */
     readonly from?: "start" | "end" | number | Date | (string & {});
+    /**
+     * Ends the read before the first record that was appended at or after this time, or before this offset. A partitioned
+     * topic needs `partition` for an offset, or a `key` that determines one. It cannot be combined with `follow`.
+     */
+    readonly until?: number | Date | undefined;
     /** Reads only the records with this key, which must be 1 to 1,024 bytes long. `undefined` is refused, so omit the property. */
     readonly key?: string | Uint8Array;
     /**
@@ -206,9 +216,24 @@ export interface InvalidOption {
     /** Called for each record that does not match the schema, which is then skipped. Without it, the read throws the error. */
     readonly onInvalid?: (error: InvalidRecord) => unknown;
 }
+export interface BatchReadOptions extends Omit<ReadOptions, "onCaughtUp">, InvalidOption {
+}
+/** Consecutive records of a read. Store what you derive from them atomically with `cursor`. */
+export interface RecordBatch<Read = LogRecord> {
+    /** Up to 1,000 records. There are none if only the other properties have changed. */
+    readonly records: readonly (Read & Resumable)[];
+    /** The position after the batch. Pass it as `from` to resume without a gap or a repeat. */
+    readonly cursor: string;
+    /** True once this batch and the earlier ones have all records that existed when the read began. */
+    readonly isCaughtUp: boolean;
+}
 export interface ListKeysOptions extends Pick<ReadOptions, "keyPrefix" | "partition" | "signal">, InvalidOption {
     /** Returns the records with empty values. A schema is then not applied. */
     readonly omitValues?: boolean | undefined;
+    /** Lists one page of 1 to 1,000 keys, and sets `nextPageToken`. By default, the list has all keys. */
+    readonly limit?: number | undefined;
+    /** Continues a list with the same `keyPrefix` and `partition`, as of the same `cursor`. */
+    readonly pageToken?: string | undefined;
 }
 /**
  * The latest record of each key, most recent first. Iterating loads the pages as they are needed. After a `break` or an
@@ -220,6 +245,8 @@ export interface KeyList<Read = LogRecord> extends AsyncIterable<Read> {
      * That read fails with `DELETIONS_MISSED` when retention removes one of the keys. List them again in that case.
      */
     readonly cursor: string;
+    /** Present if keys follow those of `limit`. It is URL-safe, and any client can pass it as `pageToken`. */
+    readonly nextPageToken?: string | undefined;
 }
 export type DeleteKeysOptions = ({
     readonly key: string | Uint8Array;
@@ -468,19 +495,20 @@ export interface Topic<Written = AnyRecord, Read = LogRecord, Reading = ReadOpti
      * Reads records in offset order. After a lost connection, the read resumes without skipping or repeating a record.
      * All reads with `follow: true` share one connection, regardless of their topics and keys.
      *
-     * The partitions of a topic are merged, in order within each partition and so within each key. If one cannot be read,
-     * a read with `follow` continues with the others while it retries, and any other read fails with an error that names it.
+     * The partitions of a topic are merged by append time, and the records of a key stay in order. If a partition cannot be
+     * read, a read without `follow` fails. A read with `follow` retries, and continues with the others unless the topic is
+     * partitioned by client and the read has not caught up.
      *
      * @throws {LogError} if the first request fails or an error is not retryable. Without `follow`, the read also fails
      *   after 10 consecutive retries.
      */
     read(options?: Reading): AsyncIterableIterator<Read & Resumable>;
     /**
-     * Returns the latest record of each key, in the order of `keys`, from one consistent snapshot of the topic. The
-     * result is undefined for a key that has no record.
+     * Returns the latest record of each key, in the order of `keys`. The result is undefined for a key that has no record.
      *
-     * In a topic that is partitioned by key, the keys must belong to one partition. In one that is partitioned by client,
-     * it searches all partitions, which is no snapshot, and returns the record with the latest append time.
+     * Each partition is read as of one moment during the call, so the result includes everything that was acknowledged before.
+     * It may have only a part of a concurrent transaction on several partitions, which `Transaction.latest` prevents. In a
+     * topic that is partitioned by client, it searches all partitions for the record with the latest append time.
      *
      * @throws {LogError} if the server rejects the request or the timeout expires
      */
@@ -537,11 +565,14 @@ export interface TopicOptions<Input = unknown, Output = unknown> {
 export interface TypedNewRecord<Input> extends Omit<NewRecord<RecordHeaders>, "value"> {
     readonly value: Input;
 }
-/** A record read from a topic with a schema. */
-export interface TypedRecord<Output> extends LogRecord {
-    /** The output of the schema for this record's value. Reading it throws a `TypeError` if the record is a tombstone. */
+/** A record read from a topic with a schema. `data` is the schema's output for its value. A tombstone has none. */
+export type TypedRecord<Output> = LogRecord & ({
+    readonly isDeletion: false;
     readonly data: Output;
-}
+} | {
+    readonly isDeletion: true;
+    readonly data: undefined;
+});
 /** The `SchemaError` of a record that was read. */
 export interface InvalidRecord extends Error {
     readonly issues: readonly SchemaIssue[];
@@ -655,15 +686,15 @@ export interface TopicSettings {
     readonly eraseDeletedKeys?: boolean | "auto";
     /** The longest `delay` that a record may have. Defaults to 30 days. */
     readonly maxDelay?: Duration;
-    /** The number of partitions, from 1 to 1,024. Defaults to 1, and cannot be changed. Other settings apply to each. */
+    /** The number of partitions, from 1 to 1,024. Defaults to 1. Only `addPartitions` changes it. Other settings apply to each. */
     readonly partitions?: number;
-    /** Whether a key's hash determines its partition, or clients choose it. Defaults to `"key"`, and cannot be changed. */
+    /** Whether a key's hash determines its partition, or clients choose it. Defaults to `"key"`. A topic that grows gets `"client"`. */
     readonly partitioning?: "key" | "client";
 }
 export interface CreateTopicOptions extends TopicSettings {
     /**
      * What to do if the topic exists: leave it unchanged (the default), apply the settings that were given, or fail with
-     * `TOPIC_EXISTS`. `"update"` fails if the topic has other `partitions` or `partitioning`, which cannot be changed.
+     * `TOPIC_EXISTS`. `"update"` fails if the topic has other `partitions` or `partitioning`.
      */
     readonly ifExists?: "keep" | "update" | "fail";
 }

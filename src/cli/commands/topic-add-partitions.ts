@@ -34,8 +34,8 @@ export const addPartitionsCommand = serverCommand({
     OUTPUT_FLAG,
   ],
   details: [
-    "The new partitions have the topic's settings and consumer groups. Existing records stay where they are, so later records of a key may go to another partition and be processed before the earlier ones.",
-    "Partitions cannot be removed, and a topic that is partitioned by key cannot grow.",
+    "The new partitions have the topic's settings and consumer groups. Existing records stay where they are, so later records of a key may go to another partition and a consumer group may process them before the earlier ones.",
+    "Partitions cannot be removed, and a topic with several partitions cannot grow if it is partitioned by key.",
   ],
   async call({ topics }, input, context) {
     const topic = input.argument("NAME");

@@ -222,6 +222,7 @@ function mergePartitions(
     ...(only !== undefined && { partitions: [only] }),
     start: mergedStart(wanted, layout),
     follows: isFollowing,
+    isByKey: layout.isByKey,
     calls: {
       ...connectCalls(...streams),
       consume: upToStableOffset(consumeCall(server.transport, timeoutMs), () => {

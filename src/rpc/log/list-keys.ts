@@ -4,12 +4,14 @@ import { LIST_KEYS_RESPONSE_RECORDS_NUMBER } from "../../gen/fields.ts";
 import {
   ListKeysRequestSchema,
   ListKeysResponseSchema,
+  type ListKeysRequest as Message,
 } from "../../gen/proglog/v1/log_service_pb.ts";
 import { crc32 } from "../../platform/crc32.ts";
 import {
   LIST_KEYS,
   type ListKeysRequest,
   type ListKeysResult,
+  type ListPosition,
 } from "../../service/log/list-keys.ts";
 import { fieldError } from "../../service/request-errors.ts";
 import { encodedOf } from "../calls/envelope.ts";
@@ -40,7 +42,7 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
       topicId: place?.topicId ?? Number(message.topicId),
       consistency: toConsistency(message.consistency),
       pageSize,
-      position: place,
+      position: resumedAt(message) ?? place,
       omitsValues: message.omitValues,
       sizes: sizesFor(call),
     };
@@ -54,6 +56,7 @@ export const LIST_KEYS_METHOD: UnaryMethod<ListKeysRequest, ListKeysResult> = {
       nextPageToken: before === 0 ? "" : writePageToken({ list: listOf(request), after }),
       cleanOffset: BigInt(result.cleanOffset),
       keepsHistory: request.isForDeletion ? result.keepsHistory : undefined,
+      beforeOffsets: request.isForDeletion ? [] : slice.befores.map(BigInt),
       partition,
     });
     return encodedOf(
@@ -67,6 +70,18 @@ type List = Pick<ListKeysRequest, "selector" | "isForDeletion">;
 
 function listOf({ selector: { key, isPrefix }, isForDeletion }: List): string {
   return `${isForDeletion ? "deletable " : ""}${isPrefix ? "keys" : "key"} ${crc32(key)}`;
+}
+
+/** @throws FIELD_INVALID */
+function resumedAt(message: Message): ListPosition | undefined {
+  const [readOffset, before] = [Number(message.readOffset), Number(message.beforeOffset)];
+  if (readOffset === 0 && before === 0) return undefined;
+  if (message.pageToken !== "" || message.deletable)
+    throw fieldError("read_offset", "it cannot be used together with page_token or deletable");
+  if (!Number.isSafeInteger(readOffset)) throw fieldError("read_offset", "it must be below 2^53");
+  if (before === 0 || before > readOffset)
+    throw fieldError("before_offset", `it must be from 1 to the read_offset, ${readOffset}`);
+  return { readOffset, before, part: 0 };
 }
 
 /** A caller can compute the checksum of a token, so its numbers are checked too. @throws FIELD_INVALID */

@@ -21,7 +21,7 @@ import type {
 import { addData, NOT_JSON } from "../values/schema.ts";
 import { Failures } from "./failures.ts";
 import type { GroupRecord } from "./group-calls.ts";
-import { JobCanceledError } from "./handler-errors.ts";
+import { JobCanceledError, PermanentError } from "./handler-errors.ts";
 import { BlockedKeys, COMMITTED, DONE, failure, RELEASED, type Result } from "./results.ts";
 import type { RunSettings } from "./run-options.ts";
 
@@ -284,7 +284,9 @@ export class Attempts {
       if (transaction.isUsed) await transaction.prepare();
     } catch (thrown) {
       transaction.end();
-      fill(results, places, failure(thrown, places.length));
+      const isOfTombstone = schema && jobs.length === 1 && jobs[0]?.record.isDeletion;
+      const error = isOfTombstone ? explainMissingData(thrown) : thrown;
+      fill(results, places, failure(error, places.length));
     }
     unlink();
     const isComplete = watched === undefined;
@@ -296,6 +298,13 @@ export class Attempts {
 function fill(results: Result[], places: readonly number[], result: Result): Result[] {
   for (const at of places) results[at] = result;
   return results;
+}
+
+/** A handler that takes the missing `data` of a tombstone for a value would fail in the same way on every attempt. */
+function explainMissingData(thrown: unknown): unknown {
+  if (!(thrown instanceof TypeError && /\bundefined\b/.test(thrown.message))) return thrown;
+  const message = "The record is a tombstone, which has no data; check isDeletion in the handler";
+  return new PermanentError(message, { cause: thrown });
 }
 
 /** Gives a record its `data`. @returns its result if that is impossible */

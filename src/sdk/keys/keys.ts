@@ -40,6 +40,8 @@ export async function latest(
   const records = await readSnapshot(call, keys).then(
     (found) => found.records,
     async (error: LogError) => {
+      if (error?.reason === "KEYS_SPAN_PARTITIONS")
+        return await (await loadPartitions()).readEach(call.sender, keys, call.signal, error);
       if (error?.reason !== "PARTITION_REQUIRED") throw error;
       return await (await loadPartitions()).searchAll(call.sender, keys, call.signal, error);
     },

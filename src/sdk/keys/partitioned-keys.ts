@@ -1,5 +1,11 @@
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
-import { partitionIdOf, partitionName } from "../../base/partitions.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import {
+  partitionIdOf,
+  partitionName,
+  partitionOfKey,
+  topicOfName,
+} from "../../base/partitions.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import type { Appender } from "../append/appender.ts";
 import type { BatchSender } from "../append/batch-sender.ts";
@@ -11,6 +17,41 @@ import type { LogRecord } from "../types.ts";
 
 /** The partitions that are searched at a time. Browsers have six connections to a server. */
 const CALLS_MAX = 4;
+
+/**
+ * Reads each key in its own partition of a topic that is partitioned by key.
+ * @param refusal the error for keys of several partitions
+ * @throws {LogError} if one of those partitions cannot be read
+ */
+export async function readEach(
+  sender: BatchSender,
+  keys: readonly Uint8Array[],
+  signal: AbortSignal,
+  refusal: LogError,
+): Promise<(LogRecord | undefined)[]> {
+  const { partitionCount } = layoutOf(refusal.metadata);
+  const { name } = sender.topic;
+  if (topicOfName(name) !== name) throw refusal;
+  const places = new Map<number, number[]>();
+  for (const [at, key] of keys.entries()) {
+    const partition = partitionOfKey(key, partitionCount) ?? 0;
+    if (!places.get(partition)?.push(at)) places.set(partition, [at]);
+  }
+  const records: (LogRecord | undefined)[] = keys.map(() => undefined);
+  const failed = new AbortController();
+  const stopping = AbortSignal.any([signal, failed.signal]);
+  await forEachOf([...places], CALLS_MAX, async ([partition, indexes]) => {
+    const own = indexes.map((at) => keys[at] as Uint8Array);
+    const where = { name: partitionName(name, partition), topicId: 0 };
+    const found = await readLatest(sender, own, stopping, where).catch((thrown) => {
+      stopping.throwIfAborted();
+      failed.abort(inPartition(sender.calls.failureOf(thrown), name, partition));
+      throw failed.signal.reason;
+    });
+    for (const [index, at] of indexes.entries()) records[at] = found.records[index];
+  });
+  return records;
+}
 
 /**
  * Finds the record of each key with the latest append time in any partition. Of equal times, the highest partition wins.
@@ -63,7 +104,7 @@ export function spanError(topic: string, keys: readonly Uint8Array[], wrong: Log
   const { partitionCount } = layoutOf(wrong.metadata);
   const [first, ...others] = keys.flatMap((key) => placeOfKey(key, partitionCount) ?? []);
   const other = others.find(({ partition }) => partition !== first?.partition);
-  return first && other ? keysSpanPartitions(topic, first, other) : wrong;
+  return first && other ? keysSpanPartitions(topic, partitionCount, first, other) : wrong;
 }
 
 /**
@@ -91,7 +132,8 @@ export async function senderFor(
     const placed = placeOf(record, layout.partitionCount);
     if (placed === undefined || placed.partition === partition) continue;
     const selector = keys[0] as Uint8Array;
-    if (!isNamed) throw keysSpanPartitions(name, { selector, partition }, placed);
+    if (!isNamed)
+      throw keysSpanPartitions(name, layout.partitionCount, { selector, partition }, placed);
     if (typeof placed.selector !== "string") throw wrongPartition(name, placed, partition);
   }
   return appender.router.queueOf(layout, partition).sender;

@@ -6,11 +6,12 @@ import { type ReadOptions, read } from "../../client-core/reader.ts";
 import { invalid } from "../input.ts";
 import { LogError } from "../log-error.ts";
 import { partitionRequired } from "../partition-errors.ts";
+import type { Until } from "./log-records.ts";
 
 const SHOWN_CHARACTERS_MAX = 40;
 
 /** A read without its start. */
-export type Reading = Omit<ReadOptions, "start">;
+export type Reading = Omit<ReadOptions, "start"> & { readonly until?: Until | undefined };
 
 /** @param option its name @throws {TypeError} */
 export function toCursor(text: string, option: string): Cursor {
@@ -21,21 +22,26 @@ export function toCursor(text: string, option: string): Cursor {
 
 /**
  * Makes sure that a cursor covers all partitions of this topic.
- * @returns the partition of the read's key, if the server has selected one
+ * @returns how the topic is partitioned, and the partition of the read's key if the server has selected one
  */
-export async function checkCursor(reading: Reading, cursor: Cursor): Promise<number | undefined> {
+export async function checkCursor(
+  reading: Reading,
+  cursor: Cursor,
+): Promise<{ isByKey: boolean; keyed?: number }> {
   const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
   try {
     for await (const { partition } of read(probe)) {
-      if (partition !== undefined && partition < cursor.positions.length) return partition;
+      if (partition !== undefined && partition < cursor.positions.length)
+        return { isByKey: true, keyed: partition };
       break;
     }
   } catch (thrown) {
     if (!(thrown instanceof LogError)) throw thrown;
     if (!hasLayout(thrown))
       throw thrown.reason === "TOPIC_REPLACED" ? replaced(reading.topic) : thrown;
-    const { topicId, partitionCount } = layoutOf(thrown.metadata);
-    if (topicId === cursor.topicId && partitionCount === cursor.positions.length) return undefined;
+    const { topicId, partitionCount, isByKey } = layoutOf(thrown.metadata);
+    if (topicId === cursor.topicId && partitionCount === cursor.positions.length)
+      return { isByKey };
   }
   throw replaced(reading.topic);
 }

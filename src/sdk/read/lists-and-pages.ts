@@ -1,18 +1,41 @@
 /**
- * The entries of `listKeys`, `readPage` and `deleteKeys`, whose code is loaded on first use. They are functions and not methods,
- * because programs implement `Topic`.
+ * The entries of `readBatches`, `listKeys`, `readPage` and `deleteKeys`, whose code is loaded on first use. They are functions
+ * and not methods, because programs implement `Topic`.
  */
 import { invalid } from "../input.ts";
 import type { TopicInternals } from "../session.ts";
 import type {
+  BatchReadOptions,
   DeletedKeys,
   DeleteKeysOptions,
   KeyList,
   ListKeysOptions,
   Page,
   PageOptions,
+  RecordBatch,
   Topic,
 } from "../types.ts";
+
+/**
+ * Reads like `Topic.read`, but yields the records that have arrived together, with the cursor after them. That cursor
+ * also advances past the records that the read does not select, so save it even if the batch is empty.
+ *
+ * @throws {LogError} as `Topic.read` does
+ */
+export function readBatches<Written, Read, Reading>(
+  topic: Topic<Written, Read, Reading>,
+  options?: BatchReadOptions,
+): AsyncIterableIterator<RecordBatch<Read>>;
+export async function* readBatches(
+  topic: object,
+  options: BatchReadOptions = {},
+): AsyncIterableIterator<RecordBatch> {
+  yield* await internalsOf(topic).later(
+    () => import("./read-batches.ts"),
+    options,
+    async (module, call) => module.readBatches(call),
+  );
+}
 
 /**
  * Lists the keys of a topic, or those with a prefix, except for deleted ones. Each partition is listed as of one offset.
@@ -24,7 +47,7 @@ import type {
 export function listKeys<Written, Read, Reading>(
   topic: Topic<Written, Read, Reading>,
   options?: ListKeysOptions & { readonly omitValues?: false },
-): Promise<KeyList<Read>>;
+): Promise<KeyList<Exclude<Read, { readonly isDeletion: true }>>>;
 export function listKeys<Written, Read, Reading>(
   topic: Topic<Written, Read, Reading>,
   options: ListKeysOptions,

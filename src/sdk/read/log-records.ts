@@ -7,6 +7,19 @@ export interface Batch {
   readonly records: readonly Received[];
   /** No record that existed when the read began comes after these. */
   readonly isCaughtUp: boolean;
+  /** Makes the cursor after these records, and after any that the read has passed over. */
+  cursor(): string;
+}
+
+/** A read ends before the first record of each partition that has reached the offset or the time. */
+export interface Until {
+  readonly offset?: number;
+  readonly timeUs?: number;
+}
+
+export function isPast(record: ConsumedRecord, until: Until | undefined): boolean {
+  const { offset = Number.NaN, timeUs = Number.NaN } = until ?? {};
+  return record.offset >= offset || record.appendTimeUs >= timeUs;
 }
 
 /**
@@ -14,7 +27,7 @@ export interface Batch {
  * @param progress gets the cursor at which the read continues if the topic grows
  */
 export async function* logRecords(
-  options: ReadOptions,
+  options: ReadOptions & { readonly until?: Until | undefined },
   progress: { from?: unknown },
 ): AsyncGenerator<Batch> {
   const record = new ConsumedRecord();
@@ -25,12 +38,16 @@ export async function* logRecords(
     const cursorAt = (offset: number) =>
       `c${offset.toString(36)}_${cleanOffset.toString(36)}-${topicId.toString(36)}`;
     const received: Received[] = [];
-    message.forEachRecord(
-      record,
-      () => received.push(new Received(record, partition, cursorAt)) > 0,
-    );
-    progress.from = cursorAt(message.resumeOffset);
+    let isOver = false;
+    message.forEachRecord(record, () => {
+      isOver = isPast(record, options.until);
+      return !isOver && received.push(new Received(record, partition, cursorAt)) > 0;
+    });
+    const cursor = cursorAt(isOver ? record.offset : message.resumeOffset);
+    progress.from = cursor;
     end ??= message.highWatermark;
-    yield { records: received, isCaughtUp: message.resumeOffset >= end };
+    const isCaughtUp = isOver || message.resumeOffset >= end;
+    yield { records: received, isCaughtUp, cursor: () => cursor };
+    if (isOver) return;
   }
 }

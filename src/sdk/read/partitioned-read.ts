@@ -20,7 +20,7 @@ import type { ReadOptions } from "../types.ts";
 import { Received } from "../values/values.ts";
 import { checkCursor, hasLayout, notCovered, type Reading, toCursor } from "./cursors.ts";
 import type { FollowCalls } from "./follow.ts";
-import { type Batch, logRecords } from "./log-records.ts";
+import { type Batch, isPast, logRecords } from "./log-records.ts";
 
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
 export async function* readPartitions(
@@ -64,13 +64,13 @@ async function* readFrom(
   }
   const { topicId } = cursor;
   const partitionCount = cursor.positions.length;
-  const keyed = await checkCursor(reading, cursor);
+  const { isByKey, keyed } = await checkCursor(reading, cursor);
   if (partition !== undefined && partition >= partitionCount) {
     throw noSuchPartition(topic, partition, partitionCount);
   }
   const only = partition ?? keyed;
   const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
-  yield* merged(log, reading, { topicId, partitionCount }, selected);
+  yield* merged(log, reading, { topicId, partitionCount, isByKey }, selected);
 }
 
 function resumed(cursor: Cursor) {
@@ -109,22 +109,26 @@ async function* readOne(
 async function* merged(
   { calls }: Session,
   reading: Reading,
-  { topicId, partitionCount }: Omit<PartitionLayout, "isByKey">,
+  layout: PartitionLayout,
   selected: Pick<PartitionedReadOptions, "start" | "partitions">,
 ): AsyncGenerator<Batch> {
-  const { clock, random, topic, selection, signal, triesMax = 0 } = reading;
+  const { clock, random, topic, selection, signal, triesMax = 0, until } = reading;
+  if (until?.offset !== undefined && selected.partitions === undefined) {
+    const advice = "pass a Date, or the option partition";
+    throw partitionRequired(topic, layout, `read until offset ${until.offset}`, advice);
+  }
   const reader = new PartitionedReader({
     clock,
     random,
     topic,
     signal,
     triesMax,
-    topicId,
-    partitionCount,
+    ...layout,
     ...selected,
     ...(selection && { selection }),
     follows: reading.end === undefined,
-    reportsCaughtUp: true,
+    isPastEnd: until && ((record) => isPast(record, until)),
+    reportsProgress: true,
     calls: {
       onRetry: reading.calls.onRetry,
       watchesSilence: true,
@@ -144,6 +148,6 @@ async function* merged(
     message.forEachRecord(
       (record, partition) => received.push(new Received(record, partition, reader.mark())) > 0,
     );
-    yield { records: received, isCaughtUp: message.isCaughtUp === true };
+    yield { records: received, isCaughtUp: message.isCaughtUp === true, cursor: reader.mark() };
   }
 }

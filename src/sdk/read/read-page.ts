@@ -122,7 +122,7 @@ async function partitionsOf(call: PageCall, cursor: Cursor): Promise<number[]> {
     topicId: 0,
     end: "end",
   } as const;
-  const keyed = await retrier(log, signal)(() => checkCursor(reading, cursor));
+  const { keyed } = await retrier(log, signal)(() => checkCursor(reading, cursor));
   const only = options.partition ?? keyed;
   if (only !== undefined && only >= length) throw noSuchPartition(topic, only, length);
   return only === undefined ? allPartitions(length) : [only];

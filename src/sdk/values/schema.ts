@@ -84,14 +84,8 @@ export async function addData(
     );
   }
   // It is not enumerable, so that the record can be copied and appended.
-  Object.defineProperty(record, "data", {
-    // A batch may be passed to its handler again.
-    configurable: true,
-    get() {
-      if (result !== undefined) return result.value;
-      throw new TypeError("Cannot read the data of a tombstone: check isDeletion first");
-    },
-  });
+  // A batch may be passed to its handler again, so it is configurable.
+  Object.defineProperty(record, "data", { value: result?.value, configurable: true });
   return undefined;
 }
 

@@ -1,13 +1,14 @@
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.ts";
-import { type Names, suggestion } from "../../base/option-names.ts";
-import type { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { type Names, suggestion, wrongKind } from "../../base/option-names.ts";
+import { type ConsumedRecord, clientTimeUsOf } from "../../client-core/consumed-record.ts";
 import type { RecordHeader } from "../../client-core/records.ts";
-import { encodeErases } from "../../client-core/records.ts";
+import { encodeClientTime, encodeErases } from "../../client-core/records.ts";
 import {
   HEADER_IS_NULL_TAG,
   HEADER_NAME_TAG,
   HEADER_VALUE_TAG,
   PRODUCE_REQUEST_RECORDS_TAG,
+  RECORD_CLIENT_TIME_UNIX_US_TAG,
   RECORD_DELETION_TAG,
   RECORD_HEADERS_TAG,
   RECORD_KEY_TAG,
@@ -36,7 +37,7 @@ export interface RecordParts {
   readonly isDeletion: boolean;
   /** Not checked yet: `record-options.ts` does that. */
   readonly options: RecordOptions | undefined;
-  /** See {@link Remainder}. */
+  /** The client time, and the other fields of a {@link Remainder}. */
   readonly otherFields: Uint8Array;
 }
 
@@ -44,7 +45,9 @@ export interface RecordParts {
 interface Remainder {
   /** In order, with repeated names. */
   readonly headers: readonly RecordHeader[];
-  /** The client time, and fields of newer versions, encoded. */
+  /** A `Date` has only milliseconds. */
+  readonly clientTimeUs: bigint | undefined;
+  /** The fields of newer versions, encoded. */
   readonly otherFields: Uint8Array;
   /** As it was read. */
   readonly value: Uint8Array;
@@ -65,6 +68,7 @@ const NEW_PROPERTIES: Names<NewRecord & DeletionMark> = {
   value: 1,
   headers: 1,
   isDeletion: 1,
+  clientTime: 1,
   ...RECORD_OPTIONS,
 };
 /** A record that was read gets another offset, append time and writer when it is appended. */
@@ -150,13 +154,28 @@ export function partsOf(given: AnyRecord, isJson = false): RecordParts {
     headers: headersOf(headers, remainder),
     isDeletion: Boolean(isDeletion),
     options: ownOptionsOf(record),
-    otherFields: remainder?.otherFields ?? EMPTY_BYTES,
+    otherFields: otherFieldsOf(record.clientTime, remainder),
   };
   // Other clients can append a tombstone with a value, or without a key. It may be copied, but not given a value.
   const isTombstone =
     parts.value.length === 0 ? isCopy || parts.key.length > 0 : value === remainder?.value;
   if (!isDeletion || isTombstone) return parts;
   throw new TypeError("Cannot append a tombstone: it must have a key and no value");
+}
+
+function otherFieldsOf(clientTime: unknown, remainder: Remainder | undefined): Uint8Array {
+  const { clientTimeUs: readUs, otherFields = EMPTY_BYTES } = remainder ?? {};
+  if (clientTime === undefined) return otherFields;
+  const timeMs = clientTime instanceof Date ? clientTime.getTime() : undefined;
+  const isKept = readUs !== undefined && Object.is(timeMs, dateOf(readUs).getTime());
+  if (!isKept && !Number.isFinite(timeMs))
+    throw wrongKind(clientTime, "clientTime", "a valid Date");
+  const timeUs = isKept ? readUs : BigInt(timeMs as number) * 1_000n;
+  return concat([encodeClientTime(timeUs), otherFields]);
+}
+
+function dateOf(timeUs: bigint): Date {
+  return new Date(Number(timeUs / 1_000n));
 }
 
 /** @returns undefined if `source` has none of the options */
@@ -251,6 +270,7 @@ export class Received implements LogRecord {
   declare readonly value: Bytes;
   declare readonly headers: Readonly<Record<string, Bytes>>;
   declare readonly isDeletion: boolean;
+  declare readonly clientTime?: Date;
   declare readonly partition?: number;
   declare readonly notBefore?: Date;
   declare readonly writer?: string;
@@ -271,6 +291,11 @@ export class Received implements LogRecord {
     this.value = record.value as Bytes;
     this.isDeletion = record.isDeletion();
     let otherFields = record.otherFields();
+    const clientTimeUs = otherFields.length > 0 ? clientTimeUsOf(record) : undefined;
+    if (clientTimeUs !== undefined) {
+      this.clientTime = dateOf(clientTimeUs);
+      otherFields = record.otherFields(RECORD_CLIENT_TIME_UNIX_US_TAG);
+    }
     // Without the field, a copy would count as a new deletion, and erase a history that this tombstone has kept.
     if (this.isDeletion && record.erases() === undefined)
       otherFields = concat([otherFields, encodeErases(false)]);
@@ -293,8 +318,8 @@ export class Received implements LogRecord {
     const isComplete =
       otherFields.length === 0 && headers.every(({ name }, at) => name === names[at]);
     const { isDeletion, value } = this;
-    if (!isComplete || (isDeletion && value.length > 0))
-      this[REMAINDER] = { headers, otherFields, value };
+    if (!isComplete || clientTimeUs !== undefined || (isDeletion && value.length > 0))
+      this[REMAINDER] = { headers, clientTimeUs, otherFields, value };
   }
 
   /** A getter, so that neither a spread nor an append passes it on. See {@link ownOptionsOf}. */

@@ -31,12 +31,17 @@ export interface PageOptions extends ListPart, Pick<SliceLimits, "measure"> {
   readonly keysMax: number;
 }
 
+export interface KeyPage extends RecordSlice {
+  /** For each record, the `before` of a page that begins with it. A closed stream is listed in the place of its closing mark. */
+  readonly befores: readonly number[];
+}
+
 /** Reads one page of a list of keys. The `resumeOffset` of the result is the `before` of the next page, or 0 if there is none. */
 export async function readKeyPage(
   topic: Partition,
   context: RequestContext,
   options: PageOptions,
-): Promise<RecordSlice> {
+): Promise<KeyPage> {
   const { selector, readOffset, keysMax, omitsValues, refine } = options;
   const { clock } = context.server;
   const dueMs = clock.monotonicMs() + SEARCH_MS_MAX;
@@ -46,6 +51,7 @@ export async function readKeyPage(
   );
   const hidesStreamRecords = refine === undefined && !namesStates(selector.key);
   const runs: MeasuredRun[] = [];
+  const befores: number[] = [];
   let [before, byteLength] = [Math.min(options.before, latestBefore), 0];
   // Each record that is left out widens the next search, so that many of them need few searches.
   let skippedCount = 0;
@@ -74,6 +80,7 @@ export async function readKeyPage(
       const measure = options.measure(one, Number.POSITIVE_INFINITY);
       if (runs.length > 0 && byteLength + measure.byteLength > PAGE_BYTES_MAX) break;
       runs.push({ run: one, measure });
+      befores.push(elementAt(run.offsets, count) + 1);
       byteLength += measure.byteLength;
     }
     const isFull = count < run.count;
@@ -83,6 +90,7 @@ export async function readKeyPage(
   }
   return {
     runs,
+    befores,
     recordCount: runs.length,
     byteLength,
     resumeOffset: before,

@@ -11,10 +11,10 @@ import { fieldError } from "../request-errors.ts";
 import { partitionOfKeys } from "../routing/partition-choice.ts";
 import { traceDelivery } from "../tracing.ts";
 import { deletableParts } from "./deletable-keys.ts";
-import { type ListPart, readKeyPage } from "./key-page.ts";
+import { type KeyPage, type ListPart, readKeyPage } from "./key-page.ts";
 import { cleanOffsetOfList } from "./live-list.ts";
 import { mayDelete, resolveStart } from "./selection.ts";
-import type { RecordSlice, ResponseSizes } from "./slices.ts";
+import type { ResponseSizes } from "./slices.ts";
 
 /** Where a list continues. */
 export interface ListPosition {
@@ -40,7 +40,7 @@ export interface ListKeysRequest extends ConsistentRead {
 }
 
 export interface ListKeysResult extends ListPosition {
-  readonly slice: RecordSlice;
+  readonly slice: KeyPage;
   readonly topicId: number;
   /** Absent unless the topic is partitioned. */
   readonly partition?: number | undefined;

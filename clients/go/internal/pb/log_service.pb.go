@@ -1435,6 +1435,8 @@ type ListKeysRequest struct {
 	OmitValues    bool                   `protobuf:"varint,7,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
 	Key           []byte                 `protobuf:"bytes,8,opt,name=key,proto3" json:"key,omitempty"`
 	Deletable     bool                   `protobuf:"varint,9,opt,name=deletable,proto3" json:"deletable,omitempty"`
+	ReadOffset    uint64                 `protobuf:"varint,10,opt,name=read_offset,json=readOffset,proto3" json:"read_offset,omitempty"`
+	BeforeOffset  uint64                 `protobuf:"varint,11,opt,name=before_offset,json=beforeOffset,proto3" json:"before_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1532,6 +1534,20 @@ func (x *ListKeysRequest) GetDeletable() bool {
 	return false
 }
 
+func (x *ListKeysRequest) GetReadOffset() uint64 {
+	if x != nil {
+		return x.ReadOffset
+	}
+	return 0
+}
+
+func (x *ListKeysRequest) GetBeforeOffset() uint64 {
+	if x != nil {
+		return x.BeforeOffset
+	}
+	return 0
+}
+
 type ListKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       []*ConsumedRecord      `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
@@ -1539,6 +1555,7 @@ type ListKeysResponse struct {
 	TopicId       uint64                 `protobuf:"varint,4,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,5,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	KeepsHistory  *bool                  `protobuf:"varint,6,opt,name=keeps_history,json=keepsHistory,proto3,oneof" json:"keeps_history,omitempty"`
+	BeforeOffsets []uint64               `protobuf:"varint,7,rep,packed,name=before_offsets,json=beforeOffsets,proto3" json:"before_offsets,omitempty"`
 	CleanOffset   uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	Partition     *uint32                `protobuf:"varint,14,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1608,6 +1625,13 @@ func (x *ListKeysResponse) GetKeepsHistory() bool {
 		return *x.KeepsHistory
 	}
 	return false
+}
+
+func (x *ListKeysResponse) GetBeforeOffsets() []uint64 {
+	if x != nil {
+		return x.BeforeOffsets
+	}
+	return nil
 }
 
 func (x *ListKeysResponse) GetCleanOffset() uint64 {
@@ -1765,7 +1789,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\n" +
 	"_partition\"B\n" +
 	"\fLatestRecord\x122\n" +
-	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xad\x02\n" +
+	"\x06record\x18\x01 \x01(\v2\x1a.proglog_go.ConsumedRecordR\x06record\"\xf3\x02\n" +
 	"\x0fListKeysRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1d\n" +
 	"\n" +
@@ -1778,14 +1802,19 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\vomit_values\x18\a \x01(\bR\n" +
 	"omitValues\x12\x10\n" +
 	"\x03key\x18\b \x01(\fR\x03key\x12\x1c\n" +
-	"\tdeletable\x18\t \x01(\bR\tdeletable\"\xbc\x02\n" +
+	"\tdeletable\x18\t \x01(\bR\tdeletable\x12\x1f\n" +
+	"\vread_offset\x18\n" +
+	" \x01(\x04R\n" +
+	"readOffset\x12#\n" +
+	"\rbefore_offset\x18\v \x01(\x04R\fbeforeOffset\"\xe3\x02\n" +
 	"\x10ListKeysResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12\x1f\n" +
 	"\vread_offset\x18\x02 \x01(\x04R\n" +
 	"readOffset\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12&\n" +
 	"\x0fnext_page_token\x18\x05 \x01(\tR\rnextPageToken\x12(\n" +
-	"\rkeeps_history\x18\x06 \x01(\bH\x00R\fkeepsHistory\x88\x01\x01\x12!\n" +
+	"\rkeeps_history\x18\x06 \x01(\bH\x00R\fkeepsHistory\x88\x01\x01\x12%\n" +
+	"\x0ebefore_offsets\x18\a \x03(\x04R\rbeforeOffsets\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12!\n" +
 	"\tpartition\x18\x0e \x01(\rH\x01R\tpartition\x88\x01\x01B\x10\n" +
 	"\x0e_keeps_historyB\f\n" +

@@ -10,7 +10,7 @@ import { conflictBackoff, isConflict } from "../transactions/commit.js";
 import { Staging } from "../transactions/staging.js";
 import { addData, NOT_JSON } from "../values/schema.js";
 import { Failures } from "./failures.js";
-import { JobCanceledError } from "./handler-errors.js";
+import { JobCanceledError, PermanentError } from "./handler-errors.js";
 import { BlockedKeys, COMMITTED, DONE, failure, RELEASED } from "./results.js";
 /** The server refuses a longer delay, and with it the member's whole call. */
 const RETRY_AFTER_MS_MAX = 7 * DAY_MS;
@@ -247,7 +247,9 @@ export class Attempts {
         }
         catch (thrown) {
             transaction.end();
-            fill(results, places, failure(thrown, places.length));
+            const isOfTombstone = schema && jobs.length === 1 && jobs[0]?.record.isDeletion;
+            const error = isOfTombstone ? explainMissingData(thrown) : thrown;
+            fill(results, places, failure(error, places.length));
         }
         unlink();
         const isComplete = watched === undefined;
@@ -260,6 +262,13 @@ function fill(results, places, result) {
     for (const at of places)
         results[at] = result;
     return results;
+}
+/** A handler that takes the missing `data` of a tombstone for a value would fail in the same way on every attempt. */
+function explainMissingData(thrown) {
+    if (!(thrown instanceof TypeError && /\bundefined\b/.test(thrown.message)))
+        return thrown;
+    const message = "The record is a tombstone, which has no data; check isDeletion in the handler";
+    return new PermanentError(message, { cause: thrown });
 }
 /** Gives a record its `data`. @returns its result if that is impossible */
 async function decode(schema, record) {

@@ -17,6 +17,8 @@ const loadPartitions = () => import("./partitioned-keys.js");
 export async function latest(call, keys) {
     checkKnown(call.options, CALL_OPTIONS);
     const records = await readSnapshot(call, keys).then((found) => found.records, async (error) => {
+        if (error?.reason === "KEYS_SPAN_PARTITIONS")
+            return await (await loadPartitions()).readEach(call.sender, keys, call.signal, error);
         if (error?.reason !== "PARTITION_REQUIRED")
             throw error;
         return await (await loadPartitions()).searchAll(call.sender, keys, call.signal, error);

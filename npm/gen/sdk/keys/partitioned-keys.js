@@ -1,12 +1,45 @@
 // Generated from src/sdk/keys/partitioned-keys.ts by "npm run generate -- code". Do not edit.
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
-import { partitionIdOf, partitionName } from "../../base/partitions.js";
+import { forEachOf } from "../../base/for-each.js";
+import { partitionIdOf, partitionName, partitionOfKey, topicOfName, } from "../../base/partitions.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { placeOf, placeOfKey } from "../append/placement.js";
 import { inPartition, keysSpanPartitions, wrongPartition } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
 /** The partitions that are searched at a time. Browsers have six connections to a server. */
 const CALLS_MAX = 4;
+/**
+ * Reads each key in its own partition of a topic that is partitioned by key.
+ * @param refusal the error for keys of several partitions
+ * @throws {LogError} if one of those partitions cannot be read
+ */
+export async function readEach(sender, keys, signal, refusal) {
+    const { partitionCount } = layoutOf(refusal.metadata);
+    const { name } = sender.topic;
+    if (topicOfName(name) !== name)
+        throw refusal;
+    const places = new Map();
+    for (const [at, key] of keys.entries()) {
+        const partition = partitionOfKey(key, partitionCount) ?? 0;
+        if (!places.get(partition)?.push(at))
+            places.set(partition, [at]);
+    }
+    const records = keys.map(() => undefined);
+    const failed = new AbortController();
+    const stopping = AbortSignal.any([signal, failed.signal]);
+    await forEachOf([...places], CALLS_MAX, async ([partition, indexes]) => {
+        const own = indexes.map((at) => keys[at]);
+        const where = { name: partitionName(name, partition), topicId: 0 };
+        const found = await readLatest(sender, own, stopping, where).catch((thrown) => {
+            stopping.throwIfAborted();
+            failed.abort(inPartition(sender.calls.failureOf(thrown), name, partition));
+            throw failed.signal.reason;
+        });
+        for (const [index, at] of indexes.entries())
+            records[at] = found.records[index];
+    });
+    return records;
+}
 /**
  * Finds the record of each key with the latest append time in any partition. Of equal times, the highest partition wins.
  * @param required the server's refusal to select a partition
@@ -54,7 +87,7 @@ export function spanError(topic, keys, wrong) {
     const { partitionCount } = layoutOf(wrong.metadata);
     const [first, ...others] = keys.flatMap((key) => placeOfKey(key, partitionCount) ?? []);
     const other = others.find(({ partition }) => partition !== first?.partition);
-    return first && other ? keysSpanPartitions(topic, first, other) : wrong;
+    return first && other ? keysSpanPartitions(topic, partitionCount, first, other) : wrong;
 }
 /**
  * The producer for the records that a `transact` has decided on.
@@ -77,7 +110,7 @@ export async function senderFor(appender, { partition = 0, topicId }, keys, reco
             continue;
         const selector = keys[0];
         if (!isNamed)
-            throw keysSpanPartitions(name, { selector, partition }, placed);
+            throw keysSpanPartitions(name, layout.partitionCount, { selector, partition }, placed);
         if (typeof placed.selector !== "string")
             throw wrongPartition(name, placed, partition);
     }

@@ -17,14 +17,14 @@ export function toCursor(text, option) {
 }
 /**
  * Makes sure that a cursor covers all partitions of this topic.
- * @returns the partition of the read's key, if the server has selected one
+ * @returns how the topic is partitioned, and the partition of the read's key if the server has selected one
  */
 export async function checkCursor(reading, cursor) {
     const probe = { ...reading, topicId: cursor.topicId, start: { lastRecords: 0 } };
     try {
         for await (const { partition } of read(probe)) {
             if (partition !== undefined && partition < cursor.positions.length)
-                return partition;
+                return { isByKey: true, keyed: partition };
             break;
         }
     }
@@ -33,9 +33,9 @@ export async function checkCursor(reading, cursor) {
             throw thrown;
         if (!hasLayout(thrown))
             throw thrown.reason === "TOPIC_REPLACED" ? replaced(reading.topic) : thrown;
-        const { topicId, partitionCount } = layoutOf(thrown.metadata);
+        const { topicId, partitionCount, isByKey } = layoutOf(thrown.metadata);
         if (topicId === cursor.topicId && partitionCount === cursor.positions.length)
-            return undefined;
+            return { isByKey };
     }
     throw replaced(reading.topic);
 }

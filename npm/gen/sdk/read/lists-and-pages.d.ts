@@ -1,5 +1,12 @@
 // Generated from src/sdk/read/lists-and-pages.ts by "npm run generate -- code". Do not edit.
-import type { DeletedKeys, DeleteKeysOptions, KeyList, ListKeysOptions, Page, PageOptions, Topic } from "../types.js";
+import type { BatchReadOptions, DeletedKeys, DeleteKeysOptions, KeyList, ListKeysOptions, Page, PageOptions, RecordBatch, Topic } from "../types.js";
+/**
+ * Reads like `Topic.read`, but yields the records that have arrived together, with the cursor after them. That cursor
+ * also advances past the records that the read does not select, so save it even if the batch is empty.
+ *
+ * @throws {LogError} as `Topic.read` does
+ */
+export declare function readBatches<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options?: BatchReadOptions): AsyncIterableIterator<RecordBatch<Read>>;
 /**
  * Lists the keys of a topic, or those with a prefix, except for deleted ones. Each partition is listed as of one offset.
  * In a topic that is partitioned by client, a key appears once for each partition that has it.
@@ -9,7 +16,9 @@ import type { DeletedKeys, DeleteKeysOptions, KeyList, ListKeysOptions, Page, Pa
  */
 export declare function listKeys<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options?: ListKeysOptions & {
     readonly omitValues?: false;
-}): Promise<KeyList<Read>>;
+}): Promise<KeyList<Exclude<Read, {
+    readonly isDeletion: true;
+}>>>;
 export declare function listKeys<Written, Read, Reading>(topic: Topic<Written, Read, Reading>, options: ListKeysOptions): Promise<KeyList>;
 /**
  * Reads backwards: returns the newest records before a position, of a topic, a key or a key prefix. Partitions are merged

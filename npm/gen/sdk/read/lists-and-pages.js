@@ -1,9 +1,12 @@
 // Generated from src/sdk/read/lists-and-pages.ts by "npm run generate -- code". Do not edit.
 /**
- * The entries of `listKeys`, `readPage` and `deleteKeys`, whose code is loaded on first use. They are functions and not methods,
- * because programs implement `Topic`.
+ * The entries of `readBatches`, `listKeys`, `readPage` and `deleteKeys`, whose code is loaded on first use. They are functions
+ * and not methods, because programs implement `Topic`.
  */
 import { invalid } from "../input.js";
+export async function* readBatches(topic, options = {}) {
+    yield* await internalsOf(topic).later(() => import("./read-batches.js"), options, async (module, call) => module.readBatches(call));
+}
 export async function listKeys(topic, options = {}) {
     return await internalsOf(topic).later(() => import("./list-keys.js"), options, (module, call) => module.listKeys(call));
 }

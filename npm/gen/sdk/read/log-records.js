@@ -2,6 +2,10 @@
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { read } from "../../client-core/reader.js";
 import { Received } from "../values/values.js";
+export function isPast(record, until) {
+    const { offset = Number.NaN, timeUs = Number.NaN } = until ?? {};
+    return record.offset >= offset || record.appendTimeUs >= timeUs;
+}
 /**
  * Reads a topic with one partition, or one partition.
  * @param progress gets the cursor at which the read continues if the topic grows
@@ -14,9 +18,17 @@ export async function* logRecords(options, progress) {
         // The text of `client-core/cursor.ts` for one position. Pages do not load that file for it.
         const cursorAt = (offset) => `c${offset.toString(36)}_${cleanOffset.toString(36)}-${topicId.toString(36)}`;
         const received = [];
-        message.forEachRecord(record, () => received.push(new Received(record, partition, cursorAt)) > 0);
-        progress.from = cursorAt(message.resumeOffset);
+        let isOver = false;
+        message.forEachRecord(record, () => {
+            isOver = isPast(record, options.until);
+            return !isOver && received.push(new Received(record, partition, cursorAt)) > 0;
+        });
+        const cursor = cursorAt(isOver ? record.offset : message.resumeOffset);
+        progress.from = cursor;
         end ??= message.highWatermark;
-        yield { records: received, isCaughtUp: message.resumeOffset >= end };
+        const isCaughtUp = isOver || message.resumeOffset >= end;
+        yield { records: received, isCaughtUp, cursor: () => cursor };
+        if (isOver)
+            return;
     }
 }

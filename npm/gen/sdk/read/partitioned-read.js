@@ -11,7 +11,7 @@ import { LogError } from "../log-error.js";
 import { inPartition, noSuchPartition, partitionRequired } from "../partition-errors.js";
 import { Received } from "../values/values.js";
 import { checkCursor, hasLayout, notCovered, toCursor } from "./cursors.js";
-import { logRecords } from "./log-records.js";
+import { isPast, logRecords } from "./log-records.js";
 /** @param required the refusal of the read as a plain one, if it was tried @returns the records of each message */
 export async function* readPartitions(log, reading, options, required) {
     const progress = { ...options };
@@ -46,13 +46,13 @@ async function* readFrom(log, reading, progress, required) {
     }
     const { topicId } = cursor;
     const partitionCount = cursor.positions.length;
-    const keyed = await checkCursor(reading, cursor);
+    const { isByKey, keyed } = await checkCursor(reading, cursor);
     if (partition !== undefined && partition >= partitionCount) {
         throw noSuchPartition(topic, partition, partitionCount);
     }
     const only = partition ?? keyed;
     const selected = { start: cursor, ...(only !== undefined && { partitions: [only] }) };
-    yield* merged(log, reading, { topicId, partitionCount }, selected);
+    yield* merged(log, reading, { topicId, partitionCount, isByKey }, selected);
 }
 function resumed(cursor) {
     const { topicId, positions: [position], } = cursor;
@@ -80,20 +80,24 @@ async function* readOne(options, partition, progress) {
         throw hasLayout(thrown) ? notCovered(topic, options.topicId, thrown) : thrown;
     }
 }
-async function* merged({ calls }, reading, { topicId, partitionCount }, selected) {
-    const { clock, random, topic, selection, signal, triesMax = 0 } = reading;
+async function* merged({ calls }, reading, layout, selected) {
+    const { clock, random, topic, selection, signal, triesMax = 0, until } = reading;
+    if (until?.offset !== undefined && selected.partitions === undefined) {
+        const advice = "pass a Date, or the option partition";
+        throw partitionRequired(topic, layout, `read until offset ${until.offset}`, advice);
+    }
     const reader = new PartitionedReader({
         clock,
         random,
         topic,
         signal,
         triesMax,
-        topicId,
-        partitionCount,
+        ...layout,
         ...selected,
         ...(selection && { selection }),
         follows: reading.end === undefined,
-        reportsCaughtUp: true,
+        isPastEnd: until && ((record) => isPast(record, until)),
+        reportsProgress: true,
         calls: {
             onRetry: reading.calls.onRetry,
             watchesSilence: true,
@@ -111,6 +115,6 @@ async function* merged({ calls }, reading, { topicId, partitionCount }, selected
     for await (const message of reader.messages()) {
         const received = [];
         message.forEachRecord((record, partition) => received.push(new Received(record, partition, reader.mark())) > 0);
-        yield { records: received, isCaughtUp: message.isCaughtUp === true };
+        yield { records: received, isCaughtUp: message.isCaughtUp === true, cursor: reader.mark() };
     }
 }

@@ -104,7 +104,7 @@ async function partitionsOf(call, cursor) {
         topicId: 0,
         end: "end",
     };
-    const keyed = await retrier(log, signal)(() => checkCursor(reading, cursor));
+    const { keyed } = await retrier(log, signal)(() => checkCursor(reading, cursor));
     const only = options.partition ?? keyed;
     if (only !== undefined && only >= length)
         throw noSuchPartition(topic, only, length);

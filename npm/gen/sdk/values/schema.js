@@ -67,15 +67,8 @@ export async function addData(schema, record, what) {
         return schemaError(what ?? `Cannot read the record at offset ${record.offset}`, result.issues, record);
     }
     // It is not enumerable, so that the record can be copied and appended.
-    Object.defineProperty(record, "data", {
-        // A batch may be passed to its handler again.
-        configurable: true,
-        get() {
-            if (result !== undefined)
-                return result.value;
-            throw new TypeError("Cannot read the data of a tombstone: check isDeletion first");
-        },
-    });
+    // A batch may be passed to its handler again, so it is configurable.
+    Object.defineProperty(record, "data", { value: result?.value, configurable: true });
     return undefined;
 }
 /** Passes on the records that match. @throws {SchemaError} for any other record, unless there is `onInvalid` */

@@ -1,7 +1,8 @@
 // Generated from src/sdk/values/values.ts by "npm run generate -- code". Do not edit.
 import { ByteWriter, concat, EMPTY_BYTES, encodeText } from "../../base/bytes.js";
-import { suggestion } from "../../base/option-names.js";
-import { encodeErases } from "../../client-core/records.js";
+import { suggestion, wrongKind } from "../../base/option-names.js";
+import { clientTimeUsOf } from "../../client-core/consumed-record.js";
+import { encodeClientTime, encodeErases } from "../../client-core/records.js";
 import { lossOf, toJson } from "./json.js";
 /** A symbol, so that `{ ...record }` keeps the remainder and JSON does not show it. */
 export const REMAINDER = Symbol.for("proglog.remainder");
@@ -14,6 +15,7 @@ const NEW_PROPERTIES = {
     value: 1,
     headers: 1,
     isDeletion: 1,
+    clientTime: 1,
     ...RECORD_OPTIONS,
 };
 /** A record that was read gets another offset, append time and writer when it is appended. */
@@ -87,13 +89,27 @@ export function partsOf(given, isJson = false) {
         headers: headersOf(headers, remainder),
         isDeletion: Boolean(isDeletion),
         options: ownOptionsOf(record),
-        otherFields: remainder?.otherFields ?? EMPTY_BYTES,
+        otherFields: otherFieldsOf(record.clientTime, remainder),
     };
     // Other clients can append a tombstone with a value, or without a key. It may be copied, but not given a value.
     const isTombstone = parts.value.length === 0 ? isCopy || parts.key.length > 0 : value === remainder?.value;
     if (!isDeletion || isTombstone)
         return parts;
     throw new TypeError("Cannot append a tombstone: it must have a key and no value");
+}
+function otherFieldsOf(clientTime, remainder) {
+    const { clientTimeUs: readUs, otherFields = EMPTY_BYTES } = remainder ?? {};
+    if (clientTime === undefined)
+        return otherFields;
+    const timeMs = clientTime instanceof Date ? clientTime.getTime() : undefined;
+    const isKept = readUs !== undefined && Object.is(timeMs, dateOf(readUs).getTime());
+    if (!isKept && !Number.isFinite(timeMs))
+        throw wrongKind(clientTime, "clientTime", "a valid Date");
+    const timeUs = isKept ? readUs : BigInt(timeMs) * 1000n;
+    return concat([encodeClientTime(timeUs), otherFields]);
+}
+function dateOf(timeUs) {
+    return new Date(Number(timeUs / 1000n));
 }
 /** @returns undefined if `source` has none of the options */
 export function optionsOf({ id, delay, notBefore }) {
@@ -188,6 +204,11 @@ export class Received {
         this.value = record.value;
         this.isDeletion = record.isDeletion();
         let otherFields = record.otherFields();
+        const clientTimeUs = otherFields.length > 0 ? clientTimeUsOf(record) : undefined;
+        if (clientTimeUs !== undefined) {
+            this.clientTime = dateOf(clientTimeUs);
+            otherFields = record.otherFields(/* RECORD_CLIENT_TIME_UNIX_US_TAG */ 0x20);
+        }
         // Without the field, a copy would count as a new deletion, and erase a history that this tombstone has kept.
         if (this.isDeletion && record.erases() === undefined)
             otherFields = concat([otherFields, encodeErases(false)]);
@@ -213,8 +234,8 @@ export class Received {
         const names = Object.keys(this.headers);
         const isComplete = otherFields.length === 0 && headers.every(({ name }, at) => name === names[at]);
         const { isDeletion, value } = this;
-        if (!isComplete || (isDeletion && value.length > 0))
-            this[REMAINDER] = { headers, otherFields, value };
+        if (!isComplete || clientTimeUs !== undefined || (isDeletion && value.length > 0))
+            this[REMAINDER] = { headers, clientTimeUs, otherFields, value };
     }
     /** A getter, so that neither a spread nor an append passes it on. See {@link ownOptionsOf}. */
     get id() {

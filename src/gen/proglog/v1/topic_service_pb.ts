@@ -219,8 +219,8 @@ export type TopicSettings = Message<"proglog.v1.TopicSettings"> & {
   partitions?: number | undefined;
 
   /**
-   * How records with a key are assigned to partitions. The default is KEY. It cannot be
-   * changed after the topic is created, and has no effect with one partition.
+   * How records with a key are assigned to partitions. The default is KEY. It has no
+   * effect with one partition. Only AddPartitions can change it, when such a topic grows.
    *
    * @generated from field: optional proglog.v1.Partitioning partitioning = 21;
    */

@@ -13,7 +13,9 @@ process.once("SIGTERM", () => stop.abort());
 const log = connect(url);
 const group = log.topic("jobs", { schema }).group("workers");
 await group.run(
-  ({ data: { id, outcome } }) => {
+  (job) => {
+    if (job.isDeletion) return;
+    const { id, outcome } = job.data;
     writeSync(runs, `typescript ${version} ${id}\n`);
     if (outcome === "kill") process.kill(process.pid, "SIGKILL");
     if (outcome !== "succeed") throw new Error(`Order ${id} not found`);

@@ -255,7 +255,7 @@ class LatestRecord(_message.Message):
     def __init__(self, record: _Optional[_Union[_record_pb2.ConsumedRecord, _Mapping]] = ...) -> None: ...
 
 class ListKeysRequest(_message.Message):
-    __slots__ = ("topic", "key_prefix", "page_size", "page_token", "consistency", "topic_id", "omit_values", "key", "deletable")
+    __slots__ = ("topic", "key_prefix", "page_size", "page_token", "consistency", "topic_id", "omit_values", "key", "deletable", "read_offset", "before_offset")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     KEY_PREFIX_FIELD_NUMBER: _ClassVar[int]
     PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
@@ -265,6 +265,8 @@ class ListKeysRequest(_message.Message):
     OMIT_VALUES_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     DELETABLE_FIELD_NUMBER: _ClassVar[int]
+    READ_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_OFFSET_FIELD_NUMBER: _ClassVar[int]
     topic: str
     key_prefix: bytes
     page_size: int
@@ -274,15 +276,18 @@ class ListKeysRequest(_message.Message):
     omit_values: bool
     key: bytes
     deletable: bool
-    def __init__(self, topic: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., omit_values: _Optional[bool] = ..., key: _Optional[bytes] = ..., deletable: _Optional[bool] = ...) -> None: ...
+    read_offset: int
+    before_offset: int
+    def __init__(self, topic: _Optional[str] = ..., key_prefix: _Optional[bytes] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., omit_values: _Optional[bool] = ..., key: _Optional[bytes] = ..., deletable: _Optional[bool] = ..., read_offset: _Optional[int] = ..., before_offset: _Optional[int] = ...) -> None: ...
 
 class ListKeysResponse(_message.Message):
-    __slots__ = ("records", "read_offset", "topic_id", "next_page_token", "keeps_history", "clean_offset", "partition")
+    __slots__ = ("records", "read_offset", "topic_id", "next_page_token", "keeps_history", "before_offsets", "clean_offset", "partition")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     READ_OFFSET_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     KEEPS_HISTORY_FIELD_NUMBER: _ClassVar[int]
+    BEFORE_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     records: _containers.RepeatedCompositeFieldContainer[_record_pb2.ConsumedRecord]
@@ -290,6 +295,7 @@ class ListKeysResponse(_message.Message):
     topic_id: int
     next_page_token: str
     keeps_history: bool
+    before_offsets: _containers.RepeatedScalarFieldContainer[int]
     clean_offset: int
     partition: int
-    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., read_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., next_page_token: _Optional[str] = ..., keeps_history: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
+    def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., read_offset: _Optional[int] = ..., topic_id: _Optional[int] = ..., next_page_token: _Optional[str] = ..., keeps_history: _Optional[bool] = ..., before_offsets: _Optional[_Iterable[int]] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ...) -> None: ...
