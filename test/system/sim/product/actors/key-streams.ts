@@ -95,8 +95,8 @@ export const KEY_STREAMS: Feature = {
       const options = { name: `deleter-${nullCount}`, timeoutMs: 3_000, version: 2 } as const;
       const producer = new TransactionalProducer(client, options);
       if (await producer.begin()) {
-        await producer.send(topic, [world.ledger.add(name, last.key, true)]);
-        await producer.end(world.chance(0.4));
+        const isSent = await producer.send(topic, [world.ledger.add(name, last.key, true)]);
+        await producer.end(world.chance(0.4) && isSent);
         await reader.readKey(topic, last.key);
       }
       client.close();
