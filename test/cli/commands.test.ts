@@ -48,7 +48,7 @@ test("a wrong word gets a suggestion", () => {
   assert.equal(refusal("consume x --formt json"), 'Unknown flag --formt. Did you mean "--format"?');
   assert.equal(refusal("help topik"), 'Unknown command "topik". Did you mean "topic"?');
   const all =
-    /^Unknown command "xyzzyxyzzy": serve, produce, consume, latest, topic, group, queue, job, schedule, relay, transaction, backup, restore, archive, token, access, whoami, health, top, cluster, cert, log, /;
+    /^Unknown command "xyzzyxyzzy": serve, produce, consume, latest, delete-keys, topic, group, queue, job, schedule, relay, transaction, backup, restore, archive, token, access, whoami, health, top, cluster, cert, log, /;
   assert.match(refusal("xyzzyxyzzy"), all);
   assert.match(refusal("help xyzzyxyzzy"), all);
 });
