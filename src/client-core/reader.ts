@@ -47,7 +47,7 @@ export interface ReadCalls {
 }
 
 /** The compiler checks these values against the generated enums, which would bring their library into a page. */
-const LINEARIZABLE: typeof ReadConsistency.LINEARIZABLE = 1;
+export const LINEARIZABLE: typeof ReadConsistency.LINEARIZABLE = 1;
 const NEWEST_FIRST: typeof ReadDirection.NEWEST_FIRST = 2;
 
 /** How long a server may be silent before its connection counts as dead. It is asked for a sign in half the time. */

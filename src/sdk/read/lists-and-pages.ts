@@ -94,7 +94,7 @@ export async function deleteKeys(
   options = {} as DeleteKeysOptions,
 ): Promise<DeletedKeys> {
   return await internalsOf(topic).later(
-    () => import("../keys/delete-keys.ts"),
+    () => import("../delete-keys.ts"),
     options,
     (module, call) => module.deleteKeys(call),
   );

@@ -13,11 +13,10 @@ import {
   GET_LATEST_RESPONSE_TOPIC_ID_TAG,
   LATEST_RECORD_RECORD_TAG,
 } from "../../gen/fields.ts";
-import type { BatchSender } from "../append/batch-sender.ts";
 import { LogError } from "../log-error.ts";
 import type { LogRecord } from "../types.ts";
 import { Received } from "../values/values.ts";
-import { retrier } from "./retrier.ts";
+import { type Caller, retrier } from "./retrier.ts";
 
 /** Of one call. */
 const KEYS_MAX = 1_000;
@@ -35,7 +34,9 @@ export interface Latest {
   partition: number | undefined;
 }
 
-export type KeyReader = Pick<BatchSender, "calls" | "timeoutMs" | "topic">;
+export interface KeyReader extends Caller {
+  readonly topic: { readonly name: string };
+}
 
 /** @param where the topic or partition, if it is not that of the sender @throws {LogError} */
 export async function readLatest(

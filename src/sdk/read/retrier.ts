@@ -1,17 +1,22 @@
 import { Backoff } from "../../base/backoff.ts";
 import { pause } from "../../base/pause.ts";
-import type { Session } from "../session.ts";
+import type { FetchCalls } from "../transport/fetch-calls.ts";
 
 /** The delays between attempts stay short, so that the last attempt is made shortly before the timeout. */
 const RETRY_MS_MIN = 100;
 const RETRY_MS_MAX = 200;
+
+export interface Caller {
+  readonly calls: FetchCalls;
+  readonly timeoutMs: number;
+}
 
 /**
  * Returns a function that repeats a read after retryable failures, until `timeoutMs` from now. The first read by key of a
  * topic may need several calls. The server keeps the index that each one has built.
  */
 export function retrier(
-  { calls, timeoutMs }: Pick<Session, "calls" | "timeoutMs">,
+  { calls, timeoutMs }: Caller,
   signal: AbortSignal,
 ): <T>(read: () => Promise<T>) => Promise<T> {
   const endMs = calls.clock.monotonicMs() + timeoutMs;

@@ -64,7 +64,7 @@ test("after the call, no file has a deleted record, and nothing is waiting", () 
 
 test("after deleteKeys, no file of three idle servers has the data of a deleted user", async () => {
   // Simulated time would pass while the library loads it.
-  await import("../../../npm/gen/sdk/keys/delete-keys.js" as string);
+  await import("../../../npm/gen/sdk/delete-keys.js" as string);
   await simulated(3, 3, async (world) => {
     const { administratorToken } = world.cluster;
     const host = world.cluster.addHost("browser");

@@ -14,7 +14,7 @@ export async function readPage(topic, options = {}) {
     return await internalsOf(topic).later(() => import("./read-page.js"), options, (module, call) => module.readPage(call));
 }
 export async function deleteKeys(topic, options = {}) {
-    return await internalsOf(topic).later(() => import("../keys/delete-keys.js"), options, (module, call) => module.deleteKeys(call));
+    return await internalsOf(topic).later(() => import("../delete-keys.js"), options, (module, call) => module.deleteKeys(call));
 }
 function internalsOf(topic) {
     if (topic?.later === undefined) {

@@ -1,16 +1,16 @@
 /** The code of `deleteKeys`, which is loaded on first use. */
 
-import { ByteWriter, concat, EMPTY_BYTES } from "../../base/bytes.ts";
-import { BOOLEAN, checkKnown, SIGNAL } from "../../base/option-names.ts";
-import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { ByteWriter, concat, EMPTY_BYTES } from "../base/bytes.ts";
+import { BOOLEAN, checkKnown, SIGNAL } from "../base/option-names.ts";
+import { ConsumedRecord } from "../client-core/consumed-record.ts";
 import {
   type DeletablePage,
   deleteListedKeys,
   ERASURE_CALL_MS,
   type KeyPlace,
-} from "../../client-core/key-deletion.ts";
-import { ReadMessage } from "../../client-core/reader.ts";
-import { contentsOf, numberIn, splitFields } from "../../client-core/wire.ts";
+} from "../client-core/key-deletion.ts";
+import { LINEARIZABLE, ReadMessage } from "../client-core/reader.ts";
+import { contentsOf, numberIn, splitFields } from "../client-core/wire.ts";
 import {
   ERASE_DELETED_KEYS_REQUEST_TOPIC_TAG,
   LIST_KEYS_REQUEST_CONSISTENCY_TAG,
@@ -23,21 +23,18 @@ import {
   LIST_KEYS_REQUEST_TOPIC_TAG,
   LIST_KEYS_RESPONSE_KEEPS_HISTORY_TAG,
   LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG,
-} from "../../gen/fields.ts";
-import type { ReadConsistency } from "../../gen/proglog/v1/record_pb.ts";
-import { BatchSender } from "../append/batch-sender.ts";
-import { selectionOf } from "../arguments.ts";
-import { retrier } from "../read/retrier.ts";
-import type { TopicCall } from "../session.ts";
-import { withRetries } from "../transport/retry.ts";
-import type { DeletedKeys, DeleteKeysOptions, ReadOptions } from "../types.ts";
-import { encodeParts, partsOf } from "../values/values.ts";
+} from "../gen/fields.ts";
+import { BatchSender } from "./append/batch-sender.ts";
+import { selectionOf } from "./arguments.ts";
+import { retrier } from "./read/retrier.ts";
+import type { TopicCall } from "./session.ts";
+import { withRetries } from "./transport/retry.ts";
+import type { DeletedKeys, DeleteKeysOptions, ReadOptions } from "./types.ts";
+import { encodeParts, partsOf } from "./values/values.ts";
 
 /** Browsers have six connections to a server. */
 const CALLS_MAX = 4;
 const PAGE_KEYS = 1_000;
-/** Without it, the list would omit the keys behind an open transaction. */
-const LINEARIZABLE: typeof ReadConsistency.LINEARIZABLE = 1;
 
 type Selected = Pick<ReadOptions, "key" | "keyPrefix">;
 
@@ -59,6 +56,7 @@ export async function deleteKeys(call: TopicCall<DeleteKeysOptions>): Promise<De
     const request = new ByteWriter().u8(LIST_KEYS_REQUEST_TOPIC_TAG).text(name);
     request.u8(isPrefix ? LIST_KEYS_REQUEST_KEY_PREFIX_TAG : LIST_KEYS_REQUEST_KEY_TAG).sized(key);
     request.u8(LIST_KEYS_REQUEST_DELETABLE_TAG).u8(1);
+    // Any other list would omit the keys behind an open transaction.
     request.u8(LIST_KEYS_REQUEST_CONSISTENCY_TAG).u8(LINEARIZABLE);
     request.u8(LIST_KEYS_REQUEST_TOPIC_ID_TAG).varint(topicId);
     request.u8(LIST_KEYS_REQUEST_PAGE_SIZE_TAG).varint(PAGE_KEYS);

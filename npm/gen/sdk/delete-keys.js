@@ -1,21 +1,19 @@
-// Generated from src/sdk/keys/delete-keys.ts by "npm run generate -- code". Do not edit.
+// Generated from src/sdk/delete-keys.ts by "npm run generate -- code". Do not edit.
 /** The code of `deleteKeys`, which is loaded on first use. */
-import { ByteWriter, concat, EMPTY_BYTES } from "../../base/bytes.js";
-import { BOOLEAN, checkKnown, SIGNAL } from "../../base/option-names.js";
-import { ConsumedRecord } from "../../client-core/consumed-record.js";
-import { deleteListedKeys, ERASURE_CALL_MS, } from "../../client-core/key-deletion.js";
-import { ReadMessage } from "../../client-core/reader.js";
-import { contentsOf, numberIn, splitFields } from "../../client-core/wire.js";
-import { BatchSender } from "../append/batch-sender.js";
-import { selectionOf } from "../arguments.js";
-import { retrier } from "../read/retrier.js";
-import { withRetries } from "../transport/retry.js";
-import { encodeParts, partsOf } from "../values/values.js";
+import { ByteWriter, concat, EMPTY_BYTES } from "../base/bytes.js";
+import { BOOLEAN, checkKnown, SIGNAL } from "../base/option-names.js";
+import { ConsumedRecord } from "../client-core/consumed-record.js";
+import { deleteListedKeys, ERASURE_CALL_MS, } from "../client-core/key-deletion.js";
+import { LINEARIZABLE, ReadMessage } from "../client-core/reader.js";
+import { contentsOf, numberIn, splitFields } from "../client-core/wire.js";
+import { BatchSender } from "./append/batch-sender.js";
+import { selectionOf } from "./arguments.js";
+import { retrier } from "./read/retrier.js";
+import { withRetries } from "./transport/retry.js";
+import { encodeParts, partsOf } from "./values/values.js";
 /** Browsers have six connections to a server. */
 const CALLS_MAX = 4;
 const PAGE_KEYS = 1_000;
-/** Without it, the list would omit the keys behind an open transaction. */
-const LINEARIZABLE = 1;
 const UTF8 = new TextDecoder();
 /** @throws {LogError} @throws {TypeError} */
 export async function deleteKeys(call) {
@@ -34,6 +32,7 @@ export async function deleteKeys(call) {
         const request = new ByteWriter().u8(/* LIST_KEYS_REQUEST_TOPIC_TAG */ 0x0a).text(name);
         request.u8(isPrefix ? /* LIST_KEYS_REQUEST_KEY_PREFIX_TAG */ 0x12 : /* LIST_KEYS_REQUEST_KEY_TAG */ 0x42).sized(key);
         request.u8(/* LIST_KEYS_REQUEST_DELETABLE_TAG */ 0x48).u8(1);
+        // Any other list would omit the keys behind an open transaction.
         request.u8(/* LIST_KEYS_REQUEST_CONSISTENCY_TAG */ 0x28).u8(LINEARIZABLE);
         request.u8(/* LIST_KEYS_REQUEST_TOPIC_ID_TAG */ 0x30).varint(topicId);
         request.u8(/* LIST_KEYS_REQUEST_PAGE_SIZE_TAG */ 0x18).varint(PAGE_KEYS);
