@@ -11,7 +11,6 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
 import { promisify } from "node:util";
-import { fetchRuntime } from "../../scripts/build/compile.ts";
 import { makeAuthority, makeCertificate, validFor } from "../../src/cli/commands/cert.ts";
 import { makeCertificates } from "../support/certificates.ts";
 import { startGateway } from "./gateway.ts";
@@ -31,9 +30,6 @@ after(() => rmSync(dir, { recursive: true, force: true }));
 const deno = (...flags: string[]) => [resolve("node_modules/.bin/deno"), "run", "-R", ...flags];
 const RUNTIMES = {
   "Node.js": () => [process.execPath],
-  "Node.js 20": () => [
-    fetchRuntime(`node-${process.platform}-${process.arch}`, "20.3.0", "bin/node"),
-  ],
   Bun: () => [resolve("node_modules/.bin/bun")],
   Deno: () => deno("--allow-net", "--allow-env"),
 };

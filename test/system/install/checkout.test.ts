@@ -15,9 +15,9 @@ import {
   skip,
 } from "./checkout.ts";
 
-// Goal: `npm start` sets up a fresh checkout on Node.js 20, and serves. Method: the real npm and the real scripts.
+// Goal: `npm start` sets up a fresh checkout, and serves. Method: the real npm and the real scripts.
 
-describe("a fresh checkout on Node.js 20", { skip, timeout: 600_000 }, () => {
+describe("a fresh checkout", { skip, timeout: 600_000 }, () => {
   test("npm start serves ./data, suggests commands that work, and survives kill -9", async (t) => {
     const { dir, run, installed } = createCheckout(t);
     const start = async () => {

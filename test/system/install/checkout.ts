@@ -8,12 +8,12 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { delimiter, dirname, join, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import type { TestContext } from "node:test";
 import { createSync } from "tar";
 import { shellCommand } from "../../../npm/launcher.js";
 import { outside } from "./first-record.ts";
-import { Job, oldNodeDirectory } from "./job.ts";
+import { Job } from "./job.ts";
 
 export const skip = process.platform === "win32" && "the tests use a POSIX shell";
 export const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as {
@@ -38,7 +38,6 @@ export function createCheckout(t: TestContext) {
   const inherited = Object.entries(process.env).filter(([name]) => !/^(npm_|PROGLOG_)/.test(name));
   const env = {
     ...Object.fromEntries(inherited),
-    PATH: [oldNodeDirectory(), process.env["PATH"]].join(delimiter),
     npm_config_cache: join(dir, "../cache"),
     npm_config_offline: "true",
     npm_config_update_notifier: "false",
@@ -85,7 +84,6 @@ function pack(checkout: string, name: string, version: string, program?: string)
   const manifest = {
     name,
     version,
-    engines: { node: ">=22" },
     bin: program && { [name]: program },
   };
   writeFileSync(join(cwd, "package/package.json"), JSON.stringify(manifest));

@@ -1,18 +1,11 @@
 import assert from "node:assert/strict";
 import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
-import { dirname } from "node:path";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { fetchRuntime } from "../../../scripts/build/compile.ts";
 
 const POLL_MS = 20;
 const POLLS_MAX = 6_000;
-
-/** The directory of a Node.js that is too old for the sources. */
-export function oldNodeDirectory(): string {
-  return dirname(fetchRuntime(`node-${process.platform}-${process.arch}`, "20.20.2", "bin/node"));
-}
 
 /** A shell command in a process group of its own, as a terminal runs it. */
 export class Job {

@@ -5,9 +5,8 @@
 import assert from "node:assert/strict";
 import { cpSync, mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { delimiter, dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { before, test } from "node:test";
-import { fetchRuntime } from "../../../scripts/build/compile.ts";
 import { startGateway } from "../../sdk/gateway.ts";
 import {
   makeDirectory,
@@ -19,9 +18,8 @@ import { ClientProject } from "./client-project.ts";
 import { loadAndBundleEntries } from "./packed.ts";
 import { checksums, RELEASE } from "./release-directory.ts";
 
-// Goal: the client works with Node.js 20, TypeScript and Bun's bundler. Method: install it in a project, and use that.
+// Goal: the client works with Node.js, TypeScript and Bun's bundler. Method: install it in a project, and use that.
 
-const OLDEST_NODE = "20.3.0";
 const PRINTED = "a,b,c,live true function function\n";
 
 /** Appends through a gateway until that has seen HTTP/2 or the client warns, and then once more. */
@@ -41,13 +39,11 @@ await log.close();
 for (const text of warnings) console.log(text);
 `;
 
-const oldestNode = () =>
-  fetchRuntime(`node-${process.platform}-${process.arch}`, OLDEST_NODE, "bin/node");
-
+const node = process.execPath;
 const project = new ClientProject("client-project");
 before(() => project.install({ withBundlers: false }));
 
-test("the client runs on Node.js 20, as installed and as bundled by Bun", async (t) => {
+test("the client runs on Node.js, as installed and as bundled by Bun", async (t) => {
   const dir = makeDirectory("npm-client");
   const server = await ServerProcess.start(dir);
   t.after(async () => {
@@ -55,33 +51,25 @@ test("the client runs on Node.js 20, as installed and as bundled by Bun", async 
     removeDirectory(dir);
   });
   const url = `http://${server.address}`;
-  const node = oldestNode();
   const bun = resolve("node_modules/.bin/bun");
   await project.run(bun, "build", "client.js", "--target=node", "--outfile=bundled.js");
   for (const program of ["client", "bundled"]) {
     const output = await project.run(node, `${program}.js`, url, program);
     assert.equal(output, PRINTED);
   }
-  for (const name of ["server", "testing"]) {
-    const loading = project.run(node, "--input-type=module", "-e", `import "proglog/${name}"`);
-    await assert.rejects(loading, /requires Node\.js 22\.18 or later/);
-  }
 });
 
-test("the client-only package on Node.js 20", async (t) => {
+test("the client-only package", async (t) => {
   const cwd = realpathSync(mkdtempSync(join(tmpdir(), "proglog-client-")));
   const server = await ServerProcess.start(join(cwd, "data"));
   t.after(() => server.kill().then(() => removeDirectory(cwd)));
   const name = [...checksums().keys()].find((file) => /^proglog-client-.*\.tgz$/.test(file)) ?? "";
   writeFileSync(join(cwd, "package.json"), '{ "type": "module" }');
-  const node = oldestNode();
   // With these flags, a warning about engines is an error, and so is a download.
   const flags = ["--engine-strict", "--offline", "--no-audit", `--cache=${join(cwd, "cache")}`];
-  const env = { PATH: `${dirname(node)}${delimiter}${process.env["PATH"]}` };
   const { code, stderr } = await runCommand(["install", ...flags, join(RELEASE, name)], {
     command: "npm",
     cwd,
-    env,
   });
   assert.equal(code, 0, stderr);
   const url = `http://${server.address}`;
@@ -95,7 +83,7 @@ test("the client-only package on Node.js 20", async (t) => {
     assert.equal(await project.run(node, join(cwd, "client.js"), url, "alone"), PRINTED);
   });
 
-  await t.test("every entry can be loaded and bundled", () => loadAndBundleEntries(cwd, node));
+  await t.test("every entry can be loaded and bundled", () => loadAndBundleEntries(cwd));
 
   writeFileSync(join(cwd, "busy.js"), BUSY_CLIENT);
   await t.test("uses HTTP/2", async (t) => {

@@ -22,8 +22,9 @@ const execute = promisify(execFile);
 /** These entries start servers, so they cannot be bundled for a browser. */
 const NOT_FOR_BROWSERS = ["./server", "./testing", "./test-helpers"];
 
-/** Imports every entry with this Node.js, as it is installed and as Bun bundles it. Also bundles for browsers and workerd. */
-export async function loadAndBundleEntries(cwd: string, node: string): Promise<void> {
+/** Imports every entry with Node.js, as it is installed and as Bun bundles it. Also bundles for browsers and workerd. */
+export async function loadAndBundleEntries(cwd: string): Promise<void> {
+  const node = process.execPath;
   const { exports, peerDependencies } = JSON.parse(
     readFileSync(join(cwd, "node_modules/proglog/package.json"), "utf8"),
   );

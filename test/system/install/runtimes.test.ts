@@ -11,11 +11,10 @@ import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { VERSION } from "../../../scripts/build/compile.ts";
-import { fromTier, isAtLeast } from "../../support/tier.ts";
-import { OLDEST_NODE, oldestNode } from "../runtime/oldest-node.ts";
+import { fromTier } from "../../support/tier.ts";
 import { runFirstApplication } from "./first-application.ts";
 import { type Installed, outside, tailFirstRecord } from "./first-record.ts";
-import { Job, oldNodeDirectory } from "./job.ts";
+import { Job } from "./job.ts";
 import { checkProtos, checkVersions, loadAndBundleEntries } from "./packed.ts";
 import { RELEASE } from "./release-directory.ts";
 
@@ -34,17 +33,11 @@ interface Runtime {
   readonly command: Installed["command"];
 }
 
-const node = (version: string, path: string): Runtime => ({
-  name: `Node.js ${version}`,
-  run: [path],
+const NODE: Runtime = {
+  name: `Node.js ${process.versions.node}`,
+  run: [process.execPath],
   command: ["node_modules/.bin/proglog"],
-});
-
-// The unit tests also run the package on the current version.
-const NODES = [
-  node(OLDEST_NODE, oldestNode()),
-  ...(isAtLeast("release") ? [node(process.versions.node, process.execPath)] : []),
-];
+};
 const BUN_PATH = resolve("node_modules/.bin/bun");
 const BUN: Runtime = {
   name: "Bun",
@@ -86,7 +79,7 @@ async function checkPackage(t: TestContext, source: string): Promise<string> {
     execute("bun", ["add", source], { cwd: byBun }),
   ]);
   for (const cwd of [byNpm, byBun]) checkVersions(cwd);
-  for (const runtime of [...NODES, DENO]) await check(t, byNpm, runtime);
+  for (const runtime of [NODE, DENO]) await check(t, byNpm, runtime);
   await check(t, byBun, BUN);
   return byNpm;
 }
@@ -101,9 +94,7 @@ async function clone(t: TestContext, ...flags: string[]): Promise<string> {
 
 test("the tarball", async (t) => {
   const cwd = await checkPackage(t, join(RELEASE, `proglog-${VERSION}.tgz`));
-  await t.test("every entry can be loaded and bundled", () =>
-    loadAndBundleEntries(cwd, oldestNode()),
-  );
+  await t.test("every entry can be loaded and bundled", () => loadAndBundleEntries(cwd));
 });
 
 test("a git URL", fromTier("release"), async (t) => {
@@ -120,12 +111,12 @@ for (const [source, flags, command, root] of [
   ["the tarball", "--global --prefix global", "global/bin/proglog", "global/lib"],
   ["a git URL", "--no-audit", "npx proglog", "."],
 ] as const) {
-  test(`Node.js 20 writes the protos and serves after npm install ${flags} of ${source}`, async (t) => {
+  test(`the command writes the protos and serves after npm install ${flags} of ${source}`, async (t) => {
     const cwd = createProject(t);
     const withoutBun = (process.env["PATH"] ?? "")
       .split(delimiter)
       .filter((directory) => !directory.includes("node_modules"));
-    const PATH = [oldNodeDirectory(), ...withoutBun].join(delimiter);
+    const PATH = [dirname(process.execPath), ...withoutBun].join(delimiter);
     const env = { ...process.env, PATH, SOURCE: await SOURCES[source](t) };
     await new Job(t, `npm install ${flags} "$SOURCE"`, { cwd, env }).output();
     checkVersions(join(cwd, root));
@@ -155,7 +146,7 @@ test("a clone", fromTier("release"), async (t) => {
   const cwd = await clone(t);
   // The first command installs the packages.
   await execute("bin/proglog", ["version"], { cwd });
-  for (const runtime of [...NODES, DENO, BUN]) {
+  for (const runtime of [NODE, DENO, BUN]) {
     await check(t, cwd, { ...runtime, command: [...runtime.run, "npm/proglog.js"] });
   }
 });

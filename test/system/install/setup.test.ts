@@ -13,7 +13,7 @@ import { ALL_PACKAGES, createCheckout, INSTALLING, SERVER_PACKAGES, skip } from 
 /** Installs like `npm start`, but exits instead of serving. */
 const START = "npm start -- --help";
 
-describe("a fresh checkout on Node.js 20", { skip, timeout: 600_000 }, () => {
+describe("a fresh checkout", { skip, timeout: 600_000 }, () => {
   test("npm test installs the packages when they are missing, outdated or incomplete", async (t) => {
     const { dir, run, lockVersion } = createCheckout(t);
     const installs = async () => {

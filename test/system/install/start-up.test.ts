@@ -16,8 +16,7 @@ import {
 import { join, resolve } from "node:path";
 import { describe, type TestContext, test } from "node:test";
 import { promisify } from "node:util";
-import { oldestNode } from "../runtime/oldest-node.ts";
-import { outside } from "./first-record.ts";
+import { outside, tailFirstRecord } from "./first-record.ts";
 
 // Goal: on Node.js, the command loads only the sources that it needs, and strips each once. Method: run a copy of the
 // sources with its own home directory, in whose cache each loaded source leaves an entry.
@@ -25,7 +24,8 @@ import { outside } from "./first-record.ts";
 const execute = promisify(execFile);
 const skip = process.platform === "win32" && "Windows has no cache";
 
-function install(t: TestContext, node: string, place: string) {
+function install(t: TestContext, place: string) {
+  const node = process.execPath;
   const home = outside(t);
   const root = join(home, "project", place);
   for (const path of ["npm", "src", "package.json"]) {
@@ -47,15 +47,14 @@ function install(t: TestContext, node: string, place: string) {
 }
 
 const INSTALLATIONS = [
-  ["a clone", process.execPath, "proglog"],
-  ["a clone on the oldest Node.js", oldestNode(), "proglog"],
-  ["an installation from Git", process.execPath, "node_modules/proglog"],
+  ["a clone", "proglog"],
+  ["an installation from Git", "node_modules/proglog"],
 ] as const;
 
-for (const [name, node, place] of INSTALLATIONS) {
+for (const [name, place] of INSTALLATIONS) {
   describe(name, { skip }, () => {
     test("reuses the cache after an incomplete write and concurrent runs", async (t) => {
-      const { run, runWithFileLimit, entries } = install(t, node, place);
+      const { run, runWithFileLimit, entries } = install(t, place);
       const { stdout, stderr } = await runWithFileLimit();
       assert.match(stdout, /^runtime +Node\.js /m);
       assert.equal(stderr, "");
@@ -66,7 +65,7 @@ for (const [name, node, place] of INSTALLATIONS) {
     });
 
     test("notices an edit that keeps the size and the time", async (t) => {
-      const { run, root } = install(t, node, place);
+      const { run, root } = install(t, place);
       const path = join(root, "src/cli/commands/version.ts");
       utimesSync(path, 1, 1);
       await run("--version");
@@ -78,15 +77,15 @@ for (const [name, node, place] of INSTALLATIONS) {
 }
 
 test("everyday commands load a small part of the sources", { skip }, async (t) => {
-  const { run, entries } = install(t, process.execPath, "proglog");
+  const { run, entries } = install(t, "proglog");
   for (const word of ["topic", "produce", "consume"]) await run(word, "--help");
   const count = entries().length;
   await run("help", "all");
   assert.ok(count < entries().length / 3, `${count} of ${entries().length}`);
 });
 
-test("a clone on the oldest Node.js works with a preloaded loader", { skip }, async (t) => {
-  const { run, root, env } = install(t, oldestNode(), "proglog");
+test("a clone works with a preloaded loader", { skip }, async (t) => {
+  const { run, root, env } = install(t, "proglog");
   writeFileSync(join(root, "hooks.js"), "export const load = (url, how, next) => next(url, how);");
   writeFileSync(
     join(root, "preload.js"),
@@ -96,4 +95,14 @@ test("a clone on the oldest Node.js works with a preloaded loader", { skip }, as
   // This command imports CommonJS packages.
   await run("cert", join(root, "certificates"));
   assert.notDeepEqual(readdirSync(join(root, "certificates")), []);
+});
+
+test("Node.js serves from the sources", async (t) => {
+  const command = [process.execPath, resolve("src/main.ts")] as const;
+  await tailFirstRecord({ command, cwd: outside(t) }, "Node.js");
+});
+
+test("the command runs although Node.js is told to strip no types", async () => {
+  const args = ["--no-strip-types", "npm/proglog.js", "version"];
+  assert.match((await execute(process.execPath, args)).stdout, /^runtime +Node\.js /m);
 });
