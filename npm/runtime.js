@@ -1,12 +1,19 @@
-// The server needs a newer Node.js than the client. Old versions must be able to parse this file.
-const [major = 0, minor = 0] = process.versions.node.split(".").map(Number);
+// Refuses an old Node.js, which must be able to parse this file.
+const NODE_MIN = 26;
 
-/** Whether the server runs here. Bun and Deno report the version of Node.js that they emulate. */
-export const IS_SUPPORTED = major > 22 || (major === 22 && minor >= 18);
+const { node, bun, deno } = process.versions;
+// Bun and Deno also report a version of Node.js, which they emulate.
+const IS_SUPPORTED = Boolean(bun || deno) || Number.parseInt(node, 10) >= NODE_MIN;
+const REFUSAL = `Cannot run on Node.js ${node}: proglog requires Node.js ${NODE_MIN} or later. Upgrade Node.js`;
 
+/** For the entry points that an application imports. */
 export function checkRuntime() {
+  if (!IS_SUPPORTED) throw new Error(REFUSAL);
+}
+
+/** For the command and the npm scripts. */
+export function exitIfUnsupported() {
   if (IS_SUPPORTED) return;
-  throw new Error(
-    `Cannot load the proglog server on Node.js ${process.versions.node}: it requires Node.js 22.18 or later, or Bun`,
-  );
+  process.stderr.write(`proglog: ${REFUSAL}\n`);
+  process.exit(1);
 }

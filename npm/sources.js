@@ -43,7 +43,7 @@ export function useCache() {
   if (cached !== undefined) stripTypes(cached);
 }
 
-/** A preloaded module may register hooks. Ours would bypass them, and Node.js 22.18 cannot combine it with asynchronous ones. */
+/** A preloaded module may register hooks, which ours would bypass. */
 function hasPreload() {
   const options = [...process.execArgv, process.env.NODE_OPTIONS].join(" ");
   return /(^|[\s"])(-r|--require|--import|--(experimental[-_])?loader)\b/.test(options);

@@ -1,6 +1,6 @@
 /**
  * Makes `dist/proglog-client-VERSION.tgz`, and prints its path. It is the package `proglog` without the server and the CLI,
- * and has no dependencies. The script packs committed files, so it runs in a fresh clone on Node.js 20.
+ * and has no dependencies. The script packs committed files, so it runs in a fresh clone.
  */
 import { execSync } from "node:child_process";
 import {

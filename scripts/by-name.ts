@@ -1,5 +1,5 @@
 /** The npm scripts `suite`, `bench` and `generate` each run one program of a table, or list the table. */
-import { runInPlace } from "../npm/launcher.js";
+import { runInPlace } from "./launcher.js";
 
 /** By name: the runtime, the script and its first arguments, separated by spaces, and what the program does. */
 export type Programs = Readonly<

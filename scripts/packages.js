@@ -3,7 +3,7 @@
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { versionOf } from "../npm/launcher.js";
+import { versionOf } from "./launcher.js";
 
 export const ROOT = fileURLToPath(new URL("..", import.meta.url));
 export const BUN = join(ROOT, "node_modules/bun/bin/bun.exe");

@@ -2,7 +2,7 @@
 // Installs all packages if necessary, and runs a TypeScript script on the Node.js among them:
 // `node scripts/run.js scripts/test/main.ts lint`.
 import { delimiter, join } from "node:path";
-import { runInPlace } from "../npm/launcher.js";
+import { runInPlace } from "./launcher.js";
 import { NODE, ROOT } from "./packages.js";
 import { setUp } from "./setup.js";
 

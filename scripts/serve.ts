@@ -1,10 +1,10 @@
 /** The server of `npm start`: `proglog serve`, which also prints what to do next in a checkout. */
 import { resolve } from "node:path";
-import { shellCommand } from "../npm/launcher.js";
 import { platformCode } from "../src/base/errors.ts";
 import { ListenError } from "../src/platform/platform-errors.ts";
 import { enlargeThreadPool } from "../src/platform/thread-pool-size.ts";
 import type { Settings } from "../src/server/settings.ts";
+import { shellCommand } from "./launcher.js";
 
 /** On Windows, Git checks the link `bin/proglog` out as a text file, and `echo` ends a line with a carriage return. */
 const IS_WINDOWS = process.platform === "win32";

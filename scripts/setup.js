@@ -1,6 +1,6 @@
 // @ts-check
 // Installs the server's packages or all packages of package-lock.json, unless they are installed.
-// This file and those that import it run on Node.js 20 without any package, so they are JavaScript.
+// This file and those that import it are JavaScript, so that an old Node.js can load them and be refused.
 import { spawn } from "node:child_process";
 import {
   appendFileSync,
@@ -19,7 +19,8 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
-import { exitAs, waitFor } from "../npm/launcher.js";
+import { exitIfUnsupported } from "../npm/runtime.js";
+import { exitAs, waitFor } from "./launcher.js";
 import { findProblem, hasDevelopmentPackages, INSTALLED, manifestsOf, ROOT } from "./packages.js";
 
 /** @typedef {import("./packages.js").Scope} Scope */
@@ -44,6 +45,7 @@ const LOG_LINES_SHOWN = 20;
  * @param {Scope} scope
  */
 export async function setUp(scope) {
+  exitIfUnsupported();
   if (findProblem(scope) === undefined) return;
   try {
     mkdirSync(join(ROOT, "dist"), { recursive: true });
@@ -137,13 +139,7 @@ function moveMissing(from, to) {
 }
 
 async function runNpm() {
-  // The engine warnings are about the Node.js that runs npm. The packages run on the one that it installs.
-  const flags = [
-    "--include=dev",
-    "--include=optional",
-    "--engine-strict=false",
-    "--loglevel=error",
-  ];
+  const flags = ["--include=dev", "--include=optional", "--loglevel=error"];
   const log = openSync(LOG, "w");
   /** @type {import("node:child_process").SpawnOptions} */
   const options = { cwd: STAGING, stdio: ["ignore", log, log] };

@@ -1,7 +1,7 @@
 // @ts-check
 // `npm start`. package.json runs it with `exec`, because a shell in between would not forward npm's signals.
 import { join } from "node:path";
-import { runOnBun } from "../npm/launcher.js";
+import { runOnBun } from "./launcher.js";
 import { BUN, ROOT } from "./packages.js";
 import { isRunning, setUp } from "./setup.js";
 

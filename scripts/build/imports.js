@@ -1,5 +1,5 @@
 // @ts-check
-// Finds the files of npm/gen that a package needs. This is JavaScript, because build-client.js runs on Node.js 20.
+// Finds the files of npm/gen that a package needs.
 import { readFileSync } from "node:fs";
 import { posix } from "node:path";
 

@@ -1,6 +1,6 @@
 /**
  * Makes the npm package `dist/proglog-VERSION.tgz`: JavaScript in a few files, with all that it needs. Only the optional
- * dependencies are installed with it, and a command starts in half the time that hundreds of modules take. Publish
+ * addon is installed with it, and a command starts in half the time that hundreds of modules take. Publish
  * this file, never the checkout.
  */
 import { execFileSync } from "node:child_process";
@@ -26,7 +26,7 @@ bundle(program, `${DIR}/lib/bin`);
 mkdirSync(`${DIR}/lib/raft/wasm`, { recursive: true });
 copyFileSync(`src/${WASM}`, `${DIR}/lib/${WASM}`);
 mkdirSync(`${DIR}/npm`);
-for (const name of ["proglog.js", "start-on-bun.js", "launcher.js", "runtime.js"]) {
+for (const name of ["proglog.js", "runtime.js"]) {
   copyFileSync(`npm/${name}`, `${DIR}/npm/${name}`);
 }
 writeFileSync(`${DIR}/npm/start.js`, 'import "../lib/bin/main.js";\n');

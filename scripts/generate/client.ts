@@ -64,8 +64,6 @@ function compile(sources: readonly string[], outDir: string): string {
       declaration: true,
       stripInternal: true,
       rewriteRelativeImportExtensions: true,
-      // The syntax that Node.js 20 has.
-      target: "ES2023",
       newLine: "lf",
       typeRoots: [resolve("node_modules/@types")],
       rootDir: resolve("src"),

@@ -1,6 +1,6 @@
 /*
- * On an old Node.js, and under `npm start`, proglog is the child of a launcher (npm/launcher.js) that forwards signals.
- * Callers treat the launcher as proglog, so two differences are hidden here.
+ * Under `npm start`, and as the first command in a checkout, proglog is the child of a launcher (scripts/launcher.js) that
+ * forwards signals. Callers treat the launcher as proglog, so two differences are hidden here.
  */
 
 const LAUNCHER_VARIABLE = "PROGLOG_LAUNCHER_PID";

@@ -11,7 +11,7 @@ import {
 import { dirname, join, resolve } from "node:path";
 import type { TestContext } from "node:test";
 import { createSync } from "tar";
-import { shellCommand } from "../../../npm/launcher.js";
+import { shellCommand } from "../../../scripts/launcher.js";
 import { outside } from "./first-record.ts";
 import { Job } from "./job.ts";
 

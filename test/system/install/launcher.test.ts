@@ -15,7 +15,7 @@ import { Job } from "./job.ts";
 
 const PROGLOG = "node launch.mjs";
 const LAUNCH = `
-  import { runOnBun } from "${pathToFileURL("npm/launcher.js")}";
+  import { runOnBun } from "${pathToFileURL("scripts/launcher.js")}";
   runOnBun(process.env.BUN, process.env.COMMAND, process.argv.slice(2));
 `;
 const skip = process.platform === "win32" && "the tests use a POSIX shell";

@@ -5,7 +5,7 @@
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, symlinkSync, writeFileSync } from "node:fs";
 import { delimiter, dirname, join, resolve } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -133,14 +133,6 @@ for (const [source, flags, command, root] of [
     assert.match(server.stderr, /The server has stopped/);
   });
 }
-
-test("the package installs the version of Bun that the tests use", () => {
-  const { devDependencies, optionalDependencies } = JSON.parse(
-    readFileSync("package.json", "utf8"),
-  );
-  for (const [name, version] of Object.entries(optionalDependencies))
-    if (name.startsWith("@oven/")) assert.equal(version, devDependencies.bun, name);
-});
 
 test("a clone", fromTier("release"), async (t) => {
   const cwd = await clone(t);

@@ -7,8 +7,8 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { shellCommand } from "../../../npm/launcher.js";
 import { compileFor, TARGETS } from "../../../scripts/build/compile.ts";
+import { shellCommand } from "../../../scripts/launcher.js";
 import { ARM64_ROOT } from "../../../scripts/test/programs.ts";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import {

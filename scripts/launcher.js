@@ -1,5 +1,5 @@
 // @ts-check
-// Runs a program in place of this process. Node.js 20 has no execve, so the program is a child process that shares
+// Runs a program in place of this process. The program is a child process, because Windows has no execve. It shares
 // the standard streams, receives the signals, and determines the exit status.
 import { spawn, spawnSync } from "node:child_process";
 import { constants, devNull } from "node:os";
