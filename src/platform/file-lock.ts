@@ -76,23 +76,16 @@ function tryLock(path: string): FileLock | "taken" | "unsupported" {
 }
 
 function openDatabase(path: string, readOnly: boolean): DatabaseSync {
-  const { emitWarning } = process;
-  // Node 22 calls it experimental, on standard error; what is used here is as old as SQLite.
-  process.emitWarning = () => undefined;
-  try {
-    const sqlite = process.getBuiltinModule("node:sqlite");
-    if (sqlite === undefined) {
-      const advice = "Use the executable, or a build of Node.js in which SQLite is enabled";
-      throw new LoadError(
-        "node:sqlite, which locks the data directory",
-        advice,
-        "the runtime lacks it",
-      );
-    }
-    return new sqlite.DatabaseSync(path, { readOnly });
-  } finally {
-    process.emitWarning = emitWarning;
+  const sqlite = process.getBuiltinModule("node:sqlite");
+  if (sqlite === undefined) {
+    const advice = "Use the executable, or a build of Node.js in which SQLite is enabled";
+    throw new LoadError(
+      "node:sqlite, which locks the data directory",
+      advice,
+      "the runtime lacks it",
+    );
   }
+  return new sqlite.DatabaseSync(path, { readOnly });
 }
 
 /** Recognised by SQLite's message, since each runtime has another code for it. */

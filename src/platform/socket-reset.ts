@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 
 /**
- * Closes a TCP connection with a reset, unless its orderly shutdown has begun. Node.js 24 fails to reset such a socket,
+ * Closes a TCP connection with a reset, unless its orderly shutdown has begun. Node.js 26 fails to reset such a socket,
  * and then neither closes it nor exits.
  */
 export function resetSocket(socket: Socket): void {
