@@ -1,6 +1,5 @@
 /** The workloads, and how one turn of each is measured. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { deferred } from "../../src/base/deferred.ts";
 import { makeRandom } from "../../src/testing/random.ts";
 import type { Settings } from "../compare/comparison.ts";
 import type { Sample } from "../compare/results.ts";
@@ -90,7 +89,7 @@ function drain({
     }));
     for (let at = 0; at < jobs.length; at += BULK) await queue.addAll(jobs.slice(at, at + BULK));
 
-    const ended = deferred<void>();
+    const ended = Promise.withResolvers<void>();
     const timer = setTimeout(ended.resolve, seconds * 1_000 * (waitMs > 0 ? WAITING_TURNS : 1));
     let count = 0;
     const stopMeter = startMeter(serverPid);

@@ -8,7 +8,6 @@
  * | keep one deadline across the rounds of a loop | {@link onDeadline} |
  */
 import { type Abortable, AbortSource, onAbort } from "./abortable.ts";
-import { deferred } from "./deferred.ts";
 import type { Clock } from "./environment.ts";
 import type { ProglogError } from "./errors.ts";
 
@@ -51,7 +50,7 @@ export function waitFor<T = void>(
   timeoutMs: number,
   ...events: readonly (WaitEvent | Promise<T>)[]
 ): Promise<T | undefined> {
-  const { promise, resolve, reject } = deferred<T | undefined>();
+  const { promise, resolve, reject } = Promise.withResolvers<T | undefined>();
   const others = events.map((event) =>
     event && "then" in event ? void event.then(resolve, reject) : event,
   );

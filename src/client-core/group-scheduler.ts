@@ -15,7 +15,6 @@
  *
  * A worker that waits for its rate limit or for a slot has no such call, and announces itself every ANNOUNCE_MS instead.
  */
-import { deferred } from "../base/deferred.ts";
 import { partitionName } from "../base/partitions.ts";
 import { pause } from "../base/pause.ts";
 import {
@@ -119,7 +118,7 @@ class Scheduler<R extends Delivered> {
   readonly #queue = new Set<Partition<R>>();
   /** Turns that have records and wait for a slot. */
   readonly #late: (() => void)[] = [];
-  readonly #done = deferred<void>();
+  readonly #done = Promise.withResolvers<void>();
   /** The topic itself, as long as it has no partitions. */
   #whole: Partition<R> | undefined;
   #failure: { readonly error: unknown } | undefined;

@@ -3,7 +3,6 @@
  * way. For a partition that fails or is slow, it waits only if the order of a key depends on that: see `FeedOptions.isByKey`.
  */
 import { onAbort } from "../base/abortable.ts";
-import { deferred } from "../base/deferred.ts";
 import type { ConsumedRecord } from "./consumed-record.ts";
 import { afterGrowth, type Cursor, CursorTracker } from "./cursor.ts";
 import {
@@ -166,7 +165,7 @@ async function* merge(
 ): AsyncGenerator<MergedMessage> {
   const { clock, follows, selection, signal } = options;
   signal.throwIfAborted();
-  let changed = deferred<void>();
+  let changed = Promise.withResolvers<void>();
   const wake = () => changed.resolve();
   const feeds = new PartitionFeeds(options, starts, tracker, wake, count);
   const { awaited, filled, needed } = feeds;
@@ -201,7 +200,7 @@ async function* merge(
   let owesReport = reportsProgress;
   try {
     for (;;) {
-      changed = deferred();
+      changed = Promise.withResolvers();
       signal.throwIfAborted();
       const hasRecords = ready.size + filled.length > 0;
       if (feeds.failed !== undefined) throw feeds.failed.error;

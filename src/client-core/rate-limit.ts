@@ -6,7 +6,6 @@
  *    its Receive may wait for records or for a leader.
  * 2. `take` enforces the limit when the work begins. The member releases the records for which it finds no room.
  */
-import { deferred } from "../base/deferred.ts";
 import type { Clock } from "../base/environment.ts";
 import { Serial } from "../base/serial.ts";
 import { waitFor } from "../base/wait.ts";
@@ -32,7 +31,7 @@ export class RateLimit {
   #room: number;
   readonly #turns = new Serial();
   #waitingCount = 0;
-  #changed = deferred<void>();
+  #changed = Promise.withResolvers<void>();
 
   constructor(clock: Clock, records: number, periodMs: number) {
     this.#clock = clock;
@@ -107,7 +106,7 @@ export class RateLimit {
   async #whenChanged(signal: AbortSignal): Promise<void> {
     const [[taken], [reserved]] = [this.#taken, this.#reserved.values()];
     const endMs = Math.min(taken?.endMs ?? Infinity, reserved?.endMs ?? Infinity);
-    this.#changed = deferred();
+    this.#changed = Promise.withResolvers();
     const leftMs = Math.max(1, endMs - this.#clock.monotonicMs());
     await waitFor(this.#clock, leftMs, this.#changed.promise, signal);
   }

@@ -4,7 +4,6 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { deferred } from "../base/deferred.ts";
 import { BOOLEAN, having, NUMBER, SIGNAL, STRING } from "../base/option-names.ts";
 import { randomId } from "../client-core/random.ts";
 import { contentsOf, numberIn } from "../client-core/wire.ts";
@@ -67,7 +66,7 @@ export async function startTestServer(
   const args = ["serve", "--listen", "127.0.0.1:0", ...flags, ...(options.flags ?? [])];
   const env = { ...Object.fromEntries(variables), PROGLOGTEST_OWNER_PID: `${process.pid}` };
   const { child, stop } = startProgram(program, args, env);
-  const [ready, ended] = [deferred<string>(), deferred<void>()];
+  const [ready, ended] = [Promise.withResolvers<string>(), Promise.withResolvers<void>()];
   const refuse = (why: string) => ready.reject(new Error(`Cannot start ${program}: ${why}`));
   let output = "";
   child.stderr.on("data", (chunk) => {

@@ -5,7 +5,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backUpCluster } from "../../src/archive/format/cluster-archive.ts";
 import { PartitionArchive } from "../../src/archive/format/partition-archive.ts";
-import { deferred } from "../../src/base/deferred.ts";
 import { pause } from "../../src/base/pause.ts";
 import { KIB } from "../../src/base/units.ts";
 import { PARTITIONED_BY_CLIENT } from "../../src/topics/definitions/settings.ts";
@@ -302,7 +301,7 @@ test("a former leader does not save its old list of topics", async () => {
   await cluster.until(() => cluster.isReplicated("_cluster"));
   await cluster.lead("_cluster", "a");
   await cluster.clock.advance(2 * INTERVAL_MS);
-  const held = deferred<void>();
+  const held = Promise.withResolvers<void>();
   slow.list = async function* (prefix) {
     if (prefix.includes("/cluster/")) await held.promise;
     yield* store.list(prefix);

@@ -9,7 +9,6 @@
  * | keep one deadline across the rounds of a loop | {@link onDeadline} |
  */
 import { AbortSource, onAbort } from "./abortable.js";
-import { deferred } from "./deferred.js";
 /**
  * Calls `listener` after `timeoutMs`, and at each of the events. It is called at once for what is already aborted.
  * @returns a function that removes the timer and the listeners. The caller must call it
@@ -36,7 +35,7 @@ function subscribe(event, listener) {
  * A pending promise retains every wait for it, so a loop should wait for an event with listeners instead.
  */
 export function waitFor(clock, timeoutMs, ...events) {
-    const { promise, resolve, reject } = deferred();
+    const { promise, resolve, reject } = Promise.withResolvers();
     const others = events.map((event) => event && "then" in event ? void event.then(resolve, reject) : event);
     const cancel = onDeadline(clock, timeoutMs, others, () => resolve(undefined));
     promise.then(cancel, cancel);

@@ -16,7 +16,6 @@
  *
  * A worker that waits for its rate limit or for a slot has no such call, and announces itself every ANNOUNCE_MS instead.
  */
-import { deferred } from "../base/deferred.js";
 import { partitionName } from "../base/partitions.js";
 import { pause } from "../base/pause.js";
 import { groupMember, newMemberName, OUTCOME, retrier, toDuration, } from "./group-member.js";
@@ -48,7 +47,7 @@ class Scheduler {
     #queue = new Set();
     /** Turns that have records and wait for a slot. */
     #late = [];
-    #done = deferred();
+    #done = Promise.withResolvers();
     /** The topic itself, as long as it has no partitions. */
     #whole;
     #failure;

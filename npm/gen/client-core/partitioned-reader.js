@@ -4,7 +4,6 @@
  * way. For a partition that fails or is slow, it waits only if the order of a key depends on that: see `FeedOptions.isByKey`.
  */
 import { onAbort } from "../base/abortable.js";
-import { deferred } from "../base/deferred.js";
 import { afterGrowth, CursorTracker } from "./cursor.js";
 import { PartitionFeeds, startAt, TopicGrown, } from "./partition-feeds.js";
 import { EVERYTHING } from "./reader.js";
@@ -120,7 +119,7 @@ export class PartitionedReader {
 async function* merge(options, starts, tracker, count, onStart) {
     const { clock, follows, selection, signal } = options;
     signal.throwIfAborted();
-    let changed = deferred();
+    let changed = Promise.withResolvers();
     const wake = () => changed.resolve();
     const feeds = new PartitionFeeds(options, starts, tracker, wake, count);
     const { awaited, filled, needed } = feeds;
@@ -159,7 +158,7 @@ async function* merge(options, starts, tracker, count, onStart) {
     let owesReport = reportsProgress;
     try {
         for (;;) {
-            changed = deferred();
+            changed = Promise.withResolvers();
             signal.throwIfAborted();
             const hasRecords = ready.size + filled.length > 0;
             if (feeds.failed !== undefined)

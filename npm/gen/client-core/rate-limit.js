@@ -1,13 +1,4 @@
 // Generated from src/client-core/rate-limit.ts by "npm run generate -- code". Do not edit.
-/*
- * Limits how many records the members of one worker begin in any period. A member waits before it receives, so that it holds
- * no records meanwhile:
- *
- * 1. `reserve` waits for room, and keeps the other members from asking for the same room. A reservation soon lapses, because
- *    its Receive may wait for records or for a leader.
- * 2. `take` enforces the limit when the work begins. The member releases the records for which it finds no room.
- */
-import { deferred } from "../base/deferred.js";
 import { Serial } from "../base/serial.js";
 import { waitFor } from "../base/wait.js";
 const RESERVED_MS = 500;
@@ -20,7 +11,7 @@ export class RateLimit {
     #room;
     #turns = new Serial();
     #waitingCount = 0;
-    #changed = deferred();
+    #changed = Promise.withResolvers();
     constructor(clock, records, periodMs) {
         this.#clock = clock;
         this.#room = records;
@@ -98,7 +89,7 @@ export class RateLimit {
     async #whenChanged(signal) {
         const [[taken], [reserved]] = [this.#taken, this.#reserved.values()];
         const endMs = Math.min(taken?.endMs ?? Infinity, reserved?.endMs ?? Infinity);
-        this.#changed = deferred();
+        this.#changed = Promise.withResolvers();
         const leftMs = Math.max(1, endMs - this.#clock.monotonicMs());
         await waitFor(this.#clock, leftMs, this.#changed.promise, signal);
     }

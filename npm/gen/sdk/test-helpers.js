@@ -4,7 +4,6 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { deferred } from "../base/deferred.js";
 import { BOOLEAN, having, NUMBER, SIGNAL, STRING } from "../base/option-names.js";
 import { randomId } from "../client-core/random.js";
 import { contentsOf, numberIn } from "../client-core/wire.js";
@@ -36,7 +35,7 @@ export async function startTestServer(options = {}) {
     const args = ["serve", "--listen", "127.0.0.1:0", ...flags, ...(options.flags ?? [])];
     const env = { ...Object.fromEntries(variables), PROGLOGTEST_OWNER_PID: `${process.pid}` };
     const { child, stop } = startProgram(program, args, env);
-    const [ready, ended] = [deferred(), deferred()];
+    const [ready, ended] = [Promise.withResolvers(), Promise.withResolvers()];
     const refuse = (why) => ready.reject(new Error(`Cannot start ${program}: ${why}`));
     let output = "";
     child.stderr.on("data", (chunk) => {

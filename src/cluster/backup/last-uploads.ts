@@ -1,4 +1,3 @@
-import { deferred } from "../../base/deferred.ts";
 import { printNames } from "../../base/text.ts";
 import { isServerTopic } from "../../base/topic-names.ts";
 import { waitFor } from "../../base/wait.ts";
@@ -117,7 +116,7 @@ export class LastUploads {
     const waitMs = Math.min(timeoutMs, FLUSH_MS_MAX);
     const endMs = clock.monotonicMs() + waitMs;
     const unsaved = new Map(entries.map((entry) => [entry.id, entry]));
-    const allSaved = deferred<void>();
+    const allSaved = Promise.withResolvers<void>();
     // Each server is asked on its own, so that a silent one does not use up the time of its successor.
     const keepAsking = async (nodeId: string) => {
       while (unsaved.size > 0 && clock.monotonicMs() < endMs && !session.signal.aborted) {

@@ -1,6 +1,5 @@
 import { onAbort } from "../../base/abortable.ts";
 import { concat } from "../../base/bytes.ts";
-import { deferred } from "../../base/deferred.ts";
 import { checkKnown, type Names, SIGNAL } from "../../base/option-names.ts";
 import { BUFFER_BYTES, RecordRouter } from "../../client-core/append/record-router.ts";
 import { canceled, LogError, withMore } from "../log-error.ts";
@@ -78,7 +77,7 @@ export class Appender {
       const message = `Cannot append: the pending appends fill the buffer of ${BUFFER_BYTES} bytes; await them or use appendAll`;
       throw new LogError(message, { code: "resource_exhausted", isRetryable: true });
     }
-    const { promise, resolve, reject } = deferred<Appended>();
+    const { promise, resolve, reject } = Promise.withResolvers<Appended>();
     const one: Waiting = {
       bytes,
       memoryBytes,

@@ -1,5 +1,4 @@
 import { onAbort } from "../../base/abortable.ts";
-import { deferred } from "../../base/deferred.ts";
 import { checkKnown, wrongKind } from "../../base/option-names.ts";
 import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.ts";
 import type { EncodedBatch } from "../../client-core/records.ts";
@@ -74,7 +73,7 @@ async function append(
   if (options.partition !== undefined) toCount(options.partition, "partition");
   const records = schema === undefined ? given : allChecked(schema, given);
   const bulk = new Bulk(appender, options.partition);
-  const aborted = deferred<never>();
+  const aborted = Promise.withResolvers<never>();
   const stop = onAbort(signal, () => aborted.reject(bulk.abort(signal)));
   try {
     // The next record may take long to come.
@@ -188,7 +187,7 @@ class Bulk {
   /** The first failure. Once it is set, nothing more is sent. */
   #error: LogError | undefined;
   /** Resolves at the next change. */
-  #changed = deferred<void>();
+  #changed = Promise.withResolvers<void>();
 
   constructor(appender: Appender, partition: number | undefined) {
     this.#appender = appender;
@@ -369,6 +368,6 @@ class Bulk {
 
   #wake(): void {
     this.#changed.resolve();
-    this.#changed = deferred();
+    this.#changed = Promise.withResolvers();
   }
 }

@@ -1,7 +1,6 @@
 /** Calls the handler of a worker: it validates the records, applies middleware and time limits, and commits. */
 import { onAbort } from "../../base/abortable.ts";
 import type { Backoff } from "../../base/backoff.ts";
-import { deferred } from "../../base/deferred.ts";
 import { DAY_MS, printDuration } from "../../base/units.ts";
 import { waitFor } from "../../base/wait.ts";
 import { OUTCOME } from "../../client-core/group-member.ts";
@@ -182,7 +181,7 @@ export class Attempts {
     const { clock } = this.call.log.calls;
     const { handlerMs } = this.settings;
     const canceled = new AbortController();
-    const abandoned = deferred<Run>();
+    const abandoned = Promise.withResolvers<Run>();
     const cleanups = [onAbort(leaseEnded, () => canceled.abort(leaseEnded.reason))];
     let imposed: Result[] | undefined;
     const abandon = () => {

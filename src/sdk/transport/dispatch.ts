@@ -1,5 +1,4 @@
 import { concat } from "../../base/bytes.ts";
-import { deferred } from "../../base/deferred.ts";
 import { globalFetch, type PostInit } from "./fetch-calls.ts";
 
 /** The part of undici's Dispatcher that is used here. */
@@ -16,7 +15,7 @@ export function dispatch(dispatcher: Dispatcher, url: string, init: PostInit): P
   signal.throwIfAborted();
   const { origin, pathname } = new URL(url);
   const request = { origin, path: pathname, method: "POST", headers, body };
-  const { promise, resolve, reject } = deferred<Response>();
+  const { promise, resolve, reject } = Promise.withResolvers<Response>();
   let end = (_reason: unknown) => {};
   const onAbort = () => {
     end(signal.reason);

@@ -1,7 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import { bytesEqual } from "../../base/bytes.ts";
-import { deferred } from "../../base/deferred.ts";
 import type { Clock } from "../../base/environment.ts";
 import { firstNotBefore } from "../../base/search.ts";
 import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
@@ -109,7 +108,7 @@ export class PrefixSearches {
       askedMs: clock.monotonicMs(),
       evict,
     };
-    const { promise, resolve, reject } = deferred<void>();
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
     let stepCount = 0;
     const detach = () => {
       if (generation !== this.#generation || clock.monotonicMs() > search.askedMs + ABANDONED_MS)

@@ -1,7 +1,6 @@
 // Generated from src/sdk/append/appender.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
 import { concat } from "../../base/bytes.js";
-import { deferred } from "../../base/deferred.js";
 import { checkKnown, SIGNAL } from "../../base/option-names.js";
 import { BUFFER_BYTES, RecordRouter } from "../../client-core/append/record-router.js";
 import { canceled, LogError, withMore } from "../log-error.js";
@@ -55,7 +54,7 @@ export class Appender {
             const message = `Cannot append: the pending appends fill the buffer of ${BUFFER_BYTES} bytes; await them or use appendAll`;
             throw new LogError(message, { code: "resource_exhausted", isRetryable: true });
         }
-        const { promise, resolve, reject } = deferred();
+        const { promise, resolve, reject } = Promise.withResolvers();
         const one = {
             bytes,
             memoryBytes,

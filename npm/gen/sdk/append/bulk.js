@@ -1,6 +1,5 @@
 // Generated from src/sdk/append/bulk.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
-import { deferred } from "../../base/deferred.js";
 import { checkKnown, wrongKind } from "../../base/option-names.js";
 import { WINDOW_BATCHES } from "../../client-core/append/batch-queue.js";
 import { FieldCursor } from "../../client-core/wire.js";
@@ -54,7 +53,7 @@ async function append({ appender, schema, options, signal }, given) {
         toCount(options.partition, "partition");
     const records = schema === undefined ? given : allChecked(schema, given);
     const bulk = new Bulk(appender, options.partition);
-    const aborted = deferred();
+    const aborted = Promise.withResolvers();
     const stop = onAbort(signal, () => aborted.reject(bulk.abort(signal)));
     try {
         // The next record may take long to come.
@@ -151,7 +150,7 @@ class Bulk {
     /** The first failure. Once it is set, nothing more is sent. */
     #error;
     /** Resolves at the next change. */
-    #changed = deferred();
+    #changed = Promise.withResolvers();
     constructor(appender, partition) {
         this.#appender = appender;
         this.partition = partition;
@@ -334,6 +333,6 @@ class Bulk {
     }
     #wake() {
         this.#changed.resolve();
-        this.#changed = deferred();
+        this.#changed = Promise.withResolvers();
     }
 }

@@ -1,7 +1,6 @@
 // Generated from src/sdk/groups/attempts.ts by "npm run generate -- code". Do not edit.
 /** Calls the handler of a worker: it validates the records, applies middleware and time limits, and commits. */
 import { onAbort } from "../../base/abortable.js";
-import { deferred } from "../../base/deferred.js";
 import { DAY_MS, printDuration } from "../../base/units.js";
 import { waitFor } from "../../base/wait.js";
 import { OUTCOME } from "../../client-core/group-member.js";
@@ -148,7 +147,7 @@ export class Attempts {
         const { clock } = this.call.log.calls;
         const { handlerMs } = this.settings;
         const canceled = new AbortController();
-        const abandoned = deferred();
+        const abandoned = Promise.withResolvers();
         const cleanups = [onAbort(leaseEnded, () => canceled.abort(leaseEnded.reason))];
         let imposed;
         const abandon = () => {

@@ -1,6 +1,5 @@
 // Generated from src/sdk/transport/dispatch.ts by "npm run generate -- code". Do not edit.
 import { concat } from "../../base/bytes.js";
-import { deferred } from "../../base/deferred.js";
 import { globalFetch } from "./fetch-calls.js";
 /**
  * Sends a POST on the connections of Node.js's `fetch`, but without the copies that `fetch` makes of the body. They cost up
@@ -11,7 +10,7 @@ export function dispatch(dispatcher, url, init) {
     signal.throwIfAborted();
     const { origin, pathname } = new URL(url);
     const request = { origin, path: pathname, method: "POST", headers, body };
-    const { promise, resolve, reject } = deferred();
+    const { promise, resolve, reject } = Promise.withResolvers();
     let end = (_reason) => { };
     const onAbort = () => {
         end(signal.reason);
