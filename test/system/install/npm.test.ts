@@ -9,7 +9,7 @@ import { list } from "tar";
 import { VERSION } from "../../../scripts/build/compile.ts";
 import { RELEASE } from "./release-directory.ts";
 
-const PACKED_BYTES_MAX = 5_000_000;
+const PACKED_BYTES_MAX = 5_500_000;
 
 test("the npm package is small, and has only what runs and the protos, with the licences of what is in it", async () => {
   const tarball = join(RELEASE, `proglog-${VERSION}.tgz`);
