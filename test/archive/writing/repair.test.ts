@@ -9,6 +9,7 @@ import { backUpTopic, findFault, Upload } from "../../../src/archive/upload.ts";
 import { readBackTopic } from "../../../src/archive/verifying/read-back.ts";
 import { salvage } from "../../../src/archive/writing/salvage.ts";
 import { ProglogError } from "../../../src/base/errors.ts";
+import { ERASE_OFF } from "../../../src/base/setting-definitions.ts";
 import { DAY_MS, MIB } from "../../../src/base/units.ts";
 import { archivedEndOf } from "../../../src/cluster/backup/led-archive.ts";
 import { encodeBlock } from "../../../src/storage/record-block.ts";
@@ -259,7 +260,11 @@ test("parts from before and after a lost end are not mixed when their heads are 
 
 test("a repair of a compacted topic revives no deleted key, and claims no time that it has lost", async (t) => {
   for (const deletionRetentionMs of [1_000, DAY_MS]) {
-    const world = await start(t, { ...COMPACTED, deletionRetentionMs });
+    const world = await start(t, {
+      ...COMPACTED,
+      deletionRetentionMs,
+      eraseDeletedKeys: ERASE_OFF,
+    });
     const { topic, store, write, compact, open, backUp, restored, keys } = world;
     await write("gone", "secret");
     const first = await backUp();

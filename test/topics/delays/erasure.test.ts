@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
+import { ERASE_OFF } from "../../../src/base/setting-definitions.ts";
 import { DAY_MS, toOffset } from "../../../src/base/units.ts";
 import type { Node } from "../../../src/cluster/node.ts";
 import { CHECKPOINT_NAME, topicDir } from "../../../src/storage/layout.ts";
@@ -18,7 +19,9 @@ import { startNode } from "../../support/simulated/node.ts";
 import { toBody } from "../cleanup/mirror.ts";
 import { append, drain, jobsOf, receive, settle, withTime } from "./jobs.ts";
 
+/** Only compaction removes records here. A tombstone that erases its key would cancel the delayed record. */
 const COMPACTED: TopicSettings = {
+  eraseDeletedKeys: ERASE_OFF,
   compaction: 1,
   compactionMaxLagMs: 1_000,
   conflictWindowRecords: 1,
