@@ -38,7 +38,7 @@ export const REFERENCE: System = {
   configuration: "Stores nothing",
   install: () => {
     const build = runTool(["go", "version", "-m", pathOf(GENERATOR)]);
-    const [, go, connect] = /: go(\S+).*connectrpc\.com\/connect\sv(\S+)/s.exec(build) ?? [];
+    const [, go, connect] = /: go(\S+).*connectrpc\.com\/connect\/v2\sv(\S+)/s.exec(build) ?? [];
     return { command: [pathOf(GENERATOR)], version: `${connect} (Go ${go})` };
   },
   configure: ({ own }) => ["-mode=serve", `-addr=${own.client}`],

@@ -2,7 +2,7 @@
 # where DIR is the directory of this file:
 #
 #   go get -tool google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
-#   go get -tool connectrpc.com/connect/cmd/protoc-gen-connect-go@v1.21.1
+#   go get -tool connectrpc.com/connect/v2/cmd/protoc-gen-connect-go@v2.2.0
 #   buf generate DIR --template DIR/buf.gen.go.yaml
 version: v2
 managed:
@@ -22,4 +22,4 @@ plugins:
   # An empty package_suffix puts the clients into the package of the messages.
   - local: [go, tool, protoc-gen-connect-go]
     out: gen
-    opt: [paths=source_relative, package_suffix=, simple]
+    opt: [paths=source_relative, package_suffix=]

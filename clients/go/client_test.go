@@ -22,9 +22,9 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	"example.com/proglog/internal/pb"
 )
@@ -619,7 +619,7 @@ func newProxy(t *testing.T) *proxy {
 			body, _ := io.ReadAll(r.Body)
 			r.Body = io.NopCloser(bytes.NewReader(body))
 			if err := (*refuse)(path.Base(r.URL.Path), body); err != nil {
-				connect.NewErrorWriter().Write(w, r, err)
+				connecthttp.NewErrorWriter().Write(w, r, err)
 				return
 			}
 		}
@@ -674,10 +674,9 @@ func TestTimeoutDoesNotHideLimit(t *testing.T) {
 
 func TestAServerThatLacksAMethodIsCalledOlder(t *testing.T) {
 	for key, isOlder := range map[string]bool{"method": true, "httpStatus": false} {
-		wire := connect.NewError(connect.CodeUnimplemented, errors.New("refused"))
+		wire := connect.NewError(connect.CodeUnimplemented, "refused")
 		info, _ := proto.Marshal(&pb.ErrorInfo{Reason: "UNIMPLEMENTED", Metadata: map[string]string{key: "x"}})
-		detail, _ := connect.NewErrorDetail(&anypb.Any{TypeUrl: "type.googleapis.com/google.rpc.ErrorInfo", Value: info})
-		wire.AddDetail(detail)
+		wire = wire.WithDetail(&connect.ErrorDetail{Type: "google.rpc.ErrorInfo", Value: info})
 		if err := serverError(wire); strings.Contains(err.Message, serverIsOlder) != isOlder {
 			t.Errorf("with %s: %v", key, err)
 		}

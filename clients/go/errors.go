@@ -7,7 +7,7 @@ import (
 	"maps"
 	"strconv"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
 
 	"example.com/proglog/internal/pb"
@@ -135,10 +135,10 @@ const serverIsOlder = "The server is too old for this call. Upgrade it: clients 
 func serverError(wire *connect.Error) *Error {
 	err := &Error{Code: wire.Code().String(), Message: wire.Message()}
 	for _, detail := range wire.Details() {
-		switch detail.Type() {
+		switch detail.Type {
 		case "google.rpc.ErrorInfo":
 			var info pb.ErrorInfo
-			if proto.Unmarshal(detail.Bytes(), &info) == nil {
+			if proto.Unmarshal(detail.Value, &info) == nil {
 				err.Reason, err.Metadata = Reason(info.Reason), info.Metadata
 			}
 		case "google.rpc.RetryInfo":

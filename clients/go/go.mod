@@ -1,10 +1,11 @@
 module example.com/proglog
 
-go 1.26.0
+go 1.27.0
 
 require (
-	connectrpc.com/connect v1.21.1
+	connectrpc.com/connect/v2 v2.2.0
+	github.com/netresearch/go-cron v0.19.0
 	google.golang.org/protobuf v1.36.12
 )
 
-require github.com/netresearch/go-cron v0.19.0
+require github.com/coder/websocket v1.8.17 // indirect

@@ -2,12 +2,13 @@ package proglog
 
 import (
 	"context"
-	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"connectrpc.com/connect/v2"
 )
 
 const (
@@ -108,7 +109,7 @@ func (l *leaders) await(ctx context.Context, done chan struct{}) {
 }
 
 // answered notes a response from url. direct is nil on the usual route.
-func (l *leaders) answered(partition string, direct *leader, url string, header http.Header) {
+func (l *leaders) answered(partition string, direct *leader, url string, header *connect.Header) {
 	if partition == "" || l.transport.client.isIndirect {
 		return
 	}

@@ -5,12 +5,11 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
-	"maps"
 	"net/http"
 	"strconv"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
@@ -201,50 +200,51 @@ func (p *producer) stream(round []*batch, acknowledge func(*batch, *pb.ProduceRe
 	// No attempt has appended this many batches at the end of the round.
 	rejected := len(round)
 	perMessage := p.window.batchCount()
-	send := func(ctx context.Context, stub *stub, header http.Header) (_ http.Header, err error) {
+	send := func(ctx context.Context, stub *connect.Client) (err error) {
 		count := len(round)
 		defer func() {
-			if wire, ok := errors.AsType[*connect.Error](err); ok && connect.IsWireError(err) {
+			if wire, ok := sentError(ctx, err); ok {
 				rejected = min(rejected, p.countRejected(serverError(wire), count-len(round), round))
 			}
 		}()
-		ctx, cancel := context.WithCancel(ctx)
-		stream := stub.CallBidiStream(ctx)
-		maps.Copy(stream.RequestHeader(), header)
+		stream, err := stub.CallClientStream(ctx, c.spec(connect.StreamTypeBidi))
+		if err != nil {
+			return err
+		}
 		sent := make(chan struct{})
 		go func(sender producer, round []*batch) {
 			defer close(sent)
-			defer stream.CloseRequest()
+			defer stream.CloseSend()
 			for ahead := 0; ahead < len(round); ahead += perMessage {
 				batches := round[ahead:min(ahead+perMessage, len(round))]
 				body, err := proto.Marshal(sender.streamRequest(ahead, batches...))
 				// Receive reports why the stream has ended.
-				if err != nil || stream.Send((*frame)(&body)) != nil {
+				if err != nil || stream.Send(frame(body)) != nil {
 					return
 				}
 			}
 		}(*p, round)
 		defer func() {
-			cancel()
-			stream.CloseResponse()
+			stream.Close()
 			<-sent
 		}()
 		for {
-			body, err := stream.Receive()
+			var body frame
+			err := stream.Receive(&body)
 			if errors.Is(err, io.EOF) && len(round) == 0 {
-				return stream.ResponseHeader(), nil
+				return nil
 			}
 			var response pb.ProduceStreamResponse
 			if err == nil {
-				err = proto.Unmarshal(*body, &response)
+				err = proto.Unmarshal(body, &response)
 			}
 			if err != nil {
-				return nil, err
+				return err
 			}
 			acknowledgements := response.Acknowledgements[:min(len(response.Acknowledgements), len(round))]
 			for _, acknowledgement := range acknowledgements {
 				if err := p.appended(acknowledgement); err != nil {
-					return nil, err
+					return err
 				}
 				acknowledge(round[0], acknowledgement)
 				round = round[1:]

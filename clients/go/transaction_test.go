@@ -11,9 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/anypb"
 
 	"example.com/proglog/internal/pb"
 )
@@ -86,11 +85,9 @@ func TestADeliveryIsEncodedWithoutItsTransaction(t *testing.T) {
 }
 
 func refusalWith(reason Reason, outcome string) error {
-	err := connect.NewError(connect.CodeAborted, reason)
+	err := connect.NewError(connect.CodeAborted, string(reason))
 	info, _ := proto.Marshal(&pb.ErrorInfo{Reason: string(reason), Metadata: map[string]string{"outcome": outcome}})
-	detail, _ := connect.NewErrorDetail(&anypb.Any{TypeUrl: "type.googleapis.com/google.rpc.ErrorInfo", Value: info})
-	err.AddDetail(detail)
-	return err
+	return err.WithDetail(&connect.ErrorDetail{Type: "google.rpc.ErrorInfo", Value: info})
 }
 
 // attemptsOf runs a handler that reads a key, and returns the attempts of its first count calls.

@@ -3,9 +3,10 @@ package proglog
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
+	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -18,7 +19,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
 	"google.golang.org/protobuf/proto"
 
 	"example.com/proglog/internal/pb"
@@ -184,7 +186,7 @@ func (t *transport) close() {
 	t.connections = nil
 }
 
-// Do implements [connect.HTTPClient]. It follows no redirects, so credentials go only where the client sends them.
+// Do implements [connecthttp.HTTPClient]. It follows no redirects, so credentials go only where the client sends them.
 func (t *transport) Do(request *http.Request) (*http.Response, error) {
 	response, err := t.calls.roundTrip(request)
 	if err != nil {
@@ -194,12 +196,21 @@ func (t *transport) Do(request *http.Request) (*http.Response, error) {
 		t.isHTTP1.Store(true)
 	}
 	status, kind := response.StatusCode, response.Header.Get("Content-Type")
-	isResult := status == http.StatusOK && strings.HasSuffix(kind, "proto")
-	isError := status >= 400 && strings.HasPrefix(kind, "application/json")
-	if isResult || isError {
+	if status == http.StatusOK && strings.HasSuffix(kind, "proto") {
 		return response, nil
 	}
-	response.Body.Close()
+	defer response.Body.Close()
+	if status >= 400 && strings.HasPrefix(kind, "application/json") {
+		// Connect would report a body that is cut off as an error that the server has sent.
+		body, err := io.ReadAll(io.LimitReader(response.Body, responseBytesMax))
+		if err != nil {
+			return nil, err
+		}
+		if json.Valid(body) {
+			response.Body = io.NopCloser(bytes.NewReader(body))
+			return response, nil
+		}
+	}
 	mayPass := status >= 500 || status == http.StatusTooManyRequests
 	return nil, &Error{
 		Code: "unavailable", Retryable: mayPass, MayBeDone: mayPass,
@@ -209,43 +220,52 @@ func (t *transport) Do(request *http.Request) (*http.Response, error) {
 	}
 }
 
-// frame is an encoded message. With it, a request is encoded once for all attempts, and one stub type serves all
-// methods.
+// frame is an encoded message. With it, a request is encoded once for all attempts.
 type frame []byte
 
 type frameCodec struct{}
 
 func (frameCodec) Name() string { return "proto" }
 
-func (frameCodec) Marshal(message any) ([]byte, error) {
-	// Connect reuses the slice that it gets.
-	return bytes.Clone(*message.(*frame)), nil
+func (frameCodec) MarshalWrite(_ context.Context, to io.Writer, message any) error {
+	_, err := to.Write(message.(frame))
+	return err
 }
 
-func (frameCodec) MarshalAppend(buffer []byte, message any) ([]byte, error) {
-	return append(buffer, *message.(*frame)...), nil
+func (frameCodec) UnmarshalRead(_ context.Context, from io.Reader, message any) error {
+	var body bytes.Buffer
+	_, err := io.Copy(&body, from)
+	*message.(*frame) = body.Bytes()
+	return err
 }
 
-func (frameCodec) Unmarshal(data []byte, message any) error {
-	*message.(*frame) = bytes.Clone(data)
-	return nil
-}
-
-type stub = connect.Client[frame, frame]
-
-func (t *transport) stub(server, method string) *stub {
-	address := server + "/proglog.v1." + method
-	known, ok := t.stubs.Load(address)
+func (t *transport) stub(server string) *connect.Client {
+	known, ok := t.stubs.Load(server)
 	if !ok {
-		known = connect.NewClient[frame, frame](t, address, connect.WithCodec(frameCodec{}),
-			connect.WithAcceptCompression("gzip", nil, nil), connect.WithReadMaxBytes(responseBytesMax))
-		t.stubs.Store(address, known)
+		known = connect.NewClient(connecthttp.NewTransport(t, server, connecthttp.WithCodecs(frameCodec{}),
+			connecthttp.WithCompressors(), connecthttp.WithReadMaxBytes(responseBytesMax)))
+		t.stubs.Store(server, known)
 	}
-	return known.(*stub)
+	return known.(*connect.Client)
 }
 
-// exchange sends requests with the given header, and returns the header of the response.
-type exchange func(ctx context.Context, stub *stub, header http.Header) (http.Header, error)
+func (c *call) spec(kind connect.StreamType) connect.Spec {
+	return connect.Spec{StreamType: kind, Procedure: "/proglog.v1." + c.method}
+}
+
+// exchange sends requests. Its context has their header, and receives that of the response.
+type exchange func(ctx context.Context, stub *connect.Client) error
+
+// sentError returns the error that a response contains, if err is one. ctx is that of the exchange.
+// [connect.Error.IsRemote] is no help, because it is also true for a failed connection.
+func sentError(ctx context.Context, err error) (*connect.Error, bool) {
+	wire, ok := errors.AsType[*connect.Error](err)
+	if !ok || wire.Unwrap() != nil {
+		return nil, false
+	}
+	info, _ := connecthttp.ClientInfoForContext(ctx)
+	return wire, len(wire.Details()) > 0 || info.ResponseStatus() >= 400
+}
 
 // attempt makes one call or stream: at the leader if it is known, and otherwise at the current server.
 func (t *transport) attempt(ctx context.Context, c *call, size int, send exchange) *Error {
@@ -273,7 +293,7 @@ func (t *transport) attempt(ctx context.Context, c *call, size int, send exchang
 // attemptAt calls one server, and keeps its health record.
 func (t *transport) attemptAt(
 	ctx context.Context, server, id string, c *call, size int, send exchange,
-) (http.Header, *Error) {
+) (*connect.Header, *Error) {
 	watched, stop := t.health.watch(ctx, server, c)
 	defer stop()
 	header, err := t.exchangeWith(ctx, watched, server, id, c, size, send)
@@ -290,7 +310,7 @@ func (t *transport) attemptAt(
 // exchangeWith sends the requests. watched is ctx, or a child that also ends when the server fails a health check.
 func (t *transport) exchangeWith(
 	ctx, watched context.Context, server, id string, c *call, size int, send exchange,
-) (http.Header, *Error) {
+) (*connect.Header, *Error) {
 	if ctx.Err() != nil {
 		return nil, contextError(ctx, false)
 	}
@@ -307,7 +327,9 @@ func (t *transport) exchangeWith(
 	if fault != "" && ctx.Err() == nil {
 		return nil, &Error{Code: "unavailable", Message: "cannot call " + server + ": " + fault, Retryable: true}
 	}
-	header := http.Header{}
+	// A token function that makes Connect calls of its own must not get this context.
+	sending, info := connect.NewClientContext(limited)
+	header := info.RequestHeader()
 	if clusterID != "" {
 		header.Set(clusterIDHeader, clusterID)
 	}
@@ -338,15 +360,14 @@ func (t *transport) exchangeWith(
 	var isConnected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { isConnected.Store(true) }}
 	c.sent = time.Now()
-	header, err := send(httptrace.WithClientTrace(limited, trace), t.stub(server, c.method), header)
+	err := send(httptrace.WithClientTrace(sending, trace), t.stub(server))
 	if err == nil {
-		return header, nil
+		return info.ResponseHeader(), nil
 	}
 	if own, ok := errors.AsType[*Error](err); ok {
 		return nil, own
 	}
-	wire, isConnectError := errors.AsType[*connect.Error](err)
-	if isConnectError && connect.IsWireError(err) {
+	if wire, ok := sentError(sending, err); ok {
 		failure := serverError(wire)
 		// A token may expire during a long poll, when the token function already has its successor.
 		if failure.Reason == ReasonCredentialsExpired && t.client.token != nil {
@@ -365,6 +386,7 @@ func (t *transport) exchangeWith(
 		return nil, contextError(ctx, isConnected.Load())
 	}
 	failure := &Error{Code: "unavailable", Retryable: true, MayBeDone: isConnected.Load()}
+	wire, isConnectError := errors.AsType[*connect.Error](err)
 	switch {
 	case watched.Err() != nil:
 		return nil, unhealthy(watched, server, isConnected.Load())
@@ -388,14 +410,12 @@ func (t *transport) inTurn(ctx context.Context, c *call, count int) *Error {
 	if err != nil {
 		return invalid("cannot encode the request: %v", err)
 	}
-	send := func(ctx context.Context, stub *stub, header http.Header) (http.Header, error) {
-		request := connect.NewRequest((*frame)(&body))
-		maps.Copy(request.Header(), header)
-		response, err := stub.CallUnary(ctx, request)
-		if err != nil {
-			return nil, err
+	send := func(ctx context.Context, stub *connect.Client) error {
+		var response frame
+		if err := stub.CallUnary(ctx, c.spec(connect.StreamTypeUnary), frame(body), &response); err != nil {
+			return err
 		}
-		return response.Header(), proto.Unmarshal(*response.Msg, c.response)
+		return proto.Unmarshal(response, c.response)
 	}
 	// An error that a server has sent explains more than a failed connection.
 	var told *Error

@@ -8,7 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"connectrpc.com/connect"
+	"connectrpc.com/connect/v2"
+	"connectrpc.com/connect/v2/connecthttp"
 
 	pb "proglog/bench/internal/gen/proglog/v1"
 )
@@ -33,12 +34,16 @@ func newDelivery() *delivery { return &delivery{isReady: make(chan struct{})} }
 func serve(addr, certs string) error {
 	r := new(reference)
 	r.awaited.Store(newDelivery())
+	methods := connect.NewServer()
+	methods.Register(
+		unary("Produce", r.produce), unary("Consume", r.consume), unary("GetLatest", r.getLatest),
+		connect.Method{
+			Spec:    connect.Spec{StreamType: connect.StreamTypeServer, Procedure: logService + "ConsumeStream"},
+			Handler: r.consumeStream,
+		},
+	)
 	mux := http.NewServeMux()
-	handleUnary(mux, "Produce", r.produce)
-	handleUnary(mux, "Consume", r.consume)
-	handleUnary(mux, "GetLatest", r.getLatest)
-	const stream = logService + "ConsumeStream"
-	mux.Handle(stream, connect.NewServerStreamHandlerSimple(stream, r.consumeStream))
+	connecthttp.Mount(mux, methods)
 	versions := new(http.Protocols)
 	versions.SetHTTP1(true)
 	versions.SetHTTP2(true)
@@ -50,10 +55,21 @@ func serve(addr, certs string) error {
 	return server.ListenAndServeTLS(filepath.Join(certs, "server.pem"), filepath.Join(certs, "server.key"))
 }
 
-func handleUnary[Request, Response any](
-	mux *http.ServeMux, method string, handle func(context.Context, *Request) (*Response, error),
-) {
-	mux.Handle(logService+method, connect.NewUnaryHandlerSimple(logService+method, handle))
+func unary[Request, Response any](
+	method string, handle func(context.Context, *Request) (*Response, error),
+) connect.Method {
+	handler := func(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+		request := new(Request)
+		if err := stream.Receive(request); err != nil {
+			return err
+		}
+		response, err := handle(ctx, request)
+		if err != nil {
+			return err
+		}
+		return stream.Send(response)
+	}
+	return connect.Method{Spec: connect.Spec{Procedure: logService + method}, Handler: handler}
 }
 
 func consumed(offset uint64, record *pb.Record) *pb.ConsumedRecord {
@@ -97,9 +113,10 @@ func (r *reference) getLatest(_ context.Context, request *pb.GetLatestRequest) (
 }
 
 // consumeStream begins with a message without records, as proglog does.
-func (r *reference) consumeStream(
-	ctx context.Context, _ *pb.ConsumeStreamRequest, stream *connect.ServerStream[pb.ConsumeStreamResponse],
-) error {
+func (r *reference) consumeStream(ctx context.Context, _ connect.Spec, stream connect.ServerStream) error {
+	if err := stream.Receive(new(pb.ConsumeStreamRequest)); err != nil {
+		return err
+	}
 	awaited := r.awaited.Load()
 	err := stream.Send(&pb.ConsumeStreamResponse{TopicId: 1})
 	for ; err == nil; awaited = awaited.next {
