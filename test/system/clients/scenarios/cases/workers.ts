@@ -147,6 +147,7 @@ export const WORKERS: readonly Scenario[] = [
     steps: [
       { given: JOBS },
       { op: "work", error: { code: "not_found", reason: "GROUP_NOT_FOUND" } },
+      { op: "createGroup", ifExists: "keep" },
       { op: "work", concurrency: 4, start: "worker" },
       { next: "worker", event: { attempt: 1 } },
       ...Array(3).fill({ next: "worker" }),
