@@ -682,3 +682,23 @@ func TestAServerThatLacksAMethodIsCalledOlder(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyACompleteErrorCountsAsAResponse(t *testing.T) {
+	const refusal = `{"code":"permission_denied","message":"refused by a proxy"}`
+	for body, code := range map[string]string{refusal: "permission_denied", refusal[:20]: "unavailable"} {
+		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("Content-Length", fmt.Sprint(len(refusal)))
+			w.WriteHeader(http.StatusForbidden)
+			io.WriteString(w, body)
+		}))
+		defer server.Close()
+		client, err := Connect(server.URL, WithTLS(server.Client().Transport.(*http.Transport).TLSClientConfig))
+		must(t, err)
+		defer client.Close()
+		failure := client.transport.once(t.Context(), &call{method: "LogService/Consume", request: &pb.ConsumeRequest{}})
+		if failure.Code != code || failure.Retryable != (code == "unavailable") {
+			t.Errorf("%s: got %#v", body, failure)
+		}
+	}
+}
