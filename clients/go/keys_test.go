@@ -108,7 +108,8 @@ func TestTailsAndLaterPagesLeaveTheConsistencyToTheServer(t *testing.T) {
 	var sent sync.Map
 	p.before.Store(new(func(method string, body []byte) {
 		var request pb.ConsumeRequest
-		if method == "Consume" && proto.Unmarshal(body, &request) == nil {
+		// The polls of a tail that has caught up need no confirmation.
+		if method == "Consume" && proto.Unmarshal(body, &request) == nil && request.Wait.AsDuration() != pollTime {
 			sent.Store(request.Consistency, true)
 		}
 	}))
