@@ -143,6 +143,12 @@ const ERRORS: Record<string, Record<string, Record<string, RegExp>>> = {
       "produce warns if its input has more IDs than a partition remembers": /false !== true/,
     },
   },
+  "Conflicts are retried only until the client's timeout,": {
+    [SCENARIOS_FILE]: {
+      "transactions: the timeout ends the retries behind an open transaction, but not those under contention":
+        /Step .*busy/s,
+    },
+  },
   "Logs name a dead letter by its job ID.": {
     "test/cli/webhooks.test.ts": {
       "a worker explains a pause, a blocked key and a full group, and outlasts them (partitions: 1)":

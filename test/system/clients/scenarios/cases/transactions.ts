@@ -230,7 +230,7 @@ export const TRANSACTIONS: readonly Scenario[] = [
     ],
   },
   {
-    name: "transactions: the timeout ends the retries behind an open transaction, but not those under contention",
+    name: "transactions: the timeout ends the retries behind an open transaction, and those under contention",
     output: {},
     connect: { timeoutMs: TIMEOUT_MS },
     isTimed: true,
@@ -241,8 +241,7 @@ export const TRANSACTIONS: readonly Scenario[] = [
       ...conflictingRuns(),
       ...conflictingRuns({ pauseMs: TIMEOUT_MS + 100 }),
       ...["write", "fail", "transact"].map((finish) => ({ finish, error: BLOCKED })),
-      ...call("busy", {}),
-      { finish: "busy" },
+      { finish: "busy", error: { reason: "KEY_CHANGED", isRetryable: true, mayBeDone: false } },
     ],
   },
   {
