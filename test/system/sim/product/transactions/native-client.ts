@@ -1,7 +1,10 @@
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import { createClient } from "@connectrpc/connect";
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
-import { TransactionService } from "../../../../../src/gen/proglog/v1/transaction_service_pb.ts";
+import {
+  type CommittedRecord,
+  TransactionService,
+} from "../../../../../src/gen/proglog/v1/transaction_service_pb.ts";
 import type { ActorContext } from "../actor-context.ts";
 import { type Host, TIMEOUT_MS } from "../cluster.ts";
 import { findDifference } from "../compare.ts";
@@ -168,12 +171,26 @@ export class NativeClient {
     );
     if (value !== undefined) {
       world.transactions.acknowledge(transaction);
+      if (!value.duplicate) this.#checkPositions(work, value.records);
       world.count(`transactions: native ${value.duplicate ? "retry recognized" : "commit"}`);
     } else if (FINAL.includes(failure.reason)) {
       world.transactions.refuse(transaction);
       world.count(`transactions: refused with ${failure.reason}`);
     }
     return failure;
+  }
+
+  #checkPositions({ appends }: Work, results: readonly CommittedRecord[]): void {
+    const sent = appends.flatMap(({ topic, records }) => records.map(({ id }) => ({ topic, id })));
+    for (const [at, { topic, id }] of sent.entries()) {
+      const result = results[at];
+      // The topic may have grown meanwhile.
+      if (result && result.partition !== topic.partition) continue;
+      // The witness cannot see a server that is still starting.
+      const stored = result && (topic.entries.get(Number(result.offset))?.content ?? id);
+      if (stored !== id || result?.duplicate)
+        this.#world.report(`A commit reported ${id} at offset ${result?.offset} of ${topic}`);
+    }
   }
 }
 
