@@ -1,6 +1,8 @@
 package proglog
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"maps"
@@ -15,7 +17,7 @@ import (
 
 // isConflict reports whether a commit had no effect, and may succeed if the keys are read again.
 func isConflict(err *Error) bool {
-	return err != nil && !err.MayBeDone && err.Reason.isFailedCondition()
+	return err != nil && !err.MayBeDone && (err.Reason == ReasonKeyChanged || err.Reason == ReasonConditionExpired)
 }
 
 func (b *backoff) afterConflict() time.Duration {
@@ -24,25 +26,89 @@ func (b *backoff) afterConflict() time.Duration {
 
 // commit sends a transaction that has ended. settlement may be nil.
 func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) *Error {
-	appends := tx.appends()
+	for _, e := range tx.expectations {
+		if err := tx.reads.expect(ctx, e); err != nil {
+			// The expected offset may stem from a read that is outdated.
+			if conflict := tx.checkReads(ctx); isConflict(conflict) {
+				return conflict
+			}
+			return err
+		}
+	}
 	// A single read is linearizable, and checking it would need more than a grant on its keys.
-	if len(appends) == 0 && settlement == nil && tx.snapshotCount < 2 {
+	if count, _ := tx.reads.status(); len(tx.outputs) == 0 && settlement == nil && count < 2 {
 		return nil
 	}
+	outputs := slices.Clone(tx.outputs)
+	for at, o := range outputs {
+		// The server sends a tombstone to every partition that may have its key.
+		if o.topic.partition == anyPartition && !o.record.Deletion {
+			outputs[at].topic = tx.reads.homeOf(o.topic, o.record.Key)
+		}
+	}
+	appends, order := appendsOf(outputs)
+	hasID := slices.ContainsFunc(outputs, func(o output) bool { return o.options.GetId() != "" })
+	response, err := tx.sendAppends(ctx, &pb.CommitRequest{
+		Appends: appends, Settlement: settlement, RefusePartialDuplicates: hasID && len(outputs) > 1 && !tx.skipsDuplicates,
+	})
+	if err != nil {
+		return err
+	}
+	results := slices.Repeat([]Appended{{Offset: -1}}, len(outputs))
+	if len(response.Records) == len(order) {
+		for at, r := range response.Records {
+			results[order[at]] = Appended{Partition: int(r.GetPartition()), Offset: int64(r.Offset), Duplicate: r.Duplicate}
+		}
+	} else if settlement == nil {
+		tx.findResults(ctx, outputs, results)
+	}
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.results = results
+	return nil
+}
+
+func (tx *Tx) sendAppends(ctx context.Context, request *pb.CommitRequest) (*pb.CommitResponse, *Error) {
 	for {
-		err := tx.send(ctx, appends, settlement)
+		response, err := tx.send(ctx, request)
 		if err == nil || err.MayBeDone || err.Reason != ReasonTopicNotFound {
-			return err
+			return response, err
 		}
 		// A topic with one partition has no NAME~0, so the request is repeated with NAME.
 		isRenamed := false
-		for _, item := range appends {
+		for _, item := range request.Appends {
 			if topic, isFirst := strings.CutSuffix(item.Topic, "~0"); isFirst && item.Topic == err.Metadata["topic"] {
 				item.Topic, isRenamed = topic, true
 			}
 		}
 		if !isRenamed {
-			return err
+			return nil, err
+		}
+	}
+}
+
+// findResults finds the records of a commit whose response was lost. Those of a key that was read are its first after
+// that read. The commit has succeeded, so a failure only leaves the positions unknown.
+func (tx *Tx) findResults(ctx context.Context, outputs []output, results []Appended) {
+	for _, state := range tx.reads.conditions() {
+		var own []int
+		for at, o := range outputs {
+			if string(o.record.Key) == state.key && o.topic.mayOverlap(state.place()) {
+				own = append(own, at)
+			}
+		}
+		if len(own) == 0 {
+			continue
+		}
+		records, _, err := tx.reads.reader().history(ctx, state.place(), []byte(state.key), state.since)
+		records = records[:min(len(records), len(own))]
+		isOwn := func(at int, record *StoredRecord) bool {
+			return record.ID == outputs[at].options.GetId() && bytes.Equal(record.Value, outputs[at].record.Value)
+		}
+		if err == nil && slices.EqualFunc(own, records, isOwn) {
+			for at, record := range records {
+				results[own[at]] = Appended{Partition: record.Partition, Offset: record.Offset}
+			}
 		}
 	}
 }
@@ -50,61 +116,85 @@ func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) 
 // checkReads checks the reads of a handler or function that has failed. It returns a conflict if they may have seen a
 // state that never existed, or a retryable error if a key is unavailable.
 func (tx *Tx) checkReads(ctx context.Context) *Error {
-	if tx.outage != nil || tx.snapshotCount == 0 {
-		return tx.outage
+	if count, outage := tx.reads.status(); outage != nil || count == 0 {
+		return outage
 	}
-	if err := tx.send(ctx, nil, nil); err != nil && (isConflict(err) || err.Retryable || ctx.Err() != nil) {
+	if _, err := tx.send(ctx, &pb.CommitRequest{}); err != nil && (isConflict(err) || err.Retryable || ctx.Err() != nil) {
 		return err
 	}
 	return nil
 }
 
-// appends adds each record to the last item of its name, unless a later item may have records of the same partition.
-func (tx *Tx) appends() (items []*pb.TransactionAppend) {
-	var topics []*Topic
-	for _, o := range tx.outputs {
+// appendsOf adds each record to the last item of its name, unless a later item may have records of the same partition.
+// order has the index of each output, in the order of the request.
+func appendsOf(outputs []output) (items []*pb.TransactionAppend, order []int) {
+	var indexes [][]int
+	for index, o := range outputs {
+		name := o.topic.name
+		if o.topic.partition != anyPartition {
+			name = partitionName(name, o.topic.partition)
+		}
 		at := len(items) - 1
-		for at >= 0 && !topics[at].mayOverlap(o.topic) {
+		for at >= 0 && !outputs[indexes[at][0]].topic.mayOverlap(o.topic) {
 			at--
 		}
-		if at < 0 || items[at].Topic != o.name {
+		if at < 0 || items[at].Topic != name {
 			at = len(items)
-			items, topics = append(items, &pb.TransactionAppend{Topic: o.name}), append(topics, o.topic)
+			items, indexes = append(items, &pb.TransactionAppend{Topic: name}), append(indexes, nil)
 		}
 		if o.options != nil {
 			options := &pb.RecordOptions{Index: uint32(len(items[at].Records)), Id: o.options.Id, Due: o.options.Due}
 			items[at].RecordOptions = append(items[at].RecordOptions, options)
 		}
-		items[at].Records = append(items[at].Records, o.record)
+		items[at].Records, indexes[at] = append(items[at].Records, o.record), append(indexes[at], index)
 	}
-	return items
+	return items, slices.Concat(indexes...)
 }
 
 func (tx *Tx) conditions() (items []*pb.KeyCondition) {
-	for id, since := range tx.reads {
+	for _, s := range tx.reads.conditions() {
 		at := slices.IndexFunc(items, func(item *pb.KeyCondition) bool {
-			return item.Topic == id.name && item.TopicId == id.topicID && item.UnchangedSince == since
+			return item.Topic == s.name && item.TopicId == s.topicID && item.UnchangedSince == s.since
 		})
 		if at < 0 {
 			at = len(items)
-			items = append(items, &pb.KeyCondition{Topic: id.name, TopicId: id.topicID, UnchangedSince: since})
+			items = append(items, &pb.KeyCondition{Topic: s.name, TopicId: s.topicID, UnchangedSince: s.since})
 		}
-		items[at].Keys = append(items[at].Keys, []byte(id.key))
+		items[at].Keys = append(items[at].Keys, []byte(s.key))
 	}
 	return items
 }
 
-// send repeats a request until its outcome is known. docs/internals/append-rules.md has the rules.
-func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlement *pb.TransactionSettlement) *Error {
-	hasEffect := len(appends) > 0 || settlement != nil
+// send gives a request an ID and the conditions. It renews those whenever the records of other keys have made one expire.
+func (tx *Tx) send(ctx context.Context, request *pb.CommitRequest) (*pb.CommitResponse, *Error) {
 	// Shutdown waits for a commit, because canceling it would leave its outcome unknown.
 	if tx.client.addWorker() {
 		defer tx.client.workers.Done()
 	}
-	request := &pb.CommitRequest{Id: rand.Text(), Appends: appends, Conditions: tx.conditions(), Settlement: settlement}
+	conflicts := cmp.Or(tx.conflicts, &conflictTimeout{})
+	for delays := new(backoff); ; {
+		request.Id, request.RetryAge, request.Conditions = rand.Text(), nil, tx.conditions()
+		response := &pb.CommitResponse{}
+		err := tx.repeat(ctx, request, response)
+		if !isConflict(err) || err.Reason != ReasonConditionExpired || len(request.Conditions) == 0 {
+			return response, err
+		}
+		if err := conflicts.note(err, tx.client.timeout); err != nil {
+			return nil, err
+		}
+		// If the keys cannot be read, the next run reports why.
+		if !sleep(ctx, delays.afterConflict()) || !tx.reads.renew(ctx) {
+			return nil, err
+		}
+	}
+}
+
+// repeat sends a request until its outcome is known. docs/internals/append-rules.md has the rules.
+func (tx *Tx) repeat(ctx context.Context, request *pb.CommitRequest, response *pb.CommitResponse) *Error {
+	hasEffect := len(request.Appends) > 0 || request.Settlement != nil
 	c := &call{
-		method: "TransactionService/Commit", leaderOf: settlement.GetTopic(), end: time.Now().Add(tx.client.timeout),
-		request: request, response: &pb.CommitResponse{},
+		method: "TransactionService/Commit", leaderOf: request.Settlement.GetTopic(), end: time.Now().Add(tx.client.timeout),
+		request: request, response: response,
 	}
 	var delays backoff
 	var reported *Error
@@ -118,7 +208,7 @@ func (tx *Tx) send(ctx context.Context, appends []*pb.TransactionAppend, settlem
 		}
 		err := tx.client.transport.once(ctx, c)
 		// These refusals also hold for an earlier attempt that is still in the network.
-		if err == nil || isConflict(err) || !err.MayBeDone && err.Reason == ReasonLeaseLost {
+		if err == nil || isConflict(err) || !err.MayBeDone && (err.Reason == ReasonLeaseLost || err.Reason == ReasonDuplicateRecord) {
 			return err
 		}
 		isUnknown = isUnknown || err.MayBeDone && hasEffect

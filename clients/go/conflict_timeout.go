@@ -2,30 +2,34 @@ package proglog
 
 import "time"
 
-// conflictTimeout ends the retries of one Transact or Transaction that an open transaction blocks. Under ordinary
-// contention, each run reads at a later offset, and the retries continue. It holds the last conflict of each partition.
-type conflictTimeout map[string]lastConflict
-
-type lastConflict struct {
-	readOffset string
-	// since is the time of the first conflict with that offset.
-	since time.Time
+// conflictTimeout ends the retries of one Transact or Transaction when the client's timeout has passed since its first
+// conflict.
+type conflictTimeout struct {
+	end time.Time
+	// readOffsets has the read offset of each partition's last conflict.
+	readOffsets map[string]string
+	err         *Error
 }
 
-// note returns an error if the read offset has not advanced within the timeout.
-func (c conflictTimeout) note(conflict *Error, timeout time.Duration) *Error {
+// note returns an error after the timeout: [ReasonTransactionPending] if the read offset has not advanced, or else the
+// conflict.
+func (c *conflictTimeout) note(conflict *Error, timeout time.Duration) *Error {
 	topic, offset := conflict.Metadata["topic"], conflict.Metadata["unchangedSince"]
-	last, ok := c[topic]
-	if !ok || last.readOffset != offset {
-		c[topic] = lastConflict{offset, time.Now()}
-		return nil
+	if c.readOffsets == nil {
+		c.end, c.readOffsets = time.Now().Add(timeout), map[string]string{}
 	}
-	if time.Since(last.since) < timeout {
-		return nil
+	if c.err != nil || time.Now().Before(c.end) {
+		c.readOffsets[topic] = offset
+		return c.err
 	}
-	err := refusal(ReasonTransactionPending, map[string]string{"topic": topic, "stableOffset": offset},
-		"cannot use the keys of topic %q yet: an open transaction holds up the records from offset %s on; try again",
-		topic, offset)
-	err.Retryable = true
-	return err
+	if last, ok := c.readOffsets[topic]; ok && last == offset {
+		c.err = refusal(ReasonTransactionPending, map[string]string{"topic": topic, "stableOffset": offset},
+			"cannot use the keys of topic %q yet: an open transaction holds up the records from offset %s on; try again",
+			topic, offset)
+	} else {
+		c.err = refusal(conflict.Reason, conflict.Metadata,
+			"every attempt until the timeout had a conflict: %s", conflict.Message)
+	}
+	c.err.Retryable = true
+	return c.err
 }

@@ -71,6 +71,23 @@ func parseCursor(text string) *cursor {
 	return c
 }
 
+// CursorCovers reports whether a read with this cursor has passed the result of an append or of a commit. Use it to
+// wait until a read model has a user's own write. The read must include the record's topic and partition.
+func CursorCovers(cursor string, record Appended) (bool, error) {
+	from, at := AfterCursor(cursor), record.Partition
+	if from.err != nil {
+		return false, from.err
+	}
+	if record.Offset < 0 || at < 0 {
+		return false, invalid("cannot compare a cursor with offset %d of partition %d", record.Offset, at)
+	}
+	positions := from.cursor.positions
+	if len(positions) == 1 {
+		at = 0
+	}
+	return at < len(positions) && positions[at].offset > uint64(record.Offset), nil
+}
+
 func (c *cursor) String() string {
 	text, hasUnread := []byte("c"), false
 	for _, p := range c.positions {

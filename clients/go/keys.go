@@ -106,8 +106,8 @@ func (t *Topic) readLatest(ctx context.Context, name string, topicID uint64, key
 
 // Transact performs an atomic read-modify-write on 1 to 1,000 keys. It passes the latest record of each key to decide,
 // or nil for a key that has none, and appends the records that decide returns if none of the keys has changed
-// meanwhile. After a conflict it reads and decides again, until ctx ends, so decide should have no side effects.
-// If an open transaction blocks a key for longer than the client's timeout, the error has [ReasonTransactionPending].
+// meanwhile. After a conflict it reads and decides again, until the client's timeout, so decide should have no side
+// effects.
 //
 // The keys and the records must belong to one partition. If decide returns an error, nothing is appended and Transact
 // returns that error. Otherwise the result has one element for each record.

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -22,45 +21,41 @@ import (
 type Tx struct {
 	client *Client
 
-	mu      sync.Mutex
-	outputs []output
-	// reads holds the read offset of the earliest read of each key.
-	reads         map[readKey]uint64
-	snapshotCount int
-	// outage is the error of a read that may succeed later.
-	outage *Error
-	// err prevents the commit, because an output is missing.
-	err             error
-	isUsed, isEnded bool
+	reads readSet
+	// conflicts is shared by all runs of a function.
+	conflicts *conflictTimeout
+
+	mu           sync.Mutex
+	outputs      []output
+	expectations []expectation
+	// results has an element for each output after the commit.
+	results []Appended
+	// err prevents the commit, because an output or an expectation is missing.
+	err                              error
+	skipsDuplicates, isUsed, isEnded bool
 }
 
+// NoRecord is the last offset of a key that has no record, or that has been deleted. See [Tx.Expect].
+const NoRecord = -1
+
 type output struct {
-	topic *Topic
-	// name is that of the topic, or of the partition that the handle has chosen.
-	name    string
+	topic   *Topic
 	record  *pb.Record
 	options *pb.RecordOptions
 }
 
-type readKey struct {
-	name    string
-	topicID uint64
-	key     string
-}
-
 // Transaction calls work, and commits what it has staged. If a key that it has read has changed, work is called again
-// until ctx ends, so it should have no side effects. If it returns an error, nothing is appended and Transaction
-// returns that error. After an [*Error] with MayBeDone, the transaction may have been committed.
-// If an open transaction blocks a key for longer than the client's timeout, the error has [ReasonTransactionPending].
+// until the client's timeout, so it should have no side effects. If it returns an error, nothing is appended and
+// Transaction returns that error. After an [*Error] with MayBeDone, the transaction may have been committed.
 func (c *Client) Transaction(ctx context.Context, work func(tx *Tx) error) error {
 	if work == nil {
 		return invalid("the function of the transaction is nil")
 	}
 	ctx, done := until(ctx, c.handling)
 	defer done()
-	conflicts := conflictTimeout{}
+	conflicts := &conflictTimeout{}
 	for delays := new(backoff); ctx.Err() == nil; sleep(ctx, delays.afterConflict()) {
-		tx := &Tx{client: c}
+		tx := &Tx{client: c, conflicts: conflicts}
 		workErr := work(tx)
 		tx.end()
 		if workErr == nil {
@@ -82,7 +77,8 @@ func (c *Client) Transaction(ctx context.Context, work func(tx *Tx) error) error
 }
 
 // Append stages records without sending a request. If it fails, so does the transaction. An ID, a Delay or a NotBefore
-// takes effect only with the commit, which leaves out a record that repeats an ID.
+// takes effect only with the commit. If all records repeat an ID, the commit appends nothing. If only some do, it fails
+// with [ReasonDuplicateRecord]. [Tx.Results] has the positions of the records.
 func (tx *Tx) Append(ctx context.Context, topic *Topic, records ...Record) error {
 	if err := tx.check(topic); err != nil {
 		return tx.fail(err)
@@ -102,7 +98,8 @@ func (tx *Tx) Append(ctx context.Context, topic *Topic, records ...Record) error
 
 // Latest returns the latest record of each key, from any partitions, or nil for a key that has none. The transaction
 // commits only if these keys are then unchanged. For a key that it has staged, the result is the staged record, whose
-// Offset is -1. A topic that is partitioned by client needs [Topic.Partition].
+// Offset is -1. In a topic that is partitioned by client, it searches all partitions, unless you use
+// [Topic.Partition].
 func (tx *Tx) Latest(ctx context.Context, topic *Topic, keys ...[]byte) ([]*StoredRecord, error) {
 	if err := cmp.Or(tx.check(topic), checkKeys(keys...)); err != nil {
 		return nil, err
@@ -120,17 +117,86 @@ func (tx *Tx) Latest(ctx context.Context, topic *Topic, keys ...[]byte) ([]*Stor
 			missing = append(missing, key)
 		}
 	}
-	if err := tx.read(ctx, topic, missing, found); err != nil {
-		if err.Retryable && ctx.Err() == nil {
-			tx.change(func() { tx.outage, tx.isUsed = err, true })
+	if len(missing) > 0 {
+		states, err := tx.reads.read(ctx, topic, missing...)
+		if err := tx.afterRead(err); err != nil {
+			return nil, err
 		}
-		return nil, err
+		for key, ofKey := range states {
+			found[key] = newestOf(ofKey).last
+		}
 	}
 	records := make([]*StoredRecord, len(keys))
 	for at, key := range keys {
 		records[at] = found[string(key)]
 	}
 	return records, nil
+}
+
+// Read returns the records of a key, oldest first, followed by those that the transaction has staged. The transaction
+// commits only if the key is then unchanged. [Topic.Read] sets no such condition. from is 0 for the whole history, or
+// an offset, such as the one after the last record of a snapshot.
+func (tx *Tx) Read(ctx context.Context, topic *Topic, key []byte, from int64) ([]*StoredRecord, error) {
+	if err := cmp.Or(tx.check(topic), checkKeys(key), FromOffset(from).err); err != nil {
+		return nil, err
+	}
+	staged := tx.outputsOf(topic)
+	records, err := tx.reads.history(ctx, topic, key, uint64(from))
+	if err := tx.afterRead(err); err != nil {
+		return nil, err
+	}
+	for _, o := range staged {
+		if bytes.Equal(o.record.Key, key) {
+			records = append(records, o.stored())
+		}
+	}
+	return records, nil
+}
+
+// Expect makes the commit depend on the last record of a key, however old that is. lastOffset is its offset, or
+// [NoRecord]. If the key has another, the transaction fails with [ReasonOffsetMismatch], and is not run again. Staged
+// records do not count. Expect sends no request. If it fails, so does the transaction.
+func (tx *Tx) Expect(topic *Topic, key []byte, lastOffset int64) error {
+	if err := cmp.Or(tx.check(topic), checkKeys(key)); err != nil {
+		return tx.fail(err)
+	}
+	if lastOffset < NoRecord {
+		return tx.fail(invalid("cannot expect the last offset %d: expected an offset or NoRecord", lastOffset))
+	}
+	e := expectation{topic, bytes.Clone(key), lastOffset}
+	if _, isGiven := tx.reads.reader().(givenReader); isGiven {
+		return tx.reads.expect(context.Background(), e).orNil()
+	}
+	return tx.change(func() { tx.expectations, tx.isUsed = append(tx.expectations, e), true }).orNil()
+}
+
+// SkipDuplicates makes the commit leave out the records that repeat an ID, and append the others.
+func (tx *Tx) SkipDuplicates() { tx.change(func() { tx.skipsDuplicates = true }) }
+
+// Results returns the position of each staged record, in the order of staging, or nil before the commit. Keep the Tx of
+// the function's last call for this. The results have no Time. If the response to the commit was lost, the Offset is
+// -1, unless the transaction has read or expected the record's key.
+func (tx *Tx) Results() []Appended {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	return slices.Clone(tx.results)
+}
+
+// Given adds records to what the transaction of a test finds in a topic. Their offsets count from 0. After the first
+// call, the transaction reads only such records and calls no server, and [Tx.Expect] returns a mismatch at once.
+func (tx *Tx) Given(ctx context.Context, topic *Topic, records ...Record) error {
+	if err := tx.check(topic); err != nil {
+		return err
+	}
+	if tx.client != nil {
+		return invalid("only the transaction of a test delivery can be given records")
+	}
+	var given Tx
+	if err := given.Append(ctx, topic, records...); err != nil {
+		return err
+	}
+	tx.reads.give(topic, given.Staged(topic))
+	return nil
 }
 
 // Staged returns the records that have been staged for a topic, for example in the test of a handler. A delay
@@ -207,59 +273,17 @@ func (tx *Tx) check(topic *Topic) *Error {
 }
 
 func (tx *Tx) stage(topic *Topic, encoded encodedRecord) *Error {
-	o := output{topic, topic.name, &pb.Record{}, encoded.options}
-	if topic.partition != anyPartition {
-		o.name = partitionName(topic.name, topic.partition)
-	}
+	o := output{topic, &pb.Record{}, encoded.options}
 	if err := proto.Unmarshal(encoded.bytes, o.record); err != nil {
 		return invalid("cannot encode the record: %v", err)
 	}
 	return tx.change(func() { tx.outputs, tx.isUsed = append(tx.outputs, o), true })
 }
 
-// read adds the records of keys to found, and their conditions to the transaction.
-func (tx *Tx) read(ctx context.Context, topic *Topic, keys [][]byte, found map[string]*StoredRecord) *Error {
-	if len(keys) == 0 {
-		return nil
-	}
-	read, err := topic.snapshot(ctx, keys)
-	if layout := layoutOf(err); layout != nil {
-		return layout.required(topic.name, "read these keys in a transaction")
-	}
-	if err != nil && err.Reason == ReasonKeysSpanPartitions {
-		count, _ := strconv.Atoi(err.Metadata["partitionCount"])
-		parts := map[int][][]byte{}
-		for _, key := range keys {
-			partition := partitionOf(key, "", max(count, 1))
-			parts[partition] = append(parts[partition], key)
-		}
-		if len(parts) < 2 {
-			return err
-		}
-		for _, part := range parts {
-			if err := tx.read(ctx, topic, part, found); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return tx.change(func() {
-		if tx.reads == nil {
-			tx.reads = map[readKey]uint64{}
-		}
-		tx.snapshotCount++
-		tx.isUsed = true
-		for at, key := range keys {
-			found[string(key)] = read.records[at]
-			id := readKey{read.name, read.topicID, string(key)}
-			if since, ok := tx.reads[id]; !ok || read.readOffset < since {
-				tx.reads[id] = read.readOffset
-			}
-		}
-	})
+// afterRead returns the error of a read. A read that has outlasted the transaction fails.
+func (tx *Tx) afterRead(err *Error) *Error {
+	count, outage := tx.reads.status()
+	return cmp.Or(err, tx.change(func() { tx.isUsed = tx.isUsed || count > 0 || outage != nil }))
 }
 
 var errHiddenBatchError error = invalid("cannot commit the batch: middleware has discarded its BatchError")
@@ -268,19 +292,20 @@ var errHiddenBatchError error = invalid("cannot commit the batch: middleware has
 func undoingOnError(handle BatchHandler) BatchHandler {
 	return func(ctx context.Context, deliveries []Delivery) error {
 		tx := deliveries[0].Tx
-		var count, doneCount int
+		var count, expectationCount, doneCount int
 		var before error
 		tx.change(func() {
 			if tx.err == errHiddenBatchError {
 				tx.err = nil
 			}
-			count, before = len(tx.outputs), tx.err
+			count, expectationCount, before = len(tx.outputs), len(tx.expectations), tx.err
 		})
 		defer tx.change(func() {
 			if doneCount == len(deliveries) {
 				return
 			}
 			tx.outputs, tx.err = tx.outputs[:min(count, len(tx.outputs))], before
+			tx.expectations = tx.expectations[:min(expectationCount, len(tx.expectations))]
 			// The records that have succeeded must not be acknowledged without their outputs.
 			if doneCount > 0 {
 				tx.err = cmp.Or(before, errHiddenBatchError)

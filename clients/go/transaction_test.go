@@ -35,6 +35,46 @@ func TestAnIgnoredErrorFailsTheTransaction(t *testing.T) {
 	}
 }
 
+func TestATestTransactionReadsTheGivenRecords(t *testing.T) {
+	client, _ := newTopic(t)
+	ctx, topic, tx, ann := t.Context(), client.Topic("absent"), new(Tx), []byte("ann")
+	must(t, tx.Given(ctx, topic, Record{Key: ann}, Record{Key: []byte("ben")}, Record{Key: ann}))
+	records, err := tx.Read(ctx, topic, ann, 1)
+	if err != nil || len(records) != 1 || records[0].Offset != 2 {
+		t.Fatalf("got %v, %v", records, err)
+	}
+	must(t, tx.Expect(topic, ann, 2))
+	if err := tx.Expect(topic, ann, NoRecord); !errors.Is(err, ReasonOffsetMismatch) {
+		t.Fatalf("got %v", err)
+	}
+	if err := client.Transaction(ctx, func(tx *Tx) error { return tx.Given(ctx, topic) }); !errors.Is(err, ErrInvalid) {
+		t.Fatalf("a real transaction got %v", err)
+	}
+}
+
+func TestAHistoryOfSeveralPagesIsWhole(t *testing.T) {
+	client, small := newTopic(t)
+	ctx, record := t.Context(), Record{Key: []byte("ann"), Value: make([]byte, 500_000)}
+	topic := client.Topic(small.name + "-large")
+	must(t, topic.Ensure(ctx, TopicSettings{}))
+	for range 10 {
+		_, err := topic.Append(ctx, record)
+		must(t, err)
+	}
+	var last *Tx
+	must(t, client.Transaction(ctx, func(tx *Tx) error {
+		last = tx
+		history, err := tx.Read(ctx, topic, record.Key, 0)
+		if err != nil || len(history) != 10 {
+			t.Fatalf("got %d records, %v", len(history), err)
+		}
+		return tx.Append(ctx, topic, Record{Key: record.Key})
+	}))
+	if id := JobIdentity(last.Results()[0]); id != "0-10" {
+		t.Fatalf("the job's ID is %s", id)
+	}
+}
+
 func TestMiddlewareThatRetriesCommitsOnlyTheLastCall(t *testing.T) {
 	twice := func(ctx context.Context, _ []Delivery, next func(context.Context) error) error {
 		next(ctx)
@@ -127,10 +167,11 @@ func TestALateCommitUsesNoAttemptAndOnlyAnUnknownOneHasAnAge(t *testing.T) {
 		hasAge = append(hasAge, request.RetryAge != nil)
 		return responses[len(hasAge)-1]
 	}))
-	attempts := attemptsOf(t, topic, 3)
+	// The expired condition is renewed without another call.
+	attempts := attemptsOf(t, topic, 2)
 	mu.Lock()
 	defer mu.Unlock()
-	if !slices.Equal(attempts, []int{1, 1, 1}) || !slices.Equal(hasAge, []bool{false, false, true, false}) {
+	if !slices.Equal(attempts, []int{1, 1}) || !slices.Equal(hasAge, []bool{false, false, true, false}) {
 		t.Fatalf("the attempts are %v, and the commits with an age %v", attempts, hasAge)
 	}
 }

@@ -117,7 +117,8 @@ func NewClient(t testing.TB, options ...proglog.Option) *proglog.Client {
 var deliveryCount atomic.Int64
 
 // NewDelivery returns the first delivery of a record, without a server. Each one has its own offset and idempotency
-// key. Change its fields as the test requires. [proglog.Tx.Staged] shows what the handler has staged.
+// key. Change its fields as the test requires. [proglog.Tx.Given] supplies the records that the handler reads, and
+// [proglog.Tx.Staged] shows what it has staged.
 func NewDelivery(record proglog.Record) proglog.Delivery {
 	offset := deliveryCount.Add(1) - 1
 	stored := &proglog.StoredRecord{Record: record, Offset: offset, OriginalOffset: offset, Time: time.Now()}

@@ -209,7 +209,9 @@ def from_error(error: BaseException) -> Json:
     return {"kind": kind, "message": str(error)}
 
 
-async def ask(request: Json, event: Json, transaction: Any = None) -> Json:
+async def ask(
+    request: Json, event: Json, transaction: Any = None, staged: list[Any] | None = None
+) -> Json:
     """Let the runner decide what a callback does."""
     number = next(call_numbers)
     pending = replies[number] = Future()
@@ -220,11 +222,24 @@ async def ask(request: Json, event: Json, transaction: Any = None) -> Json:
     topic_of = clients[request["client"]].topic
     for item in reply.get("stage", []):
         topic, record = topic_of(item["topic"]), to_new_record(item["record"])
-        await resolve(transaction.append(topic, record, partition=item.get("partition")))
+        result = await resolve(transaction.append(topic, record, partition=item.get("partition")))
+        if staged is not None:
+            staged.append(result)
+    if item := reply.get("expect"):
+        transaction.expect(topic_of(item["topic"]), item["key"], last_offset=item["lastOffset"])
+    if reply.get("skipsDuplicates"):
+        transaction.skip_duplicates()
     if item := reply.get("read"):
         topic, partition = topic_of(item["topic"]), item.get("partition")
-        records = await resolve(transaction.latest(topic, item["keys"], partition=partition))
-        return await ask(request, {"records": [from_record(one) for one in records]}, transaction)
+        records = await resolve(
+            transaction.latest(topic, item["keys"], partition=partition)
+            if "keys" in item
+            else transaction.read(
+                topic, item["key"], start=item.get("from", 0), partition=partition
+            )
+        )
+        event = {"records": [from_record(one) for one in records]}
+        return await ask(request, event, transaction, staged)
     time.sleep(reply.get("blockMs", 0) / 1_000)
     if reply.get("isUnknown"):
         raise proglog.UnknownJobError(reply["fail"])
@@ -310,6 +325,24 @@ async def copy_latest(log: Any, topic: Any, request: Json) -> None:
         await resolve(log.transaction(callback(stage)))
     else:
         await resolve(topic.append(record, **options))
+
+
+async def run_transaction(log: Any, request: Json) -> Json:
+    async def stage(transaction: Any) -> list[proglog.Staged]:
+        staged: list[proglog.Staged] = []
+        await ask(request, {}, transaction, staged)
+        return staged
+
+    results = [
+        {
+            "offset": -1 if one.offset is None else one.offset,
+            "partition": one.partition or 0,
+            "isDuplicate": bool(one.is_duplicate),
+            "isCovered": "cursor" in request and proglog.cursor_covers(request["cursor"], one),
+        }
+        for one in await resolve(log.transaction(callback(stage)))
+    ]
+    return {"staged": results}
 
 
 async def read(topic: Any, request: Json) -> Json:
@@ -571,7 +604,7 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
         case "transact":
             return await transact(topic, request)
         case "transaction":
-            await resolve(log.transaction(callback(lambda one: ask(request, {}, one))))
+            return await run_transaction(log, request)
         case "work":
             await work(topic, request)
         case "createTopic":

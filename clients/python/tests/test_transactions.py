@@ -10,7 +10,19 @@ from typing import Any
 import pytest
 from test_groups import work
 
-from proglog import Delivery, Log, LogError, Middleware, Topic, Transaction, aio, connect, testing
+from proglog import (
+    Delivery,
+    Log,
+    LogError,
+    Middleware,
+    Staged,
+    Topic,
+    Transaction,
+    aio,
+    connect,
+    job_identity,
+    testing,
+)
 from proglog._errors import to_report
 from proglog._transport import Transport
 
@@ -26,6 +38,43 @@ def test_a_test_delivery_shows_typed_outputs(log: Log) -> None:
     transaction.append(accounts, Account(3), key="ann")
     assert [one.data for one in transaction.staged(accounts)] == [Account(3)]
     assert [one and one.data for one in transaction.latest(accounts, ["ann"])] == [Account(3)]
+
+
+def test_a_test_delivery_reads_the_given_records(log: Log) -> None:
+    accounts = log.topic("absent", value_type=Account)
+    transaction = testing.delivery("input").transaction
+    for key, balance in [("ann", 1), ("ben", 2), ("ann", 3)]:
+        transaction.given(accounts, Account(balance), key=key)
+    assert [one.data for one in transaction.read(accounts, "ann")] == [Account(1), Account(3)]
+    assert [one.offset for one in transaction.read(accounts, "ann", start=1)] == [2]
+    assert transaction.latest(log.topic("other"), ["ann"]) == [None]
+    transaction.expect(accounts, "ben", last_offset=1)
+    assert transaction.staged(accounts) == []
+    transaction.expect(accounts, "ann", last_offset=None)
+    with pytest.raises(LogError, match="has a last record at offset 2"):
+        transaction.staged(accounts)
+    with pytest.raises(TypeError, match="test delivery"):
+        log.transaction(lambda real: real.given(accounts, Account(1), key="ann"))
+
+
+def test_a_command_takes_two_calls_and_names_its_job(
+    log: Log, topic: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    topic.append("opened", key="ann")
+    requests = refuse(monkeypatch, "attempt", "")
+
+    def command(transaction: Transaction) -> Staged:
+        transaction.expect(topic, "ann", last_offset=transaction.read(topic, "ann")[-1].offset)
+        return transaction.append(topic, "paid", key="ann")
+
+    assert job_identity(log.transaction(command)) == "0-1"
+    assert len(requests) == 2
+
+
+def test_a_history_of_several_pages_is_whole(log: Log, topic: Topic) -> None:
+    topic.append_all(topic.record(b"x" * 500_000, key="ann") for _ in range(10))
+    history = log.transaction(lambda transaction: transaction.read(topic, "ann"))
+    assert [one.offset for one in history] == list(range(10))
 
 
 def test_another_clients_topic_is_refused(url: str, topic: Topic) -> None:
@@ -111,8 +160,9 @@ def test_a_held_key_and_a_late_commit_use_no_attempt(
         record.transaction.latest(topic, ["k"])
 
     topic.append("input")
-    work(topic.create_group("g"), 4, handle, concurrency=2)
-    assert attempts == [1, 1, 1, 1]
+    work(topic.create_group("g"), 3, handle, concurrency=2)
+    # The expired condition is renewed without another call.
+    assert attempts == [1, 1, 1]
 
 
 def test_a_timeout_does_not_hide_an_open_transaction() -> None:

@@ -207,10 +207,7 @@ func (r *request) perform(ctx context.Context) (object, error) {
 	case "cancelDelayed":
 		return r.changeJob(ctx, c.Topic(r.Topic).CancelDelayed)
 	case "transaction":
-		return object{}, c.Transaction(ctx, func(tx *proglog.Tx) error {
-			_, err := r.ask(ctx, tx, object{})
-			return err
-		})
+		return r.runTransaction(ctx, c)
 	case "others":
 		return r.performOthers(ctx, c)
 	case "logs":

@@ -2,6 +2,7 @@
 
 from ._admin import GroupInfo, GroupSettings, KeyErasure, PartitionInfo, TopicInfo, TopicSettings
 from ._connections import TLS
+from ._cursor import cursor_covers
 from ._delivery import Delivery, JobCanceledError, PermanentError, UnknownJobError
 from ._errors import LogError
 from ._job import Job, JobState, JobStatus, job_id, job_identity
@@ -10,6 +11,7 @@ from ._middleware import Middleware
 from ._page import Page
 from ._records import Appended, AppendedAll, NewRecord, Record
 from ._schedules import ScheduleInfo
+from ._staging import Staged
 from ._sync import KeyList, Log, PendingAppend, Reader, Topic, connect
 from ._sync_group import Group
 from ._transaction import Transaction
@@ -45,6 +47,7 @@ __all__ = [
     "Record",
     "RetryingRecord",
     "ScheduleInfo",
+    "Staged",
     "Topic",
     "TopicInfo",
     "TopicSettings",
@@ -52,6 +55,7 @@ __all__ = [
     "UnknownJobError",
     "WorkerOptions",
     "connect",
+    "cursor_covers",
     "job_id",
     "job_identity",
 ]

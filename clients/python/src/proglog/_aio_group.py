@@ -8,11 +8,12 @@ from typing import Any, Unpack
 from ._admin import GroupInfo, GroupSettings
 from ._arguments import Start, check_handler, to_count
 from ._attempt import Handler, OnLoop
+from ._cursor import Positioned
 from ._delivery import Delivery
 from ._handles import GroupHandle
 from ._job import AsyncJob
 from ._tasks import event_of
-from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
+from ._waiting import DeadLetter, Letters, RetryingRecord, to_selection
 from ._worker import BATCH_SIZE_MAX, Worker, WorkerOptions
 
 
@@ -42,7 +43,7 @@ class Group[V = Any](GroupHandle[V]):
         check_handler(handler)
         await self._run(handler, to_count(size, "size", 1, BATCH_SIZE_MAX), options)
 
-    def job(self, job: Place | str) -> AsyncJob:
+    def job(self, job: Positioned | str) -> AsyncJob:
         """Return a handle to a result of `append` or a listing, or to the job with this ID."""
         return AsyncJob(self, job)
 

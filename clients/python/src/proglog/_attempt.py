@@ -112,7 +112,7 @@ class Attempt:
     def undo_on_error(self, kind: type[BaseException] | None, *_: object) -> None:
         """Discard the outputs of a handler that has failed. Middleware may suppress its error."""
         if kind is not None:
-            self.staging.outputs.clear()
+            self.staging.discard()
 
     def outcomes(self, common: Outcome | None) -> Outcomes:
         """`common` applies to all records that the handler got."""

@@ -1,4 +1,4 @@
-"""Ends the retries of one `transact` or `transaction` that an open transaction blocks."""
+"""Ends the retries of one `transact` or `transaction`."""
 
 from time import monotonic
 
@@ -6,26 +6,34 @@ from ._errors import LogError
 
 
 class ConflictTimeout:
-    """Under ordinary contention, each run reads at a later offset, and the retries continue."""
+    """The client's timeout, which counts from the first conflict."""
 
     def __init__(self, timeout: float) -> None:
         self._timeout = timeout
-        # The read offset of each partition's last conflict, and when it first had one.
-        self._last: dict[str, tuple[str, float]] = {}
+        self._deadline: float | None = None
+        # The read offset of each partition's last conflict.
+        self._offsets: dict[str, str] = {}
+        self._error: LogError | None = None
 
     def note(self, conflict: LogError) -> None:
-        """Raise TRANSACTION_PENDING if the read offset has not advanced within the timeout."""
+        """After the timeout, raise the conflict, or TRANSACTION_PENDING if reads do not advance."""
         topic = conflict.metadata.get("topic", "")
         offset = conflict.metadata.get("unchangedSince", "")
-        last_offset, since = self._last.get(topic, (None, 0.0))
-        if last_offset != offset:
-            self._last[topic] = offset, monotonic()
-        elif monotonic() - since >= self._timeout:
+        if self._error is not None:
+            raise self._error
+        if self._deadline is None:
+            self._deadline = monotonic() + self._timeout
+        if monotonic() < self._deadline:
+            self._offsets[topic] = offset
+            return
+        message = f"Every attempt until the timeout had a conflict: {conflict}"
+        code, reason, metadata = conflict.code, conflict.reason, conflict.metadata
+        if self._offsets.get(topic) == offset:
             message = (
                 f'Cannot use the keys of topic "{topic}" yet: an open transaction holds up the '
                 f"records from offset {offset} on; try again"
             )
+            code, reason = "unavailable", "TRANSACTION_PENDING"
             metadata = {"topic": topic, "stableOffset": offset}
-            raise LogError(
-                message, "unavailable", "TRANSACTION_PENDING", metadata, is_retryable=True
-            ) from conflict
+        self._error = LogError(message, code, reason, metadata, is_retryable=True)
+        raise self._error from conflict

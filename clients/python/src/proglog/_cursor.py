@@ -6,9 +6,9 @@ c POSITION - POSITION - ... - [TIME _] TOPIC_ID        POSITION = [OFFSET [_ CLE
 import functools
 import re
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
-from ._arguments import COUNT_MAX
+from ._arguments import COUNT_MAX, to_count
 
 # The offset and the clean offset, or None for a partition that has not been read yet.
 type Position = tuple[int, int] | None
@@ -77,6 +77,27 @@ def parse_cursor(
             time_us, is_marked = sum(last[:-1]), text.rpartition("-")[2].startswith("0")
             return Cursor(last[-1], positions, time_us, time_us > 0 and is_marked)
     raise ValueError(f"{expected}, not {text[:40]!r}")
+
+
+class Positioned(Protocol):
+    @property
+    def offset(self) -> int | None: ...
+
+    @property
+    def partition(self) -> int | None: ...
+
+
+def cursor_covers(cursor: str, record: Positioned) -> bool:
+    """Whether a read with this cursor has passed the result of an append or of a commit.
+
+    Use it to wait until a read model has a user's own write. The read must include the record's
+    topic and partition.
+    """
+    positions = parse_cursor(cursor, "cursor must be the whole cursor of a read").positions
+    offset = to_count(record.offset, "the offset of a committed record")
+    at = 0 if len(positions) == 1 else record.partition or 0
+    position = positions[at] if at < len(positions) else None
+    return position is not None and position[0] > offset
 
 
 # Successive cursors differ in one of up to 1,024 positions.

@@ -17,12 +17,13 @@ from ._arguments import (
     to_partition,
     to_seconds,
 )
+from ._cursor import Positioned
 from ._errors import LogError, closed
 from ._gen import group_service_pb2 as pb
 from ._handles import GroupHandle, Handle
 from ._partitions import call_partition
 from ._tasks import Stopped, until_true, wait_for_end
-from ._waiting import Place, time_in
+from ._waiting import time_in
 
 # It is below the time in which a server must answer an ordinary call.
 _POLL_SECONDS = 5
@@ -62,7 +63,7 @@ class JobStatus:
     """Why the state is "unknown", such as "removed" after retention."""
 
 
-def job_identity(job: Place | str) -> str:
+def job_identity(job: Positioned | str) -> str:
     """Return a job's ID, such as "0-17": the partition and the offset that its append returned.
 
     It is the same for the result of an append, a duplicate of it, the record in a handler and an
@@ -72,7 +73,7 @@ def job_identity(job: Place | str) -> str:
     return f"{partition}-{offset}"
 
 
-def job_id(job: Place | str) -> str:
+def job_id(job: Positioned | str) -> str:
     """Return the ID of a job, followed by a time if one is known.
 
     With the time, a topic that was deleted and created again refuses the text instead of selecting
@@ -83,8 +84,10 @@ def job_id(job: Place | str) -> str:
     return f"{partition}-{offset}-{micros}" if micros else f"{partition}-{offset}"
 
 
-def _locate(job: Place | str) -> tuple[int, int, int]:
+def _locate(job: Positioned | str) -> tuple[int, int, int]:
     """Return the partition, the offset, and the append time or 0."""
+    partition: int | None
+    offset: int | None
     if isinstance(job, str):
         match = re.fullmatch(r"(\d+)-(\d+)(?:-(\d+))?", job, re.ASCII)
         if match is None:
@@ -124,7 +127,7 @@ def _to_status(job: pb.Job) -> JobStatus:
 class _JobCalls(Handle):
     """Its coroutines run on the client's event loop."""
 
-    def __init__(self, group: GroupHandle[Any], job: Place | str) -> None:
+    def __init__(self, group: GroupHandle[Any], job: Positioned | str) -> None:
         super().__init__(group._root)
         self._topic = group._topic
         self._partition, offset, micros = _locate(job)

@@ -45,13 +45,11 @@ class Keys:
         except LogError as error:
             return await self._search(Layout.of(self._topic, error), keys)
 
-    async def begin(
-        self, keys: Sequence[bytes], partition: int | None, what: str = "run transact"
-    ) -> Snapshot:
+    async def begin(self, keys: Sequence[bytes], partition: int | None) -> Snapshot:
         try:
             return await self._snapshot(keys, partition)
         except LogError as error:
-            raise Layout.of(self._topic, error).required(what) from None
+            raise Layout.of(self._topic, error).required("run transact") from None
 
     async def commit(
         self, read: Snapshot, records: Sequence[NewRecord], timeout: ConflictTimeout | None = None

@@ -1,8 +1,10 @@
 """The outputs and conditions of a transaction, and its calls, which run on the client's loop."""
 
 import asyncio
+import contextlib
 import secrets
 from collections.abc import Sequence
+from dataclasses import dataclass
 from time import monotonic, time_ns
 from typing import NamedTuple
 
@@ -10,20 +12,21 @@ from ._conflict_timeout import ConflictTimeout
 from ._errors import LogError, to_report, with_outcome
 from ._gen import transaction_service_pb2 as pb
 from ._gen.record_pb2 import ConsumedRecord
-from ._keys import Keys
-from ._partitions import Layout, partition_name
+from ._key_reads import GivenReads, Source
+from ._partitions import partition_name
+from ._read_set import ReadSet, check_last
 from ._reasons import IS_FAILED_CONDITION
 from ._records import NewRecord, Record, encode_batch
-from ._tasks import Backoff, gather
+from ._tasks import Backoff
 from ._transport import Transport
 
 # These refusals also hold for an earlier attempt that is still in the network.
-_CONCLUSIVE = {*IS_FAILED_CONDITION, "LEASE_LOST"}
+_CONCLUSIVE = {*IS_FAILED_CONDITION, "LEASE_LOST", "DUPLICATE_RECORD"}
 
 
 def is_conflict(error: LogError) -> bool:
     """Whether a commit had no effect, and may succeed if the keys are read again."""
-    return not error.may_be_done and error.reason in IS_FAILED_CONDITION
+    return not error.may_be_done and error.reason in ("KEY_CHANGED", "CONDITION_EXPIRED")
 
 
 def conflict_backoff() -> Backoff:
@@ -34,10 +37,26 @@ def _name(topic: str, partition: int | None) -> str:
     return topic if partition is None else partition_name(topic, partition)
 
 
+@dataclass(slots=True)
+class Staged:
+    """The result of a staged record, which the commit fills in.
+
+    Pass it to `cursor_covers`, `job_identity` or `Group.job`. If the response to the commit was
+    lost, it is filled in only if the transaction has read or expected the record's key.
+    """
+
+    offset: int | None = None
+    """The offset of the record, or of the first record with its ID."""
+    partition: int | None = None
+    is_duplicate: bool | None = None
+    """The record was not appended, because it repeats an ID."""
+
+
 class Output(NamedTuple):
     topic: str
     partition: int | None
     record: NewRecord
+    result: Staged
 
     def may_overlap(self, topic: str, partition: int | None) -> bool:
         return self.topic == topic and (partition is None or self.partition in (partition, None))
@@ -46,13 +65,14 @@ class Output(NamedTuple):
 class StagedRecord(Record):
     """An output as a reader gets it. It has no offset and no append time yet."""
 
-    def __init__(self, output: Output) -> None:
+    def __init__(self, output: Output, offset: int = -1) -> None:
         (record,) = encode_batch([output.record]).records
         super().__init__(ConsumedRecord(record=record), output.partition or 0)
+        self._offset = offset
 
     @property
     def offset(self) -> int:
-        return -1
+        return self._offset
 
     def with_options(self, output: Output) -> StagedRecord:
         """Add the ID and the due time, as a server would now."""
@@ -73,17 +93,16 @@ class Staging:
         self.transport = transport
         """It is None in the test of a handler, where nothing is committed."""
         self.outputs: list[Output] = []
+        self.expectations: list[tuple[Source, bytes, int | None]] = []
+        self.skips_duplicates = False
         self.unawaited_count = 0
         self.is_ended = False
-        # The offset of the earliest read of each key, by the name and ID of its partition.
-        self._reads: dict[tuple[str, int, bytes], int] = {}
-        self._snapshot_count = 0
-        # The error of a read that may succeed later.
-        self._outage: LogError | None = None
+        self._read_set = ReadSet()
 
     @property
     def is_used(self) -> bool:
-        return bool(self.outputs or self._snapshot_count or self._outage)
+        has_read = self._read_set.snapshot_count or self._read_set.outage
+        return bool(self.outputs or self.expectations or has_read)
 
     def check_open(self) -> None:
         if self.is_ended:
@@ -99,60 +118,79 @@ class Staging:
         # Another thread may have begun the commit meanwhile.
         self.check_open()
 
-    async def latest(
-        self, reader: Keys, topic: str, keys: Sequence[bytes], partition: int | None
-    ) -> list[Record | None]:
-        staged = {one.record.key: one for one in self.outputs if one.may_overlap(topic, partition)}
-        found: dict[bytes, Record | None] = {}
+    def discard(self) -> None:
+        self.outputs.clear()
+        self.expectations.clear()
 
-        async def read(some: Sequence[bytes]) -> None:
-            try:
-                snapshot = await reader.begin(some, partition, "read these keys in a transaction")
-            except LogError as error:
-                if error.is_retryable:
-                    self._outage = error
-                if error.reason != "KEYS_SPAN_PARTITIONS":
-                    raise
-                layout = Layout(topic, count=int(error.metadata["partitionCount"]))
-                parts: dict[int | None, list[bytes]] = {}
-                for key in some:
-                    parts.setdefault(layout.partition_of(key, None), []).append(key)
-                if len(parts) == 1:
-                    raise
-                await gather(map(read, parts.values()))
-                return
-            self._snapshot_count += 1
-            found.update(zip(some, snapshot.records, strict=True))
-            since = snapshot.offset or 0
-            for key in some:
-                place = _name(topic, snapshot.partition), snapshot.topic_id, key
-                self._reads[place] = min(since, self._reads.get(place, since))
+    def give(self, output: Output) -> None:
+        if self.transport is not None:
+            raise TypeError("only the transaction of a test delivery can be given records")
+        if not isinstance(self._read_set.reads, GivenReads):
+            self._read_set.reads = GivenReads()
+        records = self._read_set.reads.records.setdefault(output.topic, [])
+        records.append(StagedRecord(output, len(records)).with_options(output))
 
-        if missing := [key for key in keys if key not in staged]:
-            await read(missing)
+    def check_given(self) -> None:
+        """Compare the expectations with the records that a test has given."""
+        if isinstance(reads := self._read_set.reads, GivenReads):
+            for source, key, offset in self.expectations:
+                check_last([reads.state(source, key)], offset)
+
+    def _outputs_of(self, topic: str, partition: int | None) -> list[Output]:
+        return [one for one in self.outputs if one.may_overlap(topic, partition)]
+
+    async def latest(self, source: Source, keys: Sequence[bytes]) -> list[Record | None]:
+        staged = {one.record.key: one for one in self._outputs_of(source.topic, source.partition)}
+        missing = list(dict.fromkeys(key for key in keys if key not in staged))
+        found = await self._read_set.latest(source, missing) if missing else {}
         return [StagedRecord(staged[key]) if key in staged else found[key] for key in keys]
 
-    async def commit(self, settlement: pb.TransactionSettlement | None = None) -> None:
-        appends = self._appends()
+    async def read(self, source: Source, key: bytes, start: int) -> list[Record]:
+        outputs = self._outputs_of(source.topic, source.partition)
+        stored = await self._read_set.history(source, key, start)
+        return [*stored, *(StagedRecord(one) for one in outputs if one.record.key == key)]
+
+    async def commit(
+        self,
+        settlement: pb.TransactionSettlement | None = None,
+        timeout: ConflictTimeout | None = None,
+    ) -> None:
+        await self._check_expectations(timeout)
         # A single read is linearizable, and checking it would need more than a grant on its keys.
-        if not appends and settlement is None and self._snapshot_count < 2:
-            return None
+        if not self.outputs and settlement is None and self._read_set.snapshot_count < 2:
+            return
+        self.outputs = [self._placed(one) for one in self.outputs]
+        items = self._items()
+        request = pb.CommitRequest(appends=map(_encode, items), settlement=settlement)
+        request.refuse_partial_duplicates = (
+            not self.skips_duplicates
+            and len(self.outputs) > 1
+            and any(one.record.id for one in self.outputs)
+        )
         while True:
             try:
-                return await self._send(pb.CommitRequest(appends=appends, settlement=settlement))
+                response = await self._send(request, timeout)
+                break
             except LogError as error:
                 # A topic with one partition has no NAME~0, so the request is repeated with NAME.
                 name = error.metadata.get("topic", "")
-                misnamed = [item for item in appends if item.topic == name and name.endswith("~0")]
+                misnamed = [a for a in request.appends if a.topic == name and name.endswith("~0")]
                 if error.reason != "TOPIC_NOT_FOUND" or error.may_be_done or not misnamed:
                     raise
                 for item in misnamed:
                     item.topic = name.removesuffix("~0")
+        if response.records:
+            sent = (one.result for item in items for one in item)
+            for result, stored in zip(sent, response.records, strict=True):
+                result.offset, result.partition = stored.offset, stored.partition
+                result.is_duplicate = stored.duplicate
+        elif settlement is None:
+            await self._find_results()
 
     async def try_commit(self, timeout: ConflictTimeout) -> bool:
         """Return False after a conflict."""
         try:
-            await self.commit()
+            await self.commit(None, timeout)
         except LogError as error:
             if is_conflict(error):
                 timeout.note(error)
@@ -162,24 +200,40 @@ class Staging:
 
     async def was_inconsistent(self, timeout: ConflictTimeout) -> bool:
         """Whether the reads may have seen a state that never existed, and so caused an error."""
-        error = await self.check_reads()
+        error = await self.check_reads(timeout)
         if error is None or not is_conflict(error):
             return False
         timeout.note(error)
         return True
 
-    async def check_reads(self) -> LogError | None:
+    async def check_reads(self, timeout: ConflictTimeout | None = None) -> LogError | None:
         """Return a conflict among the reads, or a retryable error if a key is unavailable."""
-        if self._outage is not None or self._snapshot_count == 0:
-            return self._outage
+        if self._read_set.outage is not None or self._read_set.snapshot_count == 0:
+            return self._read_set.outage
         try:
-            await self._send(pb.CommitRequest())
+            await self._send(pb.CommitRequest(), timeout)
         except LogError as error:
             if is_conflict(error) or error.is_retryable:
                 return error
         return None
 
-    def _appends(self) -> list[pb.TransactionAppend]:
+    async def _check_expectations(self, timeout: ConflictTimeout | None) -> None:
+        try:
+            for expectation in self.expectations:
+                await self._read_set.expect(*expectation)
+        except LogError:
+            # The expected offset may stem from a read that is outdated.
+            if (conflict := await self.check_reads(timeout)) and is_conflict(conflict):
+                raise conflict from None
+            raise
+
+    def _placed(self, output: Output) -> Output:
+        """The server sends a tombstone to every partition that may have its key."""
+        if output.partition is not None or output.record._deletes_key:
+            return output
+        return output._replace(partition=self._read_set.home_of(output.topic, output.record.key))
+
+    def _items(self) -> list[list[Output]]:
         """A record joins the last item of its name, unless a later one may have its partition."""
         items: list[list[Output]] = []
         for one in self.outputs:
@@ -190,29 +244,72 @@ class Staging:
                 last.append(one)
             else:
                 items.append([one])
-        batches = [encode_batch(one.record for one in item) for item in items]
-        return [
-            pb.TransactionAppend(
-                topic=_name(item[0].topic, item[0].partition),
-                records=batch.records,
-                record_options=batch.record_options,
-            )
-            for item, batch in zip(items, batches, strict=True)
-        ]
+        return items
 
-    async def _send(self, request: pb.CommitRequest) -> None:
+    async def _send(
+        self, request: pb.CommitRequest, timeout: ConflictTimeout | None
+    ) -> pb.CommitResponse:
+        """Renew the conditions whenever the records of other keys have made one expire."""
         assert self.transport is not None
         has_effect = bool(request.appends) or request.HasField("settlement")
+        timeout, backoff = timeout or ConflictTimeout(self.transport.timeout), conflict_backoff()
+        while True:
+            request.id = secrets.token_hex(16)
+            request.ClearField("retry_age")
+            request.ClearField("conditions")
+            request.conditions.extend(self._conditions())
+            try:
+                return await _repeat(self.transport, request, has_effect)
+            except LogError as error:
+                is_expired = is_conflict(error) and error.reason == "CONDITION_EXPIRED"
+                if not is_expired or not request.conditions:
+                    raise
+                timeout.note(error)
+                await asyncio.sleep(backoff.next())
+                # If the keys cannot be read, the next run reports why.
+                with contextlib.suppress(LogError):
+                    if await self._read_set.renew():
+                        continue
+                raise
+
+    def _conditions(self) -> list[pb.KeyCondition]:
         snapshots: dict[tuple[str, int, int], list[bytes]] = {}
-        for (name, topic_id, key), since in self._reads.items():
-            snapshots.setdefault((name, topic_id, since), []).append(key)
-        for (name, topic_id, since), keys in snapshots.items():
-            request.conditions.add(topic=name, topic_id=topic_id, unchanged_since=since, keys=keys)
-        request.id = secrets.token_hex(16)
-        await _repeat(self.transport, request, has_effect)
+        for one in self._read_set.conditions:
+            name = _name(one.source.topic, one.partition)
+            snapshots.setdefault((name, one.topic_id, one.since), []).append(one.key)
+        return [
+            pb.KeyCondition(topic=name, topic_id=topic_id, unchanged_since=since, keys=keys)
+            for (name, topic_id, since), keys in snapshots.items()
+        ]
+
+    async def _find_results(self) -> None:
+        """After a lost response, the records of a key that was read are its first since then."""
+        for state in self._read_set.conditions:
+            source = state.source._replace(partition=state.partition)
+            outputs = self._outputs_of(source.topic, source.partition)
+            if not (own := [one for one in outputs if one.record.key == state.key]):
+                continue
+            # The commit has succeeded, so a failure only leaves the positions unknown.
+            with contextlib.suppress(LogError):
+                records, _ = await self._read_set.reads.history(source, state.key, state.since)
+                found = [(one.id, one.value) for one in records[: len(own)]]
+                if found != [(one.record.id, one.record.value) for one in own]:
+                    continue
+                for one, record in zip(own, records, strict=False):
+                    one.result.offset, one.result.partition = record.offset, record.partition
+                    one.result.is_duplicate = False
 
 
-async def _repeat(transport: Transport, request: pb.CommitRequest, has_effect: bool) -> None:
+def _encode(item: Sequence[Output]) -> pb.TransactionAppend:
+    batch, name = encode_batch(one.record for one in item), _name(item[0].topic, item[0].partition)
+    return pb.TransactionAppend(
+        topic=name, records=batch.records, record_options=batch.record_options
+    )
+
+
+async def _repeat(
+    transport: Transport, request: pb.CommitRequest, has_effect: bool
+) -> pb.CommitResponse:
     """Send a request until its outcome is known. docs/internals/append-rules.md has the rules."""
     backoff, deadline = Backoff(), monotonic() + transport.timeout
     # The start of the first attempt that may have been committed.
@@ -223,10 +320,9 @@ async def _repeat(transport: Transport, request: pb.CommitRequest, has_effect: b
         if unknown_at is not None:
             request.retry_age.FromMilliseconds(round((sent_at - unknown_at) * 1_000))
         try:
-            await transport.attempt(
+            return await transport.attempt(
                 "TransactionService/Commit", request, pb.CommitResponse, deadline
             )
-            return
         except LogError as raised:
             if not raised.may_be_done and raised.reason in _CONCLUSIVE:
                 raise

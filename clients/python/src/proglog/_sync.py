@@ -166,9 +166,9 @@ class Log(Handle):
     def transaction[T](self, work: Callable[[Transaction], T]) -> T:
         """Call `work`, commit what it has staged, and return its result.
 
-        If a key that it has read has changed, `work` is called again, so it should have no side
-        effects. If it raises an exception, nothing is appended. After a LogError with
-        `may_be_done`, or an interrupt, the transaction may have been committed.
+        If a key that it has read has changed, `work` is called again until the client's timeout, so
+        it should have no side effects. If it raises an exception, nothing is appended. After a
+        LogError with `may_be_done`, or an interrupt, the transaction may have been committed.
         """
         check_function(work, "work", 1)
         check_synchronous(work, "work")

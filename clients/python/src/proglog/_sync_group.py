@@ -6,11 +6,12 @@ from typing import Any, Unpack
 from ._admin import GroupInfo, GroupSettings
 from ._arguments import Start, check_handler, check_synchronous, to_count
 from ._attempt import Handler, OnThreads
+from ._cursor import Positioned
 from ._delivery import Delivery
 from ._handles import GroupHandle
 from ._job import Job
 from ._tasks import wait_for_end
-from ._waiting import DeadLetter, Letters, Place, RetryingRecord, to_selection
+from ._waiting import DeadLetter, Letters, RetryingRecord, to_selection
 from ._worker import BATCH_SIZE_MAX, Worker, WorkerOptions
 
 
@@ -51,7 +52,7 @@ class Group[V = Any](GroupHandle[V]):
         check_synchronous(handler, "handler")
         self._run(handler, to_count(size, "size", 1, BATCH_SIZE_MAX), options)
 
-    def job(self, job: Place | str) -> Job:
+    def job(self, job: Positioned | str) -> Job:
         """Return a handle to a result of `append` or a listing, or to the job with this ID."""
         return Job(self, job)
 

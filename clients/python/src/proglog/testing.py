@@ -104,7 +104,7 @@ def delivery[V](
 
     Bytes and strings are stored as they are, and other values as JSON. After the call, the
     attributes `retry_seconds`, `dead_reason` and `error` show what the handler has asked for, and
-    `transaction.staged` shows its outputs.
+    `transaction.staged` shows its outputs. `transaction.given` supplies the records that it reads.
     """
     data = value if isinstance(value, bytes | str) else Codec(object).encode(value)
     (record,) = encode_batch([NewRecord(data, key=key, headers=headers, id=id)]).records

@@ -13,6 +13,7 @@ import type { Middleware } from "../../../../src/sdk/middleware-types.ts";
 import {
   addMiddleware,
   connect,
+  cursorCovers,
   deleteKeys,
   JobCanceledError,
   jobId,
@@ -33,6 +34,7 @@ import type {
   Job,
   Log,
   LogRecord,
+  Staged,
   Topic,
   Transaction,
 } from "../../../../src/sdk/types.ts";
@@ -121,7 +123,11 @@ async function reportTaken(result: Promise<object>, report: () => void): Promise
 }
 
 /** Lets the runner decide what a callback does. */
-async function ask(emit: Emit, event: object, within?: [Log, Transaction]): Promise<Json> {
+async function ask(
+  emit: Emit,
+  event: object,
+  within?: [Log, Transaction, Staged[]?],
+): Promise<Json> {
   callCount += 1;
   const call = callCount;
   const reply = await new Promise<Json>((resolve) => {
@@ -130,12 +136,19 @@ async function ask(emit: Emit, event: object, within?: [Log, Transaction]): Prom
   });
   replies.delete(call);
   if (within) {
-    const [log, transaction] = within;
+    const [log, transaction, staged = []] = within;
     for (const { topic, record, partition } of reply.stage ?? [])
-      transaction.append(log.topic(topic), toRecord(record), { partition });
+      staged.push(transaction.append(log.topic(topic), toRecord(record), { partition }));
+    if (reply.expect) {
+      const { topic, key, lastOffset } = reply.expect;
+      transaction.expect(log.topic(topic), { key, lastOffset });
+    }
+    if (reply.skipsDuplicates) transaction.skipDuplicates();
     if (reply.read) {
-      const { topic, keys, partition } = reply.read;
-      const records = await transaction.latest(log.topic(topic), keys, { partition });
+      const { topic, keys, key, from, partition } = reply.read;
+      const records = await (keys
+        ? transaction.latest(log.topic(topic), keys, { partition })
+        : transaction.read(log.topic(topic), { key, from, partition }));
       return await ask(emit, { records: fromLatest(records) }, within);
     }
   }
@@ -273,7 +286,8 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
     case "copy": {
       const [record] = (await topic.latest([request.key])) as [LogRecord];
       const options = request.keepsId ? { id: record.id } : {};
-      if (request.isStaged) return await log.transaction((tx) => tx.append(topic, record, options));
+      if (request.isStaged)
+        return await log.transaction((tx) => void tx.append(topic, record, options));
       return void (await topic.append(record, options));
     }
     case "append": {
@@ -326,11 +340,20 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
           (await ask(emit, { records: fromLatest(records) })).records?.map(toRecord),
         given,
       );
-    case "transaction":
-      return void (await log.transaction(
-        (transaction) => ask(emit, {}, [log, transaction]),
-        given,
-      ));
+    case "transaction": {
+      const results = await log.transaction(async (transaction) => {
+        const staged: Staged[] = [];
+        await ask(emit, {}, [log, transaction, staged]);
+        return staged;
+      }, given);
+      const staged = results.map((one) => ({
+        offset: one.offset ?? -1,
+        partition: one.partition ?? 0,
+        isDuplicate: one.isDuplicate ?? false,
+        ...(request.cursor && { isCovered: cursorCovers(request.cursor, one) }),
+      }));
+      return { staged };
+    }
     case "work": {
       const handle = (request.isTyped ? log.topic(topic.name, TYPED) : topic).group(group);
       if (request.from !== undefined) {

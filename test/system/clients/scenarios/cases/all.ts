@@ -2,6 +2,7 @@ import type { Scenario } from "../scenario.ts";
 import { ADMINISTRATION } from "./administration.ts";
 import { APPENDS } from "./appends.ts";
 import { CANCELED_JOBS } from "./canceled-jobs.ts";
+import { COMMANDS } from "./commands.ts";
 import { CONNECTIONS } from "./connections.ts";
 import { DELETIONS } from "./deletions.ts";
 import { FAILING_JOBS } from "./failing-jobs.ts";
@@ -35,6 +36,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ADMINISTRATION,
   FAILOVERS,
   TRANSACTIONS,
+  COMMANDS,
   HEALTH,
   TWO_CLUSTERS,
 ].flat();
