@@ -426,6 +426,14 @@ pub struct ListKeysRequest {
     pub topic_id: u64,
     #[prost(bool, tag = "7")]
     pub omit_values: bool,
+    #[prost(bytes = "vec", tag = "8")]
+    pub key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bool, tag = "9")]
+    pub deletable: bool,
+    #[prost(uint64, tag = "10")]
+    pub read_offset: u64,
+    #[prost(uint64, tag = "11")]
+    pub before_offset: u64,
 }
 #[allow(clippy::all)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -438,6 +446,12 @@ pub struct ListKeysResponse {
     pub topic_id: u64,
     #[prost(string, tag = "5")]
     pub next_page_token: ::prost::alloc::string::String,
+    #[prost(bool, optional, tag = "6")]
+    pub keeps_history: ::core::option::Option<bool>,
+    #[prost(uint64, repeated, tag = "7")]
+    pub before_offsets: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "13")]
+    pub clean_offset: u64,
     #[prost(uint32, optional, tag = "14")]
     pub partition: ::core::option::Option<u32>,
 }
@@ -449,6 +463,7 @@ pub mod log_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
@@ -773,9 +788,11 @@ pub mod log_service_client {
         /// first. Keys whose latest record is a tombstone are omitted. It lists one partition, so
         /// the request must name one if the topic has several.
         ///
-        /// All pages are read as of `read_offset`. A read of the same prefix from that offset
-        /// returns exactly the later changes. A page ends after about a second, and may then be
-        /// short or empty: continue until `next_page_token` is empty.
+        /// All pages are read as of `read_offset`. A read of the same prefix from that offset, with
+        /// the list's `clean_offset`, returns exactly the later changes. It fails with
+        /// DELETIONS_MISSED when retention or a trim removes the latest record of a key. A page ends
+        /// after about a second, and may then be short or empty: continue until `next_page_token` is
+        /// empty.
         ///
         /// Errors:
         /// - OUT_OF_RANGE (OFFSET_OUT_OF_RANGE): compaction has passed `read_offset`. Start again
@@ -1280,6 +1297,7 @@ pub mod topic_service_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
