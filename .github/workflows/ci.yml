@@ -35,7 +35,7 @@ jobs:
           node-version: 26
       - uses: actions/setup-go@v6
         with:
-          go-version: stable
+          go-version: "1.27"
           cache: false
       - run: scripts/audit
 
@@ -62,6 +62,14 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+          micromamba-root-path: /opt/micromamba
+          environment-name: languages
+          create-args: python=3.15 pip openjdk=25 maven=3.10
+      - run: echo /opt/micromamba/envs/languages/bin >> "$GITHUB_PATH"
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
       - run: .ci/run ${{ matrix.part }}
       # The output includes the duration of each step.
       - if: always()

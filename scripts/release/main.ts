@@ -72,6 +72,8 @@ async function release(target: Target): Promise<void> {
 function buildWheel(): void {
   if (options.quick === true && spawnSync("python3", ["-c", "import pip"]).status !== 0) return;
   const flags = ["--quiet", "--disable-pip-version-check", "--no-deps", "--wheel-dir", OUT];
+  // Nothing is compiled, so an older Python builds the same wheel.
+  flags.push("--ignore-requires-python");
   execFileSync("python3", ["-m", "pip", "wheel", ...flags, "./clients/python"], {
     stdio: ["ignore", "ignore", "inherit"],
     env: { ...process.env, SOURCE_DATE_EPOCH: `${FILE_TIME.getTime() / 1_000}` },

@@ -97,7 +97,6 @@ if (wanted.some((one) => "debian" in one || "unpack" in one)) runApt("update");
 if (packages.length > 0) runApt("install", "--yes", "--no-install-recommends", ...packages);
 for (const one of wanted) if ("unpack" in one) unpackFromDebian(one.name, one.unpack);
 for (const one of wanted) if ("condaForge" in one) installFromCondaForge(one.name, one.condaForge);
-// These come last, because Go may just have been installed.
 for (const one of wanted) if ("goPackage" in one) run("go", "install", one.goPackage);
 
 const remaining = findMissing(missing);

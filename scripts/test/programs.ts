@@ -47,7 +47,7 @@ function released(repository: string, tag: string, command?: string): Source {
 
 const TABLE = {
   actionlint: { source: { condaForge: "actionlint=1.7" } },
-  cargo: { source: { manual: "Install Rust with rustup." } },
+  cargo: { source: { manual: "Install Rust 1.100 or later with rustup." } },
   cc: { source: debian("gcc", "libc6-dev") },
   certutil: { commands: ["certutil", "pk12util"], source: debian("libnss3-tools") },
   chromium: {
@@ -76,12 +76,20 @@ const TABLE = {
     isUsable: () => succeeds("git", "cat-file", "-e", PREVIOUS_RELEASE.revision),
     source: { instruction: 'Use a clone with the whole history ("git fetch --unshallow").' },
   },
-  go: { commands: ["go", "gofmt"], source: { condaForge: "go-nocgo" } },
+  go: {
+    commands: ["go", "gofmt"],
+    isUsable: () => hasVersion("1.27", "go", "version"),
+    source: { instruction: "Install Go 1.27 or later." },
+  },
   grpcurl: { source: { condaForge: "grpcurl=1.9" } },
   haproxy: { source: debian("haproxy") },
   helm: { source: { condaForge: "kubernetes-helm" } },
   ip: { source: debian("iproute2") },
-  java: { commands: ["java", "javac", "mvn"], source: debian("default-jdk-headless", "maven") },
+  java: {
+    commands: ["java", "javac", "mvn"],
+    isUsable: () => hasVersion("25", "java", "--version"),
+    source: { instruction: "Install JDK 25 and Maven 3.10, or later versions." },
+  },
   jq: { source: debian("jq") },
   kafdrop: {
     source: released("obsidiandynamics/kafdrop", "4.2.0", "java -jar /PATH/TO/kafdrop-4.2.0.jar"),
@@ -115,8 +123,9 @@ const TABLE = {
   promtool: { commands: ["promtool", "prometheus"], source: { unpack: "prometheus" } },
   python: {
     commands: ["python3"],
-    isUsable: () => succeeds("python3", "-c", "import pip, ensurepip"),
-    source: debian("python3-pip", "python3-venv"),
+    isUsable: () =>
+      hasVersion("3.15", "python3", "-c", "import ensurepip, pip, sys; print(sys.version)"),
+    source: { instruction: "Install Python 3.15 or later, with pip and venv." },
   },
   qemu: {
     commands: ["qemu-aarch64", "qemu-x86_64"],
@@ -194,6 +203,13 @@ export function findChromium(): string | undefined {
 /** The variable FIREFOX selects a browser. */
 export function findFirefox(): string | undefined {
   return process.env["FIREFOX"] ?? findCommand("firefox-esr") ?? findCommand("firefox");
+}
+
+/** Whether the first version number that a command prints is `oldest` or a later one. */
+function hasVersion(oldest: string, command: string, ...args: string[]): boolean {
+  const { stdout } = spawnSync(command, args, { env: { ...process.env, PATH: TEST_PATH } });
+  const [version = "0"] = /\d+(\.\d+)*/.exec(String(stdout)) ?? [];
+  return version.localeCompare(oldest, "en", { numeric: true }) >= 0;
 }
 
 function succeeds(command: string, ...args: string[]): boolean {

@@ -21,7 +21,7 @@ const GO_FLAGS = [
 
 /** The version that `test/system/clients/java` uses, so that Maven downloads the plugin only once. */
 const COPY_DEPENDENCIES =
-  "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+  "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 
 /**
  * Copies jars and their dependencies from Maven.

@@ -12,7 +12,7 @@ export interface SuiteEntry {
   load(): Promise<Suite>;
 }
 
-const CLIENT_PROGRAMS = ["go", "java", "kcat", "python"] as const;
+const CLIENT_PROGRAMS = ["cc", "go", "java", "kcat", "python"] as const;
 
 export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
@@ -30,7 +30,7 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
     name: "fetch-sessions",
     tiers: ["ci"],
-    needs: ["go", "java", "python"],
+    needs: ["cc", "go", "java", "python"],
     load: async () => (await import("./fetch-sessions-suite.ts")).FETCH_SESSIONS_SUITE,
   },
   {
@@ -42,7 +42,7 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
     name: "refusals",
     tiers: ["ci", "release"],
-    needs: ["go", "java", "python", "root", "ip", "mkfs"],
+    needs: ["cc", "go", "java", "python", "root", "ip", "mkfs"],
     load: async () => (await import("./refusals/refusals-suite.ts")).REFUSALS_SUITE,
   },
   {
@@ -54,13 +54,13 @@ export const KAFKA_SUITES: readonly SuiteEntry[] = [
   {
     name: "zones",
     tiers: ["ci"],
-    needs: ["java", "python", "go"],
+    needs: ["cc", "java", "python", "go"],
     load: async () => (await import("./zones-suite.ts")).ZONES_SUITE,
   },
   {
     name: "shares",
     tiers: ["release"],
-    needs: ["go", "java", "python"],
+    needs: ["cc", "go", "java", "python"],
     load: async () => (await import("./client-suites.ts")).SHARES_SUITE,
   },
   {

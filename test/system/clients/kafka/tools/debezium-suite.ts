@@ -11,7 +11,7 @@ import { installFrameworks } from "./java.ts";
 import { recipeSuite } from "./recipe-suite.ts";
 import { readLines } from "./records.ts";
 
-const CONNECTOR = "io.debezium:debezium-connector-postgres:3.7.1.Final";
+const CONNECTOR = "io.debezium:debezium-connector-postgres:3.8.0.Final";
 
 export const DEBEZIUM_SUITE = recipeSuite(
   "debezium",

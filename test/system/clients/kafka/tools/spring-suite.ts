@@ -10,7 +10,7 @@ import { recipe, runShell, writeRecipe } from "./recipes.ts";
 import { numbered, produceLines } from "./records.ts";
 import { findLeaders } from "./requests.ts";
 
-export const SPRING = ["org.springframework.boot:spring-boot-starter-kafka:4.2.0"];
+export const SPRING = ["org.springframework.boot:spring-boot-starter-kafka:4.2.1"];
 const MAILER = join(import.meta.dirname, "../java/Mailer.java");
 
 const ORDER_COUNT = 10;
