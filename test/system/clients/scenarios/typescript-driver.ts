@@ -162,7 +162,7 @@ async function ask(
 /** The client leaves TLS to `fetch`, which takes certificates from an agent of undici. Node.js does not export that class. */
 async function fetchWith({ caFile, certFile, keyFile }: Json): Promise<Fetch> {
   await fetch("data:,");
-  const Agent = Reflect.get(globalThis, Symbol.for("undici.globalDispatcher.1")).constructor;
+  const Agent = Reflect.get(globalThis, Symbol.for("undici.globalDispatcher.2")).constructor;
   const [ca, cert, key] = [caFile, certFile, keyFile].map((file) => file && readFileSync(file));
   const dispatcher = new Agent({ connect: { ca, cert, key } });
   return (url, init) => fetch(url, { ...init, dispatcher } as RequestInit);

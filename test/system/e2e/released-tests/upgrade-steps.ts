@@ -33,6 +33,12 @@ export const UPGRADE_STEPS: readonly UpgradeStep[] = [
       await createAdmin(log).createGroup(request.topic, request.group, { from: toPosition(request.from), ifExists: "keep" });
     $&`,
   },
+  {
+    ...TYPESCRIPT,
+    from: "undici.globalDispatcher.1",
+    to: "undici.globalDispatcher.2",
+    upgradeNote: "The packages need Node.js 26, Python 3.15 and Go 1.27.",
+  },
   { ...PYTHON, from: '        start=to_start(request.get("from")),\n', to: "" },
   {
     ...PYTHON,
