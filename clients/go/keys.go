@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"strconv"
 
 	"example.com/proglog/internal/pb"
 )
@@ -21,13 +22,20 @@ type snapshot struct {
 	name string
 }
 
-// Latest returns the latest record of each key, in the order of keys, from one consistent snapshot. The record is nil
-// for a key that has none.
+// Latest returns the latest record of each key, in the order of keys. The record is nil for a key that has none.
 //
-// In a topic that is partitioned by key, the keys must belong to one partition. In one that is partitioned by client,
-// Latest searches all partitions, which is no snapshot, and returns the records with the latest append times.
+// Each partition is read as of one moment during the call. The result may have only a part of a concurrent transaction
+// on several partitions, which [Tx.Latest] prevents. In a topic that is partitioned by client, Latest searches all
+// partitions for the records with the latest append times.
 func (t *Topic) Latest(ctx context.Context, keys ...[]byte) ([]*StoredRecord, error) {
 	found, err := t.snapshot(ctx, keys)
+	// Only a later request of a long list of keys gets the second reason.
+	if err != nil && t.partition == anyPartition &&
+		(err.Reason == ReasonKeysSpanPartitions || err.Reason == ReasonWrongPartition) {
+		if count, _ := strconv.Atoi(err.Metadata["partitionCount"]); count > 1 && count <= partitionsMax {
+			return t.latestOfEach(ctx, keys, count)
+		}
+	}
 	layout := layoutOf(err)
 	if layout == nil {
 		return found.records, err.orNil()
@@ -46,6 +54,30 @@ func (t *Topic) Latest(ctx context.Context, keys ...[]byte) ([]*StoredRecord, er
 				records[at] = record
 			}
 		}
+	}
+	return records, nil
+}
+
+// latestOfEach reads each key in its own partition of a topic that is partitioned by key.
+func (t *Topic) latestOfEach(ctx context.Context, keys [][]byte, count int) ([]*StoredRecord, error) {
+	groups, places := make([][][]byte, count), make([][]int, count)
+	for at, key := range keys {
+		partition := max(partitionOf(key, "", count), 0)
+		groups[partition], places[partition] = append(groups[partition], key), append(places[partition], at)
+	}
+	records := make([]*StoredRecord, len(keys))
+	err := inParallel(ctx, count, func(ctx context.Context, partition int) *Error {
+		found, err := t.readLatest(ctx, partitionName(t.name, partition), 0, groups[partition])
+		if err != nil {
+			return err.inPartition(t.name, partition)
+		}
+		for index, at := range places[partition] {
+			records[at] = found.records[index]
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	return records, nil
 }

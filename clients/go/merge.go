@@ -3,6 +3,7 @@ package proglog
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -38,6 +39,8 @@ type feed struct {
 	// fallback replaces a request for the end of the partition that fails or is late, since the end may move meanwhile.
 	fallback *pb.ConsumeRequest
 	end      *uint64
+	// until moves end back, if it is not nil.
+	until *Position
 
 	// room holds a token for each page that the reader has not finished.
 	room chan struct{}
@@ -48,6 +51,9 @@ type feed struct {
 	isAwaited bool
 	// hasCaughtUp is true once the reader has finished the records below the partition's first high watermark.
 	hasCaughtUp bool
+	// isCurrent is the same for firstEnd, which does not outlast a growth of the topic.
+	isCurrent bool
+	firstEnd  *uint64
 }
 
 type page struct {
@@ -56,6 +62,14 @@ type page struct {
 	resumeOffset, cleanOffset, endOffset uint64
 	isBehind, isLast                     bool
 	err                                  *Error
+}
+
+// endOf returns the offset at which a last page ends.
+func endOf(p page) uint64 {
+	if p.isLast {
+		return p.resumeOffset
+	}
+	return math.MaxUint64
 }
 
 func (f *feed) call(response *pb.ConsumeResponse) *call {
@@ -132,6 +146,11 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 		if f.end == nil && !follows {
 			f.end = new(response.HighWatermark)
 		}
+		if f.until != nil {
+			if at := slices.IndexFunc(response.Records, f.until.isReachedBy); at >= 0 {
+				f.end = new(min(*f.end, response.Records[at].Offset))
+			}
+		}
 		p := page{
 			feed: f, records: response.Records, resumeOffset: response.ResumeOffset, endOffset: response.HighWatermark,
 			cleanOffset: cmp.Or(response.CleanOffset, f.request.CleanOffset),
@@ -158,8 +177,12 @@ func (f *feed) run(ctx context.Context, follows bool, pages chan<- page) {
 	}
 }
 
-// merge yields the records of all feeds by append time. It waits for a page that is on its way, but not for a partition
-// that has caught up, fails or is slow.
+// isNeeded reports whether a feed may have an earlier record of a key that another one has. A tail that has caught up
+// needs none, because a key then moves only when the topic grows.
+func (r *reading) isNeeded(f *feed) bool { return r.isByClient && !(r.follows && f.isCurrent) }
+
+// merge yields the records of all feeds by append time. It waits for a page that is on its way. For a partition that
+// fails or is slow, it waits only if the order of a key depends on that.
 func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Error {
 	fetching, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -167,7 +190,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 	defer cancel()
 	pages := make(chan page, pagesHeld*len(r.feeds))
 	for _, f := range r.feeds {
-		f.room, f.isAwaited = make(chan struct{}, pagesHeld), true
+		f.room, f.isAwaited, f.until = make(chan struct{}, pagesHeld), true, r.end
 		running.Go(func() { f.run(fetching, r.follows, pages) })
 	}
 	open, awaited := len(r.feeds), len(r.feeds)
@@ -182,7 +205,7 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 		if _, isKnown := r.firstEnds[f.partition]; !isKnown {
 			r.firstEnds[f.partition] = p.endOffset
 		}
-		if f.hasCaughtUp = offset >= r.firstEnds[f.partition]; f.hasCaughtUp {
+		if f.hasCaughtUp = offset >= min(r.firstEnds[f.partition], endOf(p)); f.hasCaughtUp {
 			lagging--
 		}
 		if report := r.onCaughtUp; lagging == 0 && ctx.Err() == nil {
@@ -204,11 +227,13 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 			f.pages = slices.Delete(f.pages, 0, 1)
 			<-f.room
 			reach(f, p, p.resumeOffset)
+			f.firstEnd = cmp.Or(f.firstEnd, new(p.endOffset))
+			f.isCurrent = f.isCurrent || p.resumeOffset >= *f.firstEnd
 			if p.isLast {
 				open--
 			}
 			if len(f.pages) == 0 {
-				if f.isAwaited = p.isBehind; f.isAwaited {
+				if f.isAwaited = p.isBehind || !p.isLast && r.isNeeded(f); f.isAwaited {
 					awaited++
 				}
 				return nil
@@ -247,12 +272,17 @@ func (r *reading) merge(ctx context.Context, yield func(*StoredRecord) bool) *Er
 		if len(ready) > 0 && awaited > 0 && impatient == nil {
 			impatient = time.After(patienceTime)
 		}
+		if r.onPause != nil && len(pages) == 0 && !r.onPause(awaited == 0) {
+			return nil
+		}
 		select {
 		case <-ctx.Done():
 		case <-impatient:
 			awaited, impatient = 0, nil
 			for _, f := range r.feeds {
-				f.isAwaited = false
+				if f.isAwaited = f.isAwaited && r.isNeeded(f); f.isAwaited {
+					awaited++
+				}
 			}
 		case p := <-pages:
 			f := p.feed

@@ -63,13 +63,13 @@ func AfterCursor(text string) Position {
 	return Position{cursor: c}
 }
 
-// ReadOption configures [Topic.Read], [Topic.ReadPage], [Topic.ListKeys] or [Topic.DeleteKeys]. Each of them names the
-// options that it takes.
+// ReadOption configures [Topic.Read], [Topic.ReadBatches], [Topic.ReadPage], [Topic.ListKeys] or [Topic.DeleteKeys].
+// Each of them names the options that it takes.
 type ReadOption interface{ configureRead(*reading) *Error }
 
 func (p Position) configureRead(r *reading) *Error {
 	r.from = p
-	return cmp.Or(p.err, r.accepts("a Position", "Read"))
+	return cmp.Or(p.err, r.accepts("a Position", "Read", "ReadBatches"))
 }
 
 type readOption func(*reading) *Error
@@ -80,7 +80,7 @@ func (o readOption) configureRead(r *reading) *Error { return o(r) }
 func WithKey(key []byte) ReadOption {
 	key = bytes.Clone(key)
 	return readOption(func(r *reading) *Error {
-		return cmp.Or(r.accepts("WithKey", "Read", "ReadPage", "DeleteKeys"), r.selectKeys(key, false))
+		return cmp.Or(r.accepts("WithKey", "Read", "ReadBatches", "ReadPage", "DeleteKeys"), r.selectKeys(key, false))
 	})
 }
 
@@ -106,39 +106,67 @@ func OnCaughtUp(f func()) ReadOption {
 func Follow() ReadOption {
 	return readOption(func(r *reading) *Error {
 		r.follows = true
-		return r.accepts("Follow", "Read")
+		return r.accepts("Follow", "Read", "ReadBatches")
 	})
+}
+
+// UntilTime ends a read before the first record that was appended at or after t. It cannot be combined with [Follow].
+func UntilTime(t time.Time) ReadOption { return endingAt("UntilTime", FromTime(t)) }
+
+// UntilOffset ends a read before an offset. A partitioned topic needs [Topic.Partition] for it, or a key that
+// determines one. It cannot be combined with [Follow].
+func UntilOffset(offset int64) ReadOption { return endingAt("UntilOffset", FromOffset(offset)) }
+
+func endingAt(option string, p Position) ReadOption {
+	return readOption(func(r *reading) *Error {
+		if p.err != nil {
+			return invalid("%s needs an offset of 0 or more, or a time between the years 1970 and 2255", option)
+		}
+		r.end = &p
+		return r.accepts(option, "Read", "ReadBatches")
+	})
+}
+
+// isReachedBy reports whether a record is at or after an offset or a time.
+func (p *Position) isReachedBy(record *pb.ConsumedRecord) bool {
+	return p.offset != nil && record.Offset >= *p.offset || p.timeUs != nil && record.AppendTimeUnixUs >= *p.timeUs
 }
 
 // Read returns the records of the topic in order, from the oldest one unless a [Position] is given. It stops where the
 // topic ended when the read began, unless it has [Follow]. After a lost connection, it resumes without a gap or a
-// repeat. The partitions of a topic are merged by append time, in order within each partition and so within each key.
-// It also takes [WithKey] or [WithKeyPrefix], and [OnCaughtUp].
+// repeat. The partitions of a topic are merged by append time, and the records of a key stay in order.
+// It also takes [WithKey] or [WithKeyPrefix], [UntilTime] or [UntilOffset], and [OnCaughtUp].
 //
 // An error is the last element, and has a nil record. A read with Follow ends without an error when the client is
 // closed, and with the error of ctx when that ends.
 func (t *Topic) Read(ctx context.Context, options ...ReadOption) iter.Seq2[*StoredRecord, error] {
 	return func(yield func(*StoredRecord, error) bool) {
 		r, err := t.newReading("Read", options)
-		// A handler may still read while the client waits for it to return.
-		lifetime := t.client.life
-		if r.follows {
-			lifetime = t.client.stopping
-		}
-		if err == nil && lifetime.Err() != nil {
-			err = closedError()
+		if err == nil {
+			err = r.runWhileOpen(ctx, func(record *StoredRecord) bool { return yield(record, nil) })
 		}
 		if err != nil {
 			yield(nil, err)
-			return
-		}
-		ctx, done := until(ctx, lifetime)
-		defer done()
-		err = r.run(ctx, func(record *StoredRecord) bool { return yield(record, nil) })
-		if err != nil && !(r.follows && errors.Is(err, ErrClosed)) {
-			yield(nil, err.withOutcome(false))
 		}
 	}
+}
+
+// runWhileOpen ends the read when the client is closed. That is no error for a read that has begun to follow.
+func (r *reading) runWhileOpen(ctx context.Context, yield func(*StoredRecord) bool) *Error {
+	// A handler may still read while the client waits for it to return.
+	lifetime := r.client.life
+	if r.follows {
+		lifetime = r.client.stopping
+	}
+	if lifetime.Err() != nil {
+		return closedError()
+	}
+	ctx, done := until(ctx, lifetime)
+	defer done()
+	if err := r.run(ctx, yield); err != nil && !(r.follows && errors.Is(err, ErrClosed)) {
+		return err.withOutcome(false)
+	}
+	return nil
 }
 
 // reading is the state of one read.
@@ -151,6 +179,17 @@ type reading struct {
 	isPrefix, follows, omitsValues bool
 	feeds                          []*feed
 	mark                           cursorMark
+
+	// end is nil unless the read ends at an offset or a time.
+	end *Position
+	// isByClient is true if a key may have records in several partitions.
+	isByClient bool
+	// onPause is called before the read waits, and returns false to stop it. isSettled is true if no page is expected soon.
+	onPause func(isSettled bool) bool
+
+	// limit and place are for ListKeys.
+	limit int
+	place *listPlace
 
 	// erases is for DeleteKeys.
 	erases bool
@@ -169,6 +208,9 @@ func (t *Topic) newReading(method string, options []ReadOption) (*reading, *Erro
 		} else {
 			err = cmp.Or(err, option.configureRead(r))
 		}
+	}
+	if r.follows && r.end != nil {
+		err = cmp.Or(err, invalid("cannot use Follow together with UntilTime or UntilOffset"))
 	}
 	return r, err
 }
@@ -196,6 +238,10 @@ func (r *reading) selectKeys(key []byte, isPrefix bool) *Error {
 func (r *reading) run(ctx context.Context, yield func(*StoredRecord) bool) *Error {
 	for {
 		err := r.start(ctx)
+		if err == nil && len(r.feeds) > 1 && r.end != nil && r.end.offset != nil {
+			l := &layout{topicID: r.mark.base.topicID, count: len(r.feeds), isByKey: !r.isByClient}
+			return l.required(r.name, "read until an offset")
+		}
 		if err == nil {
 			err = r.merge(ctx, yield)
 			r.from = Position{cursor: r.mark.cursor()}
@@ -271,6 +317,7 @@ func (r *reading) start(ctx context.Context) *Error {
 	case r.from.offset != nil:
 		return layout.required(r.name, "read from an offset")
 	}
+	r.isByClient = !layout.isByKey
 	c = &cursor{topicID: layout.topicID, positions: make([]position, layout.count), includesOpen: r.from.last != nil}
 	if r.from.timeUs != nil {
 		c.timeUs = uint64(*r.from.timeUs)
@@ -282,6 +329,7 @@ func (r *reading) start(ctx context.Context) *Error {
 	r.addFeeds(c, anyPartition)
 	if isAtEnd {
 		for _, f := range r.feeds {
+			f.isCurrent = true
 			f.fallback, f.request.Start = proto.CloneOf(f.request), &pb.ConsumeRequest_LastRecords{}
 		}
 	} else if r.from.last != nil {
@@ -301,6 +349,7 @@ func (r *reading) startAtCursor(ctx context.Context, c *cursor) *Error {
 		if found.topicID != c.topicID || found.count != len(c.positions) {
 			return r.replaced()
 		}
+		r.isByClient = !found.isByKey
 	case err != nil:
 		return err
 	// The key has selected a partition. The IDs of a topic's partitions follow its own.

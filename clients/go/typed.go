@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"runtime"
 )
 
 // TypedTopic is a topic whose values are of type T, encoded by [encoding/json]. If T or *T has the method
@@ -19,7 +20,8 @@ type TypedTopic[T any] struct {
 // Typed returns a typed handle without sending a request.
 func Typed[T any](topic *Topic) TypedTopic[T] { return TypedTopic[T]{topic} }
 
-// Job is a delivery with its decoded value. The encoded one is Delivery.Value.
+// Job is a delivery with its decoded value. The encoded one is Delivery.Value. A tombstone has the zero value, so
+// check Tombstone. If a handler panics on its nil value, the tombstone becomes a dead letter at once.
 type Job[T any] struct {
 	Delivery
 	Value T
@@ -130,7 +132,7 @@ func (g TypedGroup[T]) Run(ctx context.Context, handle func(context.Context, Job
 		if err != nil {
 			return err
 		}
-		return handle(ctx, job)
+		return guardTombstone([]Job[T]{job}, func() error { return handle(ctx, job) })
 	}, options)
 }
 
@@ -159,7 +161,7 @@ func (g TypedGroup[T]) RunBatch(
 		if len(jobs) == 0 {
 			return results
 		}
-		err := handle(ctx, jobs)
+		err := guardTombstone(jobs, func() error { return handle(ctx, jobs) })
 		if _, isSingly := batchErrorIn(err); len(results) == 0 || !isSingly && IsFailure(err) && len(jobs) > 1 {
 			return err
 		}
@@ -168,6 +170,21 @@ func (g TypedGroup[T]) RunBatch(
 		}
 		return results
 	}, options)
+}
+
+// guardTombstone calls a handler. One that takes a tombstone's zero value for data would panic on every attempt.
+func guardTombstone[T any](jobs []Job[T], handle func() error) (err error) {
+	if len(jobs) == 1 && jobs[0].Tombstone {
+		defer func() {
+			value := recover()
+			if cause, ok := value.(runtime.Error); ok {
+				err = DeadLetter(fmt.Errorf("the record is a tombstone; check Tombstone in the handler: %w", cause))
+			} else if value != nil {
+				panic(value)
+			}
+		}()
+	}
+	return handle()
 }
 
 func (g TypedGroup[T]) decode(delivery Delivery) (Job[T], error) {

@@ -30,6 +30,7 @@ def main(url: str, version: str, runs_path: str) -> None:
     signal.signal(signal.SIGTERM, lambda *_: stop.set())
 
     def handle(job: Delivery[Any]) -> None:
+        assert job.data is not None
         os.write(runs, f"python {version} {job.data.id}\n".encode())
         if job.data.outcome == "kill":
             os.kill(os.getpid(), signal.SIGKILL)

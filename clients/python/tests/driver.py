@@ -131,6 +131,8 @@ def to_new_record(fields: Json) -> NewRecord:
         options["delay"] = fields["delayMs"] / 1_000
     if "notBeforeMs" in fields:
         options["not_before"] = EPOCH + fields["notBeforeMs"] * MILLISECOND
+    if "clientTimeMs" in fields:
+        options["client_time"] = EPOCH + fields["clientTimeMs"] * MILLISECOND
     if fields.get("isDeletion"):
         return NewRecord.tombstone(fields.get("key", ""), **options)
     value: Any = fields.get("value")
@@ -175,6 +177,7 @@ def from_record(record: Record | None) -> Json | None:
         "isDeletion": record.is_deletion,
         "id": record.id,
         "notBeforeMs": record.not_before and (record.not_before - EPOCH) // MILLISECOND,
+        "clientTimeMs": record.client_time and (record.client_time - EPOCH) // MILLISECOND,
         "originalOffset": record.original_offset,
         "writer": record.writer,
         "cursor": getattr(record, "cursor", None),
@@ -347,12 +350,29 @@ async def run_transaction(log: Any, request: Json) -> Json:
 
 async def read(topic: Any, request: Json) -> Json:
     options = options_of(request, "follow")
+    start = to_start(request.get("from", "start"))
+    if "until" in request:
+        options["until"] = to_start(request["until"])
+    if request["op"] == "readBatches":
+        return await emit_batches(topic.read_batches(start, **options), request)
     if request.get("reportsCaughtUp"):
         event = {"id": request["id"], "event": {"isCaughtUp": True}}
         options["on_caught_up"] = lambda: write(event)
-    return await emit_records(
-        topic.read(to_start(request.get("from", "start")), **options), request
-    )
+    return await emit_records(topic.read(start, **options), request)
+
+
+async def emit_batches(reader: Any, request: Json) -> Json:
+    on_cancel(request["id"], lambda: reader.close())
+    result: Json = {"count": 0, "sizes": []}
+    while batch := next(reader, None) if IS_SYNC else await anext(reader, None):
+        for record in [] if request.get("counts") else batch.records:
+            write({"id": request["id"], "event": {"record": from_record(record)}})
+        if request.get("follow") and batch.is_caught_up and not result.get("isCaughtUp"):
+            write({"id": request["id"], "event": {"isCaughtUp": True, "cursor": batch.cursor}})
+        result["count"] += len(batch.records)
+        result["sizes"].append(len(batch.records))
+        result |= {"cursor": batch.cursor, "isCaughtUp": batch.is_caught_up}
+    return result
 
 
 async def read_page(topic: Any, request: Json) -> Json:
@@ -363,10 +383,15 @@ async def read_page(topic: Any, request: Json) -> Json:
 
 
 async def list_keys(topic: Any, request: Json) -> Json:
-    keys = await resolve(topic.list_keys(**options_of(request, "omitValues")))
+    page = {"limit": request.get("pageSize"), "page_token": request.get("pageToken")}
+    keys = await resolve(topic.list_keys(**options_of(request, "omitValues"), **page))
     if request.get("pauses"):
         await ask(request, {"cursor": keys.cursor})
-    return {**await emit_records(keys, request), "cursor": keys.cursor}
+    return {
+        **await emit_records(keys, request),
+        "cursor": keys.cursor,
+        "nextPageToken": keys.next_page_token,
+    }
 
 
 def from_erasure(erasure: Any) -> Json:
@@ -587,7 +612,7 @@ async def perform_on_topic(log: Any, request: Json) -> Any:
             return await append_each(topic, request)
         case "appendAll":
             return await append_all(topic, request)
-        case "read":
+        case "read" | "readBatches":
             return await read(topic, request)
         case "copy":
             await copy_latest(log, topic, request)

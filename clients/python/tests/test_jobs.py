@@ -180,13 +180,28 @@ def test_a_batch_lacks_an_invalid_value_and_the_rest_of_its_key(log: Log, topic:
         seen.extend(record.data for record in records)
         stop.set()
 
-    seen: list[int] = []
+    seen: list[int | None] = []
     stop, numbers = threading.Event(), log.create_queue(topic.name, "g", value_type=int)
     numbers.append_all([1, NewRecord("two", key="k"), numbers.record(3, key="k"), 4])
     numbers.group("g").run_batches(handle, stop=stop)
     assert seen == [1, 4]
     assert [one.offset for one in numbers.group("g").list_dead_letters()] == [1]
     assert [one and one.data for one in (*numbers.latest(["k"]), *numbers.read(-1))] == [3, 4]
+
+
+def test_a_handler_that_overlooks_a_tombstone_is_not_called_again(log: Log, topic: Topic) -> None:
+    def handle(job: Any) -> None:
+        if job.offset == 0:
+            _ = job.data["id"]
+        stop.set()
+        raise ConnectionError("the index is down")
+
+    stop, orders = threading.Event(), log.create_queue(topic.name, "g", value_type=dict)
+    orders.append_all(map(NewRecord.tombstone, ["careless", "careful"]))
+    orders.group("g").run(handle, stop=stop)
+    (dead,) = orders.group("g").list_dead_letters()
+    assert (dead.offset, dead.attempts) == (0, 1)
+    assert "tombstone" in dead.reason
 
 
 def test_middleware_cannot_hide_a_failed_append(url: str) -> None:

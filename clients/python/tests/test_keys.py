@@ -138,3 +138,21 @@ def test_settings_of_keys_are_checked_and_reset(log: Log) -> None:
         topic.update(prefix_delimiter=b"/")  # type: ignore[arg-type]
     topic.update(prefix_delimiter=None)
     assert topic.info().settings["prefix_delimiter"] == ""
+
+
+@pytest.mark.parametrize("follow", [False, True])
+def test_a_grown_topic_returns_a_key_in_order(
+    topic: Topic, monkeypatch: pytest.MonkeyPatch, follow: bool
+) -> None:
+    def fail_twice(request: ConsumeRequest, _: object) -> None:
+        if request.topic.endswith("~0") and failures:
+            raise failures.pop()
+
+    failures = [LogError("no leader", "unavailable", "NO_QUORUM", is_retryable=True)] * 2
+    topic.append("old", key="k")
+    topic.add_partitions(2, partitioning="client")
+    topic.append("new", key="k", partition=1)
+    intercept(monkeypatch, fail_twice)
+    with topic.read(key="k", follow=follow) as records:
+        assert [next(records).text(), next(records).text()] == ["old", "new"]
+    assert not failures

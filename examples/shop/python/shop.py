@@ -12,6 +12,8 @@ class Order:
 http = httpx.AsyncClient(timeout=30)
 
 async def mail(job: Delivery[Order]) -> None:
+    if job.data is None:
+        return
     response = await http.post(os.environ["MAILER_URL"], json=asdict(job.data))
     response.raise_for_status()
 

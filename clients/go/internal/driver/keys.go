@@ -12,6 +12,9 @@ import (
 type keyFields struct {
 	KeyPrefix                                       *string
 	IsFilterMissing, KeepsID, IsStaged, Erase       bool
+	PageSize                                        *int
+	PageToken                                       string
+	Until                                           *struct{ Offset, TimeMs *int64 }
 	Before                                          json.RawMessage
 	ReportsCaughtUp, OmitValues, Pauses, WritesBack bool
 }
@@ -74,7 +77,10 @@ func (r *request) listKeys(ctx context.Context, topic *proglog.Topic) (object, e
 	if r.OmitValues {
 		options = append(options, proglog.OmitValues())
 	}
-	list, err := topic.ListKeys(ctx, options...)
+	if r.PageSize != nil {
+		options = append(options, proglog.Limit(*r.PageSize))
+	}
+	list, err := topic.ListKeys(ctx, append(options, proglog.WithPageToken(r.PageToken))...)
 	if err == nil && r.Pauses {
 		_, err = r.ask(ctx, nil, object{"cursor": list.Cursor})
 	}
@@ -82,7 +88,11 @@ func (r *request) listKeys(ctx context.Context, topic *proglog.Topic) (object, e
 		return nil, err
 	}
 	count, err := r.emitRecords(list.Records(ctx))
-	return object{"count": count, "cursor": list.Cursor}, err
+	result := object{"count": count, "cursor": list.Cursor}
+	if list.NextPageToken != "" {
+		result["nextPageToken"] = list.NextPageToken
+	}
+	return result, err
 }
 
 func (r *request) deleteKeys(ctx context.Context, topic *proglog.Topic) (object, error) {

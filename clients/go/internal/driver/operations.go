@@ -12,12 +12,12 @@ import (
 )
 
 type newRecord struct {
-	Value, Key, ID string
-	Headers        [][2]string
-	DelayMs        int64
-	NotBeforeMs    *int64
-	IsDeletion     bool
-	Size           int
+	Value, Key, ID            string
+	Headers                   [][2]string
+	DelayMs                   int64
+	NotBeforeMs, ClientTimeMs *int64
+	IsDeletion                bool
+	Size                      int
 }
 
 type settings struct {
@@ -42,6 +42,9 @@ func (n newRecord) record() proglog.Record {
 	}
 	if n.NotBeforeMs != nil {
 		record.NotBefore = time.UnixMilli(*n.NotBeforeMs)
+	}
+	if n.ClientTimeMs != nil {
+		record.EventTime = time.UnixMilli(*n.ClientTimeMs)
 	}
 	for _, header := range n.Headers {
 		record.Headers = append(record.Headers, proglog.Header{Name: header[0], Value: []byte(header[1])})
@@ -106,6 +109,9 @@ func describeRecord(r *proglog.StoredRecord) object {
 	}
 	if !r.NotBefore.IsZero() {
 		record["notBeforeMs"] = r.NotBefore.UnixMilli()
+	}
+	if !r.EventTime.IsZero() {
+		record["clientTimeMs"] = r.EventTime.UnixMilli()
 	}
 	if r.OriginalOffset != r.Offset {
 		record["originalOffset"] = r.OriginalOffset
@@ -173,8 +179,10 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 		}
 		return object{"count": all.Count, "duplicateCount": all.Duplicates}, nil
 	case "read":
-		count, err := r.read(ctx, topic)
+		count, err := r.emitRecords(topic.Read(ctx, r.readOptions()...))
 		return object{"count": count}, err
+	case "readBatches":
+		return r.emitBatches(topic.ReadBatches(ctx, r.readOptions()...))
 	case "copy":
 		return object{}, r.copyLatest(ctx, topic)
 	case "readPage":
@@ -199,7 +207,7 @@ func (r *request) useRecords(ctx context.Context, topic *proglog.Topic) (object,
 	return r.useJobs(ctx, topic)
 }
 
-func (r *request) read(ctx context.Context, topic *proglog.Topic) (int, error) {
+func (r *request) readOptions() []proglog.ReadOption {
 	options := append(r.selection(), r.position())
 	if r.ReportsCaughtUp {
 		options = append(options, proglog.OnCaughtUp(func() { emit(r.ID, "event", object{"isCaughtUp": true}) }))
@@ -207,7 +215,31 @@ func (r *request) read(ctx context.Context, topic *proglog.Topic) (int, error) {
 	if r.Follow {
 		options = append(options, proglog.Follow())
 	}
-	return r.emitRecords(topic.Read(ctx, options...))
+	if r.Until != nil && r.Until.Offset != nil {
+		options = append(options, proglog.UntilOffset(*r.Until.Offset))
+	} else if r.Until != nil {
+		options = append(options, proglog.UntilTime(time.UnixMilli(*r.Until.TimeMs)))
+	}
+	return options
+}
+
+func (r *request) emitBatches(batches iter.Seq2[*proglog.Batch, error]) (object, error) {
+	last, count, sizes := &proglog.Batch{}, 0, []int{}
+	for batch, err := range batches {
+		if err != nil {
+			return nil, err
+		}
+		for _, record := range batch.Records {
+			if !r.Counts {
+				emit(r.ID, "event", object{"record": describeRecord(record)})
+			}
+		}
+		if r.Follow && batch.CaughtUp && !last.CaughtUp {
+			emit(r.ID, "event", object{"isCaughtUp": true, "cursor": batch.Cursor})
+		}
+		last, count, sizes = batch, count+len(batch.Records), append(sizes, len(batch.Records))
+	}
+	return object{"count": count, "sizes": sizes, "cursor": last.Cursor, "isCaughtUp": last.CaughtUp}, nil
 }
 
 func (r *request) emitRecords(records iter.Seq2[*proglog.StoredRecord, error]) (count int, _ error) {

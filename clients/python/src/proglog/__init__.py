@@ -1,6 +1,7 @@
 """The client library for proglog. `proglog.aio` has the same API for asyncio."""
 
 from ._admin import GroupInfo, GroupSettings, KeyErasure, PartitionInfo, TopicInfo, TopicSettings
+from ._batches import Batch
 from ._connections import TLS
 from ._cursor import cursor_covers
 from ._delivery import Delivery, JobCanceledError, PermanentError, UnknownJobError
@@ -12,7 +13,7 @@ from ._page import Page
 from ._records import Appended, AppendedAll, NewRecord, Record
 from ._schedules import ScheduleInfo
 from ._staging import Staged
-from ._sync import KeyList, Log, PendingAppend, Reader, Topic, connect
+from ._sync import BatchReader, KeyList, Log, PendingAppend, Reader, Topic, connect
 from ._sync_group import Group
 from ._transaction import Transaction
 from ._waiting import DeadLetter, DelayedRecord, RetryingRecord
@@ -22,6 +23,8 @@ __all__ = [
     "TLS",
     "Appended",
     "AppendedAll",
+    "Batch",
+    "BatchReader",
     "DeadLetter",
     "DelayedRecord",
     "DeletedKeys",

@@ -75,12 +75,16 @@ def duration_fields(seconds: float) -> dict[str, int]:
     return {"seconds": whole, "nanos": micros * 1_000}
 
 
-def to_micros(value: object, what: str) -> int:
+def to_signed_micros(value: object, what: str) -> int:
     if not isinstance(value, datetime):
         raise TypeError(f"{what} must be a datetime, not {type(value).__name__}")
     if value.utcoffset() is None:
-        raise ValueError(f"{what} must have a time zone, as in datetime.now(timezone.utc)")
-    micros = max(0, (value - EPOCH) // timedelta(microseconds=1))
+        raise ValueError(f"{what} must have a time zone, as in datetime.now(UTC)")
+    return (value - EPOCH) // timedelta(microseconds=1)
+
+
+def to_micros(value: object, what: str) -> int:
+    micros = max(0, to_signed_micros(value, what))
     if micros > COUNT_MAX:
         raise ValueError(f"{what} must be before the year 2255, not {value}")
     return micros

@@ -57,6 +57,18 @@ def _undecodable(error: Exception) -> Outcome:
     return Outcome(pb.OUTCOME_FAILED, reason, is_unknown=isinstance(error, _MISMATCH))
 
 
+def _lacks_data(record: Delivery, error: BaseException) -> bool:
+    """Whether a handler took a tombstone's None for a value, as it would on every attempt."""
+    is_of_none = isinstance(error, TypeError | AttributeError) and "NoneType" in str(error)
+    return record.is_deletion and record._codec is not None and is_of_none
+
+
+def _tombstone_error(cause: BaseException) -> PermanentError:
+    error = PermanentError("The record is a tombstone, whose data is None; check it in the handler")
+    error.__cause__ = cause
+    return error
+
+
 def _requested(record: Delivery) -> Outcome:
     if record.error is not None:
         return failure(record.error)
@@ -118,6 +130,10 @@ class Attempt:
         """`common` applies to all records that the handler got."""
         if common and common.error is not None and len(self._records) - len(self._withheld) > 1:
             common = common._replace(is_shared=True)
+        elif common and common.error is not None:
+            passed = [record for record in self._records if self.has_passed(record)]
+            if passed and _lacks_data(passed[0], common.error):
+                common = failure(_tombstone_error(common.error))
         outcomes = []
         blocked: set[object] = set()
         for record in self._records:

@@ -18,7 +18,6 @@ from ._appender import Appender
 from ._errors import closed
 from ._gevent import new_event_loop
 from ._reader import Source
-from ._records import Record
 from ._tasks import Stopped, Tasks, Threads, post, until
 from ._transport import Options, Transport
 from ._worker import Worker
@@ -92,12 +91,12 @@ class Client:
     def call_async[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
         return asyncio.wrap_future(self.call(work))
 
-    def next_page(self, read: Source) -> Future[list[Record]]:
+    def next_page(self, read: Source) -> Future[list[Any]]:
         """Closing the client ends a follower normally, and any other read with an error."""
         if os.getpid() != self.pid:
             raise RuntimeError("A read cannot continue after fork(); call read() in the child")
 
-        async def fetch() -> list[Record]:
+        async def fetch() -> list[Any]:
             try:
                 return await until(self._ended, until(read.stopped(), read.next_page()))
             except Stopped:
@@ -106,7 +105,7 @@ class Client:
                 raise closed() from None
 
         if self._is_closed and read.follows and read.is_open:
-            ended: Future[list[Record]] = Future()
+            ended: Future[list[Any]] = Future()
             ended.set_result([])
             return ended
         return self.call(fetch())

@@ -76,12 +76,13 @@ class TopicHandle[V = Any](Handle):
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
     ) -> NewRecord:
         """Build a record with a value of the topic's type, for `append_all` or `transact`."""
         data: Any = value
         if self._codec is not None and not isinstance(value, (NewRecord, Record)):
             data = self._codec.encode(value)
-        return build_record(data, key, headers, id, delay, not_before)
+        return build_record(data, key, headers, id, delay, not_before, client_time)
 
     @property
     def _admin(self) -> TopicAdmin:

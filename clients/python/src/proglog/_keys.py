@@ -43,6 +43,8 @@ class Keys:
         try:
             return (await self._snapshot(keys, partition)).records
         except LogError as error:
+            if error.reason == "KEYS_SPAN_PARTITIONS":
+                return await self._read_each(int(error.metadata["partitionCount"]), keys)
             return await self._search(Layout.of(self._topic, error), keys)
 
     async def begin(self, keys: Sequence[bytes], partition: int | None) -> Snapshot:
@@ -167,6 +169,26 @@ class Keys:
                 for one in response.results
             )
         return read
+
+    async def _read_each(self, count: int, keys: Sequence[bytes]) -> list[Record | None]:
+        """Read each key in its own partition of a topic that is partitioned by key."""
+        layout = Layout(self._topic, 0, count)
+        groups: dict[int, list[bytes]] = {}
+        for key in keys:
+            groups.setdefault(layout.partition_of(key, None) or 0, []).append(key)
+        found: dict[bytes, Record | None] = {}
+        remaining = iter(groups.items())
+
+        async def work() -> None:
+            for partition, own in remaining:
+                try:
+                    read = await self._read(layout.name(partition), Snapshot(own))
+                except LogError as error:
+                    raise in_partition(error, self._topic, partition) from None
+                found.update(zip(own, read.records, strict=True))
+
+        await gather(work() for _ in range(_SEARCHES_MAX))
+        return [found[key] for key in keys]
 
     async def _search(self, layout: Layout, keys: Sequence[bytes]) -> list[Record | None]:
         """Find the record of each key with the latest append time in any partition."""

@@ -1,8 +1,9 @@
 """Reads a topic page by page, and follows it with long polls.
 
-Partitions are merged by append time. The merge waits for a page that is on its way, but not for a
-partition that has caught up, fails or is slow. Each partition has at most one page and one call,
-and calls start only while the program waits for records, so an abandoned read does no work.
+Partitions are merged by append time. The merge waits for a page that is on its way. For a partition
+that fails or is slow, it waits only if the order of a key depends on that. Each partition has at
+most one page and one call, and calls start only while the program waits for records, so an
+abandoned read does no work.
 """
 
 import asyncio
@@ -11,10 +12,11 @@ import math
 import time
 from collections import deque
 from dataclasses import dataclass, field
+from datetime import datetime
 from time import monotonic
 from typing import Any
 
-from ._arguments import Start, start_fields, to_flag
+from ._arguments import Start, start_fields, to_count, to_flag, to_micros
 from ._cursor import Cursor, PageCursors, Position, parse_cursor
 from ._errors import LogError, in_partition
 from ._gen.log_service_pb2 import ConsumeRequest, ConsumeResponse
@@ -43,6 +45,8 @@ _RECORD_OVERHEAD_BYTES = 128
 
 # `Read.next_page` returns this very list in place of a page when the read has caught up.
 CAUGHT_UP: list[Record] = []
+# It returns this one if only the cursor has moved, and `_reports_moves` asks for that.
+MOVED: list[Record] = []
 
 
 @dataclass(eq=False)
@@ -55,6 +59,8 @@ class _Feed:
     start: dict[str, Any]
     clean_offset: int = 0
     end: int | None = None
+    first_end: int | None = None
+    """The high watermark of its first response, or 0 if it begins there."""
     records: deque[ConsumedRecord] = field(default_factory=deque)
     is_behind: bool = True
     is_done: bool = False
@@ -64,14 +70,14 @@ class _Feed:
 
 
 class Source:
-    """Supplies the records of a Reader."""
+    """Supplies the records or batches of an iteration."""
 
     def __init__(self) -> None:
         self.follows = self.is_open = self.is_closed = False
         self._stopped: asyncio.Future[None] | None = None
 
-    async def next_page(self) -> list[Record]:
-        """Return the next records, or none at the end."""
+    async def next_page(self) -> list[Any]:
+        """Return the next items, or none at the end."""
         raise NotImplementedError
 
     def stopped(self) -> asyncio.Future[None]:
@@ -86,11 +92,14 @@ class Source:
 class Read(Source):
     """Checks its arguments on the caller's thread. Everything else runs on the loop."""
 
+    _reports_moves = False
+
     def __init__(
         self,
         transport: Transport,
         selection: Selection,
         start: Start,
+        until: int | datetime | None,
         follows: bool,
         reports_caught_up: bool = False,
     ) -> None:
@@ -101,6 +110,14 @@ class Read(Source):
         self._selection = selection
         self._partition = selection.partition
         self.follows = to_flag(follows, "follow")
+        self._until_offset = self._until_us = math.inf
+        if isinstance(until, datetime):
+            self._until_us = to_micros(until, "until")
+        elif until is not None:
+            self._until_offset = to_count(until, "until")
+        self._has_until = until is not None
+        if self._has_until and self.follows:
+            raise TypeError("pass either until or follow, not both")
         self._transport = transport
         self._topic = selection.topic
         self._feeds: list[_Feed] = []
@@ -112,12 +129,13 @@ class Read(Source):
         self._time_us = 0
         self._includes_open = False
         self._positions: list[Position] = [None]
+        self._reported: list[Position] = []
         self._awaited: set[_Feed] = set()
         self._failure: Exception | None = None
         self._changed = asyncio.Event()
         self._fetches = Tasks()
 
-    async def next_page(self) -> list[Record]:
+    async def next_page(self) -> list[Any]:
         while True:
             try:
                 return await self._next_page()
@@ -128,6 +146,7 @@ class Read(Source):
 
     def _prepare_for(self, grown: Layout) -> None:
         """Extend the position of the read by the partitions that were added."""
+        self._selection.is_by_key = False
         if self.is_open:
             self._start_at(self._mark().extended(grown.topic_id, grown.count), self._partition)
         elif self._cursor is not None:
@@ -140,6 +159,11 @@ class Read(Source):
             if not self.is_open:
                 await self._open()
                 self.is_open = True
+            if self._until_offset < math.inf and len(self._feeds) > 1:
+                is_by_key = self._selection.is_by_key
+                layout = Layout(self._topic, self._topic_id, len(self._feeds), is_by_key)
+                advice = "pass a datetime, or the argument partition"
+                raise layout.required("read until an offset", advice)
             while True:
                 self._changed.clear()
                 if self._failure is not None:
@@ -149,8 +173,11 @@ class Read(Source):
                     return CAUGHT_UP
                 self._fetch_all()
                 has_records = any(feed.records for feed in self._feeds)
-                if has_records and not self._awaited:
-                    return self._merge()
+                if not self._awaited and not any(map(self._is_needed, self._feeds)):
+                    if has_records:
+                        return self._merge()
+                    if self._reports_moves and self._positions != self._reported:
+                        return MOVED
                 if not has_records and all(feed.is_done for feed in self._feeds):
                     return []
                 try:
@@ -161,6 +188,16 @@ class Read(Source):
         except Exception:
             self._fetches.cancel()
             raise
+
+    def _is_needed(self, feed: _Feed) -> bool:
+        """Whether the partition may have an earlier record of a key that another one has.
+
+        A follower that has caught up needs none: a key then moves only when the topic grows.
+        """
+        if self._selection.is_by_key or feed.records or feed.is_done:
+            return False
+        end = feed.first_end
+        return not self.follows or end is None or feed.start.get("offset", 0) < end
 
     def close(self) -> None:
         self._fetches.cancel()
@@ -180,6 +217,7 @@ class Read(Source):
             raise self._selection.refuse_single(cursor, layout)
         if "offset" in self._start:
             raise layout.required("read from an offset", "pass a cursor, or the argument partition")
+        self._selection.is_by_key = layout.is_by_key
         last = self._start.get("last_records")
         self._topic_id, self._positions = layout.topic_id, [None] * layout.count
         self._time_us = self._start.get("append_time_unix_us", 0)
@@ -189,7 +227,7 @@ class Read(Source):
         self._feeds = [self._feed(layout, number) for number in range(layout.count)]
         if last == 0:
             for feed in self._feeds:
-                feed.start = self._start
+                feed.start, feed.first_end = self._start, 0
         elif last is not None:
             await self._find_last(last)
 
@@ -360,6 +398,8 @@ class Read(Source):
         feed.records.extend(response.records)
         if not self.follows:
             feed.end = response.high_watermark if feed.end is None else feed.end
+            if self._has_until and (past := next(filter(self._is_past, feed.records), None)):
+                feed.end = min(feed.end, past.offset)
             resume = min(resume, feed.end)
             feed.is_done = resume == feed.end
             while feed.records and feed.records[-1].offset >= feed.end:
@@ -370,12 +410,16 @@ class Read(Source):
         feed.outage = None
         self._move(feed, feed.records[0].offset if feed.records else resume, feed.clean_offset)
         end = response.high_watermark if feed.end is None else feed.end
+        feed.first_end = end if feed.first_end is None else feed.first_end
         self._first_ends.setdefault(feed.partition, end)
         self._note_progress(feed)
 
+    def _is_past(self, record: ConsumedRecord) -> bool:
+        return record.offset >= self._until_offset or record.append_time_unix_us >= self._until_us
+
     def _note_progress(self, feed: _Feed) -> None:
         offset = feed.records[0].offset if feed.records else feed.start["offset"]
-        if offset >= self._first_ends[feed.partition]:
+        if offset >= self._first_ends[feed.partition] or (feed.is_done and not feed.records):
             self._reached.add(feed.partition)
 
     def _is_caught_up(self) -> bool:
@@ -402,13 +446,15 @@ class Read(Source):
             self._positions[slot] = position
             changes.append((slot, position))
             page.append(Record(message, partition, cursor_at, len(page)))
+            if not feed.records:
+                self._move(feed, feed.start["offset"], feed.clean_offset)
             if self._reports_caught_up:
                 self._note_progress(feed)
                 if self._is_caught_up():
                     break
             if feed.records:
                 heapq.heapreplace(ready, (feed.records[0].append_time_unix_us, partition, feed))
-            elif feed.is_behind:
+            elif feed.is_behind or self._is_needed(feed):
                 break
             else:
                 heapq.heappop(ready)

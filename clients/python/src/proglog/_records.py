@@ -15,6 +15,7 @@ from ._arguments import (
     to_bytes,
     to_micros,
     to_seconds,
+    to_signed_micros,
 )
 from ._gen.log_service_pb2 import ProduceRequest, ProduceResponse
 from ._gen.record_pb2 import ConsumedRecord
@@ -46,6 +47,7 @@ class NewRecord:
             this one is not appended.
         delay: Consumer groups receive the record only after this time. Reads return it at once.
         not_before: Like `delay`, but a point in time on the server's clock.
+        client_time: When the event happened. It has no effect on order, retention or reads by time.
     """
 
     __slots__ = ("_fields", "_id", "_key", "_options", "_size", "_value")
@@ -59,6 +61,7 @@ class NewRecord:
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
     ) -> None:
         self._value = value if type(value) is bytes else to_bytes(value, "value")
         self._key = b"" if key is None else to_bytes(key, "key")
@@ -71,6 +74,9 @@ class NewRecord:
             encoded = _encode_headers(headers)
             self._fields = {"headers": encoded}
             self._size += sum(len(h["name"]) + len(h["value"]) + _HEADER_BYTES for h in encoded)
+        if client_time is not None:
+            micros = to_signed_micros(client_time, "client_time")
+            self._fields = {**(self._fields or {}), "client_time_unix_us": micros}
         if id is not None or delay is not None or not_before is not None:
             self._options = _encode_options(id, delay, not_before)
             self._size += _OPTIONS_BYTES
@@ -120,13 +126,22 @@ class NewRecord:
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
     ) -> NewRecord:
         """Make a record that marks its key as deleted.
 
         It erases the earlier records of the key, unless it is delayed or the topic's
         `erase_deleted_keys` is False.
         """
-        record = cls(b"", key=key, headers=headers, id=id, delay=delay, not_before=not_before)
+        record = cls(
+            b"",
+            key=key,
+            headers=headers,
+            id=id,
+            delay=delay,
+            not_before=not_before,
+            client_time=client_time,
+        )
         if not record.key:
             raise ValueError("a tombstone must have a key")
         record._fields = {**(record._fields or {}), "deletion": True}
@@ -191,7 +206,7 @@ class Record[V = Any]:
 
     __slots__ = ("_codec", "_cursor_at", "_data", "_index", "_message", "partition")
 
-    _data: V
+    _data: V | None
 
     def __init__(
         self,
@@ -218,6 +233,13 @@ class Record[V = Any]:
         return from_micros(self._message.append_time_unix_us)
 
     @property
+    def client_time(self) -> datetime | None:
+        """The time that the producer gave the record, if any, in UTC."""
+        record = self._message.record
+        has_time = record.HasField("client_time_unix_us")
+        return from_micros(record.client_time_unix_us) if has_time else None
+
+    @property
     def key(self) -> bytes:
         """The key, which is empty if the record has none."""
         return self._message.record.key
@@ -227,7 +249,7 @@ class Record[V = Any]:
         return self._message.record.value
 
     @property
-    def data(self) -> V:
+    def data(self) -> V | None:
         """The value as the topic's `value_type`, or its bytes if there is none.
 
         It raises ValueError if the value is not of that type. For a tombstone, it is None.
@@ -389,12 +411,21 @@ def build_record(
     id: str | None,
     delay: Duration | None,
     not_before: datetime | None,
+    client_time: datetime | None,
 ) -> NewRecord:
     """Convert the arguments of `append`."""
     if not isinstance(value, (NewRecord, Record)):
-        return NewRecord(value, key=key, headers=headers, id=id, delay=delay, not_before=not_before)
-    if key is not None or headers is not None:
-        raise TypeError("key and headers go with a value, not with a record")
+        return NewRecord(
+            value,
+            key=key,
+            headers=headers,
+            id=id,
+            delay=delay,
+            not_before=not_before,
+            client_time=client_time,
+        )
+    if key is not None or headers is not None or client_time is not None:
+        raise TypeError("key, headers and client_time go with a value, not with a record")
     if isinstance(value, Record):
         return _copy_of(value, id, delay, not_before)
     if id is not None or delay is not None or not_before is not None:

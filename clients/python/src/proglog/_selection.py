@@ -30,6 +30,8 @@ class Selection:
         if self.is_prefix:
             self.key = to_key(key_prefix, "key_prefix")
         self.partition = to_partition(partition)
+        self.is_by_key = True
+        """False once the topic is known to be partitioned by client."""
 
     def request(self, name: str, topic_id: int, **fields: Any) -> ConsumeRequest:
         return ConsumeRequest(
@@ -57,6 +59,7 @@ class Selection:
             if has_grown(error):
                 raise
             found = Layout.of(self.topic, error)
+            self.is_by_key = found.is_by_key
             is_same = (found.topic_id, found.count) == (cursor.topic_id, len(cursor.positions))
         if not is_same:
             raise self._replaced()

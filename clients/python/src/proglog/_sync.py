@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic, sleep
-from typing import Any, Literal, TypeForm, Unpack
+from typing import Any, Literal, Self, TypeForm, Unpack
 
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._arguments import (
@@ -17,6 +17,7 @@ from ._arguments import (
     to_keys,
     to_partition,
 )
+from ._batches import Batch, BatchRead
 from ._conflict_timeout import ConflictTimeout
 from ._connections import TLS
 from ._cron import Cron
@@ -223,31 +224,29 @@ class PendingAppend:
         return self._append.result()
 
 
-class Reader[V = Any]:
-    """An iterator over records. Any thread may close it, which ends the iteration."""
-
+class _Iteration[Item]:
     def __init__(
-        self, topic: Topic[V], read: Source, on_caught_up: Callable[[], object] | None = None
+        self, topic: Topic, read: Source, on_caught_up: Callable[[], object] | None = None
     ) -> None:
         self._topic = topic
         self._client = topic._client
         self._read = read
         self._codec = topic._codec
         self._on_caught_up = on_caught_up
-        self._page: Iterator[Record] = iter(())
-        self._fetch: Future[list[Record]] | None = None
+        self._page: Iterator[Item] = iter(())
+        self._fetch: Future[list[Any]] | None = None
         self._lock = threading.Lock()
 
-    def __iter__(self) -> Reader[V]:
+    def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> Record[V]:
+    def __next__(self) -> Item:
         if self._read.is_closed:
             raise StopIteration
         with self._lock:
-            record = next(self._page, None)
-            if record is not None:
-                return record
+            item = next(self._page, None)
+            if item is not None:
+                return item
             # A wait that Ctrl-C has interrupted is taken up again, so that no page is lost.
             self._fetch = self._fetch or self._client.next_page(self._read)
             page = self._fetch.result()
@@ -267,11 +266,24 @@ class Reader[V = Any]:
     def __del__(self) -> None:
         self.close()
 
-    def __enter__(self) -> Reader[V]:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+class Reader[V = Any](_Iteration[Record[V]]):
+    """An iterator over records. Any thread may close it, which ends the iteration."""
+
+
+class BatchReader[V = Any](_Iteration[Batch[V]]):
+    """Like a Reader, but iterates over batches."""
+
+    def __init__(self, topic: Topic[V], read: BatchRead) -> None:
+        super().__init__(topic, read)
+        # The read applies it.
+        self._codec = None
 
 
 class KeyList[V = Any](Reader[V]):
@@ -283,6 +295,8 @@ class KeyList[V = Any](Reader[V]):
             self._codec = None
         self.cursor = cursor
         """The position of the list. A read from it returns exactly the later changes."""
+        self.next_page_token = listing.next_page_token
+        """If keys follow those of `limit`, any client can pass this text as `page_token`."""
 
 
 class Topic[V = Any](TopicHandle[V]):
@@ -297,6 +311,7 @@ class Topic[V = Any](TopicHandle[V]):
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> Appended:
@@ -310,7 +325,13 @@ class Topic[V = Any](TopicHandle[V]):
             partition: By default, this is the partition of the key, or else of the ID, or any.
         """
         record = self.record(
-            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+            value,
+            key=key,
+            headers=headers,
+            id=id,
+            delay=delay,
+            not_before=not_before,
+            client_time=client_time,
         )
         with appending(self._root.middleware, self.name, [record]) as (record,):
             append = self._to_append(record, partition, if_next_offset)
@@ -326,6 +347,7 @@ class Topic[V = Any](TopicHandle[V]):
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> PendingAppend:
@@ -334,7 +356,13 @@ class Topic[V = Any](TopicHandle[V]):
         If the append fails and you do not take its result, `flush` or `close` raises the error.
         """
         record = self.record(
-            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+            value,
+            key=key,
+            headers=headers,
+            id=id,
+            delay=delay,
+            not_before=not_before,
+            client_time=client_time,
         )
         append = self._to_append(record, partition, if_next_offset)
         (self._offer_with_middleware if self._root.middleware else self._offer)(append)
@@ -376,6 +404,7 @@ class Topic[V = Any](TopicHandle[V]):
         self,
         start: Start = "start",
         *,
+        until: int | datetime | None = None,
         key: Data | None = None,
         key_prefix: Data | None = None,
         partition: int | None = None,
@@ -387,6 +416,8 @@ class Topic[V = Any](TopicHandle[V]):
         Args:
             start: "start", "end", an offset, -n for the last n records, a datetime, or the cursor
                 of a record. It is resolved when the iteration begins.
+            until: Ends the read before this offset, or before the first record that was appended
+                at or after this time. It cannot be combined with `follow`.
             key: Reads only the records with this key.
             key_prefix: Reads only the records whose key begins with this.
             partition: Reads only this partition. By default, all are merged by append time.
@@ -398,8 +429,28 @@ class Topic[V = Any](TopicHandle[V]):
             check_function(on_caught_up, "on_caught_up", 0)
             check_synchronous(on_caught_up, "on_caught_up")
         selection = Selection(self.name, key, key_prefix, partition)
-        read = Read(self._client.transport, selection, start, follow, on_caught_up is not None)
+        reports = on_caught_up is not None
+        read = Read(self._client.transport, selection, start, until, follow, reports)
         return Reader(self, read, on_caught_up)
+
+    def read_batches(
+        self,
+        start: Start = "start",
+        *,
+        until: int | datetime | None = None,
+        key: Data | None = None,
+        key_prefix: Data | None = None,
+        partition: int | None = None,
+        follow: bool = False,
+    ) -> BatchReader[V]:
+        """Like `read`, but yield the records that have arrived together, with their cursor.
+
+        That cursor also advances past the records that the read does not select, so save it even
+        if the batch is empty.
+        """
+        selection = Selection(self.name, key, key_prefix, partition)
+        read = BatchRead(self._client.transport, selection, start, until, follow, self._codec)
+        return BatchReader(self, read)
 
     def read_page(
         self,
@@ -429,6 +480,8 @@ class Topic[V = Any](TopicHandle[V]):
         key_prefix: Data | None = None,
         omit_values: bool = False,
         partition: int | None = None,
+        limit: int | None = None,
+        page_token: str | None = None,
     ) -> KeyList[V]:
         """List the latest record of each key that is not deleted, most recent first.
 
@@ -438,8 +491,11 @@ class Topic[V = Any](TopicHandle[V]):
         Args:
             key_prefix: Lists only the keys that begin with this.
             omit_values: The records have empty values, to which `value_type` is not applied.
+            limit: Lists one page of 1 to 1,000 keys, and sets `next_page_token`.
+            page_token: Continues a list with the same prefix and partition, as of the same cursor.
         """
-        listing = Listing(self._client.transport, self.name, key_prefix, omit_values, partition)
+        selection = Selection(self.name, None, key_prefix, partition)
+        listing = Listing(self._client.transport, selection, omit_values, limit, page_token)
         return KeyList(self, listing, self._client.call(listing.open()).result())
 
     def delete_keys(
@@ -467,7 +523,11 @@ class Topic[V = Any](TopicHandle[V]):
     def latest(
         self, keys: Iterable[Data], *, partition: int | None = None
     ) -> list[Record[V] | None]:
-        """Return the latest record of each key, from one snapshot of their partition."""
+        """Return the latest record of each key, or None for a key without one.
+
+        Each partition is read as of one moment during the call. The result may have only a part of
+        a concurrent transaction on several partitions, which `Transaction.latest` prevents.
+        """
         work = self._appender.keys.latest(to_keys(keys, 0), to_partition(partition))
         return typed(self._client.call(work).result(), self._codec)
 

@@ -48,6 +48,7 @@ class Transaction:
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
         partition: int | None = None,
     ) -> Staged: ...
 
@@ -62,6 +63,7 @@ class Transaction:
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
         partition: int | None = None,
     ) -> Coroutine[Any, Any, Staged]: ...
 
@@ -75,6 +77,7 @@ class Transaction:
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
         partition: int | None = None,
     ) -> Coroutine[Any, Any, Staged] | Staged:
         """Stage a record without sending a request.
@@ -85,7 +88,15 @@ class Transaction:
         self._check(topic)
         staging, middleware, chosen = self._staging, topic._root.middleware, to_partition(partition)
         records = [
-            topic.record(value, key=key, headers=headers, id=id, delay=delay, not_before=not_before)
+            topic.record(
+                value,
+                key=key,
+                headers=headers,
+                id=id,
+                delay=delay,
+                not_before=not_before,
+                client_time=client_time,
+            )
         ]
         result = Staged()
         if not topic._is_async:

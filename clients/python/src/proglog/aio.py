@@ -19,11 +19,12 @@ from collections.abc import (
 from concurrent.futures import Future
 from datetime import datetime
 from time import monotonic
-from typing import Any, Literal, TypeForm, Unpack
+from typing import Any, Literal, Self, TypeForm, Unpack
 
 from ._admin import GroupInfo, GroupSettings, IfExists, TopicInfo, TopicSettings, list_topics
 from ._aio_group import Group
 from ._arguments import Data, Duration, Start, check_function, to_keys, to_partition
+from ._batches import Batch, BatchRead
 from ._conflict_timeout import ConflictTimeout
 from ._connections import TLS
 from ._cron import Cron
@@ -61,6 +62,7 @@ from ._values import BYTES
 from ._waiting import DelayedRecord, Place
 
 __all__ = [
+    "BatchReader",
     "Delivery",
     "Group",
     "Job",
@@ -227,38 +229,36 @@ class PendingAppend:
         return self._append.result()
 
 
-class Reader[V = Any]:
-    """An asynchronous iterator over records. A canceled wait for the next record loses none."""
-
+class _Iteration[Item]:
     def __init__(
-        self, topic: Topic[V], read: Source, on_caught_up: Callable[[], object] | None = None
+        self, topic: Topic, read: Source, on_caught_up: Callable[[], object] | None = None
     ) -> None:
         self._topic = topic
         self._client = topic._client
         self._read = read
         self._codec = topic._codec
         self._on_caught_up = on_caught_up
-        self._page: Iterator[Record] = iter(())
-        self._fetch: Future[list[Record]] | None = None
+        self._page: Iterator[Item] = iter(())
+        self._fetch: Future[list[Any]] | None = None
         self._fetched = asyncio.Event()
         self._lock = asyncio.Lock()
 
-    def __aiter__(self) -> Reader[V]:
+    def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> Record[V]:
+    async def __anext__(self) -> Item:
         if self._read.is_closed:
             raise StopAsyncIteration
-        record = next(self._page, None)
-        if record is None:
+        item = next(self._page, None)
+        if item is None:
             async with self._lock:
                 # Another task may have fetched a page in the meantime.
-                record = next(self._page, None) or await self._next_page()
-        if record is None:
+                item = next(self._page, None) or await self._next_page()
+        if item is None:
             raise StopAsyncIteration
-        return record
+        return item
 
-    async def _next_page(self) -> Record | None:
+    async def _next_page(self) -> Item | None:
         if self._fetch is None:
             self._fetch = self._client.next_page(self._read)
             self._fetched = event_of(self._fetch)
@@ -280,11 +280,24 @@ class Reader[V = Any]:
     def __del__(self) -> None:
         self._client.close_read(self._read)
 
-    async def __aenter__(self) -> Reader[V]:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.aclose()
+
+
+class Reader[V = Any](_Iteration[Record[V]]):
+    """An asynchronous iterator over records. A canceled wait for the next record loses none."""
+
+
+class BatchReader[V = Any](_Iteration[Batch[V]]):
+    """Like a Reader, but iterates over batches."""
+
+    def __init__(self, topic: Topic[V], read: BatchRead) -> None:
+        super().__init__(topic, read)
+        # The read applies it.
+        self._codec = None
 
 
 class KeyList[V = Any](Reader[V]):
@@ -296,6 +309,8 @@ class KeyList[V = Any](Reader[V]):
             self._codec = None
         self.cursor = cursor
         """The position of the list. A read from it returns exactly the later changes."""
+        self.next_page_token = listing.next_page_token
+        """If keys follow those of `limit`, any client can pass this text as `page_token`."""
 
 
 class Topic[V = Any](TopicHandle[V]):
@@ -312,12 +327,19 @@ class Topic[V = Any](TopicHandle[V]):
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> Appended:
         """Append a record exactly once, and wait for its acknowledgement."""
         record = self.record(
-            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+            value,
+            key=key,
+            headers=headers,
+            id=id,
+            delay=delay,
+            not_before=not_before,
+            client_time=client_time,
         )
         async with appending_async(self._root.middleware, self.name, [record]) as (record,):
             append = self._to_append(record, partition, if_next_offset)
@@ -333,12 +355,19 @@ class Topic[V = Any](TopicHandle[V]):
         id: str | None = None,
         delay: Duration | None = None,
         not_before: datetime | None = None,
+        client_time: datetime | None = None,
         if_next_offset: int | None = None,
         partition: int | None = None,
     ) -> PendingAppend:
         """Start an append without waiting for it. This waits only while the buffer is full."""
         record = self.record(
-            value, key=key, headers=headers, id=id, delay=delay, not_before=not_before
+            value,
+            key=key,
+            headers=headers,
+            id=id,
+            delay=delay,
+            not_before=not_before,
+            client_time=client_time,
         )
         append = self._to_append(record, partition, if_next_offset)
         await (self._offer_with_middleware if self._root.middleware else self._offer)(append)
@@ -378,6 +407,7 @@ class Topic[V = Any](TopicHandle[V]):
         self,
         start: Start = "start",
         *,
+        until: int | datetime | None = None,
         key: Data | None = None,
         key_prefix: Data | None = None,
         partition: int | None = None,
@@ -388,8 +418,24 @@ class Topic[V = Any](TopicHandle[V]):
         if on_caught_up is not None:
             check_function(on_caught_up, "on_caught_up", 0)
         selection = Selection(self.name, key, key_prefix, partition)
-        read = Read(self._client.transport, selection, start, follow, on_caught_up is not None)
+        reports = on_caught_up is not None
+        read = Read(self._client.transport, selection, start, until, follow, reports)
         return Reader(self, read, on_caught_up)
+
+    def read_batches(
+        self,
+        start: Start = "start",
+        *,
+        until: int | datetime | None = None,
+        key: Data | None = None,
+        key_prefix: Data | None = None,
+        partition: int | None = None,
+        follow: bool = False,
+    ) -> BatchReader[V]:
+        """Like `read`, but yield the records that have arrived together, with their cursor."""
+        selection = Selection(self.name, key, key_prefix, partition)
+        read = BatchRead(self._client.transport, selection, start, until, follow, self._codec)
+        return BatchReader(self, read)
 
     async def read_page(
         self,
@@ -413,9 +459,12 @@ class Topic[V = Any](TopicHandle[V]):
         key_prefix: Data | None = None,
         omit_values: bool = False,
         partition: int | None = None,
+        limit: int | None = None,
+        page_token: str | None = None,
     ) -> KeyList[V]:
         """List the latest record of each key that is not deleted, most recent first."""
-        listing = Listing(self._client.transport, self.name, key_prefix, omit_values, partition)
+        selection = Selection(self.name, None, key_prefix, partition)
+        listing = Listing(self._client.transport, selection, omit_values, limit, page_token)
         return KeyList(self, listing, await self._client.call_async(listing.open()))
 
     async def delete_keys(
@@ -434,7 +483,7 @@ class Topic[V = Any](TopicHandle[V]):
     async def latest(
         self, keys: Iterable[Data], *, partition: int | None = None
     ) -> list[Record[V] | None]:
-        """Return the latest record of each key, from one snapshot of their partition."""
+        """Return the latest record of each key, or None for a key without one."""
         work = self._appender.keys.latest(to_keys(keys, 0), to_partition(partition))
         return typed(await self._client.call_async(work), self._codec)
 

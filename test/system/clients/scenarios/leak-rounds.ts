@@ -35,6 +35,7 @@ export function requestsOf(language: Language, topic: string): Request[] {
     { op: "read", key: "k", limit: 1 },
     { op: "read", follow: true, isEndless: true },
     { op: "read", keyPrefix: "k", follow: true, reportsCaughtUp: true, isEndless: true },
+    { op: "readBatches", from: { last: 2 } },
     { op: "readPage", limit: 2 },
     { op: "listKeys", limit: 1 },
     { op: "latest", keys: ["a", "b", "k"] },

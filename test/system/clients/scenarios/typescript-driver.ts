@@ -21,6 +21,7 @@ import {
   LogError,
   listKeys,
   PermanentError,
+  readBatches,
   readPage,
   UnknownJobError,
 } from "../../../../src/sdk/node.ts";
@@ -34,6 +35,7 @@ import type {
   Job,
   Log,
   LogRecord,
+  RecordBatch,
   Staged,
   Topic,
   Transaction,
@@ -64,7 +66,8 @@ function defined(fields: object): Json {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== undefined));
 }
 
-function toRecord({ value, size, delayMs, notBeforeMs, ...rest }: Json): AnyRecord {
+function toRecord({ value, size, delayMs, notBeforeMs, clientTimeMs, ...rest }: Json): AnyRecord {
+  if (clientTimeMs !== undefined) rest.clientTime = new Date(clientTimeMs);
   const notBefore = notBeforeMs === undefined ? undefined : new Date(notBeforeMs);
   return defined({ ...rest, value: value?.padEnd(size ?? 0, "."), delay: delayMs, notBefore });
 }
@@ -85,6 +88,7 @@ function fromRecord(record: LogRecord): object {
     headers: Object.fromEntries(headers),
     timeMs: record.time.getTime(),
     notBeforeMs: record.notBefore?.getTime(),
+    clientTimeMs: record.clientTime?.getTime(),
   };
 }
 
@@ -245,6 +249,17 @@ async function emitRecords(records: AsyncIterable<LogRecord>, request: Json, emi
   return count;
 }
 
+async function emitBatches(batches: AsyncIterable<RecordBatch>, request: Json, emit: Emit) {
+  const result = { count: 0, sizes: [] as number[], cursor: "", isCaughtUp: false };
+  for await (const { records, cursor, isCaughtUp } of batches) {
+    for (const record of request.counts ? [] : records) emit({ record: fromRecord(record) });
+    if (request.follow && isCaughtUp && !result.isCaughtUp) emit({ isCaughtUp, cursor });
+    result.sizes.push(records.length);
+    Object.assign(result, { count: result.count + records.length, cursor, isCaughtUp });
+  }
+  return result;
+}
+
 async function open(request: Json): Promise<void> {
   const { client, urls, timeoutMs, waitForServer, token, isTokenFunction, direct, tls } = request;
   tokens.set(client, token);
@@ -312,9 +327,13 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       });
       return await topic.appendAll(records, { partition, ...given });
     }
-    case "read": {
+    case "read":
+    case "readBatches": {
+      const until = toPosition(request.until);
       const onCaughtUp = request.reportsCaughtUp && (() => emit({ isCaughtUp: true }));
-      const options = defined({ ...selection, from, follow: request.follow, onCaughtUp });
+      const options = defined({ ...selection, from, until, follow: request.follow, onCaughtUp });
+      if (op === "readBatches")
+        return await emitBatches(readBatches(topic, options), request, emit);
       return { count: await emitRecords(topic.read(options), request, emit) };
     }
     case "readPage": {
@@ -324,10 +343,11 @@ async function perform(request: Json, emit: Emit, signal: AbortSignal): Promise<
       return positions;
     }
     case "listKeys": {
-      const list = await listKeys(topic, { ...selection, omitValues: request.omitValues });
-      const { cursor } = list;
+      const { omitValues, pageSize: limit, pageToken } = request;
+      const list = await listKeys(topic, { ...selection, omitValues, limit, pageToken });
+      const { cursor, nextPageToken } = list;
       if (request.pauses) await ask(emit, { cursor });
-      return { count: await emitRecords(list, request, emit), cursor };
+      return { count: await emitRecords(list, request, emit), cursor, nextPageToken };
     }
     case "deleteKeys":
       return await deleteKeys(topic, { ...selection, erase: request.erase } as DeleteKeysOptions);

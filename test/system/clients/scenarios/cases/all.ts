@@ -13,6 +13,7 @@ import { JOB_HANDLES } from "./job-handles.ts";
 import { JOBS } from "./jobs.ts";
 import { KEYS } from "./keys.ts";
 import { PARTITIONS } from "./partitions.ts";
+import { READ_MODELS } from "./read-models.ts";
 import { READS } from "./reads.ts";
 import { SCHEDULES } from "./schedules.ts";
 import { TRANSACTIONS } from "./transactions.ts";
@@ -26,6 +27,7 @@ export const SCENARIOS: readonly Scenario[] = [
   APPENDS,
   CONNECTIONS,
   READS,
+  READ_MODELS,
   KEYS,
   DELETIONS,
   PARTITIONS,
