@@ -53,6 +53,7 @@ function generate(scratch: string): string {
         local: ["go", "run", "google.golang.org/protobuf/cmd/protoc-gen-go"],
         out: join(scratch, "out"),
         opt: "paths=source_relative",
+        include_imports: true,
       },
     ],
   };
