@@ -151,6 +151,15 @@ for (const server of SERVERS) {
     }
   });
 
+  test(`a list that resumes at an offset has only the caller's keys ${at}`, async () => {
+    const topic = await newTopic({}, ["ann/1", "bob/1", "ann/2"]);
+    const ann = await clientOf(reading("ann/*"));
+    const place = { topic, readOffset: 3n, beforeOffset: 2n };
+    const { records } = await ann.listKeys({ ...place, keyPrefix: encodeText("ann/") });
+    assert.deepEqual(keysOf(records), ["ann/1"]);
+    await failsWith(ann.listKeys(place), "ACCESS_DENIED");
+  });
+
   test(`a deep prefix returns only the caller's keys ${at}`, async () => {
     const topic = await newTopic({}, ["a/b/c/bob/1", "a/b/c/ann/1", "a/b/c/anna/1"]);
     const ann = await clientOf(reading("a/b/c/ann/*"));

@@ -121,9 +121,10 @@ function soon(fire: () => void): () => void {
   return () => clearImmediate(immediate);
 }
 
-for (const follows of [false, true]) {
-  const what = `${follows ? "a tail" : "a read"} of a grown topic`;
-
+for (const [what, follows] of [
+  ["a read of a grown topic", false],
+  ["a tail of a grown topic", true],
+] as const) {
   test(`${what} waits for a slow partition`, async () => {
     const hinder = () => turns(20);
     assert.deepEqual(await timesOf({ follows, partitionCount: 3, hinder }), [1, 2, 3]);
