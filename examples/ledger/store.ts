@@ -77,9 +77,13 @@ export function createStore<Event>(log: Log, { events, snapshots }: Topics<Event
     const loaded = new Map<string, Date>();
     const run = async (transaction: Transaction) => {
       const staged: Staged[] = [];
+      const keys = new Set<string>();
       await decide({
         transaction,
         async load(type, key) {
+          // A second load would include staged events, which have no offset for a snapshot.
+          if (keys.has(key)) throw new TypeError(`The command has already loaded ${key}`);
+          keys.add(key);
           const { state, changeMs } = await load(transaction, type, key);
           loaded.set(key, new Date(changeMs - WINDOW_MS));
           let count = 0;
