@@ -76,23 +76,29 @@ async function make(
   authority: KeyPair | undefined,
   extensions: Extension[],
 ): Promise<KeyPair> {
-  const { PemConverter, X509Certificate, X509CertificateGenerator } = await loadLibrary();
+  const x509 = await loadLibrary();
+  const { PemConverter, SubjectKeyIdentifierExtension } = x509;
   const { subtle } = crypto;
   const { privateKey, publicKey } = await subtle.generateKey(KEYS, true, ["sign", "verify"]);
   const subject = [{ CN: [name] }];
   let [issuer, signingKey]: [JsonName | string, typeof privateKey] = [subject, privateKey];
+  // RFC 5280 requires them, and so does Python.
+  const keyIds: Extension[] = [await SubjectKeyIdentifierExtension.create(publicKey)];
   if (authority !== undefined) {
-    issuer = new X509Certificate(authority.cert).subject;
+    const ca = new x509.X509Certificate(authority.cert);
+    issuer = ca.subject;
+    const keyId = ca.getExtension(SubjectKeyIdentifierExtension)?.keyId;
+    if (keyId !== undefined) keyIds.push(new x509.AuthorityKeyIdentifierExtension(keyId));
     const key = PemConverter.decodeFirst(authority.key);
     signingKey = await subtle.importKey("pkcs8", key, KEYS, false, ["sign"]);
   }
-  const certificate = await X509CertificateGenerator.create({
+  const certificate = await x509.X509CertificateGenerator.create({
     ...validity,
     subject,
     issuer,
     publicKey,
     signingKey,
-    extensions,
+    extensions: [...extensions, ...keyIds],
     signingAlgorithm: SIGNING,
   });
   const key = PemConverter.encode(await subtle.exportKey("pkcs8", privateKey), "PRIVATE KEY");
