@@ -3,6 +3,7 @@
 #
 #   go get -tool google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 #   go get -tool connectrpc.com/connect/v2/cmd/protoc-gen-connect-go@v2.2.0
+#   go get connectrpc.com/connect/v2/connecthttp@v2.2.0
 #   buf generate DIR --template DIR/buf.gen.go.yaml
 version: v2
 managed:
