@@ -122,6 +122,7 @@ test("the drivers use every public operation of their libraries", () => {
       ),
       textOf("clients/go/internal/driver/*.go"),
     ),
-    [],
+    // It makes no call, and works only in tests of handlers.
+    ["Given"],
   );
 });

@@ -73,6 +73,7 @@ func (r *request) performOthers(ctx context.Context, c *client) (object, error) 
 		c.Flush(ctx),
 		group.Seek(ctx, proglog.FromEnd()),
 		group.SeekPartition(ctx, 0, proglog.FromEnd()),
+		errorOf(group.Move(ctx, proglog.FromEnd(), proglog.MoveOptions{})),
 		drain(group.DeadLetters(ctx)),
 		errorOf(group.RetryDeadLetters(ctx, proglog.DeadLetterInfo{})),
 		errorOf(group.RetryAllDeadLetters(ctx)),
@@ -87,7 +88,7 @@ func (r *request) performOthers(ctx context.Context, c *client) (object, error) 
 	return object{"failures": failures}, nil
 }
 
-func errorOf(_ int, err error) error { return err }
+func errorOf[Result any](_ Result, err error) error { return err }
 
 func drain[Item any](items iter.Seq2[Item, error]) error {
 	for _, err := range items {

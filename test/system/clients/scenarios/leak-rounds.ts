@@ -39,6 +39,7 @@ export function requestsOf(language: Language, topic: string): Request[] {
     { op: "readPage", limit: 2 },
     { op: "listKeys", limit: 1 },
     { op: "latest", keys: ["a", "b", "k"] },
+    { op: "copy", key: "k" },
     { op: "deleteKeys", key: "b" },
     { op: "transact", keys: ["k"] },
     { op: "transaction" },
