@@ -7,13 +7,14 @@ import { LEVELS, needLevel } from "../../base/features.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
-import { mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
+import { erasableEndOf } from "../../topics/erasure/aborted-eraser.ts";
 import type { Archiver } from "../backup/archiver.ts";
 import type { ErasureCall } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
 import { callReplicas } from "../peers/replica-calls.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
-import type { WantedErasure } from "./journal-purge.ts";
+import { propose } from "../transactions/propose.ts";
+import { hasRemovedRecords, type WantedErasure } from "./journal-purge.ts";
 import type { KeyErasurePlanner } from "./key-erasure.ts";
 import { ReplicaReports } from "./replica-reports.ts";
 
@@ -75,7 +76,8 @@ export class ImmediateErasure {
     // The streams of the tombstones behind an open transaction are found only after it has ended.
     if (state.stableOffset < state.nextOffset) await this.#erase();
     await this.#erase();
-    if (state.keyErasure.endOffset === 0 && !mayHaveTrimmedTombstones(state, 0)) return;
+    await this.#repeat(() => this.#eraseAborted());
+    if (state.keyErasure.endOffset === 0 && !hasRemovedRecords(state)) return;
     const point = state.keyErasure;
     await this.#repeat(async () => {
       if (await planner.cancelJobs(this.#replica, point)) return undefined;
@@ -94,6 +96,14 @@ export class ImmediateErasure {
     );
     const before = this.#replica.machine.state.nextOffset;
     await this.#repeat(() => this.#propose(before));
+  }
+
+  /** A key that has only aborted records is in no list, and so gets no tombstone. */
+  async #eraseAborted(): Promise<undefined> {
+    const { state } = this.#replica.machine;
+    const endOffset = erasableEndOf(state);
+    if (state.transactions.aborted.nextFrom(state.transactions.erasedEnd) < endOffset)
+      await propose(this.#replica, { kind: "erase-aborted", endOffset }, "done", this.#caller);
   }
 
   /** Repeats a step until it returns no cause. */

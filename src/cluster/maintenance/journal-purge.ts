@@ -10,6 +10,7 @@
 
 import { ProglogError } from "../../base/errors.ts";
 import { mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
+import type { PartitionState } from "../../topics/state/partition-state.ts";
 import type { NodeContext } from "../context.ts";
 import type { LocalReplica, Reconciler } from "../replicas/reconciler.ts";
 import type { ReplicaIndex } from "../replicas/replica-index.ts";
@@ -23,6 +24,8 @@ interface Purged {
   /** See the members of `PartitionMachine`. */
   readonly savedKeysErasedOffset: number;
   readonly erasureCount: number;
+  /** See `AbortedEraser.savedEnd`. */
+  readonly abortedEnd: number;
   /** In monotonic time. */
   readonly atMs: number;
 }
@@ -32,6 +35,7 @@ const NEVER: Purged = {
   startOffset: 0,
   savedKeysErasedOffset: 0,
   erasureCount: 0,
+  abortedEnd: 0,
   atMs: Number.NEGATIVE_INFINITY,
 };
 
@@ -53,14 +57,19 @@ interface PurgeParts {
   readonly stopping: AbortSignal;
 }
 
+/** Whether the journal may have records that are gone for readers. No list shows their keys, so those get no tombstone. */
+export function hasRemovedRecords({ compaction, startOffset, transactions }: PartitionState) {
+  return startOffset > 0 || compaction.endOffset > 0 || transactions.erasedEnd > 0;
+}
+
 export class JournalPurge {
   /** The number of finished purges. */
   count = 0;
   readonly #context: NodeContext;
   readonly #parts: PurgeParts;
   readonly #purged = new WeakMap<LocalReplica, Purged>();
-  /** Replicas for which a caller waits. */
-  readonly #hurried = new WeakSet<LocalReplica>();
+  /** The replicas for which a caller waits, with its `WantedErasure.index`. */
+  readonly #hurried = new Map<LocalReplica, number>();
   /** The replicas of the purge that is in step 3. No other begins meanwhile, because each would add a file. */
   #unfinished: ReadonlyMap<LocalReplica, Purged> | undefined;
 
@@ -79,10 +88,11 @@ export class JournalPurge {
     const { checkpointer, machine } = replica;
     if (checkpointer.isStopped || machine.state.isRestoring) return false;
     if (this.#hasErased(replica)) return !machine.keyEraser.isDue || this.#hasRewritten(replica);
+    const index = this.#hurried.get(replica);
+    if (index !== undefined && this.#hasRemoved(replica, index)) return !machine.eraser.isDue;
     // Retention may remove tombstones in every round, so these share a purge as others share an erasure.
     const waitedUs = (this.#context.clock.monotonicMs() - this.#lastOf(replica).atMs) * 1_000;
-    const mayBegin = this.#hurried.has(replica) || waitedUs >= erasureWaitUsOf(machine);
-    return mayBegin && this.#hasTrimmed(replica);
+    return waitedUs >= erasureWaitUsOf(machine) && this.#hasTrimmed(replica);
   }
 
   /** Whether no file of this server has the records of that erasure. Otherwise the remaining work begins now. */
@@ -93,9 +103,10 @@ export class JournalPurge {
     // Later erasures must not keep the caller waiting.
     const isPurged =
       (last.appliedIndex >= index && last.savedKeysErasedOffset >= endOffset) ||
-      !(this.#hasErased(replica) || this.#hasTrimmed(replica));
-    if (isPurged && replica.machine.savedKeysErasedOffset >= endOffset) return true;
-    this.#hurried.add(replica);
+      !this.#hasErased(replica);
+    const isRewritten = replica.machine.savedKeysErasedOffset >= endOffset;
+    if (isPurged && isRewritten && !this.#hasRemoved(replica, index)) return true;
+    this.#hurried.set(replica, Math.max(index, this.#hurried.get(replica) ?? 0));
     this.#parts.hurry();
     return false;
   }
@@ -121,9 +132,12 @@ export class JournalPurge {
 
   async #begin(): Promise<ReadonlyMap<LocalReplica, Purged> | undefined> {
     const { errors, journal } = this.#context;
-    const due = this.#parts.replicaIndex
-      .using("compaction")
-      .filter((replica) => errors.isolate(replica.entry.id, () => this.isDue(replica)));
+    for (const replica of this.#hurried.keys())
+      if (replica.checkpointer.isStopped) this.#hurried.delete(replica);
+    const replicas = [...this.#parts.replicaIndex.using("compaction"), ...this.#hurried.keys()];
+    const due = [...new Set(replicas)].filter((replica) =>
+      errors.isolate(replica.entry.id, () => this.isDue(replica)),
+    );
     if (due.length === 0 && !journal.mayHaveRemovedReplicas) return undefined;
     await this.#requireSpace();
     const dropped = new Map<LocalReplica, Purged>();
@@ -148,6 +162,7 @@ export class JournalPurge {
       startOffset: machine.state.startOffset,
       savedKeysErasedOffset: machine.savedKeysErasedOffset,
       erasureCount: machine.erasureCount,
+      abortedEnd: machine.eraser.savedEnd,
       atMs: this.#context.clock.monotonicMs(),
     };
     return (await checkpointer.dropEntriesThrough(purged.appliedIndex)) ? purged : undefined;
@@ -192,6 +207,14 @@ export class JournalPurge {
   #hasErased(replica: LocalReplica): boolean {
     const { erasureCount } = this.#lastOf(replica);
     return this.#hasRewritten(replica) || replica.machine.erasureCount > erasureCount;
+  }
+
+  /** Whether the last purge came too early for the records that the entries up to `index` have removed. */
+  #hasRemoved(replica: LocalReplica, index: number): boolean {
+    const { appliedIndex, abortedEnd } = this.#lastOf(replica);
+    const { state } = replica.machine;
+    if (abortedEnd < state.transactions.erasedEnd) return true;
+    return appliedIndex < index && hasRemovedRecords(state);
   }
 
   #hasTrimmed(replica: LocalReplica): boolean {

@@ -3,7 +3,7 @@
  *
  * | step | file | what happens |
  * | --- | --- | --- |
- * | 1 | `cluster/maintenance/retention.ts` | The leader finds too many ranges, and proposes `erase-aborted` with the offset that `nextErasedEnd` selects. |
+ * | 1 | `cluster/maintenance/retention.ts` | The leader finds too many ranges, and proposes `erase-aborted` with the offset that `nextErasedEnd` selects. `EraseDeletedKeys` proposes it for all ranges. |
  * | 2 | this file | Every replica rewrites its segments without the aborted records below that offset, and writes a checkpoint. |
  * | 3 | `cluster/maintenance/retention.ts` | When all replicas, including learners, have reported that, the leader proposes `forget-aborted`. |
  *
@@ -25,9 +25,13 @@ export function nextErasedEnd(state: PartitionState, rangesMax: number): number 
   const { aborted, erasedEnd } = state.transactions;
   if (aborted.rangeCount <= rangesMax) return undefined;
   const wanted = Math.max(state.conflictWindowStart, aborted.endOf(aborted.rangeCount >> 1));
-  // The last record stays, because replicas compare their histories by it.
-  const end = Math.min(wanted, aborted.end, state.stableOffset, state.nextOffset - 1);
+  const end = Math.min(wanted, erasableEndOf(state));
   return end > erasedEnd && end >= aborted.endOf(0) ? end : undefined;
+}
+
+/** The highest end of an erasure. The last record stays, because replicas compare their histories by it. */
+export function erasableEndOf({ nextOffset, stableOffset, transactions }: PartitionState): number {
+  return Math.min(transactions.aborted.end, stableOffset, nextOffset - 1);
 }
 
 /** Erases aborted records from the files of one replica. After a restart, it finds its progress by reading them. */

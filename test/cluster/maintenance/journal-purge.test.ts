@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
+import { ERASE_AUTO } from "../../../src/base/setting-definitions.ts";
 import { OVERDUE_CHECK_MS } from "../../../src/cluster/maintenance/overdue.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
 import { Several } from "../../support/simulated/cluster.ts";
-import { appendOpen } from "../../support/simulated/held-transactions.ts";
+import { appendAborted, appendOpen } from "../../support/simulated/held-transactions.ts";
 import { toBody } from "../../topics/cleanup/mirror.ts";
 
 // Goal: erased records, and those of deleted topics and removed replicas, leave every file of an idle server.
@@ -149,6 +150,44 @@ test("an erasure at once reports an open transaction, and finishes after it", as
   await erase();
   assert.deepEqual(filesWith(cluster, "a"), []);
 });
+
+/** Each removes "secret" for readers, and leaves no tombstone that waits. */
+const REMOVALS: Record<string, (cluster: Several) => Promise<unknown>> = {
+  "a trim": async (cluster) => await cluster.run(topicOf(cluster).trim(1)),
+  async compaction(cluster) {
+    const settings = { compaction: 1, conflictWindowRecords: 1, compactionMaxLagMs: ROUND_MS };
+    await cluster.run(cluster.node("a").topics.update("t", settings, []));
+    for (const key of ["ann", "bob", "cat"]) await append(cluster, key, "other");
+    await cluster.clock.advance(LAG_MS);
+  },
+  async "an abort"(cluster) {
+    await append(cluster, "ann");
+    const records = [toBody({ key: "ann/new", value: "secret" })];
+    await cluster.run(appendAborted(cluster.node("a"), "t", records));
+    await append(cluster, "bob", "other");
+  },
+};
+
+for (const [cause, remove] of Object.entries(REMOVALS))
+  test(`an erasure at once covers the records that ${cause} has removed`, async (t) => {
+    const cluster = await start(t, 3, { eraseDeletedKeys: ERASE_AUTO });
+    await remove(cluster);
+    await append(cluster, "dan", "kept");
+    const erase = async () => {
+      const { node } = await cluster.leads("t");
+      const call = { topic: "t", topicId: 0, caller: new AbortSource() };
+      const endMs = cluster.clock.monotonicMs() + LAG_MS;
+      await cluster.run(node.cluster.eraseDeletedKeys({ ...call, endMs }));
+      return node.work.purge.count;
+    };
+    const purgeCount = await erase();
+    assert.equal(await erase(), purgeCount);
+    for (const name of ["a", "b", "c"]) {
+      cluster.cutPower(name);
+      assert.deepEqual(filesWith(cluster, name), []);
+      assert.notDeepEqual(filesWith(cluster, name, "kept"), []);
+    }
+  });
 
 test("a change of the leader during an erasure logs no warning", async (t) => {
   const cluster = await start(t, 3);
