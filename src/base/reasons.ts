@@ -134,7 +134,7 @@ const TABLE = {
   ERASURE_OFF: {
     code: "failed_precondition",
     when: "An erasure was requested, but the topic keeps the histories of deleted keys.",
-    fix: "Turn on the topic's setting `erase-deleted-keys`, which also erases the keys that were deleted earlier.",
+    fix: "Set the topic's `erase-deleted-keys` to `auto`, and delete the keys again.",
     metadata: ["topic"],
   },
   ERASURE_PENDING: {

@@ -101,6 +101,19 @@ test("a topic that keeps histories is named, and fails --erase", async () => {
   ]);
   assert.notEqual(code, 0);
   assert.doesNotMatch(stderr, /Erased/);
+  assert.match(stderr, /to `?auto`?, and delete the keys again/);
+});
+
+test("the advice for a topic that keeps histories erases no other key", async () => {
+  await run("topic create rows --erase-deleted-keys off --compaction on");
+  for (const key of ["a", "b"]) await run(`produce rows -k ${key} -m row`);
+  await run("produce rows -k b --delete");
+  const warned = await run("delete-keys rows --key a --yes");
+  const [, remedy = ""] = /run: proglog (.*)/.exec(warned) ?? assert.fail(warned);
+  await run(remedy);
+  await run("delete-keys rows --key a --erase --yes");
+  const { stdout } = await server.run(["consume", "rows", "--format", "%k:%v "]);
+  assert.equal(`${stdout}`, "b:row b: a: ");
 });
 
 test("keys that a list omits are deleted if they have data", async () => {

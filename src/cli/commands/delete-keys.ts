@@ -16,10 +16,10 @@ import { type CommandInput, flag, YES_FLAG } from "../command.ts";
 import { BINARY_PREFIX_FLAG, printKey, readKeys, readPrefix } from "../consume/selection.ts";
 import type { CommandContext } from "../context.ts";
 import { exitCodeOf, withFix } from "../errors.ts";
-import { CALLS_AT_ONCE, getTopic } from "../partitions.ts";
+import { CALLS_AT_ONCE } from "../partitions.ts";
 import { plural, progressOf } from "../results.ts";
 import { type ServerConnection, serverCommand } from "../server-connection.ts";
-import { warnIfHistoryStays } from "../status/setting-risks.ts";
+import { keptHistoryRisk, warnOf } from "../status/setting-risks.ts";
 
 const PAGE_KEYS = 1_000;
 /** More than a tombstone has besides its key. */
@@ -72,10 +72,7 @@ export const deleteKeysCommand = serverCommand({
     const { count, keepsHistory } = await deleteKeys(server, topic, calls, context);
     context.say(`Deleted ${plural(count, "key")} ${which} from topic ${topic}`);
     if (input.has("erase")) await erase(server, topic, context);
-    else if (keepsHistory) {
-      const found = await getTopic(server, { topic }).catch(() => undefined);
-      warnIfHistoryStays(topic, found?.topic, input, context);
-    }
+    else if (keepsHistory) warnOf([keptHistoryRisk(topic, input)], context);
   },
 });
 

@@ -41,7 +41,20 @@ export function warnIfHistoryStays(
   if (settings?.eraseDeletedKeys !== false || settings.compaction) return;
   const command = printRemedy(input, "topic update", [name], { "erase-deleted-keys": "on" });
   const what = `a tombstone leaves the history in topic ${name}: the earlier records of a deleted key stay readable`;
-  warnOf([warning("history", what, `To erase them, and no others, run: ${command}`)], context);
+  warnOf(
+    [warning("history", what, `To erase those of all deleted keys, run: ${command}`)],
+    context,
+  );
+}
+
+/** The advice is `auto`, because `on` would also erase every other key that has a tombstone. */
+export function keptHistoryRisk(name: string, input: CommandInput): Diagnosis {
+  const command = printRemedy(input, "topic update", [name], { "erase-deleted-keys": "auto" });
+  return warning(
+    "history",
+    `topic ${name} has erase-deleted-keys off, so the records of deleted keys stay readable`,
+    `To erase them, delete the keys again after you run: ${command}`,
+  );
 }
 
 export function warnOf(risks: readonly Diagnosis[], context: CommandContext): void {
