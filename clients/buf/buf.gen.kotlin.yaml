@@ -2,7 +2,7 @@
 # where DIR is the directory of this file. On another platform, replace
 # linux-x86_64 with linux-aarch_64, osx-aarch_64, osx-x86_64 or windows-x86_64.
 #
-#   mvn dependency:copy -DoutputDirectory=tools -Dartifact=com.connectrpc:protoc-gen-connect-kotlin:0.9.0
+#   mvn dependency:copy -DoutputDirectory=tools -Dartifact=com.connectrpc:protoc-gen-connect-kotlin:0.7.4
 #   mvn dependency:copy -DoutputDirectory=tools -Dartifact=com.google.protobuf:protoc:4.37.1:exe:linux-x86_64
 #   install tools/protoc-4.37.1-*.exe tools/protoc
 #   buf generate DIR --template DIR/buf.gen.kotlin.yaml
@@ -14,5 +14,5 @@ plugins:
     protoc_path: tools/protoc
     out: gen
     exclude_types: [google.rpc]
-  - local: [java, -jar, tools/protoc-gen-connect-kotlin-0.9.0.jar]
+  - local: [java, -jar, tools/protoc-gen-connect-kotlin-0.7.4.jar]
     out: gen

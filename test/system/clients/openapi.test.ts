@@ -34,7 +34,7 @@ import { runBuildStep } from "./support/test-client.ts";
 // Goal: the clients that openapi-generator makes with its defaults lose no field, and survive later ones. Method: a
 // driver in each language turns JSON into the generated models, and calls a recording server and a real one.
 
-const GENERATOR_VERSION = "7.29.0";
+const GENERATOR_VERSION = "7.27.0";
 const DRIVERS = join(import.meta.dirname, "openapi");
 const BUILT = resolve("dist/clients/openapi");
 

@@ -62,7 +62,7 @@ export async function javaCommand(...dirs: string[]): Promise<string[]> {
 const clientJars = once(() =>
   installJars("client-jars", [
     `org.apache.kafka:kafka-clients:${KAFKA_VERSION}`,
-    "org.slf4j:slf4j-simple:2.0.20",
+    "org.slf4j:slf4j-simple:1.7.36",
     "com.google.code.gson:gson:2.15.0",
     // The client needs these two for OAUTHBEARER.
     "org.bitbucket.b_c:jose4j:0.9.6",

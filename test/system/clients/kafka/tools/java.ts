@@ -26,7 +26,7 @@ export function installFrameworks(): Promise<Program> {
 async function install(name: string, version: string, artifacts: string[]): Promise<Program> {
   const jars = await installJars(name, [
     ...artifacts.map((artifact) => `org.apache.kafka:${artifact}:${version}`),
-    "org.slf4j:slf4j-simple:2.0.20",
+    "org.slf4j:slf4j-simple:1.7.36",
   ]);
   const logging = ["defaultLogLevel=warn", "showDateTime=true"].map(
     (setting) => `-Dorg.slf4j.simpleLogger.${setting}`,
