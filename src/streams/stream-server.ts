@@ -159,6 +159,9 @@ export class StreamServer {
 
   async #create(call: HttpCall, place: StreamPlace): Promise<void> {
     const wanted = readNewStream(call.headers);
+    // An expiry deletes the key, including what other callers append to it.
+    if ((wanted.ttl ?? wanted.expires) !== undefined)
+      call.server.guard?.allow(call, deletionResource(place, "make streams expire"));
     const written = await this.#writer.create(place, wanted, await call.readBody(), call);
     const fields = {
       "content-type": written.known.state?.type ?? wanted.type,

@@ -54,7 +54,7 @@ import {
   withProducer,
   withUnfinished,
 } from "./state.ts";
-import { deletionResource, type StreamLog } from "./stream-log.ts";
+import type { StreamLog } from "./stream-log.ts";
 
 /** Streams that are remembered as they were after the last write, so that the next one needs no read before it. */
 const REMEMBERED_MAX = 1_000;
@@ -202,8 +202,6 @@ export class StreamWriter {
       const { last, state: old } = known;
       // The leader is about to delete such a stream, and would not find it behind the new state.
       const deletes = old?.isTimed === true && old.topicId === known.topicId;
-      if ((ttl ?? expires) !== undefined && hasRecords(known) && !isExpired(known))
-        call.server.guard?.allow(call, deletionResource(place, "make existing records expire"));
       const hasPredecessor = (old ?? last ?? known.remnant) !== undefined || known.isTrimmed;
       const isPlain = standing === "plain";
       const idScope = isPlain ? known.deletionEnd : hasPredecessor ? known.readOffset : undefined;

@@ -309,7 +309,12 @@ onBothServers(
       "producer-epoch": `${epoch}`,
       "producer-seq": `${seq}`,
     });
-    assert.equal(await stream("ann", "PUT", "ann/1", { "stream-ttl": "3600" }), "ok");
+    // The tombstone of an expiry would erase what other callers append later.
+    for (const expiry of [{ "stream-ttl": "60" }, { "stream-expires-at": "2999-01-01T00:00:00Z" }])
+      assert.equal(await stream("ann", "PUT", "ann/1", expiry), "ACCESS_DENIED");
+    assert.equal(await stream("producer", "PUT", "ann/brief", { "stream-ttl": "3600" }), "ok");
+    assert.equal(await stream("ann", "POST", "ann/brief"), "ok");
+    assert.equal(await stream("ann", "PUT", "ann/1"), "ok");
     assert.equal(await stream("producer", "POST", "ann/1", producer(1, 0)), "ok");
     assert.equal(await stream("ann", "POST", "ann/1", producer(5, 0)), "ok");
     assert.equal(await stream("producer", "POST", "ann/1", producer(1, 1)), "ok");

@@ -152,15 +152,18 @@ function overBothVersions(request: Omit<HttpRequest, "isHttp1">): readonly Encod
   ];
 }
 
-/** @param suffix what follows the topic in the path; `NEW` stands for a new stream */
-function ofStream(verb: string, suffix: string): Entrance {
+/**
+ * @param suffix what follows the topic in the path; `NEW` stands for a new stream
+ * @param expiry a header that makes the stream expire, which no narrow grant allows
+ */
+function ofStream(verb: string, suffix: string, expiry?: Record<string, string>): Entrance {
   const rule = ruleOfStreamVerb(verb);
   const isSse = suffix.includes("sse");
   return {
-    name: `${verb} /streams/TOPIC${suffix}`,
+    name: [verb, `/streams/TOPIC${suffix}`, ...Object.keys(expiry ?? {})].join(" "),
     guardName: `streams/${isSse ? "Follow" : rule === "consume" ? "Read" : "Write"}`,
     rule,
-    narrow: narrowRuleOfStreamVerb(verb, suffix !== ""),
+    narrow: expiry ? undefined : narrowRuleOfStreamVerb(verb, suffix !== ""),
     partitioned: {},
     allowed: /^ok$/,
     isEnough: isSse ? hasSecret : undefined,
@@ -170,7 +173,7 @@ function ofStream(verb: string, suffix: string): Entrance {
       if (verb === "DELETE") await scene.append(key);
       const path = `/streams/${topic}${suffix.replace("NEW", key)}`;
       const body = verb === "PUT" || verb === "POST" ? { body: encodeText("data") } : {};
-      return { topic, requests: overBothVersions({ verb, path, headers: {}, ...body }) };
+      return { topic, requests: overBothVersions({ verb, path, headers: { ...expiry }, ...body }) };
     },
   };
 }
@@ -201,6 +204,8 @@ export const ENTRANCES: readonly Entrance[] = [
   ...KEY_METHODS.map(ofKeyedRead),
   ...PREFIX_METHODS.map(ofPrefixRead),
   ...STREAM_VERBS.map((verb) => ofStream(verb, /PUT|DELETE/.test(verb) ? "/NEW" : `/${KEY}`)),
+  ofStream("PUT", "/NEW", { "stream-ttl": "3600" }),
+  ofStream("PUT", "/NEW", { "stream-expires-at": "2999-01-01T00:00:00Z" }),
   ofStream("POST", ""),
   ofStream("GET", `/${KEY}?offset=-1&live=long-poll`),
   ofStream("GET", `/${KEY}?offset=-1&live=sse`),
