@@ -89,9 +89,11 @@ func (serverReader) history(
 	defer done()
 	request := &pb.ConsumeRequest{
 		Key: key, MaxRecords: pageRecordsMax, Consistency: pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE,
+		Start: &pb.ConsumeRequest_Offset{Offset: from},
 	}
 	if from > 0 {
-		request.Start = &pb.ConsumeRequest_Offset{Offset: from}
+		// The response has the end of the compacted records, but at most this value, or from without one.
+		request.CleanOffset = from + 1
 	}
 	retrier := &retrier{client: topic.client}
 	var page *pb.ConsumeResponse
@@ -113,6 +115,11 @@ func (serverReader) history(
 		state.name = partitionName(topic.name, state.partition)
 	}
 	for end := page.HighWatermark; ; {
+		if page.CleanOffset > from {
+			return nil, keyState{}, refusal(ReasonOffsetOutOfRange, map[string]string{"topic": topic.name},
+				"cannot read a history in topic %q from offset %d: compaction may have removed some of its records",
+				topic.name, from)
+		}
 		for _, record := range page.Records {
 			state.last = decodeRecord(record, state.partition)
 			records = append(records, state.last)

@@ -131,10 +131,19 @@ func (s *readSet) history(ctx context.Context, topic *Topic, key []byte, from ui
 		return nil, err
 	}
 	last, err := soleRecordOf(found[string(key)])
-	if last == nil {
+	if err != nil {
 		return nil, err
 	}
-	return s.history(ctx, topic.Partition(last.Partition), key, from)
+	if last != nil {
+		return s.history(ctx, topic.Partition(last.Partition), key, from)
+	}
+	// These reads fail if a partition may have lost the whole history.
+	for _, state := range found[string(key)] {
+		if _, err := s.history(ctx, topic.Partition(state.partition), key, 0); err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
 }
 
 type expectation struct {

@@ -4,7 +4,7 @@ import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import { read } from "../../client-core/reader.ts";
 import { readSnapshot } from "../keys/keys.ts";
-import type { LogError } from "../log-error.ts";
+import { LogError } from "../log-error.ts";
 import type { Session } from "../session.ts";
 import type { LogRecord } from "../types.ts";
 import { Received } from "../values/values.ts";
@@ -82,7 +82,11 @@ export interface History {
   readonly state: KeyState;
 }
 
-/** Reads the records of a key in one partition, from an offset on. @throws {LogError} */
+/**
+ * Reads the records of a key in one partition, from an offset on.
+ *
+ * @throws {LogError} OFFSET_OUT_OF_RANGE if retention or compaction may have removed some of them
+ */
 export async function readHistory(source: Source, key: Uint8Array, from: number): Promise<History> {
   try {
     return await readRecords(source, key, from);
@@ -105,7 +109,9 @@ async function readRecords(source: Source, key: Uint8Array, from: number): Promi
     random: calls.random,
     topic: chosen === undefined ? source.name : partitionName(source.name, chosen),
     topicId: 0,
-    start: from === 0 ? {} : { offset: from },
+    start: { offset: from },
+    // The response has the end of the compacted records, but at most this value, or `from` without one.
+    cleanOffset: from && from + 1,
     selection: { key, isNewestFirst: false },
     end: "end",
     triesMax: TRIES_MAX,
@@ -117,6 +123,11 @@ async function readRecords(source: Source, key: Uint8Array, from: number): Promi
   let end = { name: topic, topicId: 0, since: 0 };
   for await (const message of messages) {
     const { partition, topicId, resumeOffset: since } = message;
+    if (message.cleanOffset > from)
+      throw new LogError(
+        `Cannot read a history in topic "${topic}" from offset ${from}: compaction may have removed some of its records`,
+        { code: "out_of_range", reason: "OFFSET_OUT_OF_RANGE", metadata: { topic } },
+      );
     message.forEachRecord(record, () => records.push(new Received(record, partition)) > 0);
     end = {
       name: partition === undefined ? topic : partitionName(topic, partition),

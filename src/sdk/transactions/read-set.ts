@@ -53,8 +53,12 @@ export class ReadSet {
     } catch (thrown) {
       const isRequired = (thrown as LogError)?.reason === "PARTITION_REQUIRED";
       if (!isRequired || source.partition !== undefined) throw thrown;
-      const last = soleRecordOf((await this.#read(source, [key])).get(key) ?? []);
-      return last ? await this.history({ ...source, partition: last.partition }, key, from) : [];
+      const states = (await this.#read(source, [key])).get(key) ?? [];
+      const last = soleRecordOf(states);
+      if (last) return await this.history({ ...source, partition: last.partition }, key, from);
+      // These reads fail if a partition may have lost the whole history.
+      for (const { name } of states) await this.history({ ...source, name }, key, 0);
+      return [];
     }
   }
 

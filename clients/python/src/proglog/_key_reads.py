@@ -92,8 +92,10 @@ class ServerReads:
             consistency=READ_CONSISTENCY_LINEARIZABLE,
             max_records=_PAGE_RECORDS_MAX,
         )
-        if start:
-            request.offset = start
+        request.offset = start
+        # The response has the end of the compacted records, but at most this value, or `start`
+        # without one.
+        request.clean_offset = start and start + 1
 
         async def consume(name: str) -> ConsumeResponse:
             request.topic = name
@@ -106,6 +108,13 @@ class ServerReads:
         request.topic_id, end = page.topic_id, page.high_watermark
         records: list[Record] = []
         while True:
+            if page.clean_offset > start:
+                message = (
+                    f'Cannot read a history in topic "{source.topic}" from offset {start}: '
+                    "compaction may have removed some of its records"
+                )
+                metadata = {"topic": source.topic}
+                raise LogError(message, "out_of_range", "OFFSET_OUT_OF_RANGE", metadata)
             records += (Record(one, partition or 0) for one in page.records)
             since = page.resume_offset
             if since >= end:

@@ -44,8 +44,12 @@ class ReadSet:
             self.snapshot_count += 1
             self._add(state)
             return records
-        last = _sole_record((await self._read(source, [key]))[key])
+        states = (await self._read(source, [key]))[key]
+        last = _sole_record(states)
         if last is None:
+            # These reads fail if a partition may have lost the whole history.
+            for state in states:
+                await self.history(state.source, key, 0)
             return []
         return await self.history(source._replace(partition=last.partition), key, start)
 

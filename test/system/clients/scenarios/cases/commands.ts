@@ -40,6 +40,18 @@ const TRAFFIC: Step = { given: keyed(...Array.from({ length: 1_025 }, (_, n) => 
 const MISMATCH = { error: { reason: "OFFSET_MISMATCH", mayBeDone: false } };
 const REPEATED = { error: { reason: "DUPLICATE_RECORD", mayBeDone: false } };
 
+/** A transaction that cannot read the history of `a` from an offset. */
+const lacksHistory = (from: number): Step[] =>
+  commit(`from ${from}`, history("a", { from }), { error: { reason: "OFFSET_OUT_OF_RANGE" } });
+
+/** A transaction that reads the history of `a` from an offset. */
+const hasHistory = (from: number, ...values: string[]): Step[] => [
+  { op: "transaction", start: "load" },
+  ...call("load", {}, history("a", { from })),
+  ...call("load", found(...values)),
+  { finish: "load" },
+];
+
 /** In a topic with four partitions, the hash of the key `c` does not select partition 0. */
 const GROW: Step = { op: "addPartitions", total: 4 };
 
@@ -62,6 +74,35 @@ export const COMMANDS: readonly Scenario[] = [
       ...call("pay", found("a3", "a4", "a5"), stage("a6")),
       { finish: "pay", ok: at(4, 5) },
       has("a1", "a2", "a3", "a4", "a5", "a6"),
+    ],
+  },
+  {
+    name: "commands: a history that a trim has shortened is refused",
+    steps: [
+      { given: keyed("a1", "a2", "a3") },
+      { admin: "trimTopic", args: ["$topic", 2] },
+      ...lacksHistory(0),
+      ...hasHistory(2, "a3"),
+      { admin: "trimTopic", args: ["$topic", 3] },
+      GROW,
+      ...lacksHistory(0),
+    ],
+  },
+  {
+    name: "commands: a history that compaction has shortened is refused",
+    topic: { ...WINDOW, compaction: true, compactionMaxLag: 1_000 },
+    steps: [
+      { given: keyed("a1", "a2", "a3") },
+      TRAFFIC,
+      { op: "read", key: "a", values: ["a3"], repeats: true },
+      // The second compaction shows that the first one has finished.
+      { given: keyed("b1", "b2") },
+      TRAFFIC,
+      { op: "read", key: "b", values: ["b2"], repeats: true },
+      { given: keyed("a4") },
+      ...lacksHistory(0),
+      ...lacksHistory(1),
+      ...hasHistory(2_055, "a4"),
     ],
   },
   {
