@@ -14,7 +14,16 @@ from uuid import UUID
 
 import pytest
 
-from proglog import TLS, GroupSettings, LogError, NewRecord, TopicSettings, connect
+from proglog import (
+    TLS,
+    GroupSettings,
+    LogError,
+    NewRecord,
+    Staged,
+    TopicSettings,
+    connect,
+    cursor_covers,
+)
 from proglog._admin import _fields_of, decode_settings, encode_settings
 from proglog._arguments import check_handler
 from proglog._connections import _read_pem
@@ -63,6 +72,11 @@ def test_murmur2_is_that_of_kafka(key: bytes, signed: int) -> None:
 )
 def test_cursor(text: str, cursor: Cursor) -> None:
     assert (parse_cursor(text), format_cursor(cursor)) == (cursor, text)
+
+
+def test_missing_cursor_is_named() -> None:
+    with pytest.raises(TypeError, match="cursor must be a str, not NoneType"):
+        cursor_covers(None, Staged(0))  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("text", ["", "c1", "c1-", "c1-0", "c1-7\n", "czzzzzzzzzzz-7"])

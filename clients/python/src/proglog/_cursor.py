@@ -95,6 +95,8 @@ def cursor_covers(cursor: str, record: Positioned) -> bool:
     Use it to wait until a read model has a user's own write. The read must include the record's
     topic and partition.
     """
+    if not isinstance(cursor, str):
+        raise TypeError(f"cursor must be a str, not {type(cursor).__name__}")
     positions = parse_cursor(cursor, "cursor must be the whole cursor of a read").positions
     offset = to_count(record.offset, "the offset of a committed record")
     at = 0 if len(positions) == 1 else record.partition or 0
