@@ -104,6 +104,16 @@ function secondPage(topicOf: TopicOf) {
   };
 }
 
+/** Resumes a list at its second record. */
+function resumed(topicOf: TopicOf) {
+  return async (scene: Scene) => {
+    const request = await firstPage(topicOf)(scene);
+    const first = await scene.admin(LogService).listKeys({ ...request, pageSize: 2 });
+    const { beforeOffsets, readOffset } = first;
+    return { ...request, readOffset, beforeOffset: beforeOffsets.at(-1) ?? 0n };
+  };
+}
+
 function byPrefix(topicOf: TopicOf, prefix = PREFIX) {
   return async (scene: Scene) => ({
     topic: await topicOf(scene),
@@ -118,6 +128,7 @@ export const PREFIX_ROWS: readonly Row[] = [
   rpc(listKeys, firstPage(largeValues), { count: 14 }),
   rpc(listKeys, secondPage(largeValues), { variant: "after the first page", count: 14 }),
   rpc(listKeys, secondPage(tinyRecords), { variant: "of tiny records", count: 7 }),
+  rpc(listKeys, resumed(largeValues), { variant: "from an offset", count: 14 }),
   rpc(listKeys, firstPage(deletedKeys), { variant: "of deleted keys", count: 14 }),
   rpc(listKeys, deletable(largeValues), { variant: "of deletable keys", count: 14 }),
   rpc(

@@ -125,6 +125,7 @@ const LOG_ROWS = [
         id: "many",
         appends: [{ topic, records, recordOptions }],
         conditions: [{ topic, topicId, keys: KEYS }],
+        refusePartialDuplicates: true,
       };
     },
     { variant: "with many records", count: 6 },
