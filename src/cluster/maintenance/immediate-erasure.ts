@@ -77,6 +77,7 @@ export class ImmediateErasure {
     if (state.stableOffset < state.nextOffset) await this.#erase();
     await this.#erase();
     await this.#repeat(() => this.#eraseAborted());
+    await this.#repeat(() => this.#allowTrimmedErasure());
     if (state.keyErasure.endOffset === 0 && !hasRemovedRecords(state)) return;
     const point = state.keyErasure;
     await this.#repeat(async () => {
@@ -104,6 +105,16 @@ export class ImmediateErasure {
     const endOffset = erasableEndOf(state);
     if (state.transactions.aborted.nextFrom(state.transactions.erasedEnd) < endOffset)
       await propose(this.#replica, { kind: "erase-aborted", endOffset }, "done", this.#caller);
+  }
+
+  /** `TrimmedEraser` needs a topic that has logged an erasure. This one covers no tombstone that is kept. */
+  async #allowTrimmedErasure(): Promise<Cause | undefined> {
+    const { handle, machine } = this.#replica;
+    const { keyErasure, startOffset } = machine.state;
+    if (startOffset === 0 || keyErasure.endOffset > 0) return undefined;
+    if (machine.copies.holdsPlans) return "servers";
+    await handle.eraseKeys(startOffset);
+    return undefined;
   }
 
   /** Repeats a step until it returns no cause. */

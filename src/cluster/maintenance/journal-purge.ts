@@ -105,7 +105,8 @@ export class JournalPurge {
       (last.appliedIndex >= index && last.savedKeysErasedOffset >= endOffset) ||
       !this.#hasErased(replica);
     const isRewritten = replica.machine.savedKeysErasedOffset >= endOffset;
-    if (isPurged && isRewritten && !this.#hasRemoved(replica, index)) return true;
+    const lacksTrimmed = replica.machine.trimmedEraser.request(index);
+    if (isPurged && isRewritten && lacksTrimmed && !this.#hasRemoved(replica, index)) return true;
     this.#hurried.set(replica, Math.max(index, this.#hurried.get(replica) ?? 0));
     this.#parts.hurry();
     return false;

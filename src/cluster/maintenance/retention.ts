@@ -330,7 +330,7 @@ export class Retention {
   }
 
   async #compact(replica: LocalReplica): Promise<void> {
-    const { compactor, eraser } = replica.machine;
+    const { compactor, eraser, trimmedEraser } = replica.machine;
     const before = compactor.done;
     const removed = () => ({
       removedRecords: compactor.done.removedRecords - before.removedRecords,
@@ -342,6 +342,7 @@ export class Retention {
       await this.#eraseKeys(replica);
       await compactor.run(this.#hostOf(replica));
       await eraser.run(this.#hostOf(replica));
+      await trimmedEraser.run(this.#hostOf(replica));
       this.#failed.delete(replica.entry.id);
       this.overdue.advanced("compact", replica.entry.id);
       const { cleanOffset } = compactor.done;
@@ -515,8 +516,9 @@ export class Retention {
   }
 }
 
-function hasRecordsToRemove({ compactor, eraser, keyEraser }: LocalReplica["machine"]): boolean {
-  return compactor.isDue || eraser.isDue || keyEraser.isDue;
+function hasRecordsToRemove(machine: LocalReplica["machine"]): boolean {
+  const { compactor, eraser, keyEraser, trimmedEraser } = machine;
+  return compactor.isDue || eraser.isDue || keyEraser.isDue || trimmedEraser.isDue;
 }
 
 function largestSegmentBytes({ machine }: LocalReplica): number {

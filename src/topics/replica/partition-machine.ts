@@ -40,6 +40,7 @@ import { AbortedEraser } from "../erasure/aborted-eraser.ts";
 import { ErasedFilter } from "../erasure/erased-filter.ts";
 import { KeyEraser } from "../erasure/key-eraser.ts";
 import { SupersededRecords } from "../erasure/superseded-records.ts";
+import { TrimmedEraser } from "../erasure/trimmed-eraser.ts";
 import type { GroupCommand } from "../groups/commands.ts";
 import { ConflictWindow } from "../keys/conflict-window.ts";
 import { IdIndex } from "../keys/id-index.ts";
@@ -159,6 +160,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
   readonly compactor: Compactor;
   readonly compressor: Compressor;
   readonly eraser: AbortedEraser;
+  readonly trimmedEraser: TrimmedEraser;
   readonly copies: ServedCopies;
   readonly fingerprints: Fingerprints;
   readonly sizes: SizeMeter;
@@ -213,6 +215,7 @@ export class PartitionMachine implements DurableStateMachine<CommandOutcome, Pro
     this.compressor = new Compressor(options, mayReplace);
     this.eraser = new AbortedEraser(options, mayReplace);
     this.copies = new ServedCopies(log, options.clock);
+    this.trimmedEraser = new TrimmedEraser(options, this.copies, mayReplace);
     this.backlogMemory = options.backlogMemory ?? new BacklogMemory(0, options.clock);
     this.fingerprints = new Fingerprints(state);
     this.sizes = new SizeMeter(options);

@@ -83,6 +83,7 @@ export class ServedCopies {
   #plannedIndex: number | undefined;
   readonly #plans: Hold;
   readonly #trims: Hold;
+  #erasedEnd = 0;
 
   constructor(log: ServedLog, clock: Clock) {
     this.#log = log;
@@ -114,6 +115,11 @@ export class ServedCopies {
 
   trimmed(): void {
     this.#trims.maintenanceRan();
+  }
+
+  /** The trimmed records below `offset` are being erased. A copy that still needs them gets a newer snapshot. */
+  refuseBefore(offset: number): void {
+    this.#erasedEnd = offset;
   }
 
   /** This replica has installed a snapshot, which does not say when its removals were planned. */
@@ -167,7 +173,7 @@ export class ServedCopies {
       this.#plans.add(fromReplica);
       throw needsNewerSnapshot("a compaction was planned after its snapshot");
     }
-    if (firstOffset < this.#log.firstOffset) {
+    if (firstOffset < Math.max(this.#log.firstOffset, this.#erasedEnd)) {
       this.#trims.add(fromReplica);
       throw needsNewerSnapshot("its first records were trimmed after its snapshot");
     }

@@ -3,11 +3,14 @@ import { type TestContext, test } from "node:test";
 import { AbortSource } from "../../../src/base/abortable.ts";
 import { ERASE_AUTO } from "../../../src/base/setting-definitions.ts";
 import { OVERDUE_CHECK_MS } from "../../../src/cluster/maintenance/overdue.ts";
+import type { Node } from "../../../src/cluster/node.ts";
+import { CHECKPOINT_NAME } from "../../../src/storage/layout.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { OUTCOME_DEAD_LETTER } from "../../../src/topics/groups/commands.ts";
 import { Several } from "../../support/simulated/cluster.ts";
 import { appendAborted, appendOpen } from "../../support/simulated/held-transactions.ts";
-import { toBody } from "../../topics/cleanup/mirror.ts";
+import { readToEnd } from "../../support/topic-reads.ts";
+import { toBody, toText } from "../../topics/cleanup/mirror.ts";
 
 // Goal: erased records, and those of deleted topics and removed replicas, leave every file of an idle server.
 
@@ -151,9 +154,31 @@ test("an erasure at once reports an open transaction, and finishes after it", as
   assert.deepEqual(filesWith(cluster, "a"), []);
 });
 
+function beginErasure({ clock }: Several, node: Node): Promise<unknown> {
+  const call = { topic: "t", topicId: 0, caller: new AbortSource() };
+  return node.cluster.eraseDeletedKeys({ ...call, endMs: clock.monotonicMs() + LAG_MS });
+}
+
+/** @returns the number of purges on the leader */
+async function eraseAtOnce(cluster: Several): Promise<number> {
+  const { node } = await cluster.leads("t");
+  await cluster.run(beginErasure(cluster, node));
+  return node.work.purge.count;
+}
+
 /** Each removes "secret" for readers, and leaves no tombstone that waits. */
 const REMOVALS: Record<string, (cluster: Several) => Promise<unknown>> = {
   "a trim": async (cluster) => await cluster.run(topicOf(cluster).trim(1)),
+  async "a trim within a segment"(cluster) {
+    await append(cluster, "bob", "kept");
+    await cluster.run(topicOf(cluster).trim(1));
+  },
+  async "a trim after an erasure"(cluster) {
+    await append(cluster, "bob", "other");
+    await append(cluster, "bob");
+    await cluster.clock.advance(LAG_MS);
+    await cluster.run(topicOf(cluster).trim(1));
+  },
   async compaction(cluster) {
     const settings = { compaction: 1, conflictWindowRecords: 1, compactionMaxLagMs: ROUND_MS };
     await cluster.run(cluster.node("a").topics.update("t", settings, []));
@@ -170,24 +195,65 @@ const REMOVALS: Record<string, (cluster: Several) => Promise<unknown>> = {
 
 for (const [cause, remove] of Object.entries(REMOVALS))
   test(`an erasure at once covers the records that ${cause} has removed`, async (t) => {
-    const cluster = await start(t, 3, { eraseDeletedKeys: ERASE_AUTO });
+    const cluster = await start(t, 3, { ...ERASING, eraseDeletedKeys: ERASE_AUTO });
     await remove(cluster);
     await append(cluster, "dan", "kept");
-    const erase = async () => {
-      const { node } = await cluster.leads("t");
-      const call = { topic: "t", topicId: 0, caller: new AbortSource() };
-      const endMs = cluster.clock.monotonicMs() + LAG_MS;
-      await cluster.run(node.cluster.eraseDeletedKeys({ ...call, endMs }));
-      return node.work.purge.count;
-    };
-    const purgeCount = await erase();
-    assert.equal(await erase(), purgeCount);
+    const purgeCount = await eraseAtOnce(cluster);
+    assert.equal(await eraseAtOnce(cluster), purgeCount);
     for (const name of ["a", "b", "c"]) {
       cluster.cutPower(name);
       assert.deepEqual(filesWith(cluster, name), []);
       assert.notDeepEqual(filesWith(cluster, name, "kept"), []);
     }
   });
+
+/** A single server whose only segment has "secret" before its first offset, and two records of one key after it. */
+async function startTrimmed(t: TestContext): Promise<Several> {
+  const cluster = await start(t, 1, { eraseDeletedKeys: ERASE_AUTO });
+  for (const value of ["1", "2"]) await append(cluster, "bob", value);
+  await cluster.run(topicOf(cluster).trim(1));
+  return cluster;
+}
+
+async function keptOf(cluster: Several): Promise<string> {
+  await cluster.leads("t");
+  const reading = readToEnd(topicOf(cluster), 1, { recordsMax: 9, bytesMax: 999 });
+  return (await cluster.run(reading)).map(({ body }) => toText(body)).join(" ");
+}
+
+test("an erasure of trimmed records keeps the others, wherever the power is cut", async (t) => {
+  for (let change = 1, isDone = false; !isDone; change += 1) {
+    const cluster = await startTrimmed(t);
+    const { fs } = cluster.server("a");
+    fs.stopAtChange(change);
+    const finish = () => {
+      isDone = !fs.isStopped;
+    };
+    beginErasure(cluster, cluster.node("a")).then(finish, (error) =>
+      assert.ok(fs.isStopped, error),
+    );
+    await cluster.until(() => isDone || fs.isStopped);
+    cluster.cutPower("a");
+    await cluster.start("a", OPTIONS);
+    if (!isDone) await eraseAtOnce(cluster);
+    assert.deepEqual(filesWith(cluster, "a"), []);
+    assert.equal(await keptOf(cluster), "bob=1 bob=2");
+    await cluster.closeAll();
+  }
+});
+
+test("the gap of erased trimmed records is not taken for a compaction if the checkpoint is lost", async (t) => {
+  const cluster = await startTrimmed(t);
+  await eraseAtOnce(cluster);
+  await append(cluster, "bob", "3");
+  const path = `topics/${cluster.topicId("t")}/${CHECKPOINT_NAME}`;
+  await cluster.stop("a");
+  await cluster.run(cluster.server("a").fs.remove(path));
+  await cluster.start("a", OPTIONS);
+  await cluster.clock.advance(LAG_MS);
+  assert.equal(cluster.node("a").work.replicas.find("t").machine.state.compaction.endOffset, 0);
+  assert.equal(await keptOf(cluster), "bob=1 bob=2 bob=3");
+});
 
 test("a change of the leader during an erasure logs no warning", async (t) => {
   const cluster = await start(t, 3);

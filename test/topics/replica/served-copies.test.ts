@@ -69,3 +69,11 @@ test("a copy whose first records were trimmed holds trims, but no plans", async 
   await request(12);
   assert.equal(copies.holdsTrims, false);
 });
+
+test("a copy is refused if it begins with trimmed records that are being erased", async () => {
+  const { copies, request } = open();
+  copies.offered(10);
+  copies.refuseBefore(20);
+  await assert.rejects(request(10, 19), REFUSED);
+  await request(12, 20);
+});
