@@ -23,7 +23,7 @@ const PAUSE_MS_MAX = 500;
 
 const CAUSES = {
   index: "the topic is being searched for tombstones",
-  transaction: "an open transaction precedes a tombstone",
+  transaction: "an open transaction precedes a tombstone or an aborted record",
   archive: "the continuous archive does not have the tombstones yet",
   servers: "erased records may remain in the files of",
 } as const;
@@ -76,7 +76,8 @@ export class ImmediateErasure {
     // The streams of the tombstones behind an open transaction are found only after it has ended.
     if (state.stableOffset < state.nextOffset) await this.#erase();
     await this.#erase();
-    await this.#repeat(() => this.#eraseAborted());
+    const abortedEnd = state.transactions.aborted.end;
+    await this.#repeat(() => this.#eraseAborted(abortedEnd));
     await this.#repeat(() => this.#allowTrimmedErasure());
     if (state.keyErasure.endOffset === 0 && !hasRemovedRecords(state)) return;
     const point = state.keyErasure;
@@ -100,11 +101,12 @@ export class ImmediateErasure {
   }
 
   /** A key that has only aborted records is in no list, and so gets no tombstone. */
-  async #eraseAborted(): Promise<undefined> {
+  async #eraseAborted(before: number): Promise<Cause | undefined> {
     const { state } = this.#replica.machine;
     const endOffset = erasableEndOf(state);
     if (state.transactions.aborted.nextFrom(state.transactions.erasedEnd) < endOffset)
       await propose(this.#replica, { kind: "erase-aborted", endOffset }, "done", this.#caller);
+    return state.transactions.aborted.nextFrom(endOffset) < before ? "transaction" : undefined;
   }
 
   /** `TrimmedEraser` needs a topic that has logged an erasure. This one covers no tombstone that is kept. */

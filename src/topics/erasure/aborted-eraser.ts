@@ -25,13 +25,14 @@ export function nextErasedEnd(state: PartitionState, rangesMax: number): number 
   const { aborted, erasedEnd } = state.transactions;
   if (aborted.rangeCount <= rangesMax) return undefined;
   const wanted = Math.max(state.conflictWindowStart, aborted.endOf(aborted.rangeCount >> 1));
-  const end = Math.min(wanted, erasableEndOf(state));
+  // Replicas compare their histories by the last record that both have, so the last one stays unless a caller asks.
+  const end = Math.min(wanted, erasableEndOf(state), state.nextOffset - 1);
   return end > erasedEnd && end >= aborted.endOf(0) ? end : undefined;
 }
 
-/** The highest end of an erasure. The last record stays, because replicas compare their histories by it. */
-export function erasableEndOf({ nextOffset, stableOffset, transactions }: PartitionState): number {
-  return Math.min(transactions.aborted.end, stableOffset, nextOffset - 1);
+/** The highest end of an erasure. */
+export function erasableEndOf({ stableOffset, transactions }: PartitionState): number {
+  return Math.min(transactions.aborted.end, stableOffset);
 }
 
 /** Erases aborted records from the files of one replica. After a restart, it finds its progress by reading them. */

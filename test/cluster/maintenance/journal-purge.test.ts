@@ -207,6 +207,35 @@ for (const [cause, remove] of Object.entries(REMOVALS))
     }
   });
 
+test("an erasure at once covers an aborted record that is the last of its partition", async (t) => {
+  const cluster = await start(t, 3, { eraseDeletedKeys: ERASE_AUTO });
+  await append(cluster, "bob", "1");
+  const records = [toBody({ key: "cat", value: "aborted" })];
+  await cluster.run(appendAborted(cluster.node("a"), "t", records));
+  await eraseAtOnce(cluster);
+  for (const name of ["a", "b", "c"]) {
+    cluster.cutPower(name);
+    assert.deepEqual(filesWith(cluster, name, "aborted"), []);
+  }
+  await cluster.run(Promise.all(["a", "b", "c"].map((name) => cluster.begin(name, OPTIONS))));
+  await cluster.lead("t", "a");
+  await append(cluster, "bob", "2");
+  await cluster.clock.advance(LAG_MS);
+  assert.equal(await keptOf(cluster), "bob=1 bob=2");
+  assert.ok(cluster.isReplicated("t"));
+});
+
+test("an erasure at once waits for an open transaction that precedes an aborted record", async (t) => {
+  const cluster = await start(t, 1);
+  const node = cluster.node("a");
+  const end = await cluster.run(appendOpen(node, "t", [toBody({ key: "bob", value: "open" })]));
+  await cluster.run(appendAborted(node, "t", [toBody({ key: "cat", value: "aborted" })]));
+  await assert.rejects(eraseAtOnce(cluster), { reason: "ERASURE_PENDING" });
+  await cluster.run(end("commit"));
+  await eraseAtOnce(cluster);
+  assert.deepEqual(filesWith(cluster, "a", "aborted"), []);
+});
+
 /** A single server whose only segment has "secret" before its first offset, and two records of one key after it. */
 async function startTrimmed(t: TestContext): Promise<Several> {
   const cluster = await start(t, 1, { eraseDeletedKeys: ERASE_AUTO });
