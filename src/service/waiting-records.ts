@@ -108,7 +108,7 @@ export const LIST_RETRYING = listing(
 );
 
 export const LIST_DELAYED = listing("delays", ({ delays }, request: ListRequest, from) =>
-  delays.list(from, request.limit),
+  delays.listUndeleted(from, request.limit),
 );
 
 export const LIST_RUNNING = listing("jobs", ({ jobs }, request: ListRequest & GroupRequest, from) =>

@@ -14,6 +14,7 @@ import { ProglogError } from "../base/errors.ts";
 import { printJobId } from "../base/job-identity.ts";
 import { DAY_MS, printDuration } from "../base/units.ts";
 import { sha256 } from "../platform/sha256.ts";
+import { isDeletedOriginal } from "./delivery/deleted-originals.ts";
 import { identityAt, type JobPlace, locate, readJobRecord } from "./delivery/job-locator.ts";
 import type { LedGroups } from "./delivery/led-groups.ts";
 import type { Releaser } from "./delivery/releaser.ts";
@@ -113,6 +114,9 @@ export class JobsHandle implements PartitionJobs {
       const effects = { forgetsIdAt, requestHash: undefined };
       if (state === "canceled") {
         this.#checkScope(call, found.place);
+        // A job whose key was deleted may have no cancellation yet, and would run if the topic stopped erasing.
+        if (this.#led.replica.state.delays.waiting.has(offset))
+          await this.#delays.change(offset, undefined, effects);
         // A SkipAside or CancelDelayed that was interrupted, or served by an older version, has left the ID in use.
         await this.#delays.forgetId(effects.forgetsIdAt);
       }
@@ -222,8 +226,10 @@ export class JobsHandle implements PartitionJobs {
     }
   }
 
-  readRecord(offset: number): Promise<StoredRecord | undefined> {
-    return readJobRecord(this.#led.replica, offset);
+  async readRecord(offset: number): Promise<StoredRecord | undefined> {
+    const { replica } = this.#led;
+    if (await isDeletedOriginal(replica, offset)) return undefined;
+    return await readJobRecord(replica, offset);
   }
 
   listRunning(group: string, from: number, limit: number): readonly Job[] {

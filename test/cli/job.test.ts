@@ -51,3 +51,21 @@ test("a job of a partitioned topic needs its partition", async () => {
   await run("job cancel wide g 1-0 --partition 0 --yes", 2);
   assert.match((await run("job get wide g 1-0")).stdout, /^state +delayed$/m);
 });
+
+test("a delayed job is canceled as soon as its key is deleted", async () => {
+  await run("queue create reminders g");
+  for (const key of ["ann", "bob"])
+    await run(`produce reminders -k ${key} --delay 1h -m for-${key}`);
+  await run("produce reminders -k ann --delete");
+  await run("produce reminders -k ann --delay 1h -m later");
+  assert.match((await run("job reschedule reminders g 0", 4)).stderr, /canceled/);
+  const { stdout } = await run("job get reminders g 0");
+  assert.match(stdout, /^state +canceled$/m);
+  assert.doesNotMatch(stdout, /for-ann/);
+  const listed = (await run("queue delayed reminders")).stdout;
+  assert.deepEqual(listed.match(/for-\w+|later/g), ["for-bob", "later"]);
+  // A cancellation that was reported must outlast the setting.
+  await run("job cancel reminders g 0 --yes");
+  await run("topic update reminders --erase-deleted-keys off");
+  assert.match((await run("job get reminders g 0")).stdout, /^state +canceled$/m);
+});

@@ -11,12 +11,13 @@ import { type FoundCopy, findCopy, notBeforeOf } from "../delays/copies.ts";
 import type { JobAddress, JobCaller } from "../groups/jobs/job.ts";
 import type { Lane } from "../groups/lane.ts";
 import { copiesOf, recordsOfKey } from "../keys/key-format.ts";
-import type { KeyQuery } from "../keys/key-query.ts";
+import { ALWAYS_WAIT, type KeyQuery } from "../keys/key-query.ts";
 import { findKey } from "../records/key-hash.ts";
 import type { RecordRun, StoredRecord } from "../records/reads.ts";
 import { select } from "../records/runs.ts";
 import { isStreamRecord } from "../records/stream-records.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
+import { isDeletedOriginal } from "./deleted-originals.ts";
 import { laneReader } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { readRecord } from "./received.ts";
@@ -27,7 +28,7 @@ const MATCHES_MAX = 1_000;
 export interface JobPlace {
   /**
    * - delayed: it is an original that was waiting when it was found.
-   * - canceled: it is an original with a cancellation.
+   * - canceled: it is an original with a cancellation, or a waiting one whose key was deleted.
    * - stored: consumer groups get the record at `offset`.
    * - superseded: as stored, but another replica may have compacted it, and led the group past it.
    * - missing: the record cannot be read.
@@ -75,7 +76,10 @@ export async function locate(
   if (found?.copy?.isEmpty) throw notAJob(groups, offset, found.copy.originalOffset);
   if (found?.isOriginal === false) return await placeOf(replica, found, caller);
   const original = { offset, originalOffset: offset, appendTimeUs };
-  if (delays.waiting.has(offset)) return { kind: "delayed", ...original };
+  const isDeleted = await isDeletedOriginal(replica, offset, (indexing) =>
+    ALWAYS_WAIT(caller.unreserved(indexing)),
+  );
+  if (delays.waiting.has(offset)) return { kind: isDeleted ? "canceled" : "delayed", ...original };
   const last = state.recordAt(offset)
     ? undefined
     : await findCopyOf(replica, offset, caller, order);

@@ -1,19 +1,18 @@
 import type { Clock } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import { Serial } from "../../base/serial.ts";
-import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { KIB, MIB } from "../../base/units.ts";
 import type { Replica } from "../../raft/replica.ts";
 import { cancellationOf, copyOf, newTimeOf } from "../delays/copies.ts";
 import type { Waiting as DelayedRecord, Waiting } from "../delays/schedule.ts";
 import type { JobEffects } from "../groups/jobs/commands.ts";
 import type { RescheduleCall } from "../groups/jobs/job.ts";
-import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { RecordRun, StoredRecord } from "../records/reads.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
 import type { ProposedCommand } from "../state/commands.ts";
-import { erasesKeys, unmarkedEndOf } from "../state/erasure-point.ts";
+import { erasesKeys } from "../state/erasure-point.ts";
 import type { CommandOutcome } from "../state/partition-state.ts";
+import { isDeletedOriginal, isKeyDeleted, keyOf } from "./deleted-originals.ts";
 import { placeOf, readRecord } from "./received.ts";
 
 /** The limits of one release. A single record may be larger. */
@@ -97,6 +96,19 @@ export class Releaser implements PartitionDelays {
 
   list(fromOffset: number, limit: number): readonly Waiting[] {
     return this.#replica.state.delays.waiting.from(fromOffset, limit);
+  }
+
+  async listUndeleted(fromOffset: number, limit: number): Promise<readonly Waiting[]> {
+    const found: Waiting[] = [];
+    for (let from = fromOffset; found.length < limit;) {
+      const listed = this.list(from, limit - found.length);
+      if (listed.length === 0) break;
+      for (const one of listed) {
+        if (!(await isDeletedOriginal(this.#replica, one.offset))) found.push(one);
+        from = one.offset + 1;
+      }
+    }
+    return found;
   }
 
   readRecord(offset: number): Promise<StoredRecord | undefined> {
@@ -266,7 +278,7 @@ export class Releaser implements PartitionDelays {
       const original = run.bytes.subarray(run.starts[place], run.ends[place]);
       const erases = erasesKeys(this.#replica.state);
       const copy =
-        erases && (await this.#isDeleted(original, offset))
+        erases && (await isKeyDeleted(this.#replica, keyOf(original), offset))
           ? cancellationOf(offset)
           : copyOf(original, offset, run.appendTimesUs[place]);
       bytes += copy.length;
@@ -274,17 +286,6 @@ export class Releaser implements PartitionDelays {
       copies.set(offset, copy);
     }
     return { copies, lost };
-  }
-
-  /** Whether an erasing tombstone of its key follows the original at `offset`. */
-  async #isDeleted(original: Uint8Array, offset: number): Promise<boolean> {
-    const { state, tombstones } = this.#replica;
-    const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-    if (!findKey(original, 0, original.length, key)) return false;
-    const isAll = state.settings.eraseDeletedKeys === ERASE_ON;
-    const markedFrom = isAll ? undefined : unmarkedEndOf(state.keyErasure);
-    const range = { from: offset + 1, before: state.nextOffset, markedFrom };
-    return (await tombstones.lastOf(original.subarray(key.start, key.end), range)) !== undefined;
   }
 
   /** Returns undefined if the record at `offset` is corrupt or trimmed. */
@@ -323,6 +324,8 @@ function nearbyEnd(due: readonly Waiting[], first: number): number {
 export interface PartitionDelays {
   /** Returns up to `limit` of them, from `fromOffset` on. */
   list(fromOffset: number, limit: number): readonly DelayedRecord[];
+  /** As {@link list}, without those whose keys were deleted. */
+  listUndeleted(fromOffset: number, limit: number): Promise<readonly DelayedRecord[]>;
   /** @returns undefined if the record was removed or is corrupt */
   readRecord(offset: number): Promise<StoredRecord | undefined>;
   /** @returns how many of them were still waiting. @throws what {@link Partition.trim} throws */
