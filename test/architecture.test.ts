@@ -390,6 +390,9 @@ const UNFILTERED_READERS = {
     "It provides the view, and compares retries with their first attempts.",
   "topics/topics.ts": "It declares the view.",
   "topics/erasure/aborted-eraser.ts": "It finds the aborted records that the files still have.",
+  "topics/erasure/trimmed-eraser.ts": "It finds the trimmed records that a file still has.",
+  "topics/delivery/deleted-originals.ts":
+    "A delayed record can follow an open transaction. It returns no record.",
   "topics/backup/stable-state.ts": "It finds the due copies that a backup omits.",
 };
 
