@@ -63,12 +63,18 @@ function masked(value: unknown, isVarying: (field: string) => boolean, isMasked 
 }
 
 function differences(actual: unknown, expected: unknown, path: string): string[] {
-  if (actual === expected) return [];
+  if (actual === expected || isNewDefault(actual, expected, path)) return [];
   if (!isObject(actual) || !isObject(expected) || lengthOf(actual) !== lengthOf(expected))
     return [`${path} is ${show(actual)}, but was ${show(expected)}`];
   return Object.keys(expected).flatMap((field) =>
     differences(actual[field], expected[field], `${path}.${field}`),
   );
+}
+
+/** The upgrade notes declare that a deletion erases in new topics. The API omits that value. */
+function isNewDefault(actual: unknown, expected: unknown, path: string): boolean {
+  const isAuto = actual === "auto" || actual === undefined;
+  return isAuto && expected === false && path.endsWith(".eraseDeletedKeys");
 }
 
 function isObject(value: unknown): value is Record<string, unknown> {
