@@ -5,6 +5,7 @@ import { ConsumedRecord } from "../../client-core/consumed-record.js";
 import { layoutOf } from "../../client-core/partition-layout.js";
 import { read } from "../../client-core/reader.js";
 import { readSnapshot } from "../keys/keys.js";
+import { LogError } from "../log-error.js";
 import { Received } from "../values/values.js";
 const TRIES_MAX = 10;
 /** The partitions that are searched at a time. Browsers have six connections to a server. */
@@ -51,7 +52,11 @@ async function searchAll(source, keys, partitionCount) {
     }
     return states;
 }
-/** Reads the records of a key in one partition, from an offset on. @throws {LogError} */
+/**
+ * Reads the records of a key in one partition, from an offset on.
+ *
+ * @throws {LogError} OFFSET_OUT_OF_RANGE if retention or compaction may have removed some of them
+ */
 export async function readHistory(source, key, from) {
     try {
         return await readRecords(source, key, from);
@@ -74,7 +79,9 @@ async function readRecords(source, key, from) {
         random: calls.random,
         topic: chosen === undefined ? source.name : partitionName(source.name, chosen),
         topicId: 0,
-        start: from === 0 ? {} : { offset: from },
+        start: { offset: from },
+        // The response has the end of the compacted records, but at most this value, or `from` without one.
+        cleanOffset: from && from + 1,
         selection: { key, isNewestFirst: false },
         end: "end",
         triesMax: TRIES_MAX,
@@ -86,6 +93,8 @@ async function readRecords(source, key, from) {
     let end = { name: topic, topicId: 0, since: 0 };
     for await (const message of messages) {
         const { partition, topicId, resumeOffset: since } = message;
+        if (message.cleanOffset > from)
+            throw new LogError(`Cannot read a history in topic "${topic}" from offset ${from}: compaction may have removed some of its records`, { code: "out_of_range", reason: "OFFSET_OUT_OF_RANGE", metadata: { topic } });
         message.forEachRecord(record, () => records.push(new Received(record, partition)) > 0);
         end = {
             name: partition === undefined ? topic : partitionName(topic, partition),

@@ -44,8 +44,14 @@ export class ReadSet {
             const isRequired = thrown?.reason === "PARTITION_REQUIRED";
             if (!isRequired || source.partition !== undefined)
                 throw thrown;
-            const last = soleRecordOf((await this.#read(source, [key])).get(key) ?? []);
-            return last ? await this.history({ ...source, partition: last.partition }, key, from) : [];
+            const states = (await this.#read(source, [key])).get(key) ?? [];
+            const last = soleRecordOf(states);
+            if (last)
+                return await this.history({ ...source, partition: last.partition }, key, from);
+            // These reads fail if a partition may have lost the whole history.
+            for (const { name } of states)
+                await this.history({ ...source, name }, key, 0);
+            return [];
         }
     }
     /** @param offset null if the key must have no record, or be deleted @throws {LogError} OFFSET_MISMATCH */
