@@ -24,6 +24,8 @@ interface Issued {
  * point is not before the last one that was acknowledged.
  */
 export class CrashWorkload {
+  /** Resolves when all calls so far have ended. A purge has several steps, between which the journal is idle. */
+  calls: Promise<unknown> = Promise.resolve();
   readonly #random: () => number;
   /** At the start of this life. */
   #base: ModelState = new Map();
@@ -58,8 +60,7 @@ export class CrashWorkload {
     else if (way < 0.38) calling = this.#purge(journal);
     else if (way < 0.68) calling = this.#raft(journal, id);
     else calling = this.#append(journal, id);
-    // Nobody may be left with a rejection that nobody hears.
-    calling?.catch(() => {});
+    this.calls = Promise.allSettled([this.calls, calling]);
     if (calling !== undefined && this.#random() < 0.4) await calling;
   }
 

@@ -71,7 +71,7 @@ for (const seed of seedsFromEnv(3)) {
         await workload.step(journal);
       }
       if (random() < 0.5) await journal.close();
-      else await journal.idle();
+      else await workload.calls.then(() => journal.idle());
     }
   });
 }
