@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { createClient } from "@connectrpc/connect";
 import type { Log } from "proglog";
 import { createAdmin } from "proglog/admin";
+import { ERASE_AUTO } from "../../../../../src/base/setting-definitions.ts";
 import type { ServerConnection } from "../../../../../src/cli/server-connection.ts";
 import { LogService } from "../../../../../src/gen/proglog/v1/log_service_pb.ts";
 import { GROUP_FIELDS, TOPIC_FIELDS } from "../../../../../src/rpc/messages/setting-fields.ts";
@@ -270,10 +271,8 @@ class SettingsActor implements Actor {
     }
     const { topic } = await this.#rpc.topics.getTopic({ topic: name, includePartitions: true });
     const { group } = await this.#rpc.groups.getGroup(groupOf(name));
-    assert.deepEqual(
-      { partitions: 1, partitioning: 0, ...TOPIC_FIELDS.read(topic?.settings) },
-      settings,
-    );
+    const omitted = { partitions: 1, partitioning: 0, eraseDeletedKeys: ERASE_AUTO };
+    assert.deepEqual({ ...omitted, ...TOPIC_FIELDS.read(topic?.settings) }, settings);
     assert.deepEqual(topic?.kafkaConfigs, this.#kafkaConfigs);
     assert.deepEqual(GROUP_FIELDS.read(group?.effectiveSettings), this.#group);
     rules.recent = [this.#settings];
