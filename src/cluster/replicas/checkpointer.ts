@@ -419,7 +419,9 @@ export class Checkpointer<O, C, M extends DurableStateMachine<O, C>> implements 
     signal.throwIfAborted();
     await this.#checkContinues(offered, signal);
     // The next start would apply the entries before the snapshot first, which might not fit to the copied records.
-    await this.#checkpoint();
+    // Compaction may replace a file during the checkpoint, which then needs another one.
+    while ((await this.#checkpoint()) && !this.isStopped && this.machine.hasNewFiles)
+      signal.throwIfAborted();
     this.#hasCopied = true;
     const captured = await this.machine.prepare(offered.data, this.#copySource(offered, signal));
     signal.throwIfAborted();
