@@ -1,5 +1,7 @@
 import { randomBytes } from "node:crypto";
+import { realpathSync } from "node:fs";
 import { access, constants, unlink } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import type { DatabaseSync } from "node:sqlite";
 import { messageOf } from "../base/errors.ts";
 import type { FileLock } from "./file-system.ts";
@@ -85,7 +87,8 @@ function openDatabase(path: string, readOnly: boolean): DatabaseSync {
       "the runtime lacks it",
     );
   }
-  return new sqlite.DatabaseSync(path, { readOnly });
+  // Deno refuses a path that has a symbolic link.
+  return new sqlite.DatabaseSync(join(realpathSync(dirname(path)), basename(path)), { readOnly });
 }
 
 /** Recognised by SQLite's message, since each runtime has another code for it. */
