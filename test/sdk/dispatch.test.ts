@@ -12,7 +12,7 @@ import { ServerForTests, textsOf, withFetch } from "./support.ts";
 // Goal: large bodies go out on Node.js without the copies of `fetch`, and nobody sees a difference. Method: what a program
 // may have set for `fetch`, and servers that do not answer as ours do.
 
-const DISPATCHER = Symbol.for("undici.globalDispatcher.1");
+const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
 const LARGE = "x".repeat(200_000);
 
 let server: ServerForTests;

@@ -42,9 +42,8 @@ if ("Bun" in globalThis) {
   const { mock } = await import("bun:test");
   customizations.push(() => replace("fetch", mock(real)));
 } else if (!("Deno" in globalThis)) {
-  const keys = [2, 1].map((version) => Symbol.for(`undici.globalDispatcher.${version}`));
+  const key = Symbol.for("undici.globalDispatcher.2");
   await usesHttp2();
-  const key = keys.find((one) => one in globalThis);
   const agent = globalThis[key];
   const dispatch = (...args) => agent.dispatch(...args);
   const observe = () => {};
@@ -53,7 +52,7 @@ if ("Bun" in globalThis) {
     () =>
       replace(
         key,
-        agent.compose?.(() => (options, handler) => dispatch(options, handler)) ?? { dispatch },
+        agent.compose(() => (options, handler) => dispatch(options, handler)),
       ),
     () => {
       subscribe("undici:request:create", observe);

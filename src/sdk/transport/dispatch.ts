@@ -6,6 +6,10 @@ interface Dispatcher {
   dispatch(request: object, handler: object): unknown;
 }
 
+interface Controller {
+  abort(reason: unknown): void;
+}
+
 /**
  * Sends a POST on the connections of Node.js's `fetch`, but without the copies that `fetch` makes of the body. They cost up
  * to a third of the CPU time of `appendAll`. Proxies and certificates that a program has set for `fetch` still apply.
@@ -26,28 +30,25 @@ export function dispatch(dispatcher: Dispatcher, url: string, init: PostInit): P
   const parts: Uint8Array[] = [];
   let status = 0;
   dispatcher.dispatch(request, {
-    onConnect(abort: typeof end) {
-      end = abort;
+    onRequestStart(controller: Controller) {
+      end = (reason) => controller.abort(reason);
       if (signal.aborted) onAbort();
     },
-    onHeaders(code: number, lines: readonly Uint8Array[]): boolean {
+    onResponseStart(_: Controller, code: number, received: Record<string, string | string[]>) {
       status = code;
-      for (let at = 0; at < lines.length; at += 2) {
-        fields.append(`${lines[at]}`, `${lines[at + 1]}`);
-      }
-      return true;
+      for (const [name, values] of Object.entries(received))
+        for (const value of [values].flat()) fields.append(name, value);
     },
-    onData(part: Uint8Array): boolean {
+    onResponseData(_: Controller, part: Uint8Array) {
       parts.push(part);
-      return true;
     },
-    onComplete() {
+    onResponseEnd() {
       const whole = concat(parts) as Uint8Array<ArrayBuffer>;
       // Redirects are for `fetch`.
       if (status >= 300 && status < 400) resolve(globalFetch(url, init));
       else resolve(new Response(whole, { status, headers: fields }));
     },
-    onError: reject,
+    onResponseError: (_: Controller, error: unknown) => reject(error),
   });
   return promise.finally(() => signal.removeEventListener("abort", onAbort));
 }

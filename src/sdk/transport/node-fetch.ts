@@ -10,9 +10,8 @@ const DENO = Reflect.get(globalThis, "Deno");
 const IS_BUN = process.versions["bun"] !== undefined;
 export const IS_NODE = !DENO && !IS_BUN;
 
-/** Where Node.js keeps the connection pool of `fetch`, for each version of undici's interface. */
-export const DISPATCHER = Symbol.for("undici.globalDispatcher.1");
-const DISPATCHER_2 = Symbol.for("undici.globalDispatcher.2");
+/** Where Node.js keeps the connection pool of `fetch`. */
+export const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
 
 /** Instrumentation, such as OpenTelemetry's, observes Node.js's `fetch` through these. */
 const CHANNELS = ["request:create", "request:headers", "request:trailers", "client:sendHeaders"];
@@ -66,13 +65,6 @@ function isDefaultDispatcher(dispatcher: { readonly dispatch: unknown } | undefi
   return !isIntercepted && hasDefaultOptions(dispatcher);
 }
 
-function hasDefaultDispatchers(): boolean {
-  const first = Reflect.get(globalThis, DISPATCHER);
-  const second = Reflect.get(globalThis, DISPATCHER_2) ?? first;
-  const isSame = first === second || first?.constructor?.name === "Dispatcher1Wrapper";
-  return isDefaultDispatcher(second) && (isSame || isDefaultDispatcher(first));
-}
-
 /** Deno would prompt its user for a missing permission. These objects also reflect later changes. */
 const permissions: readonly ({ state: string; partial: boolean } | undefined)[] = DENO
   ? ["env", "net"].map((name) => DENO.permissions?.querySync?.({ name }))
@@ -81,7 +73,11 @@ const permissions: readonly ({ state: string; partial: boolean } | undefined)[] 
 /** Whether `fetch` would currently connect straight to the server, with default settings and without being observed. */
 export function isFetchDefault(): boolean {
   if (!isBuiltIn(fetch)) return false;
-  if (IS_NODE) return hasDefaultDispatchers() && !channels.some((one) => one.hasSubscribers);
+  if (IS_NODE)
+    return (
+      isDefaultDispatcher(Reflect.get(globalThis, DISPATCHER)) &&
+      !channels.some((one) => one.hasSubscribers)
+    );
   return (
     permissions.every((one) => one?.state === "granted" && !one.partial) &&
     !VARIABLES.some((name) => process.env[name])

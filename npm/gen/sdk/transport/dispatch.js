@@ -21,23 +21,21 @@ export function dispatch(dispatcher, url, init) {
     const parts = [];
     let status = 0;
     dispatcher.dispatch(request, {
-        onConnect(abort) {
-            end = abort;
+        onRequestStart(controller) {
+            end = (reason) => controller.abort(reason);
             if (signal.aborted)
                 onAbort();
         },
-        onHeaders(code, lines) {
+        onResponseStart(_, code, received) {
             status = code;
-            for (let at = 0; at < lines.length; at += 2) {
-                fields.append(`${lines[at]}`, `${lines[at + 1]}`);
-            }
-            return true;
+            for (const [name, values] of Object.entries(received))
+                for (const value of [values].flat())
+                    fields.append(name, value);
         },
-        onData(part) {
+        onResponseData(_, part) {
             parts.push(part);
-            return true;
         },
-        onComplete() {
+        onResponseEnd() {
             const whole = concat(parts);
             // Redirects are for `fetch`.
             if (status >= 300 && status < 400)
@@ -45,7 +43,7 @@ export function dispatch(dispatcher, url, init) {
             else
                 resolve(new Response(whole, { status, headers: fields }));
         },
-        onError: reject,
+        onResponseError: (_, error) => reject(error),
     });
     return promise.finally(() => signal.removeEventListener("abort", onAbort));
 }
