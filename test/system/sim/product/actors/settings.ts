@@ -8,6 +8,7 @@ import { LogService } from "../../../../../src/gen/proglog/v1/log_service_pb.ts"
 import { GROUP_FIELDS, TOPIC_FIELDS } from "../../../../../src/rpc/messages/setting-fields.ts";
 import { isRunning } from "../../../../../src/testing/sim-machine.ts";
 import { KEY_INDEX_OFF, KEY_INDEX_ON } from "../../../../../src/topics/definitions/settings.ts";
+import { erasesKeys } from "../../../../../src/topics/state/erasure-point.ts";
 import type { Actor, ActorContext, Feature } from "../actor-context.ts";
 import { ARCHIVE_DIR, BACKUP_DIR } from "../archives.ts";
 import { ARCHIVE_INTERVAL_MS, type Host } from "../cluster.ts";
@@ -297,8 +298,10 @@ class SettingsActor implements Actor {
     const { keyIndex } = this.#settings;
     if (keyIndex !== KEY_INDEX_ON && keyIndex !== KEY_INDEX_OFF) return;
     for (const machine of cluster.machines) {
-      const keys = cluster.nodeOf(machine)?.work.replicas.get(topic.id)?.machine.keys;
-      if (keys !== undefined && keys.isWanted !== (keyIndex === KEY_INDEX_ON))
+      const replica = cluster.nodeOf(machine)?.work.replicas.get(topic.id)?.machine;
+      if (replica === undefined) continue;
+      // An erasure needs the index.
+      if (replica.keys.isWanted !== (keyIndex === KEY_INDEX_ON || erasesKeys(replica.state)))
         world.report(`${machine.name} ignores the setting keyIndex of ${topic}`);
     }
   }
