@@ -147,6 +147,8 @@ test("a replica takes no snapshot from one that it differs from", async (t) => {
 
 test("a difference that restarts hide from the fingerprints is decided by the records", async (t) => {
   const cluster = await withoutThird(t);
+  // The replica on c can decide only if it gets the entries from b's journal, instead of a copy.
+  t.mock.method(cluster.node("b").work.journal, "setCheckpoint", () => {});
   await acceptWrongly(cluster, "a");
   await cluster.until(() => reporters(cluster).length === 2);
   await appendAt(cluster, 2, "r2");
@@ -155,6 +157,7 @@ test("a difference that restarts hide from the fingerprints is decided by the re
   await checkpoint(cluster, "a");
   await restart(cluster, "a");
   await expectUndecided(cluster);
+  await pinLeader(cluster, "b");
   await cluster.start("c");
   await expectOutvoted(cluster, "a", /differed from the majority/, [...RIGHT, "r3"]);
 });

@@ -202,8 +202,13 @@ test("A new server gets everything while records go on to come", async () => {
   let appended = 0;
   const isMoved = () => cluster.replicas("events").every((replica) => !replica.startsWith("a "));
   while (!isMoved() || appended < 30) {
-    await cluster.append("events", recordOf(COUNT + appended));
-    appended += 1;
+    try {
+      await cluster.append("events", recordOf(COUNT + appended));
+      appended += 1;
+    } catch (error) {
+      // The replica that moves hands over its leadership.
+      if (!hasReason(error, "NOT_LEADER")) throw error;
+    }
   }
   const end = COUNT + appended;
   await cluster.until(() => node.topics.topic("events").status().nextOffset === end);
