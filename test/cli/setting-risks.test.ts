@@ -143,7 +143,7 @@ test("doctor warns of a public address that it cannot reach, as through a forwar
 
 test("doctor lists a paused group after the risky settings of all topics", async (t) => {
   const { say, warnings } = await startSite(t);
-  await say("topic create z --compaction on --compaction-max-lag 1s");
+  await say("topic create z --compaction on --compaction-max-lag 1s --erase-deleted-keys off");
   for (const line of ["group create default a", "queue pause default a"]) await say(line);
   assert.deepEqual(
     (await warnings()).map(({ check }) => check),

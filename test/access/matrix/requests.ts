@@ -222,6 +222,7 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
     await scene.cluster.admin(TopicService).createTopic({ topic, settings: scene.settings });
     return { topic: scene.addressOf(topic) };
   },
+  ListKeys: () => ({ beforeOffset: 0n }),
   FindOffset: () => ({ start: { case: "lastRecords", value: 1n } }),
   Commit: ({ topic }) => ({ id: newName(), appends: [{ topic, records: RECORDS }] }),
 
