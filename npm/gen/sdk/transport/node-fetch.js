@@ -64,7 +64,8 @@ export function isFetchDefault() {
     if (!isBuiltIn(fetch))
         return false;
     if (IS_NODE)
-        return isDefaultDispatcher(Reflect.get(globalThis, DISPATCHER)) && !channels.some((one) => one.hasSubscribers);
+        return (isDefaultDispatcher(Reflect.get(globalThis, DISPATCHER)) &&
+            !channels.some((one) => one.hasSubscribers));
     return (permissions.every((one) => one?.state === "granted" && !one.partial) &&
         !VARIABLES.some((name) => process.env[name]));
 }
