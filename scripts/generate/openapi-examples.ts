@@ -54,6 +54,7 @@ export const EXAMPLES: Readonly<Record<string, Example>> = {
   "GroupService/Receive": inOnePartition({ ...inGroup, member: "worker-1", maxRecords: 1 }),
   "GroupService/GetJob": inOnePartition({ ...inGroup, offset: "0" }),
   "GroupService/CancelJob": inOnePartition({ ...inGroup, offset: "0", includeRunning: true }),
+  "GroupService/ListQueued": { any: inGroup },
   "GroupService/ListRunning": { any: inGroup },
   "GroupService/ListRetrying": { any: inGroup },
   "GroupService/ListBlocking": { any: inGroup },

@@ -220,6 +220,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.GetJobRequest": IN_GROUP,
   "proglog.v1.CancelJobRequest": IN_GROUP,
   "proglog.v1.RescheduleJobRequest": { ...IN_GROUP, request_id: { min: 0, max: 64 } },
+  "proglog.v1.ListQueuedRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
   "proglog.v1.ListRunningRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
   "proglog.v1.ListBlockingRequest": { ...IN_GROUP, page_token: PAGE_TOKEN },
 

@@ -3,15 +3,18 @@ import { Serial } from "../base/serial.ts";
 import { KIB } from "../base/units.ts";
 import type { StoredRecord } from "../topics/records/reads.ts";
 import type { Partition } from "../topics/topics.ts";
+import { wideUse } from "./access/topic-use.ts";
 import type { RequestContext } from "./context.ts";
-import { checkOffsets, type GroupRequest } from "./groups.ts";
+import { checkOffsets, type GroupRequest, useOfGroup } from "./groups.ts";
 import {
   FROM_LEADER,
   type Operation,
   operation,
   type PageRequest,
+  type Rule,
   TO_LEADER,
   type TopicRequest,
+  withUse,
 } from "./operation.ts";
 import { fieldError } from "./request-errors.ts";
 
@@ -42,7 +45,14 @@ export interface RecordPage<Listed> {
   readonly limit: number;
   /** Undefined unless the topic is partitioned. */
   readonly partition: number | undefined;
+  /** Where the next page begins if this one is not full. Undefined if there is none then. */
+  readonly resumeOffset?: number | undefined;
 }
+
+/** The items of a list, or those that a search of limited length has found. */
+type Listing<Listed> =
+  | readonly Listed[]
+  | { readonly found: readonly Listed[]; readonly resumeOffset: number | undefined };
 
 /** The key after which a page begins. In a list of a whole partitioned topic, it has the partition. */
 export function recordPageKey(offset: number | bigint, partition?: number): string {
@@ -64,18 +74,24 @@ function listing<Request extends ListRequest, Listed extends Item>(
     topic: Partition,
     request: Request,
     fromOffset: number,
-  ) => readonly Listed[] | Promise<readonly Listed[]>,
+  ) => Listing<Listed> | Promise<Listing<Listed>>,
+  rule: Rule<Request> = FROM_LEADER,
 ): Operation<Request, RecordPage<Listed>> {
-  return operation(FROM_LEADER, async (node, request: Request, context) => {
+  return operation(rule, async (node, request: Request, context) => {
     const { after, includesRecords, limit } = request;
     const topic = node.topicOf(request);
     await topic.confirm({ caller: context });
     const partition = topic.partition?.index;
     const last = parseRecordPageKey(after);
     const from = (last.partition ?? partition) === partition ? last.offset + 1 : 0;
+    const search = async (asked: Request) => {
+      const listed = await list(topic, asked, from);
+      return "found" in listed ? listed : { found: listed, resumeOffset: undefined };
+    };
     const read = async (): Promise<RecordPage<Listed>> => {
       // A request that waits for memory must not hold a page of reasons.
-      const found = [...(await list(topic, request, from))];
+      const { found: items, resumeOffset } = await search(request);
+      const found = [...items];
       let bytesLeft = context.responseBytesMax(RECORD_PAGE_BYTES);
       for (const [at, item] of found.slice(0, limit - 1).entries()) {
         const record = includesRecords ? await topic[source].readRecord(item.offset) : undefined;
@@ -85,10 +101,11 @@ function listing<Request extends ListRequest, Listed extends Item>(
           return { found: found.slice(0, at + 1), limit: at + 1, partition };
         found[at] = { ...item, record, identity: await topic.jobs.identityAt(item.offset) };
       }
-      return { found, limit, partition };
+      return { found, limit, partition, resumeOffset };
     };
-    if (!includesRecords || (await list(topic, { ...request, limit: 1 }, from)).length === 0)
-      return await read();
+    if (!includesRecords) return await read();
+    const { found, resumeOffset } = await search({ ...request, limit: 1 });
+    if (found.length === 0) return { found: [], limit, partition, resumeOffset };
     const reads = readsOfRequest.get(context) ?? new Serial();
     readsOfRequest.set(context, reads);
     return await reads.run(() => context.reserving(read));
@@ -109,6 +126,15 @@ export const LIST_RETRYING = listing(
 
 export const LIST_DELAYED = listing("delays", ({ delays }, request: ListRequest, from) =>
   delays.listUndeleted(from, request.limit),
+);
+
+export const LIST_QUEUED = listing(
+  "jobs",
+  ({ jobs }, request: ListRequest & GroupRequest, from) =>
+    jobs.listQueued(request.group, from, request.limit),
+  withUse(FROM_LEADER, (request: ListRequest & GroupRequest) =>
+    request.includesRecords ? wideUse("read the records of jobs") : useOfGroup(request),
+  ),
 );
 
 export const LIST_RUNNING = listing("jobs", ({ jobs }, request: ListRequest & GroupRequest, from) =>

@@ -28,6 +28,7 @@ import {
   type JobCaller,
   type JobState,
   type RescheduleCall,
+  type SearchedJobs,
   type SkipCall,
 } from "./groups/jobs/job.ts";
 import { IN_FLIGHT } from "./groups/open-record.ts";
@@ -35,6 +36,7 @@ import type { GroupState } from "./groups/state.ts";
 import type { GroupsHandle } from "./groups-handle.ts";
 import { listBlocking } from "./jobs/blocking.ts";
 import { cancelDelayedJobs, skipJobs } from "./jobs/bulk-cancellation.ts";
+import { listQueued } from "./jobs/queued.ts";
 import { jobAt, openJob } from "./jobs/status.ts";
 import { JobWaiters } from "./jobs/waiters.ts";
 import type { StoredRecord } from "./records/reads.ts";
@@ -230,6 +232,10 @@ export class JobsHandle implements PartitionJobs {
     const { replica } = this.#led;
     if (await isDeletedOriginal(replica, offset)) return undefined;
     return await readJobRecord(replica, offset);
+  }
+
+  async listQueued(group: string, from: number, limit: number): Promise<SearchedJobs> {
+    return await listQueued(this.#led, this.#led.group(group).state, from, limit);
   }
 
   listRunning(group: string, from: number, limit: number): readonly Job[] {

@@ -32,6 +32,7 @@ import type {
   JobCaller,
   JobCounts,
   RescheduleCall,
+  SearchedJobs,
   SkipCall,
 } from "./groups/jobs/job.ts";
 import type { Lag } from "./groups/lag.ts";
@@ -510,6 +511,7 @@ export interface PartitionJobs {
   skip(call: SkipCall, caller: JobCaller): Promise<number>;
   cancelDelayed(offsets: readonly number[], caller: JobCaller): Promise<number>;
   reschedule(call: RescheduleCall, caller: JobCaller): Promise<Job>;
+  listQueued(group: string, fromOffset: number, limit: number): Promise<SearchedJobs>;
   listRunning(group: string, fromOffset: number, limit: number): readonly Job[];
   listBlocking(group: string, fromOffset: number, limit: number): Promise<readonly Job[]>;
   /** Returns the identity of the job that consumer groups know by this offset, unless it is an unreadable copy. */

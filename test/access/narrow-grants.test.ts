@@ -409,4 +409,7 @@ onBothServers("a worker sees the state of a job, but not its record", async ({ t
   const groups = cluster.client(GroupService, secret, server);
   await groups.getJob(job);
   await failsWith(groups.getJob({ ...job, includeRecord: true }), "ACCESS_DENIED");
+  const queue = { topic: job.topic, group: job.group };
+  await groups.listQueued(queue);
+  await failsWith(groups.listQueued({ ...queue, includeRecords: true }), "ACCESS_DENIED");
 });

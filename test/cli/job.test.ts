@@ -12,6 +12,8 @@ test("a job is inspected, canceled, retried and awaited", async () => {
   await run("topic create mail");
   await run("group create mail g --max-attempts 1");
   await run("produce mail --key ann -m a -m b -m c");
+  assert.match((await run("job list mail g --queued")).stdout, /^0-2 +\S+ +ann +c$/m);
+  await run("job list mail g --queued --blocking", 2);
   await run("consume mail --group g --exec false", 1);
   assert.match((await run("job get mail g 1")).stdout, /^blocked by +0-0 \(dead letter\)$/m);
   assert.match((await run("job list mail g --blocking")).stdout, /^0-0 +ann +2 +dead letter/m);

@@ -24,6 +24,7 @@ import {
   describeJob,
   printJobState,
   printJobs,
+  QUEUED_COLUMNS,
   RUNNING_COLUMNS,
 } from "../status/job-reports.ts";
 import { PARTITION_FLAG, readAddress } from "./group.ts";
@@ -191,13 +192,15 @@ export const JOB_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["job", "list"],
-    summary: "List the jobs that are running, or those that block their keys.",
+    summary: "List the jobs that are running, are queued, or block their keys.",
     examples: {
       "proglog job list orders mailer": "Show each running job with its worker and its lease.",
+      "proglog job list orders mailer --queued": "Show the jobs that wait for a worker.",
       "proglog job list orders mailer --blocking": "Show which keys are blocked, and why.",
     },
     arguments: QUEUE_ARGUMENTS,
     flags: [
+      flag("--queued", "List the jobs that wait for a worker."),
       flag("--blocking", "List the dead letters and retrying jobs behind which other jobs wait."),
       PARTITION_FLAG,
       OUTPUT_FLAG,
@@ -206,20 +209,23 @@ export const JOB_COMMANDS: readonly Command[] = [
       "For other jobs, use `proglog queue dead-letters`, `queue retrying` or `queue delayed`.",
     ],
     async call(server, input, context) {
+      const [method, columns] = listOf(input);
       const topic = await readAddress(server, input);
       const request = { topic, group: input.argument("GROUP"), includeRecords: true };
-      const isBlocking = input.has("blocking");
-      const method = isBlocking ? "listBlocking" : "listRunning";
-      await printJobs(
-        context,
-        JobSchema,
-        isBlocking ? BLOCKING_COLUMNS : RUNNING_COLUMNS,
-        topic,
-        (page) => server.groups[method]({ ...request, ...page }),
+      await printJobs(context, JobSchema, columns, topic, (page) =>
+        server.groups[method]({ ...request, ...page }),
       );
     },
   }),
 ];
+
+function listOf(input: CommandInput) {
+  if (input.has("queued") && input.has("blocking"))
+    throw new UsageError("Cannot use --queued with --blocking: choose one list");
+  if (input.has("queued")) return ["listQueued", QUEUED_COLUMNS] as const;
+  if (input.has("blocking")) return ["listBlocking", BLOCKING_COLUMNS] as const;
+  return ["listRunning", RUNNING_COLUMNS] as const;
+}
 
 async function reschedule(
   server: ServerConnection,

@@ -48,6 +48,12 @@ export const DEAD_LETTER_COLUMNS: Columns<AsideRecord> = {
 
 export const RETRYING_COLUMNS: Columns<AsideRecord> = { ...WAITING_COLUMNS, ...FAILURE_COLUMNS };
 
+export const QUEUED_COLUMNS: Columns<Job> = {
+  APPENDED: ({ record }) => printSecond(record?.appendTimeUnixUs),
+  KEY: WAITING_COLUMNS.KEY,
+  VALUE: ({ record }) => preview(record?.record?.value),
+};
+
 export const RUNNING_COLUMNS: Columns<Job> = {
   KEY: WAITING_COLUMNS.KEY,
   ATTEMPT: ({ attempts }) => attempts + 1,

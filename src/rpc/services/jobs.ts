@@ -9,7 +9,7 @@ import {
 } from "../../gen/proglog/v1/group_service_pb.ts";
 import { CANCEL_JOB, GET_JOB, type JobResult, RESCHEDULE_JOB } from "../../service/jobs.ts";
 import { fieldError } from "../../service/request-errors.ts";
-import { LIST_BLOCKING, LIST_RUNNING } from "../../service/waiting-records.ts";
+import { LIST_BLOCKING, LIST_QUEUED, LIST_RUNNING } from "../../service/waiting-records.ts";
 import { hasEnded, type Job, type JobCounts } from "../../topics/groups/jobs/job.ts";
 import { readPage, toMilliseconds } from "../fields.ts";
 import { messages } from "../message-method.ts";
@@ -79,14 +79,15 @@ export const JOB_METHODS: Readonly<Record<string, Method>> = {
     toResponse,
   ),
 
+  listQueued: listMethod(method.listQueued, LIST_QUEUED),
   listRunning: listMethod(method.listRunning, LIST_RUNNING),
   listBlocking: listMethod(method.listBlocking, LIST_BLOCKING),
 };
 
-type ListMethod = typeof method.listRunning | typeof method.listBlocking;
+type ListMethod = (typeof method)["listQueued" | "listRunning" | "listBlocking"];
 
 function listMethod(desc: ListMethod, operation: typeof LIST_RUNNING): Method {
-  // The messages of both methods have the same fields.
+  // The messages of these methods have the same fields.
   const listing = desc as typeof method.listRunning;
   return spanning(
     messages(

@@ -30,6 +30,7 @@ import {
   type Page,
   pageOf,
   readPage,
+  readPageToken,
   toOffsets,
   toTopicRequest,
   writePageToken,
@@ -132,7 +133,7 @@ function toFailureMessage({ attempts, reason, member, failTimeUs }: FailedRecord
 }
 
 export function toPageMessage<Item extends { readonly offset: number }, Fields>(
-  { found, limit, partition }: RecordPage<Item>,
+  { found, limit, partition, resumeOffset }: RecordPage<Item>,
   list: string,
   toFields: (item: Item) => Fields,
 ) {
@@ -144,7 +145,9 @@ export function toPageMessage<Item extends { readonly offset: number }, Fields>(
     const { identity = "" } = item;
     return { ...toFields(item), identity, offset: BigInt(item.offset), partition, record };
   });
-  return { records, nextPageToken };
+  if (nextPageToken !== "" || resumeOffset === undefined) return { records, nextPageToken };
+  const after = recordPageKey(resumeOffset - 1);
+  return { records, nextPageToken: writePageToken({ list, after }) };
 }
 
 export function toRecordMessage({ offset, appendTimeUs, bytes }: StoredRecord) {
@@ -174,8 +177,7 @@ export async function listPartitions<Item extends ListedMessage>({
   { readonly records: Item[]; readonly nextPageToken: string }
 >) {
   const records: Item[] = [];
-  const endPage = () => {
-    const { offset = 0n, partition } = records.at(-1) ?? {};
+  const endPage = (offset: number | bigint, partition: number | undefined) => {
     const after = recordPageKey(offset, partition);
     return { records, nextPageToken: writePageToken({ list: request.list, after }) };
   };
@@ -184,7 +186,8 @@ export async function listPartitions<Item extends ListedMessage>({
   const { partition: first = 0 } = parseRecordPageKey(request.after);
   for (let from = first; from < topic.partitionCount; from += LISTED_AT_ONCE) {
     const length = Math.min(LISTED_AT_ONCE, topic.partitionCount - from);
-    for (const outcome of await Promise.all(Array.from({ length }, (_, at) => serve(from + at)))) {
+    const outcomes = await Promise.all(Array.from({ length }, (_, at) => serve(from + at)));
+    for (const [at, outcome] of outcomes.entries()) {
       if (outcome.error?.reason === "GROUP_NOT_FOUND") continue;
       if (outcome.error) throw outcome.error;
       hasGroup = true;
@@ -192,10 +195,14 @@ export async function listPartitions<Item extends ListedMessage>({
         bytes += item.reason?.length ?? 0;
         if (item.record !== undefined) bytes += toBinary(ConsumedRecordSchema, item.record).length;
         const isFull = records.length === request.limit - 1 || bytes > RECORD_PAGE_BYTES;
-        if (isFull && records.length > 0) return endPage();
+        const last = records.at(-1);
+        if (isFull && last !== undefined) return endPage(last.offset, last.partition);
         records.push(item);
       }
-      if (outcome.value.nextPageToken !== "") return endPage();
+      const { nextPageToken } = outcome.value;
+      if (nextPageToken === "") continue;
+      const { offset } = parseRecordPageKey(readPageToken(nextPageToken, request.list));
+      return endPage(offset, from + at);
     }
   }
   if (hasGroup || request.group === undefined) return { records };

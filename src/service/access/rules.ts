@@ -190,6 +190,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.GroupService/GetJob": WORK,
   "proglog.v1.GroupService/CancelJob": CHANGE_GROUP,
   "proglog.v1.GroupService/RescheduleJob": CHANGE_GROUP,
+  "proglog.v1.GroupService/ListQueued": WORK,
   "proglog.v1.GroupService/ListRunning": CONSUME,
   "proglog.v1.GroupService/ListBlocking": CONSUME,
 

@@ -120,6 +120,40 @@ test("a job keeps its address when its topic grows, and the counts cover all par
   assert.deepEqual([group?.status?.jobCounts?.running, group?.status?.jobCounts?.queued], [1n, 2n]);
 });
 
+test("queued jobs are found behind more blocked ones than a call searches, in every partition", async (t) => {
+  const { log, groups, topics } = await begin(t);
+  const names = { topic: "jobs", group: "g" };
+  const settings = { partitions: 3, partitioning: Partitioning.CLIENT };
+  await topics.createTopic({ topic: "jobs", settings });
+  await groups.createGroup(names);
+  const append = (partition: number, key: string, count: number, bytes = 1) => {
+    const records = Array(count).fill({ key: encodeText(key), value: new Uint8Array(bytes) });
+    return log.produce({ topic: `jobs~${partition}`, records });
+  };
+  await append(1, "stuck", 1);
+  const member = { ...names, topic: "jobs~1", member: "m" };
+  const { deliveryId } = await groups.receive(member);
+  const settlements = [{ deliveryId, offsets: [0n], outcome: Outcome.SET_ASIDE }];
+  await groups.settle({ ...member, settlements });
+  await append(1, "stuck", 30, 100_000);
+  await append(1, "free", 3);
+  await append(2, "free", 2);
+  const pages: string[][] = [];
+  let pageToken = "";
+  do {
+    const page = await groups.listQueued({
+      ...names,
+      pageSize: 2,
+      pageToken,
+      includeRecords: true,
+    });
+    pages.push(page.records.map(({ identity }) => identity));
+    pageToken = page.nextPageToken;
+  } while (pageToken !== "");
+  assert.deepEqual(pages[0], []);
+  assert.deepEqual(pages.flat(), ["1-31", "1-32", "1-33", "2-0", "2-1"]);
+});
+
 test("a job of an open or aborted transaction is unknown and hidden, unlike one behind it", async (t) => {
   const { groups, open } = await serveTopics(t);
   const { append, abort } = open("default");

@@ -10,6 +10,7 @@ import {
   OUTCOME_DONE,
   OUTCOME_FAILED,
 } from "../../../src/topics/groups/commands.ts";
+import type { SearchedJobs } from "../../../src/topics/groups/jobs/job.ts";
 import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { keyed } from "../../support/keyed-records.ts";
 import { settle, withTime } from "../delays/jobs.ts";
@@ -142,6 +143,30 @@ test("a listing has the number of each key", async () => {
     (await list()).map(({ blockedRecords }) => blockedRecords),
     Array(KEYS).fill(3),
   );
+  await queue.stop();
+});
+
+test("passed jobs are listed as queued once their packed dead letter is retried or canceled", async () => {
+  const queue = await blocked();
+  await queue.append("free");
+  let running = await queue.receive(1);
+  while (running.received.delivered === undefined) running = await queue.receive(1);
+  const list = async () => {
+    const offsets: number[] = [];
+    for (let from: number | undefined = 0; from !== undefined;) {
+      const page: SearchedJobs = await queue.topic.jobs.listQueued("g", from, KEYS);
+      offsets.push(...page.found.map(({ offset }) => offset));
+      from = page.resumeOffset;
+    }
+    return offsets;
+  };
+  const followersOf = (...letters: number[]) =>
+    [1, 2, 3].flatMap((round) => letters.map((offset) => round * KEYS + offset));
+  assert.deepEqual(await list(), []);
+  await queue.topic.groups.retryDeadLetters("g", [5]);
+  assert.deepEqual(await list(), [5, ...followersOf(5)]);
+  await queue.cancel(0);
+  assert.deepEqual(await list(), [5, ...followersOf(0, 5)]);
   await queue.stop();
 });
 

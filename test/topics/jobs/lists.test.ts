@@ -14,7 +14,7 @@ import {
   OUTCOME_FAILED,
   OUTCOME_RELEASED,
 } from "../../../src/topics/groups/commands.ts";
-import type { Job } from "../../../src/topics/groups/jobs/job.ts";
+import type { Job, SearchedJobs } from "../../../src/topics/groups/jobs/job.ts";
 import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { integerFrom, makeRandom, seedsFromEnv } from "../../support/prng.ts";
 import { shareOfTier } from "../../support/tier.ts";
@@ -60,6 +60,17 @@ async function checkAgreement(queue: Queue, appended: readonly number[]): Promis
   );
   assert.deepEqual(offsetsOf(handle.listRunning("g", 0, ALL)), offsetsOf(inState("running")));
   assert.deepEqual(offsetsOf(delays.list(0, ALL)), offsetsOf(inState("delayed")));
+  const queued: Job[] = [];
+  for (let from: number | undefined = 0; from !== undefined;) {
+    const page: SearchedJobs = await withTime(queue.clock, handle.listQueued("g", from, 8));
+    queued.push(...page.found);
+    const last = page.found[7];
+    from = last === undefined ? page.resumeOffset : last.offset + 1;
+  }
+  assert.deepEqual(
+    queued.map(({ offset }) => offset),
+    offsetsOf(inState("queued")),
+  );
   const blocking = await withTime(queue.clock, handle.listBlocking("g", 0, ALL));
   assert.deepEqual(
     new Map(blocking.map((job) => [job.offset, job.blockedRecords])),

@@ -5899,6 +5899,134 @@ func (x *RescheduleJobResponse) GetJob() *Job {
 	return nil
 }
 
+type ListQueuedRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
+	Group          string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	PageSize       int32                  `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken      string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	IncludeRecords bool                   `protobuf:"varint,5,opt,name=include_records,json=includeRecords,proto3" json:"include_records,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ListQueuedRequest) Reset() {
+	*x = ListQueuedRequest{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListQueuedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListQueuedRequest) ProtoMessage() {}
+
+func (x *ListQueuedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListQueuedRequest.ProtoReflect.Descriptor instead.
+func (*ListQueuedRequest) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *ListQueuedRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *ListQueuedRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ListQueuedRequest) GetPageSize() int32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListQueuedRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+func (x *ListQueuedRequest) GetIncludeRecords() bool {
+	if x != nil {
+		return x.IncludeRecords
+	}
+	return false
+}
+
+type ListQueuedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*Job                 `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListQueuedResponse) Reset() {
+	*x = ListQueuedResponse{}
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListQueuedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListQueuedResponse) ProtoMessage() {}
+
+func (x *ListQueuedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListQueuedResponse.ProtoReflect.Descriptor instead.
+func (*ListQueuedResponse) Descriptor() ([]byte, []int) {
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *ListQueuedResponse) GetRecords() []*Job {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ListQueuedResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
 type ListRunningRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Topic          string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
@@ -5912,7 +6040,7 @@ type ListRunningRequest struct {
 
 func (x *ListRunningRequest) Reset() {
 	*x = ListRunningRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5924,7 +6052,7 @@ func (x *ListRunningRequest) String() string {
 func (*ListRunningRequest) ProtoMessage() {}
 
 func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[72]
+	mi := &file_proglog_go_group_service_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5937,7 +6065,7 @@ func (x *ListRunningRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningRequest.ProtoReflect.Descriptor instead.
 func (*ListRunningRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{72}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ListRunningRequest) GetTopic() string {
@@ -5985,7 +6113,7 @@ type ListRunningResponse struct {
 
 func (x *ListRunningResponse) Reset() {
 	*x = ListRunningResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	mi := &file_proglog_go_group_service_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5997,7 +6125,7 @@ func (x *ListRunningResponse) String() string {
 func (*ListRunningResponse) ProtoMessage() {}
 
 func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[73]
+	mi := &file_proglog_go_group_service_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6010,7 +6138,7 @@ func (x *ListRunningResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunningResponse.ProtoReflect.Descriptor instead.
 func (*ListRunningResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{73}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ListRunningResponse) GetRecords() []*Job {
@@ -6040,7 +6168,7 @@ type ListBlockingRequest struct {
 
 func (x *ListBlockingRequest) Reset() {
 	*x = ListBlockingRequest{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[74]
+	mi := &file_proglog_go_group_service_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6052,7 +6180,7 @@ func (x *ListBlockingRequest) String() string {
 func (*ListBlockingRequest) ProtoMessage() {}
 
 func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[74]
+	mi := &file_proglog_go_group_service_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6065,7 +6193,7 @@ func (x *ListBlockingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingRequest.ProtoReflect.Descriptor instead.
 func (*ListBlockingRequest) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{74}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ListBlockingRequest) GetTopic() string {
@@ -6113,7 +6241,7 @@ type ListBlockingResponse struct {
 
 func (x *ListBlockingResponse) Reset() {
 	*x = ListBlockingResponse{}
-	mi := &file_proglog_go_group_service_proto_msgTypes[75]
+	mi := &file_proglog_go_group_service_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6125,7 +6253,7 @@ func (x *ListBlockingResponse) String() string {
 func (*ListBlockingResponse) ProtoMessage() {}
 
 func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proglog_go_group_service_proto_msgTypes[75]
+	mi := &file_proglog_go_group_service_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6138,7 +6266,7 @@ func (x *ListBlockingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBlockingResponse.ProtoReflect.Descriptor instead.
 func (*ListBlockingResponse) Descriptor() ([]byte, []int) {
-	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{75}
+	return file_proglog_go_group_service_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ListBlockingResponse) GetRecords() []*Job {
@@ -6706,7 +6834,17 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x03dueB\t\n" +
 	"\a_offset\":\n" +
 	"\x15RescheduleJobResponse\x12!\n" +
-	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xa5\x01\n" +
+	"\x03job\x18\x01 \x01(\v2\x0f.proglog_go.JobR\x03job\"\xa4\x01\n" +
+	"\x11ListQueuedRequest\x12\x14\n" +
+	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
+	"\tpage_size\x18\x03 \x01(\x05R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x04 \x01(\tR\tpageToken\x12'\n" +
+	"\x0finclude_records\x18\x05 \x01(\bR\x0eincludeRecords\"g\n" +
+	"\x12ListQueuedResponse\x12)\n" +
+	"\arecords\x18\x01 \x03(\v2\x0f.proglog_go.JobR\arecords\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xa5\x01\n" +
 	"\x12ListRunningRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x1b\n" +
@@ -6765,7 +6903,7 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\x18UNKNOWN_CAUSE_MOVED_PAST\x10\x03\x12\x1e\n" +
 	"\x1aUNKNOWN_CAUSE_NOT_RECORDED\x10\x04\x12\x19\n" +
 	"\x15UNKNOWN_CAUSE_ABORTED\x10\x05\x12\x1d\n" +
-	"\x19UNKNOWN_CAUSE_UNCOMMITTED\x10\x062\xef\x11\n" +
+	"\x19UNKNOWN_CAUSE_UNCOMMITTED\x10\x062\xc1\x12\n" +
 	"\fGroupService\x12N\n" +
 	"\vCreateGroup\x12\x1e.proglog_go.CreateGroupRequest\x1a\x1f.proglog_go.CreateGroupResponse\x12J\n" +
 	"\bGetGroup\x12\x1b.proglog_go.GetGroupRequest\x1a\x1c.proglog_go.GetGroupResponse\"\x03\x90\x02\x01\x12P\n" +
@@ -6793,7 +6931,9 @@ const file_proglog_go_group_service_proto_rawDesc = "" +
 	"\rCancelDelayed\x12 .proglog_go.CancelDelayedRequest\x1a!.proglog_go.CancelDelayedResponse\x12D\n" +
 	"\x06GetJob\x12\x19.proglog_go.GetJobRequest\x1a\x1a.proglog_go.GetJobResponse\"\x03\x90\x02\x01\x12H\n" +
 	"\tCancelJob\x12\x1c.proglog_go.CancelJobRequest\x1a\x1d.proglog_go.CancelJobResponse\x12T\n" +
-	"\rRescheduleJob\x12 .proglog_go.RescheduleJobRequest\x1a!.proglog_go.RescheduleJobResponse\x12S\n" +
+	"\rRescheduleJob\x12 .proglog_go.RescheduleJobRequest\x1a!.proglog_go.RescheduleJobResponse\x12P\n" +
+	"\n" +
+	"ListQueued\x12\x1d.proglog_go.ListQueuedRequest\x1a\x1e.proglog_go.ListQueuedResponse\"\x03\x90\x02\x01\x12S\n" +
 	"\vListRunning\x12\x1e.proglog_go.ListRunningRequest\x1a\x1f.proglog_go.ListRunningResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\fListBlocking\x12\x1f.proglog_go.ListBlockingRequest\x1a .proglog_go.ListBlockingResponse\"\x03\x90\x02\x01B!Z\x1fexample.com/proglog/internal/pbb\x06proto3"
 
@@ -6810,7 +6950,7 @@ func file_proglog_go_group_service_proto_rawDescGZIP() []byte {
 }
 
 var file_proglog_go_group_service_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_proglog_go_group_service_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_proglog_go_group_service_proto_goTypes = []any{
 	(GroupOrder)(0),                     // 0: proglog_go.GroupOrder
 	(Outcome)(0),                        // 1: proglog_go.Outcome
@@ -6889,18 +7029,20 @@ var file_proglog_go_group_service_proto_goTypes = []any{
 	(*CancelJobResponse)(nil),           // 74: proglog_go.CancelJobResponse
 	(*RescheduleJobRequest)(nil),        // 75: proglog_go.RescheduleJobRequest
 	(*RescheduleJobResponse)(nil),       // 76: proglog_go.RescheduleJobResponse
-	(*ListRunningRequest)(nil),          // 77: proglog_go.ListRunningRequest
-	(*ListRunningResponse)(nil),         // 78: proglog_go.ListRunningResponse
-	(*ListBlockingRequest)(nil),         // 79: proglog_go.ListBlockingRequest
-	(*ListBlockingResponse)(nil),        // 80: proglog_go.ListBlockingResponse
-	(*timestamppb.Timestamp)(nil),       // 81: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),         // 82: google.protobuf.Duration
-	(*fieldmaskpb.FieldMask)(nil),       // 83: google.protobuf.FieldMask
-	(*ConsumedRecord)(nil),              // 84: proglog_go.ConsumedRecord
-	(*LeaderHint)(nil),                  // 85: proglog_go.LeaderHint
+	(*ListQueuedRequest)(nil),           // 77: proglog_go.ListQueuedRequest
+	(*ListQueuedResponse)(nil),          // 78: proglog_go.ListQueuedResponse
+	(*ListRunningRequest)(nil),          // 79: proglog_go.ListRunningRequest
+	(*ListRunningResponse)(nil),         // 80: proglog_go.ListRunningResponse
+	(*ListBlockingRequest)(nil),         // 81: proglog_go.ListBlockingRequest
+	(*ListBlockingResponse)(nil),        // 82: proglog_go.ListBlockingResponse
+	(*timestamppb.Timestamp)(nil),       // 83: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),         // 84: google.protobuf.Duration
+	(*fieldmaskpb.FieldMask)(nil),       // 85: google.protobuf.FieldMask
+	(*ConsumedRecord)(nil),              // 86: proglog_go.ConsumedRecord
+	(*LeaderHint)(nil),                  // 87: proglog_go.LeaderHint
 }
 var file_proglog_go_group_service_proto_depIdxs = []int32{
-	81, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
+	83, // 0: proglog_go.Group.create_time:type_name -> google.protobuf.Timestamp
 	8,  // 1: proglog_go.Group.settings:type_name -> proglog_go.GroupSettings
 	8,  // 2: proglog_go.Group.effective_settings:type_name -> proglog_go.GroupSettings
 	9,  // 3: proglog_go.Group.status:type_name -> proglog_go.GroupStatus
@@ -6908,11 +7050,11 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	6,  // 5: proglog_go.Group.activity:type_name -> proglog_go.GroupActivity
 	9,  // 6: proglog_go.GroupPartition.status:type_name -> proglog_go.GroupStatus
 	0,  // 7: proglog_go.GroupSettings.order:type_name -> proglog_go.GroupOrder
-	82, // 8: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
-	82, // 9: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
-	82, // 10: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
-	82, // 11: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
-	82, // 12: proglog_go.GroupSettings.rate_period:type_name -> google.protobuf.Duration
+	84, // 8: proglog_go.GroupSettings.lease:type_name -> google.protobuf.Duration
+	84, // 9: proglog_go.GroupSettings.retry_delay:type_name -> google.protobuf.Duration
+	84, // 10: proglog_go.GroupSettings.decode_grace:type_name -> google.protobuf.Duration
+	84, // 11: proglog_go.GroupSettings.dead_letter_hold:type_name -> google.protobuf.Duration
+	84, // 12: proglog_go.GroupSettings.rate_period:type_name -> google.protobuf.Duration
 	2,  // 13: proglog_go.GroupStatus.reached_limit:type_name -> proglog_go.ReachedLimit
 	70, // 14: proglog_go.GroupStatus.job_counts:type_name -> proglog_go.JobCounts
 	8,  // 15: proglog_go.CreateGroupRequest.settings:type_name -> proglog_go.GroupSettings
@@ -6920,7 +7062,7 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	5,  // 17: proglog_go.GetGroupResponse.group:type_name -> proglog_go.Group
 	16, // 18: proglog_go.GetGroupResponse.members:type_name -> proglog_go.GroupMember
 	14, // 19: proglog_go.GetGroupResponse.lag_history:type_name -> proglog_go.LagHistory
-	82, // 20: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
+	84, // 20: proglog_go.LagHistory.interval:type_name -> google.protobuf.Duration
 	15, // 21: proglog_go.LagHistory.samples:type_name -> proglog_go.LagSample
 	5,  // 22: proglog_go.ListGroupsResponse.groups:type_name -> proglog_go.Group
 	21, // 23: proglog_go.ListKafkaGroupsResponse.groups:type_name -> proglog_go.KafkaGroup
@@ -6933,100 +7075,103 @@ var file_proglog_go_group_service_proto_depIdxs = []int32{
 	47, // 30: proglog_go.ResetKafkaOffsetsRequest.partitions:type_name -> proglog_go.MovedPartition
 	47, // 31: proglog_go.ResetKafkaOffsetsResponse.partitions:type_name -> proglog_go.MovedPartition
 	8,  // 32: proglog_go.UpdateGroupRequest.settings:type_name -> proglog_go.GroupSettings
-	83, // 33: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
+	85, // 33: proglog_go.UpdateGroupRequest.update_mask:type_name -> google.protobuf.FieldMask
 	5,  // 34: proglog_go.UpdateGroupResponse.group:type_name -> proglog_go.Group
 	1,  // 35: proglog_go.Settlement.outcome:type_name -> proglog_go.Outcome
-	82, // 36: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
+	84, // 36: proglog_go.Settlement.delay:type_name -> google.protobuf.Duration
 	36, // 37: proglog_go.ReceiveRequest.settlements:type_name -> proglog_go.Settlement
-	82, // 38: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	84, // 39: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
+	84, // 38: proglog_go.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	86, // 39: proglog_go.ReceivedRecord.record:type_name -> proglog_go.ConsumedRecord
 	38, // 40: proglog_go.ReceiveResponse.records:type_name -> proglog_go.ReceivedRecord
-	82, // 41: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	82, // 42: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
-	82, // 43: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
+	84, // 41: proglog_go.ReceiveResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	84, // 42: proglog_go.ReceiveResponse.renewed_lease_ends_after:type_name -> google.protobuf.Duration
+	84, // 43: proglog_go.ReceiveResponse.decode_grace:type_name -> google.protobuf.Duration
 	36, // 44: proglog_go.SettleRequest.settlements:type_name -> proglog_go.Settlement
-	82, // 45: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
-	82, // 46: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
+	84, // 45: proglog_go.SettleResponse.lease_ends_after:type_name -> google.protobuf.Duration
+	84, // 46: proglog_go.FindReadyPartitionsRequest.wait:type_name -> google.protobuf.Duration
 	44, // 47: proglog_go.FindReadyPartitionsResponse.unavailable_partitions:type_name -> proglog_go.UnavailablePartition
-	85, // 48: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
+	87, // 48: proglog_go.UnavailablePartition.leader:type_name -> proglog_go.LeaderHint
 	47, // 49: proglog_go.MoveGroupResponse.partitions:type_name -> proglog_go.MovedPartition
-	84, // 50: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
+	86, // 50: proglog_go.AsideRecord.record:type_name -> proglog_go.ConsumedRecord
 	48, // 51: proglog_go.ListAsideResponse.records:type_name -> proglog_go.AsideRecord
 	48, // 52: proglog_go.ListRetryingResponse.records:type_name -> proglog_go.AsideRecord
-	84, // 53: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
+	86, // 53: proglog_go.DelayedRecord.record:type_name -> proglog_go.ConsumedRecord
 	58, // 54: proglog_go.ListSchedulesResponse.schedules:type_name -> proglog_go.Schedule
 	58, // 55: proglog_go.RegisterScheduleResponse.schedule:type_name -> proglog_go.Schedule
 	57, // 56: proglog_go.ListDelayedResponse.records:type_name -> proglog_go.DelayedRecord
-	84, // 57: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
+	86, // 57: proglog_go.Job.record:type_name -> proglog_go.ConsumedRecord
 	3,  // 58: proglog_go.Job.state:type_name -> proglog_go.JobState
 	4,  // 59: proglog_go.Job.unknown_cause:type_name -> proglog_go.UnknownCause
 	3,  // 60: proglog_go.Job.blocking_state:type_name -> proglog_go.JobState
-	82, // 61: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
+	84, // 61: proglog_go.GetJobRequest.wait:type_name -> google.protobuf.Duration
 	69, // 62: proglog_go.GetJobResponse.job:type_name -> proglog_go.Job
 	69, // 63: proglog_go.CancelJobResponse.job:type_name -> proglog_go.Job
-	82, // 64: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
+	84, // 64: proglog_go.RescheduleJobRequest.delay:type_name -> google.protobuf.Duration
 	69, // 65: proglog_go.RescheduleJobResponse.job:type_name -> proglog_go.Job
-	69, // 66: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
-	69, // 67: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
-	10, // 68: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
-	12, // 69: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
-	17, // 70: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
-	19, // 71: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
-	22, // 72: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
-	28, // 73: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
-	30, // 74: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
-	32, // 75: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
-	34, // 76: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
-	37, // 77: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
-	40, // 78: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
-	42, // 79: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
-	45, // 80: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
-	49, // 81: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
-	51, // 82: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
-	53, // 83: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
-	55, // 84: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
-	59, // 85: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
-	61, // 86: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
-	63, // 87: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
-	65, // 88: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
-	67, // 89: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
-	71, // 90: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
-	73, // 91: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
-	75, // 92: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
-	77, // 93: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
-	79, // 94: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
-	11, // 95: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
-	13, // 96: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
-	18, // 97: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
-	20, // 98: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
-	23, // 99: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
-	29, // 100: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
-	31, // 101: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
-	33, // 102: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
-	35, // 103: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
-	39, // 104: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
-	41, // 105: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
-	43, // 106: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
-	46, // 107: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
-	50, // 108: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
-	52, // 109: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
-	54, // 110: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
-	56, // 111: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
-	60, // 112: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
-	62, // 113: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
-	64, // 114: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
-	66, // 115: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
-	68, // 116: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
-	72, // 117: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
-	74, // 118: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
-	76, // 119: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
-	78, // 120: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
-	80, // 121: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
-	95, // [95:122] is the sub-list for method output_type
-	68, // [68:95] is the sub-list for method input_type
-	68, // [68:68] is the sub-list for extension type_name
-	68, // [68:68] is the sub-list for extension extendee
-	0,  // [0:68] is the sub-list for field type_name
+	69, // 66: proglog_go.ListQueuedResponse.records:type_name -> proglog_go.Job
+	69, // 67: proglog_go.ListRunningResponse.records:type_name -> proglog_go.Job
+	69, // 68: proglog_go.ListBlockingResponse.records:type_name -> proglog_go.Job
+	10, // 69: proglog_go.GroupService.CreateGroup:input_type -> proglog_go.CreateGroupRequest
+	12, // 70: proglog_go.GroupService.GetGroup:input_type -> proglog_go.GetGroupRequest
+	17, // 71: proglog_go.GroupService.ListGroups:input_type -> proglog_go.ListGroupsRequest
+	19, // 72: proglog_go.GroupService.ListKafkaGroups:input_type -> proglog_go.ListKafkaGroupsRequest
+	22, // 73: proglog_go.GroupService.GetKafkaGroup:input_type -> proglog_go.GetKafkaGroupRequest
+	28, // 74: proglog_go.GroupService.ResetKafkaOffsets:input_type -> proglog_go.ResetKafkaOffsetsRequest
+	30, // 75: proglog_go.GroupService.DeleteKafkaOffsets:input_type -> proglog_go.DeleteKafkaOffsetsRequest
+	32, // 76: proglog_go.GroupService.UpdateGroup:input_type -> proglog_go.UpdateGroupRequest
+	34, // 77: proglog_go.GroupService.DeleteGroup:input_type -> proglog_go.DeleteGroupRequest
+	37, // 78: proglog_go.GroupService.Receive:input_type -> proglog_go.ReceiveRequest
+	40, // 79: proglog_go.GroupService.Settle:input_type -> proglog_go.SettleRequest
+	42, // 80: proglog_go.GroupService.FindReadyPartitions:input_type -> proglog_go.FindReadyPartitionsRequest
+	45, // 81: proglog_go.GroupService.MoveGroup:input_type -> proglog_go.MoveGroupRequest
+	49, // 82: proglog_go.GroupService.ListAside:input_type -> proglog_go.ListAsideRequest
+	51, // 83: proglog_go.GroupService.RetryAside:input_type -> proglog_go.RetryAsideRequest
+	53, // 84: proglog_go.GroupService.SkipAside:input_type -> proglog_go.SkipAsideRequest
+	55, // 85: proglog_go.GroupService.ListRetrying:input_type -> proglog_go.ListRetryingRequest
+	59, // 86: proglog_go.GroupService.ListSchedules:input_type -> proglog_go.ListSchedulesRequest
+	61, // 87: proglog_go.GroupService.RegisterSchedule:input_type -> proglog_go.RegisterScheduleRequest
+	63, // 88: proglog_go.GroupService.DeleteSchedule:input_type -> proglog_go.DeleteScheduleRequest
+	65, // 89: proglog_go.GroupService.ListDelayed:input_type -> proglog_go.ListDelayedRequest
+	67, // 90: proglog_go.GroupService.CancelDelayed:input_type -> proglog_go.CancelDelayedRequest
+	71, // 91: proglog_go.GroupService.GetJob:input_type -> proglog_go.GetJobRequest
+	73, // 92: proglog_go.GroupService.CancelJob:input_type -> proglog_go.CancelJobRequest
+	75, // 93: proglog_go.GroupService.RescheduleJob:input_type -> proglog_go.RescheduleJobRequest
+	77, // 94: proglog_go.GroupService.ListQueued:input_type -> proglog_go.ListQueuedRequest
+	79, // 95: proglog_go.GroupService.ListRunning:input_type -> proglog_go.ListRunningRequest
+	81, // 96: proglog_go.GroupService.ListBlocking:input_type -> proglog_go.ListBlockingRequest
+	11, // 97: proglog_go.GroupService.CreateGroup:output_type -> proglog_go.CreateGroupResponse
+	13, // 98: proglog_go.GroupService.GetGroup:output_type -> proglog_go.GetGroupResponse
+	18, // 99: proglog_go.GroupService.ListGroups:output_type -> proglog_go.ListGroupsResponse
+	20, // 100: proglog_go.GroupService.ListKafkaGroups:output_type -> proglog_go.ListKafkaGroupsResponse
+	23, // 101: proglog_go.GroupService.GetKafkaGroup:output_type -> proglog_go.GetKafkaGroupResponse
+	29, // 102: proglog_go.GroupService.ResetKafkaOffsets:output_type -> proglog_go.ResetKafkaOffsetsResponse
+	31, // 103: proglog_go.GroupService.DeleteKafkaOffsets:output_type -> proglog_go.DeleteKafkaOffsetsResponse
+	33, // 104: proglog_go.GroupService.UpdateGroup:output_type -> proglog_go.UpdateGroupResponse
+	35, // 105: proglog_go.GroupService.DeleteGroup:output_type -> proglog_go.DeleteGroupResponse
+	39, // 106: proglog_go.GroupService.Receive:output_type -> proglog_go.ReceiveResponse
+	41, // 107: proglog_go.GroupService.Settle:output_type -> proglog_go.SettleResponse
+	43, // 108: proglog_go.GroupService.FindReadyPartitions:output_type -> proglog_go.FindReadyPartitionsResponse
+	46, // 109: proglog_go.GroupService.MoveGroup:output_type -> proglog_go.MoveGroupResponse
+	50, // 110: proglog_go.GroupService.ListAside:output_type -> proglog_go.ListAsideResponse
+	52, // 111: proglog_go.GroupService.RetryAside:output_type -> proglog_go.RetryAsideResponse
+	54, // 112: proglog_go.GroupService.SkipAside:output_type -> proglog_go.SkipAsideResponse
+	56, // 113: proglog_go.GroupService.ListRetrying:output_type -> proglog_go.ListRetryingResponse
+	60, // 114: proglog_go.GroupService.ListSchedules:output_type -> proglog_go.ListSchedulesResponse
+	62, // 115: proglog_go.GroupService.RegisterSchedule:output_type -> proglog_go.RegisterScheduleResponse
+	64, // 116: proglog_go.GroupService.DeleteSchedule:output_type -> proglog_go.DeleteScheduleResponse
+	66, // 117: proglog_go.GroupService.ListDelayed:output_type -> proglog_go.ListDelayedResponse
+	68, // 118: proglog_go.GroupService.CancelDelayed:output_type -> proglog_go.CancelDelayedResponse
+	72, // 119: proglog_go.GroupService.GetJob:output_type -> proglog_go.GetJobResponse
+	74, // 120: proglog_go.GroupService.CancelJob:output_type -> proglog_go.CancelJobResponse
+	76, // 121: proglog_go.GroupService.RescheduleJob:output_type -> proglog_go.RescheduleJobResponse
+	78, // 122: proglog_go.GroupService.ListQueued:output_type -> proglog_go.ListQueuedResponse
+	80, // 123: proglog_go.GroupService.ListRunning:output_type -> proglog_go.ListRunningResponse
+	82, // 124: proglog_go.GroupService.ListBlocking:output_type -> proglog_go.ListBlockingResponse
+	97, // [97:125] is the sub-list for method output_type
+	69, // [69:97] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_proglog_go_group_service_proto_init() }
@@ -7075,7 +7220,7 @@ func file_proglog_go_group_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proglog_go_group_service_proto_rawDesc), len(file_proglog_go_group_service_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   76,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

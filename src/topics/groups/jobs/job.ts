@@ -71,3 +71,10 @@ export interface SkipCall {
   readonly offsets: readonly number[];
   readonly includesRetrying: boolean;
 }
+
+/** The jobs that a search of limited length has found. */
+export interface SearchedJobs {
+  readonly found: readonly Job[];
+  /** The first offset that was not searched. It is undefined at the end of the partition. */
+  readonly resumeOffset: number | undefined;
+}

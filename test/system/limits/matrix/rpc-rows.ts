@@ -489,6 +489,15 @@ const GROUP_ROWS = [
     topic: await withSchedules(scene),
     name: "retired",
   })),
+  rpc(
+    groups.listQueued,
+    async (scene) => ({
+      ...(await scene.once("queued", async () => groupOf(scene, await scene.large()))),
+      ...PAGE,
+      includeRecords: true,
+    }),
+    { count: 21 },
+  ),
   ...[groups.listRunning, groups.listBlocking].map((method) =>
     rpc(method, async (scene) => ({ ...(await withJobs(scene)), ...PAGE, includeRecords: true }), {
       count: 21,

@@ -1092,6 +1092,28 @@ class RescheduleJobResponse(_message.Message):
     job: Job
     def __init__(self, job: _Optional[_Union[Job, _Mapping]] = ...) -> None: ...
 
+class ListQueuedRequest(_message.Message):
+    __slots__ = ("topic", "group", "page_size", "page_token", "include_records")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PAGE_SIZE_FIELD_NUMBER: _ClassVar[int]
+    PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INCLUDE_RECORDS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    group: str
+    page_size: int
+    page_token: str
+    include_records: bool
+    def __init__(self, topic: _Optional[str] = ..., group: _Optional[str] = ..., page_size: _Optional[int] = ..., page_token: _Optional[str] = ..., include_records: _Optional[bool] = ...) -> None: ...
+
+class ListQueuedResponse(_message.Message):
+    __slots__ = ("records", "next_page_token")
+    RECORDS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    records: _containers.RepeatedCompositeFieldContainer[Job]
+    next_page_token: str
+    def __init__(self, records: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ...) -> None: ...
+
 class ListRunningRequest(_message.Message):
     __slots__ = ("topic", "group", "page_size", "page_token", "include_records")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
