@@ -1,5 +1,5 @@
+import { TEMPORARY_PRODUCER_PREFIX } from "../../base/temporary-producers.ts";
 import { randomId } from "../../client-core/random.ts";
-import { TEMPORARY_PRODUCER_PREFIX } from "../../topics/definitions/names.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import type { OpenedProducer } from "./pipelined-writer.ts";
 

@@ -1,5 +1,6 @@
 import { ProglogError, shortened } from "../../base/errors.ts";
 import { topicOfName } from "../../base/partitions.ts";
+import { TEMPORARY_PRODUCER_PREFIX } from "../../base/temporary-producers.ts";
 import { isServerTopic, isTopicName } from "../../base/topic-names.ts";
 
 /** Always there; what `log.v1.Log` reads and writes. */
@@ -76,9 +77,6 @@ export function checkProducerId(id: string): void {
     { metadata: { field: "producer.id" } },
   );
 }
-
-/** The start of the producer IDs for which the server may open another one (`producers/temporary-producers.ts`). */
-export const TEMPORARY_PRODUCER_PREFIX = "proglog-cli-temporary-";
 
 const TEMPORARY_PRODUCER_ID = new RegExp(`^${TEMPORARY_PRODUCER_PREFIX}[0-9a-f]{32}$`);
 

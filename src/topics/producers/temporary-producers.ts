@@ -1,4 +1,5 @@
-import { isTemporaryProducerId, TEMPORARY_PRODUCER_PREFIX } from "../definitions/names.ts";
+import { TEMPORARY_PRODUCER_PREFIX } from "../../base/temporary-producers.ts";
+import { isTemporaryProducerId } from "../definitions/names.ts";
 import { clientIdOf, ownedId } from "./producer-owners.ts";
 import { PRODUCERS_MAX, type ProducerSlots } from "./producer-slots.ts";
 

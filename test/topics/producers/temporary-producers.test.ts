@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeText } from "../../../src/base/bytes.ts";
-import { TEMPORARY_PRODUCER_PREFIX } from "../../../src/topics/definitions/names.ts";
+import { TEMPORARY_PRODUCER_PREFIX } from "../../../src/base/temporary-producers.ts";
 import { ownerFor } from "../../../src/topics/producers/producer-owners.ts";
 import { PRODUCERS_MAX } from "../../../src/topics/producers/producer-slots.ts";
 import {
