@@ -10,7 +10,8 @@ import {
 import { GrantDialog, NewTokenDialog, ReplaceDialog } from "./access-dialogs.tsx";
 import { actionName, scopeOf } from "./grants.ts";
 import { placeOf, usePolled } from "./hooks.ts";
-import { Confirmation, Failure, Heading, Table, Tabs } from "./parts.tsx";
+import { Confirmation, Heading, Table, Tabs } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { access, enter, visitor } from "./session.ts";
 import { clockTime, count, size, visible } from "./text.ts";
 
@@ -41,7 +42,7 @@ export function AccessPage({ part }: { readonly part: string }) {
 
 function TokensPart() {
   const [dialog, setDialog] = useState<ComponentChildren>();
-  const { items, error, onDone, more } = useList(async (pageToken, signal) => {
+  const { items, polled, onDone, more } = useList(async (pageToken, signal) => {
     const page = await access.listTokens({ pageSize: PAGE, pageToken }, { signal });
     return [page.tokens, page.nextPageToken];
   });
@@ -73,7 +74,7 @@ function TokensPart() {
           New token
         </button>
       </div>
-      <Failure text={error} />
+      <PollFailure of={polled} />
       {items?.length === 0 && <p class="card empty">There are no tokens.</p>}
       {items !== undefined && items.length > 0 && (
         <Table columns={["Name", "Grants", "Expires", "Actions"]} isText>
@@ -113,7 +114,7 @@ function TokensPart() {
 
 function GrantsPart() {
   const [dialog, setDialog] = useState<ComponentChildren>();
-  const { items, error, onDone, more } = useList(async (pageToken, signal) => {
+  const { items, polled, onDone, more } = useList(async (pageToken, signal) => {
     const page = await access.listAccess({ pageSize: PAGE, pageToken }, { signal });
     return [page.names, page.nextPageToken];
   });
@@ -143,7 +144,7 @@ function GrantsPart() {
           Grant access
         </button>
       </div>
-      <Failure text={error} />
+      <PollFailure of={polled} />
       {items?.length === 0 && <p class="card empty">No identity has grants.</p>}
       {items !== undefined && items.length > 0 && (
         <Table columns={["Identity", "Grants", "Actions"]} isText>
@@ -188,7 +189,8 @@ function useList<Item>(
     }
     return { items, hasMore: pageToken !== "" };
   };
-  const { value, error, refresh } = usePolled(read, EVERY_MS, "");
+  const polled = usePolled(read, EVERY_MS, "");
+  const { value, refresh } = polled;
   const showMore = () => {
     setPageCount(pageCount + 1);
     refresh();
@@ -203,7 +205,7 @@ function useList<Item>(
       Show more
     </button>
   );
-  return { items: value?.items, error, onDone, more };
+  return { items: value?.items, polled, onDone, more };
 }
 
 function Grants(props: {

@@ -28,7 +28,7 @@ export function BlockedNotice({ found }: { readonly found: Group }) {
     .flatMap(({ record }) => (record?.record?.key.length ? [record.record.key] : []));
   const place = (part: string) => placeOf("topics", topic, "groups", group, part);
   return (
-    <p class="warning">
+    <p class="warning advice">
       Dead letters block {jobCountText(found, "blockedByDeadLetter")}{" "}
       {jobCountOf(found, "blockedByDeadLetter") === 1 ? "job" : "jobs"}
       {keys.map((key, at) => (

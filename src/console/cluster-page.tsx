@@ -8,7 +8,8 @@ import {
 } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { usePolled } from "./hooks.ts";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
-import { Failure, Figures, Heading, Table } from "./parts.tsx";
+import { Figures, Heading, Table } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { cluster } from "./session.ts";
 import { ago, asSentence, count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
 import { sumText } from "./topic-state.ts";
@@ -27,12 +28,15 @@ const NO_REPLICAS = { held: 0, led: 0, mayLeadMore: false };
 
 export function ClusterPage() {
   const loads = useLoads();
-  const { value, error } = usePolled((signal) => cluster.getStatus({}, { signal }), EVERY_MS, "");
-  const replicas = usePolled(countReplicas, REPLICAS_MS, "").value;
-  const { servers = [], error: loadError } = loads;
+  const status = usePolled((signal) => cluster.getStatus({}, { signal }), EVERY_MS, "");
+  const { value } = status;
+  const counted = usePolled(countReplicas, REPLICAS_MS, "");
+  const replicas = counted.error === undefined ? counted.value : undefined;
+  const { servers = [] } = loads;
   return (
     <>
       <Heading title="Cluster" />
+      <PollFailure of={status.error === undefined ? loads : status} />
       {value !== undefined && (
         <Figures
           all={[
@@ -52,21 +56,20 @@ export function ClusterPage() {
           ]}
         />
       )}
-      <Failure text={error ?? loadError} />
       {value?.archive?.retentionMissing && (
-        <p class="notice">
+        <p class="notice advice">
           In the archive, {MISSING_RETENTION.text}. {MISSING_RETENTION.fix}
         </p>
       )}
       {value !== undefined &&
         (value.problems.length === 0 ? (
-          <p class="notice">
+          <p class="notice advice">
             The cluster is healthy. It is safe to restart one server.
             {value.servers === 1 &&
               " This is the only server, so reads and appends are unavailable while it restarts."}
           </p>
         ) : (
-          <ul class="problems">
+          <ul class="problems advice">
             {value.problems.map(({ message, serverId, blocksRestart }) => (
               <li key={`${serverId} ${message}`}>
                 {asSentence(message)}

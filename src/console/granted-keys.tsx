@@ -1,16 +1,15 @@
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
+import { covers } from "./grants.ts";
 import { placeOf } from "./hooks.ts";
 import { queryOf } from "./search.ts";
 import { visitor } from "./session.ts";
-import { visible } from "./text.ts";
+import { visible, withVisibleEdges } from "./text.ts";
 
 /** The keys and the patterns, such as `ann/*`, to which the visitor's grants limit its reads of a topic. Empty if they do not. */
 export function grantedKeys(topic: string): readonly string[] {
   const { unguarded = false, grants = [] } = visitor.value ?? {};
-  const covers = (pattern: string) =>
-    pattern.endsWith("*") ? topic.startsWith(pattern.slice(0, -1)) : pattern === topic;
   const keys = grants.flatMap(({ actions, topic: pattern, key }) => {
-    if (!covers(pattern)) return [];
+    if (!covers(pattern, topic)) return [];
     if (actions.includes(Action.CONSUME)) return "*";
     return actions.includes(Action.READ) ? key || "*" : [];
   });
@@ -39,7 +38,7 @@ export function GrantedKeys(props: { readonly topic: string; readonly part: "rec
       <span class="soft">You may read these keys:</span>
       {patterns.map((pattern) => (
         <a key={pattern} href={placeOfPattern(pattern)}>
-          {visible(pattern)}
+          {visible(withVisibleEdges(pattern))}
         </a>
       ))}
     </p>

@@ -1,4 +1,5 @@
 import { Action, type Grant } from "../gen/proglog/v1/access_service_pb.ts";
+import { withVisibleEdges } from "./text.ts";
 
 /* Grants as people read and enter them. */
 
@@ -30,11 +31,18 @@ export function actionName(action: Action): string {
   return ACTIONS.find(([known]) => known === action)?.[1] ?? `action ${action}`;
 }
 
+/** Whether a grant's name or pattern includes a topic. */
+export function covers(pattern: string, topic: string): boolean {
+  return pattern.endsWith("*") ? topic.startsWith(pattern.slice(0, -1)) : pattern === topic;
+}
+
 /** What a grant applies to, such as `chats, key user-17/*`. */
 export function scopeOf({ actions, topic, key, group }: GrantFields): string {
   if (actions.every(isOfServer)) return "the cluster";
   const topics = topic === "*" ? "all topics" : topic;
-  return [topics, key && `key ${key}`, group && `group ${group}`].filter(Boolean).join(", ");
+  return [topics, key && `key ${withVisibleEdges(key)}`, group && `group ${group}`]
+    .filter(Boolean)
+    .join(", ");
 }
 
 /**

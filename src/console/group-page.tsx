@@ -29,6 +29,7 @@ import {
   BlockedKeys,
   DeadLetters,
   DelayedRecords,
+  QueuedJobs,
   RetryingRecords,
   RunningJobs,
 } from "./job-kinds.tsx";
@@ -36,14 +37,15 @@ import { jobPlace } from "./job-link.ts";
 import { workerOf } from "./jobs.ts";
 import { LagChart } from "./lag-chart.tsx";
 import { PartitionTable } from "./partition-table.tsx";
-import { Badge, Deletion, Failure, Figures, Heading, Table, Tabs } from "./parts.tsx";
+import { Badge, Deletion, Figures, Heading, Table, Tabs } from "./parts.tsx";
 import { PauseButtons } from "./pause-buttons.tsx";
-import { QueuedJobs } from "./queued-part.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { retriesText } from "./retries.ts";
 import { SchedulesPart } from "./schedules-part.tsx";
 import { groups } from "./session.ts";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
+import { Subject } from "./subject.tsx";
 import { ago, count } from "./text.ts";
 import { PARTITIONS_MS } from "./topic-state.ts";
 import { TransactionWarning } from "./transactions-part.tsx";
@@ -68,16 +70,13 @@ export function GroupPage(props: {
   readonly part: string;
 }) {
   const { topic, group, part } = props;
-  const [isMoving, setMoving] = useState(false);
-  const { value, error, refresh } = usePolled(
-    (signal) =>
-      groups.getGroup(
-        { topic, group, includePartitions: true, includeActivity: true },
-        { signal, timeoutMs: PARTITIONS_MS },
-      ),
-    EVERY_MS,
-    "",
-  );
+  const read = (signal?: AbortSignal) =>
+    groups.getGroup(
+      { topic, group, includePartitions: true, includeActivity: true },
+      { ...(signal && { signal }), timeoutMs: PARTITIONS_MS },
+    );
+  const polled = usePolled(read, EVERY_MS, "");
+  const { value, error, refresh } = polled;
   const found = value?.group;
   const tabs = {
     overview: "Overview",
@@ -86,8 +85,9 @@ export function GroupPage(props: {
     ...(found && isPartitioned(found) && { partitions: "Partitions" }),
     settings: "Settings",
   };
+  const readIdentity = async () => identityOf((await read()).group);
   return (
-    <>
+    <Subject noun="group" identity={identityOf(found)} read={readIdentity}>
       <Heading
         title={group}
         above={[
@@ -99,12 +99,10 @@ export function GroupPage(props: {
         <div class="bar">
           <a href={jobPlace(topic, group)}>Find a job</a>
           {found && <PauseButtons found={found} onChange={refresh} />}
-          <button type="button" disabled={found === undefined} onClick={() => setMoving(true)}>
-            Move…
-          </button>
+          {found && <MoveButton found={found} onChange={refresh} />}
         </div>
       </Heading>
-      <Failure text={error} />
+      <PollFailure of={polled} />
       <Tabs
         label="Group sections"
         all={tabs}
@@ -120,8 +118,23 @@ export function GroupPage(props: {
           onChange={refresh}
         />
       )}
-      {isMoving && found !== undefined && (
-        <MoveDialog group={found} onDone={refresh} onClose={() => setMoving(false)} />
+    </Subject>
+  );
+}
+
+function identityOf(group: Group | undefined): string {
+  return `${group?.createTime?.seconds}.${group?.createTime?.nanos}`;
+}
+
+function MoveButton(props: { readonly found: Group; readonly onChange: () => void }) {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <>
+      <button type="button" onClick={() => setOpen(true)}>
+        Move…
+      </button>
+      {isOpen && (
+        <MoveDialog group={props.found} onDone={props.onChange} onClose={() => setOpen(false)} />
       )}
     </>
   );
@@ -223,7 +236,7 @@ function Outcomes({ found }: { readonly found: Group }) {
 
 function Warnings({ found }: { readonly found: Group }) {
   return (
-    <>
+    <div class="advice">
       {isPaused(found) && (
         <p class="warning">
           {mayDiffer(found)
@@ -245,7 +258,7 @@ function Warnings({ found }: { readonly found: Group }) {
           {warning}
         </p>
       ))}
-    </>
+    </div>
   );
 }
 
@@ -265,7 +278,7 @@ function RetriesPart({
 }
 
 function DelayedPart({ found }: { readonly found: Group }) {
-  return <DelayedRecords topic={found.topic} found={found} />;
+  return <DelayedRecords topic={found.topic} group={found.name} found={found} />;
 }
 
 function PartitionsPart({ found }: { readonly found: Group }) {
@@ -338,6 +351,7 @@ function SettingsPart(props: { readonly found: Group; readonly onChange: () => v
     <>
       <p class="soft note">{retriesText(effectiveSettings)}</p>
       <SettingsForm
+        subject={`${topic} ${group} ${identityOf(props.found)}`}
         all={settingsOf(GroupSettingsSchema, settings, effectiveSettings)}
         onSave={async (edits) => {
           await groups.updateGroup({

@@ -1,12 +1,14 @@
-import { useMemo, useRef, useState } from "preact/hooks";
-import { type GroupRow, type RowOrder, readGroupRows, selectRows } from "./all-groups.ts";
+import { useMemo, useRef } from "preact/hooks";
+import { type GroupRow, readGroupRows, selectRows } from "./all-groups.ts";
 import { askEach } from "./ask-each.ts";
 import { GroupCell, LAG_COLUMNS, LagCells } from "./group-cells.tsx";
 import { exactLagOf, figureOf, lagText, oldestPendingText } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
 import { KafkaGroupLink, kafkaBehindText } from "./kafka-groups.tsx";
-import { usePage } from "./pager.tsx";
-import { Choice, Failure, Heading, SearchField, Table } from "./parts.tsx";
+import { pageOf } from "./pager.tsx";
+import { Choice, Heading, SearchField, Table } from "./parts.tsx";
+import { parameter, setFilter } from "./place.ts";
+import { PollFailure } from "./poll-failure.tsx";
 import { groups, messageOf, topics } from "./session.ts";
 import { ago, count, countOf, UNKNOWN } from "./text.ts";
 import { findTopics } from "./topic-state.ts";
@@ -30,21 +32,26 @@ interface Listing {
 
 /** The consumer groups of all topics, including those of Kafka's clients. */
 export function GroupsPage() {
-  const [text, setText] = useState("");
-  const [order, setOrder] = useState<RowOrder>("dead");
-  const { value, error } = useListing();
+  const text = parameter("search");
+  const order = (["lag", "name"] as const).find((one) => one === parameter("order")) ?? "dead";
+  const polled = useListing();
+  const { value, error } = polled;
   const { rows = [], topicCount = 0, unreadCount = 0 } = value ?? {};
   const found = useMemo(() => selectRows(rows, text.trim(), order), [value, text, order]);
-  const { shown, pager } = usePage(found, PAGE, `${order} ${text}`);
+  const { shown, pager } = pageOf(found, PAGE);
   const gaps = rows.filter(({ kind }) => kind === "gap");
   const failedCount = new Set(gaps.map(({ topic }) => topic.id)).size;
   const isComplete = unreadCount === 0 && failedCount === 0;
   return (
     <>
       <Heading title="Consumer groups">
-        <SearchField label="Filter by group or topic" text={text} onInput={setText} />
+        <SearchField
+          label="Filter by group or topic"
+          text={text}
+          onInput={(search) => setFilter({ search })}
+        />
       </Heading>
-      <Failure text={error} />
+      <PollFailure of={polled} />
       {failedCount > 0 && (
         <p class="warning">
           This list is incomplete, because some groups of {countOf(failedCount, "topic")} could not
@@ -53,7 +60,12 @@ export function GroupsPage() {
       )}
       <div class="bar">
         <span class="soft">Sort by</span>
-        <Choice label="Order of the groups" all={ORDERS} chosen={order} onChoose={setOrder} />
+        <Choice
+          label="Order of the groups"
+          all={ORDERS}
+          chosen={order}
+          onChoose={(order) => setFilter({ order })}
+        />
         <span class="gap" />
         <span class="soft">
           {value === undefined

@@ -5,7 +5,8 @@ import { NewGroupDialog } from "./group-dialogs.tsx";
 import { behindText, figureOf, groupWarnings, oldestPendingText } from "./group-state.ts";
 import { usePolled } from "./hooks.ts";
 import { KafkaGroups } from "./kafka-groups.tsx";
-import { Failure, Table } from "./parts.tsx";
+import { Table } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { groups } from "./session.ts";
 import { type Layout, PARTITIONS_MS } from "./topic-state.ts";
 
@@ -20,10 +21,10 @@ const MORE_COLUMNS = [
 ];
 const COLUMNS = ["Group", "Lag", ...MORE_COLUMNS, "Dead letters"];
 
-export function GroupsPart(props: { readonly topic: string; readonly layout: Layout | undefined }) {
+export function GroupsPart(props: { readonly topic: string; readonly layout: Layout }) {
   const { topic, layout } = props;
   const [isNew, setNew] = useState(false);
-  const { value, error } = usePolled(
+  const polled = usePolled(
     (signal) =>
       groups.listGroups(
         { includeActivity: true, topic, pageSize: 1_000, includePartitions: true },
@@ -32,6 +33,7 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
     EVERY_MS,
     topic,
   );
+  const { value } = polled;
   const found = value?.groups;
   return (
     <section aria-label="Consumer groups">
@@ -41,11 +43,11 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
           New group
         </button>
       </div>
-      <Failure text={error} />
+      <PollFailure of={polled} />
       {found
         ?.flatMap((group) => groupWarnings(group, Date.now()))
         .map((warning) => (
-          <p key={warning} class="warning">
+          <p key={warning} class="warning advice">
             {warning}
           </p>
         ))}
@@ -60,12 +62,12 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
         </Table>
       )}
       {value?.mayHaveKafkaGroups && (
-        <KafkaGroups topic={topic} partitionCount={layout?.partitionCount} />
+        <KafkaGroups topic={topic} partitionCount={layout.partitionCount} />
       )}
       {isNew && (
         <NewGroupDialog
           topic={topic}
-          isPartitioned={(layout?.partitionCount ?? 1) > 1}
+          isPartitioned={layout.partitionCount > 1}
           onClose={() => setNew(false)}
         />
       )}

@@ -1,14 +1,17 @@
 import { useCallback, useEffect, useState } from "preact/hooks";
-import { enter, isRefused, messageOf } from "./session.ts";
+import { enter, isGone, isRefused, messageOf } from "./session.ts";
 
-interface Polled<T> {
+export interface Polled<T> {
   readonly value: T | undefined;
   readonly error: string | undefined;
+  /** When the value was read, if a later request has failed. */
+  readonly oldSinceMs: number | undefined;
   readonly refresh: () => void;
 }
 
 /**
  * Polls with a pause between an answer and the next request, while the page is visible.
+ * After a failure it keeps the last value, unless its subject is gone. Show the failure with `PollFailure`.
  * @param ask can `show` a partial result before it returns
  * @param everyMs the pause, or a function of the last result that returns it
  * @param key identifies the request: a new key starts anew
@@ -18,12 +21,14 @@ export function usePolled<T>(
   everyMs: number | ((last: T | undefined) => number),
   key: string,
 ): Polled<T> {
-  const [state, setState] = useState<{ key: string; value?: T; error?: string }>({ key });
+  const [state, setState] = useState<{ key: string; value?: T; readMs?: number; error?: string }>({
+    key,
+  });
   const [turn, setTurn] = useState(0);
   useEffect(() => {
     const stop = new AbortController();
     const show = (value: T) => {
-      if (!stop.signal.aborted) setState({ key, value });
+      if (!stop.signal.aborted) setState({ key, value, readMs: Date.now() });
     };
     const run = async () => {
       while (!stop.signal.aborted) {
@@ -35,7 +40,7 @@ export function usePolled<T>(
           } catch (thrown) {
             if (stop.signal.aborted) return;
             setState((before) => ({
-              ...(before.key === key && before),
+              ...(before.key === key && !isGone(thrown) && before),
               key,
               error: messageOf(thrown),
             }));
@@ -53,8 +58,15 @@ export function usePolled<T>(
   return {
     value: isCurrent ? state.value : undefined,
     error: isCurrent ? state.error : undefined,
+    oldSinceMs: isCurrent && state.error !== undefined ? state.readMs : undefined,
     refresh,
   };
+}
+
+/** A state that begins anew with each owner, before anything is rendered for that. */
+export function useStateOf<T>(owner: object, initial: T): readonly [T, (value: T) => void] {
+  const [state, setState] = useState({ owner, value: initial });
+  return [state.owner === owner ? state.value : initial, (value) => setState({ owner, value })];
 }
 
 /** Ends early when the signal does, or when the page is looked at again. */
@@ -70,28 +82,6 @@ export function pause(ms: number, signal: AbortSignal): Promise<void> {
     signal.addEventListener("abort", end);
     document.addEventListener("visibilitychange", end);
   });
-}
-
-/** The page's address: what stands behind "#/", and behind a "?" there. */
-export function usePlace(): { readonly parts: readonly string[]; readonly query: string } {
-  const [hash, setHash] = useState(location.hash);
-  useEffect(() => {
-    const follow = () => setHash(location.hash);
-    addEventListener("hashchange", follow);
-    return () => removeEventListener("hashchange", follow);
-  }, []);
-  const [path = "", query = ""] = hash.replace(/^#\/?/, "").split("?", 2);
-  const parts = path.split("/").filter((part) => part !== "");
-  return { parts: parts.map(decode), query };
-}
-
-/** An address that was typed may have invalid escapes. */
-function decode(part: string): string {
-  try {
-    return decodeURIComponent(part);
-  } catch {
-    return part;
-  }
 }
 
 export function placeOf(...parts: string[]): string {

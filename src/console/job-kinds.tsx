@@ -1,7 +1,7 @@
 import type { Group } from "../gen/proglog/v1/group_service_pb.ts";
 import { cancellation } from "./cancel-job.ts";
 import { JobList } from "./job-list.tsx";
-import { groups } from "./session.ts";
+import { groups, mayConsume } from "./session.ts";
 
 interface OfGroup {
   readonly found: Group;
@@ -87,6 +87,31 @@ export function RetryingRecords({ found, onChange }: OfGroup) {
   );
 }
 
+export function QueuedJobs({ found }: OfGroup) {
+  const group = found.name;
+  return (
+    <JobList
+      topic={found.topic}
+      group={group}
+      partitions={found.partitions.filter(
+        ({ status }) => status && (status.jobCounts?.queued !== 0n || status.jobCounts.estimated),
+      )}
+      isIncomplete={found.incomplete}
+      kind={{
+        title: "Queued jobs",
+        item: "Queued job",
+        none: "No jobs are queued.",
+        hasReasons: false,
+        list: (request, options) => {
+          const includeRecords = request.includeRecords && mayConsume(found.topic);
+          return groups.listQueued({ ...request, group, includeRecords }, options);
+        },
+        actions: [],
+      }}
+    />
+  );
+}
+
 export function RunningJobs({ found }: OfGroup) {
   const group = found.name;
   return (
@@ -151,6 +176,8 @@ export function BlockedKeys({ found, onChange }: OfGroup) {
 
 export function DelayedRecords(props: {
   readonly topic: string;
+  /** The group in which a job is opened. */
+  readonly group?: string;
   /** The topic, or one of its groups. */
   readonly found: {
     readonly partitions: readonly { readonly partition: number; readonly status?: unknown }[];
@@ -160,6 +187,7 @@ export function DelayedRecords(props: {
   return (
     <JobList
       topic={props.topic}
+      group={props.group}
       partitions={partitions.filter((one) => one.status)}
       isIncomplete={partitions.some((one) => !one.status)}
       kind={{

@@ -13,7 +13,10 @@ import {
   searchJobs,
 } from "./jobs.ts";
 import { Confirmation, Failure, SearchField } from "./parts.tsx";
+import { parameter, setFilter } from "./place.ts";
+import { PollFailure } from "./poll-failure.tsx";
 import { messageOf } from "./session.ts";
+import { useSubjectCheck } from "./subject.tsx";
 import { count, countOf, visible } from "./text.ts";
 import { PAGE_MAX } from "./topic-state.ts";
 
@@ -48,7 +51,7 @@ interface JobKind {
 interface Props {
   readonly kind: JobKind;
   readonly topic: string;
-  readonly group?: string;
+  readonly group?: string | undefined;
   /** Those that can be read, and may have jobs. */
   readonly partitions: readonly { readonly partition: number }[];
   /** Some partitions cannot be read. */
@@ -59,15 +62,21 @@ interface Props {
 /** A list of jobs with a search, and with actions for one job, one reason, or all that were found. */
 export function JobList(props: Props) {
   const { kind, topic, partitions, isIncomplete } = props;
-  const [text, setText] = useState("");
-  const [chosen, setChosen] = useState("");
+  const [text, chosen] = [parameter("search"), parameter("partition")];
   // The list of a whole topic fails at a partition that cannot be read.
-  const only = (
-    partitions.find(({ partition }) => `${partition}` === chosen) ??
-    (isIncomplete ? partitions[0] : undefined)
-  )?.partition;
+  const only = /^\d+$/.test(chosen)
+    ? Number(chosen)
+    : isIncomplete
+      ? partitions[0]?.partition
+      : undefined;
+  const choices = new Set([
+    ...partitions.map(({ partition }) => partition),
+    ...(only === undefined ? [] : [only]),
+  ]);
   const name = isIncomplete && only === undefined ? undefined : nameOf(topic, only);
-  const { jobs, error, refresh, batches } = useBatches(kind, name);
+  const { polled, batches } = useBatches(kind, name);
+  const { error, refresh } = polled;
+  const jobs = polled.value?.records;
   const wanted = text.trim();
   const found = useMemo(() => searchJobs(jobs ?? [], wanted), [jobs, wanted]);
   const { buttonsOf, wholeListButtons, report } = useActions(props, refresh);
@@ -82,16 +91,16 @@ export function JobList(props: Props) {
       <div class="bar">
         <h2 class="gap">{kind.title}</h2>
         {(text !== "" || found.length > 0) && (
-          <SearchField label="Search" text={text} onInput={setText} />
+          <SearchField label="Search" text={text} onInput={(search) => setFilter({ search })} />
         )}
-        {partitions.length > 0 && (
+        {choices.size > 0 && (
           <select
             aria-label="Partition to list"
             value={only ?? ""}
-            onInput={(event) => setChosen(event.currentTarget.value)}
+            onInput={(event) => setFilter({ partition: event.currentTarget.value, part: "" })}
           >
             {!isIncomplete && <option value="">All partitions</option>}
-            {partitions.map(({ partition }) => (
+            {[...choices].map((partition) => (
               <option key={partition} value={partition}>
                 Partition {partition}
               </option>
@@ -102,7 +111,7 @@ export function JobList(props: Props) {
         {batches && wanted === "" && name !== undefined && wholeListButtons(name)}
       </div>
       {kind.note && found.length > 0 && <p class="soft note">{kind.note}</p>}
-      <Failure text={error} />
+      <PollFailure of={polled} />
       {report}
       {batches}
       {found.length > 0 ? (
@@ -120,7 +129,7 @@ export function JobList(props: Props) {
             {jobs === undefined
               ? "Loading…"
               : jobs.length > 0
-                ? "No records match the search."
+                ? `No records${isWhole ? "" : " of this part"} match the search.`
                 : isWhole
                   ? kind.none
                   : "There are none in the part of the topic that was read."}
@@ -133,16 +142,12 @@ export function JobList(props: Props) {
 
 /** Polls one batch of a list. `batches` has the controls for the others. @param topic undefined to read nothing */
 function useBatches({ list }: JobKind, topic: string | undefined) {
-  const [path, setPath] = useState<{
-    topic: string | undefined;
-    tokens: readonly string[];
-    isSeeking?: true;
-  }>({ topic, tokens: [] });
-  const tokens = path.topic === topic ? path.tokens : [];
+  const tokens = parameter("part").split(".").filter(Boolean);
+  const goTo = (path: readonly string[]) => setFilter({ part: path.join(".") });
   const first = tokens.at(-1) ?? "";
   // A page token is opaque, so the last batch is found by reading all others, without their records.
-  const isSeeking = path.topic === topic && path.isSeeking === true;
-  const { value, error, refresh } = usePolled<JobBatch>(
+  const [isSeeking, setSeeking] = useState(false);
+  const polled = usePolled<JobBatch>(
     async (signal) => {
       if (topic === undefined) return { records: [], nextPageToken: "", bytes: 0 };
       const request = { topic, pageSize: PAGE_MAX, includeRecords: !isSeeking };
@@ -151,49 +156,33 @@ function useBatches({ list }: JobKind, topic: string | undefined) {
         first,
       );
       if (isSeeking && !signal.aborted) {
-        const { nextPageToken } = batch;
-        setPath(
-          nextPageToken === ""
-            ? { topic, tokens }
-            : { topic, tokens: [...tokens, nextPageToken], isSeeking },
-        );
+        if (batch.nextPageToken === "") setSeeking(false);
+        else goTo([...tokens, batch.nextPageToken]);
       }
       return batch;
     },
     (last) => pauseMsAfter(last?.bytes ?? 0),
     `${topic} ${first} ${isSeeking}`,
   );
-  const next = value?.nextPageToken ?? "";
+  const next = polled.value?.nextPageToken ?? "";
   const batches = (first !== "" || next !== "") && (
     <div class="warning bar">
       <p class="gap">
         The list is too long to read at once. The counts and the search cover only part{" "}
         {tokens.length + 1}.
       </p>
-      <button
-        type="button"
-        disabled={first === ""}
-        onClick={() => setPath({ topic, tokens: tokens.slice(0, -1) })}
-      >
+      <button type="button" disabled={first === ""} onClick={() => goTo(tokens.slice(0, -1))}>
         Previous part
       </button>
-      <button
-        type="button"
-        disabled={next === ""}
-        onClick={() => setPath({ topic, tokens: [...tokens, next] })}
-      >
+      <button type="button" disabled={next === ""} onClick={() => goTo([...tokens, next])}>
         Next part
       </button>
-      <button
-        type="button"
-        disabled={next === ""}
-        onClick={() => setPath({ topic, tokens: [...tokens, next], isSeeking: true })}
-      >
+      <button type="button" disabled={next === ""} onClick={() => setSeeking(true)}>
         Last part
       </button>
     </div>
   );
-  return { jobs: value?.records, error, refresh, batches };
+  return { polled, batches };
 }
 
 /** Returns the buttons of a list's actions. `report` has their confirmation and their last result. */
@@ -202,6 +191,7 @@ function useActions({ kind, topic, onChange }: Props, refresh: () => void) {
   const [asked, setAsked] = useState<{ action: JobAction; jobs: readonly Job[]; about: string }>();
   const [result, setResult] = useState<{ text: string; isFailure: boolean }>();
   const [isBusy, setBusy] = useState(false);
+  const checkSubject = useSubjectCheck();
   const amount = (value: number) => countOf(value, kind.item.toLowerCase());
   const finish = (text: string, isFailure: boolean) => {
     setResult({ text, isFailure });
@@ -209,9 +199,14 @@ function useActions({ kind, topic, onChange }: Props, refresh: () => void) {
     refresh();
     onChange?.();
   };
+  const start = (action: () => Promise<void>) => {
+    setBusy(true);
+    checkSubject()
+      .then(action)
+      .catch((thrown) => finish(messageOf(thrown), true));
+  };
   const run = async ({ change, changeOne = change, done }: JobAction, jobs: readonly Job[]) => {
     const apply = jobs.length === 1 ? changeOne : change;
-    setBusy(true);
     const { doneCount, lateCount, unknownCount, error } = await changeJobs(topic, jobs, apply);
     const sentences = [
       doneCount > 0 && `${done} ${amount(doneCount)}.`,
@@ -220,13 +215,8 @@ function useActions({ kind, topic, onChange }: Props, refresh: () => void) {
     ];
     finish(sentences.filter(Boolean).join(" "), doneCount < jobs.length);
   };
-  const runOnAll = ({ change, done }: JobAction, name: string) => {
-    setBusy(true);
-    change(name, []).then(
-      (changed) => finish(`${done} ${amount(changed.count)}.`, false),
-      (thrown) => finish(messageOf(thrown), true),
-    );
-  };
+  const runOnAll = async ({ change, done }: JobAction, name: string) =>
+    finish(`${done} ${amount((await change(name, [])).count)}.`, false);
   const button = ({ verb, warning }: JobAction, scope: string, onClick: () => void) => (
     <button
       key={verb}
@@ -243,14 +233,15 @@ function useActions({ kind, topic, onChange }: Props, refresh: () => void) {
       <div class="bar">
         {kind.actions.map((action) =>
           button(action, scope, () =>
-            action.warning ? setAsked({ action, jobs, about }) : void run(action, jobs),
+            action.warning ? setAsked({ action, jobs, about }) : start(() => run(action, jobs)),
           ),
         )}
       </div>
     ),
     wholeListButtons: (name: string) =>
       kind.actions.map(
-        (action) => action.takesAll && button(action, "all parts", () => runOnAll(action, name)),
+        (action) =>
+          action.takesAll && button(action, "all parts", () => start(() => runOnAll(action, name))),
       ),
     report: (
       <>

@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks";
+import { useMemo, useState } from "preact/hooks";
 import { printJobId } from "../base/job-identity.ts";
 import { type Job, JobState } from "../gen/proglog/v1/group_service_pb.ts";
 import { healthOf } from "./group-state.ts";
@@ -8,9 +8,13 @@ import { jobPlace } from "./job-link.ts";
 import { JobDetails } from "./job-rows.tsx";
 import { stateOf } from "./job-state.ts";
 import { nameOf } from "./jobs.ts";
+import { JobsOfKey } from "./jobs-of-key.tsx";
 import { Badge, Confirmation, Failure, Heading } from "./parts.tsx";
-import { groups } from "./session.ts";
-import { PAGE_MAX, PARTITIONS_MS } from "./topic-state.ts";
+import { PollFailure } from "./poll-failure.tsx";
+import { randomId } from "./random-id.ts";
+import { groups, topics } from "./session.ts";
+import { visible } from "./text.ts";
+import { type Layout, layoutOf, PAGE_MAX, PARTITIONS_MS, readTopic } from "./topic-state.ts";
 
 const EVERY_MS = 1_000;
 const SLOW_MS = 5_000;
@@ -28,14 +32,18 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
     SLOW_MS,
     topic,
   );
+  const described = usePolled((signal) => readTopic(topics, topic, signal), SLOW_MS, topic);
+  const { topic: foundTopic } = described.value ?? {};
+  const layout = useMemo(() => foundTopic && layoutOf(foundTopic), [foundTopic?.id]);
   const all = listing.value?.groups ?? [];
   const group = fields.get("group") || all[0]?.name;
   const found = all.find(({ name }) => name === group);
   const health = found && listing.error === undefined ? healthOf(found) : undefined;
   const text = fields.get("id")?.trim() ?? "";
-  const parsed = parseJobId(text, topic);
+  // A key can look like an ID.
+  const parsed = fields.has("key") ? undefined : parseJobId(text, topic);
   // The libraries' IDs have partition 0 also if the topic is not partitioned.
-  const isWhole = parsed?.partition === 0 && found?.partitions.length === 0;
+  const isWhole = parsed?.partition === 0 && layout?.partitionCount === 1;
   const id = isWhole ? { ...parsed, partition: undefined } : parsed;
   const send = (event: SubmitEvent) => {
     event.preventDefault();
@@ -80,7 +88,7 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
           key={text}
           name="id"
           aria-label="Job"
-          placeholder="17 or 3-17"
+          placeholder="3-17, or a key"
           defaultValue={text}
           required
           autocomplete="off"
@@ -90,31 +98,37 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
       {(health?.text === "paused" || health?.text === "stopped") && (
         <p class="warning">The consumer group is {health.text}.</p>
       )}
-      {id ? (
-        <JobCard key={`${group} ${text} ${isWhole}`} topic={topic} group={group} id={id} />
-      ) : (
-        <p class={text === "" ? "soft" : "failure"}>
-          Enter the offset that the append returned, such as 17, or its partition and offset, such
-          as 3-17. A job ID from a client library and an idempotency key also work.
+      {text === "" ? (
+        <p class="soft">
+          Enter a job's ID, such as 3-17, its idempotency key, or the key of its record.
         </p>
+      ) : layout === undefined ? (
+        <Failure text={described.error} />
+      ) : id ? (
+        <>
+          <JobCard key={`${layout.id} ${group} ${text}`} layout={layout} group={group} id={id} />
+          <a class="soft" href={`${jobPlace(topic, group, text)}&key`}>
+            Search for the key {visible(text)} instead
+          </a>
+        </>
+      ) : (
+        <JobsOfKey layout={layout} group={group} name={text} />
       )}
     </>
   );
 }
 
-function JobCard(props: { readonly topic: string; readonly group: string; readonly id: JobId }) {
-  const { topic, group } = props;
+function JobCard(props: { readonly layout: Layout; readonly group: string; readonly id: JobId }) {
+  const { layout, group } = props;
+  const { name: topic, id: topicId } = layout;
   const { partition, ...position } = props.id;
-  const request = { topic: nameOf(topic, partition), group, ...position };
-  const {
-    value: job,
-    error,
-    refresh,
-  } = usePolled<Job | undefined>(
+  const request = { topic: nameOf(topic, partition), topicId, group, ...position };
+  const polled = usePolled<Job | undefined>(
     async (signal) => (await groups.getJob(request, { signal, timeoutMs: PARTITIONS_MS })).job,
     (last) => (last?.ended === false ? EVERY_MS : SLOW_MS),
     "",
   );
+  const { value: job, error, refresh } = polled;
   // The record can be large, and reading it needs a further permission.
   const content = usePolled(
     async (signal) =>
@@ -157,7 +171,7 @@ function JobCard(props: { readonly topic: string; readonly group: string; readon
           onChange={refresh}
         />
       </div>
-      <Failure text={error ?? content.error} />
+      {error === undefined ? <Failure text={content.error} /> : <PollFailure of={polled} />}
       <JobDetails topic={topic} name="the job" job={{ ...job, ...(record && { record }) }}>
         {blocker && (
           <div>
@@ -191,10 +205,13 @@ function JobActions(props: {
     if (job?.state === JobState.CANCELED || (includeRunning && job?.cancelRequested)) return;
     throw new RangeError(`The job was not canceled, because it is ${stateOf(job).text}.`);
   };
+  // If a response is lost, the same entry must not run the job a second time.
+  const attempt = useMemo(() => ({ text: "", requestId: "" }), [open]);
   const reschedule = async (fields: FormData) => {
-    await groups
-      .rescheduleJob({ ...request, due: parseDue(`${fields.get("due")}`) })
-      .finally(onChange);
+    const text = `${fields.get("due")}`;
+    if (text !== attempt.text) Object.assign(attempt, { text, requestId: randomId() });
+    const { requestId } = attempt;
+    await groups.rescheduleJob({ ...request, requestId, due: parseDue(text) }).finally(onChange);
   };
   const shared =
     request.allGroups &&

@@ -5,9 +5,11 @@ import { printJobId } from "../base/job-identity.ts";
 import { JobState } from "../gen/proglog/v1/group_service_pb.ts";
 import { maxBigInt } from "./bigints.ts";
 import { placeOf } from "./hooks.ts";
+import { parseJobId } from "./job-input.ts";
 import { jobPlace } from "./job-link.ts";
 import { hasFailed, type Job, workerOf } from "./jobs.ts";
-import { usePage } from "./pager.tsx";
+import { pageOf } from "./pager.tsx";
+import { parameter, setParameters } from "./place.ts";
 import { byReason } from "./reasons.ts";
 import {
   DecodedPreview,
@@ -48,25 +50,44 @@ interface Props {
 /** One line for each reason, which expands to its jobs. */
 export function Reasons(props: Props) {
   const all = useMemo(() => byReason(props.jobs), [props.jobs]);
-  const { shown, pager } = usePage(all, PAGE, "", "Reasons");
+  const { shown, pager } = pageOf(all, PAGE, "Reasons");
   return (
     <>
       {shown.map(({ pattern, title, jobs }) => (
-        <Reason key={pattern} {...props} reason={title} jobs={jobs} isOnly={all.length === 1} />
+        <Reason
+          key={pattern}
+          {...props}
+          pageName={pageNameOf(pattern)}
+          reason={title}
+          jobs={jobs}
+          isOnly={all.length === 1}
+        />
       ))}
       {pager}
     </>
   );
 }
 
-function Reason(props: Props & { readonly reason: string; readonly isOnly: boolean }) {
-  const { reason, jobs } = props;
-  const [isOpen, setOpen] = useState(props.isOnly);
+/** Each reason has its own parameter, whose name need not be readable. */
+function pageNameOf(pattern: string): string {
+  const hash = [...pattern].reduce((sum, one) => (sum * 31 + one.charCodeAt(0)) >>> 0, 0);
+  return `page-${hash.toString(36)}`;
+}
+
+function Reason(
+  props: Props & { readonly pageName: string; readonly reason: string; readonly isOnly: boolean },
+) {
+  const { reason, jobs, pageName } = props;
+  const [isOpen, setOpen] = useState(props.isOnly || parameter(pageName) !== "");
+  const toggle = () => {
+    setOpen(!isOpen);
+    setParameters({ [pageName]: isOpen ? "" : "1" });
+  };
   const lastUs = jobs.reduce((last, { failTimeUnixUs: us = 0n }) => maxBigInt(last, us), 0n);
   return (
     <article class="reason" aria-label={visible(reason)}>
       <div class="line">
-        <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        <button type="button" aria-expanded={isOpen} onClick={toggle}>
           <span class="badge">{count(jobs.length)}</span> <strong>{visible(reason)}</strong>
         </button>
         <span class="soft">{lastUs > 0n && `last ${ago(lastUs)}`}</span>
@@ -78,8 +99,8 @@ function Reason(props: Props & { readonly reason: string; readonly isOnly: boole
 }
 
 /** One line for each job, which expands to its failure and its record. */
-export function JobRows(props: Props) {
-  const { shown, pager } = usePage(props.jobs, PAGE, "", "Records");
+export function JobRows(props: Props & { readonly pageName?: string }) {
+  const { shown, pager } = pageOf(props.jobs, PAGE, "Records", props.pageName);
   return (
     <>
       {shown.map((job) => (
@@ -93,7 +114,7 @@ export function JobRows(props: Props) {
 function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: Job }) {
   const [isOpen, setOpen] = useState(false);
   const { offset, partition } = job;
-  const id = { partition, offset: job.record ? readableOffsetOf(job.record) : offset };
+  const id = { partition, offset: parseJobId(job.identity ?? "", topic)?.offset ?? offset };
   const record = job.record?.record;
   const name = `${item} ${id.offset}${partition === undefined ? "" : ` of partition ${partition}`}`;
   return (
@@ -170,7 +191,7 @@ function summaryOf(job: Job): string {
 function timeOf({ dueTimeUnixUs, failTimeUnixUs }: Job): string {
   if (dueTimeUnixUs === undefined) return failTimeUnixUs === undefined ? "" : ago(failTimeUnixUs);
   const leftMs = Number(dueTimeUnixUs / 1_000n) - Date.now();
-  return leftMs > 0 ? `due in ${age(leftMs)}` : "due now";
+  return leftMs > 0 ? `due in ${age(leftMs, Math.round)}` : "due now";
 }
 
 /** The children are further terms. */

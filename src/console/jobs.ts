@@ -1,4 +1,4 @@
-/* Dead letters and running, retrying and delayed records are read, searched and changed in the same way, as jobs. */
+/* Dead letters and queued, running, retrying and delayed records are read, searched and changed in the same way, as jobs. */
 import { processOfMember } from "../base/member-names.ts";
 import { partitionName } from "../base/partitions.ts";
 import {
@@ -27,6 +27,8 @@ export interface JobBatch extends JobPage {
 
 const BATCH_JOBS = 10_000;
 const BATCH_BYTES = 16 * 2 ** 20;
+/** A page that others follow counts as this much at least, because the server may have searched in vain for it. */
+const PAGE_BYTES_MIN = 256 * 2 ** 10;
 /** The server's limit for one request. */
 const OFFSETS_MAX = 10_000;
 
@@ -47,10 +49,12 @@ export async function readBatch(
   do {
     const page = await list(nextPageToken);
     records.push(...page.records);
+    let pageBytes = 0;
     for (const { record, reason = "" } of page.records) {
-      bytes += reason.length + (record === undefined ? 0 : bytesOf(record));
+      pageBytes += reason.length + (record === undefined ? 0 : bytesOf(record));
     }
     nextPageToken = page.nextPageToken;
+    bytes += nextPageToken === "" ? pageBytes : Math.max(pageBytes, PAGE_BYTES_MIN);
   } while (nextPageToken !== "" && records.length < BATCH_JOBS && bytes < BATCH_BYTES);
   return { records, bytes, nextPageToken };
 }
@@ -59,6 +63,7 @@ export function searchJobs(jobs: readonly Job[], text: string): readonly Job[] {
   if (text === "") return jobs;
   return jobs.filter(
     (job) =>
+      job.identity === text ||
       [job.reason ?? "", workerOf(job.member ?? "")].some((one) => contains(one, text)) ||
       (job.record !== undefined && recordContains(job.record, text)),
   );

@@ -1,4 +1,4 @@
-import { useMemo, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import { partitionName } from "../base/partitions.ts";
 import { planKafkaMove } from "../client-core/move-plans.ts";
 import type {
@@ -13,7 +13,8 @@ import { kafkaBehindText } from "./kafka-groups.tsx";
 import { LagChart } from "./lag-chart.tsx";
 import { MoveForm } from "./move-form.tsx";
 import { PartitionTable } from "./partition-table.tsx";
-import { Dialog, Failure, Figures, Form, Heading, Table } from "./parts.tsx";
+import { Dialog, Figures, Form, Heading, Table } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { startOf } from "./search.ts";
 import { groups } from "./session.ts";
 import { ago, count, orUnknown, UNKNOWN, visible } from "./text.ts";
@@ -37,17 +38,16 @@ interface Described extends Names {
 /** A consumer group of Kafka's clients, with its progress in one topic. */
 export function KafkaGroupPage({ topic, group }: Names) {
   const [dialog, setDialog] = useState<"reset" | "delete">();
-  const {
-    value: found,
-    error,
-    refresh,
-  } = usePolled(
+  const polled = usePolled(
     (signal) => groups.getKafkaGroup({ topic, group }, { signal, timeoutMs: PARTITIONS_MS }),
     EVERY_MS,
     "",
   );
+  const { value: found, error, refresh } = polled;
   const described = found && { topic, group, found };
   const close = () => setDialog(undefined);
+  // A dialog must not pass to a topic that has replaced this one.
+  useLayoutEffect(close, [found?.topicId]);
   return (
     <>
       <Heading
@@ -65,7 +65,7 @@ export function KafkaGroupPage({ topic, group }: Names) {
           Delete offsets…
         </button>
       </Heading>
-      <Failure text={error} />
+      <PollFailure of={polled} />
       <TransactionWarning topic={topic} />
       {described && <Overview {...described} isStale={error !== undefined} />}
       {described && dialog === "reset" && (

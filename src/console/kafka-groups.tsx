@@ -1,7 +1,8 @@
 import { namePartitions } from "../base/partitions.ts";
 import type { KafkaGroup } from "../gen/proglog/v1/group_service_pb.ts";
 import { placeOf, usePolled } from "./hooks.ts";
-import { Failure, Table } from "./parts.tsx";
+import { Table } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { groups } from "./session.ts";
 import { ago, count, UNKNOWN, visible } from "./text.ts";
 import { PARTITIONS_MS } from "./topic-state.ts";
@@ -27,15 +28,14 @@ export function KafkaGroups(props: {
   readonly partitionCount: number | undefined;
 }) {
   const { topic, partitionCount } = props;
-  const { value, error } = usePolled(
-    (signal) => listKafkaGroups(topic, SHOWN_MAX, signal),
-    EVERY_MS,
-    topic,
-  );
+  const polled = usePolled((signal) => listKafkaGroups(topic, SHOWN_MAX, signal), EVERY_MS, topic);
+  const { value, error } = polled;
   const { groups: found = [], unknownPartitions = [], omittedGroups = 0 } = value ?? {};
   return (
     <section aria-label="Kafka groups">
-      <Failure text={error && `Kafka's consumer groups cannot be listed. ${error}`} />
+      <PollFailure
+        of={{ ...polled, error: error && `Kafka's consumer groups cannot be listed. ${error}` }}
+      />
       {unknownPartitions.length > 0 && (
         <p class="warning">
           The offsets of Kafka's consumer groups are unknown in {namePartitions(unknownPartitions)}.

@@ -54,11 +54,11 @@ export class KeyList {
 
   /** Reads the page that begins at `first`, and one more key, which shows that another page follows. */
   async read(first: number): Promise<void> {
-    while (this.#bytes > KEPT_BYTES && this.firstKept < first) {
-      for (const record of this.records.splice(0, PAGE_KEYS)) this.#bytes -= bytesOf(record);
-      this.firstKept += PAGE_KEYS;
-    }
     while (this.count <= first + PAGE_KEYS) {
+      if (this.#bytes > KEPT_BYTES && this.firstKept < first && this.records.length > PAGE_KEYS) {
+        for (const record of this.records.splice(0, PAGE_KEYS)) this.#bytes -= bytesOf(record);
+        this.firstKept += PAGE_KEYS;
+      }
       const next = await this.#rest.next();
       if (next.done) {
         this.isComplete = true;

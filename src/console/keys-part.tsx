@@ -1,4 +1,4 @@
-import { useEffect, useMemo, useState } from "preact/hooks";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { encodeText } from "../base/bytes.ts";
 import { namePartitions } from "../base/partitions.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
@@ -7,6 +7,7 @@ import { GrantedKeys, grantedKeys, keysPlace } from "./granted-keys.tsx";
 import { placeOf } from "./hooks.ts";
 import { KeyList, PAGE_KEYS } from "./key-list.ts";
 import { Confirmation, Failure, Table } from "./parts.tsx";
+import { pageParameter, setFilter } from "./place.ts";
 import { DecodedPreview, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import { queryOf, searchOfKey } from "./search.ts";
@@ -19,7 +20,12 @@ import type { Layout } from "./topic-state.ts";
  * @param props.layout the same object for as long as the topic keeps its ID
  * @param props.query the prefix, as the page's address has it
  */
-export function KeysPart({ layout, query }: { readonly layout: Layout; readonly query: string }) {
+export function KeysPart(props: {
+  readonly layout: Layout;
+  readonly query: string;
+  readonly onChange: () => void;
+}) {
+  const { layout, query } = props;
   const topic = layout.name;
   const granted = grantedKeys(topic).find((pattern) => pattern.endsWith("*"));
   const prefix = new URLSearchParams(query).get("prefix") ?? granted?.slice(0, -1) ?? "";
@@ -35,13 +41,16 @@ export function KeysPart({ layout, query }: { readonly layout: Layout; readonly 
         : "The key was deleted.",
     );
     setTurn(turn + 1);
+    props.onChange();
   };
   const find = (event: Event) => {
     event.preventDefault();
     setDone(undefined);
     const wanted = `${new FormData(event.currentTarget as HTMLFormElement).get("prefix")}`;
-    if (wanted === prefix) setTurn(turn + 1);
-    else location.hash = keysPlace(topic, wanted);
+    if (wanted === prefix) {
+      setFilter({});
+      setTurn(turn + 1);
+    } else location.hash = keysPlace(topic, wanted);
   };
   return (
     <section aria-label="Keys">
@@ -50,13 +59,14 @@ export function KeysPart({ layout, query }: { readonly layout: Layout; readonly 
         <button type="submit">List</button>
       </form>
       <GrantedKeys topic={topic} part="keys" />
+      {done !== undefined && <p role="status">{done}</p>}
       <Pages
         key={`${layout.id} ${turn} ${prefix}`}
         layout={layout}
         prefix={prefix}
+        onRetry={() => setTurn(turn + 1)}
         onDelete={may(Action.PRODUCE) ? setDoomed : undefined}
       />
-      {done !== undefined && <p role="status">{done}</p>}
       {doomed !== undefined && (
         <Confirmation
           title="Delete this key?"
@@ -100,12 +110,16 @@ type OnDelete = ((key: Uint8Array) => void) | undefined;
 function Pages(props: {
   readonly layout: Layout;
   readonly prefix: string;
+  /** Lists the same page anew. */
+  readonly onRetry: () => void;
   readonly onDelete: OnDelete;
 }) {
   const { layout, prefix, onDelete } = props;
   const stop = useMemo(() => new AbortController(), []);
   const list = useMemo(() => new KeyList(log, layout, encodeText(prefix), stop.signal), []);
-  const [wanted, setWanted] = useState(0);
+  const [page, setPage] = pageParameter();
+  const wanted = page * PAGE_KEYS;
+  const top = useRef<HTMLDivElement>(null);
   /** The position of the first key of the page that is shown. */
   const [first, setFirst] = useState<number>();
   useEffect(() => () => stop.abort(), []);
@@ -124,7 +138,9 @@ function Pages(props: {
   const isFailed = list.missing.size === layout.partitionCount;
   const isWhole = list.isComplete && cause === undefined;
   const turn = (by: number) => () => {
-    if (!isBusy) setWanted(wanted + by);
+    if (isBusy) return;
+    setPage(page + by);
+    top.current?.scrollIntoView({ block: "nearest" });
   };
   const state = () => {
     if (isBusy) return "Loading…";
@@ -132,17 +148,26 @@ function Pages(props: {
       return `Keys ${count(wanted + 1)} to ${count(end)}${isWhole ? ` of ${count(list.count)}` : ""}`;
     if (isFailed) return "The keys could not be listed.";
     if (!isWhole) return "No keys were found in the partitions that could be read.";
+    if (page > 0) return "The list ends before this page.";
     return prefix === "" ? "This topic has no keys." : "No keys begin with this prefix.";
   };
   const partitions = layout.partitionCount > 1 ? ["Partition"] : [];
   return (
     <>
+      <div ref={top} />
       {isFailed && <Failure text={messageOf(cause)} />}
       {!isFailed && cause !== undefined && (
         <p class="warning" role="alert">
           This list may lack keys of{" "}
           {namePartitions([...list.missing.keys()].sort((a, b) => a - b))}.{" "}
           {asSentence(messageOf(cause))}
+        </p>
+      )}
+      {cause !== undefined && (
+        <p>
+          <button type="button" onClick={props.onRetry}>
+            Try again
+          </button>
         </p>
       )}
       {shown.length > 0 && (
@@ -171,12 +196,12 @@ function Pages(props: {
         <span class="soft gap" role="status">
           {state()}
         </span>
-        {list.count > PAGE_KEYS && (
+        {(list.count > PAGE_KEYS || page > 0) && (
           <>
-            <button type="button" disabled={wanted <= list.firstKept} onClick={turn(-PAGE_KEYS)}>
+            <button type="button" disabled={wanted <= list.firstKept} onClick={turn(-1)}>
               Previous
             </button>
-            <button type="button" disabled={!isBusy && end >= list.count} onClick={turn(PAGE_KEYS)}>
+            <button type="button" disabled={!isBusy && end >= list.count} onClick={turn(1)}>
               Next
             </button>
           </>

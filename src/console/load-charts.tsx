@@ -2,7 +2,7 @@ import { useMemo } from "preact/hooks";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import type { Server } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { Chart, type ChartKind } from "./chart.tsx";
-import { usePolled } from "./hooks.ts";
+import { type Polled, usePolled } from "./hooks.ts";
 import { type Load, loadOf, toLoad } from "./load-samples.ts";
 import { cluster, may } from "./session.ts";
 import { rate, seconds } from "./text.ts";
@@ -10,15 +10,14 @@ import { useSeries } from "./use-series.ts";
 
 const EVERY_MS = 3_000;
 
-export interface Loads {
+export interface Loads extends Pick<Polled<unknown>, "error" | "oldSinceMs"> {
   /** Undefined before the first response, and for a visitor who may not monitor the cluster. */
   readonly servers: readonly Server[] | undefined;
-  readonly error: string | undefined;
 }
 
 /** The servers with their present load. */
 export function useLoads(): Loads {
-  const { value, error } = usePolled(
+  const { value, error, oldSinceMs } = usePolled(
     async (signal) => {
       if (!may(Action.MONITOR)) return undefined;
       return await cluster.listServers({ isDetailed: true, pageSize: 1_000 }, { signal });
@@ -31,7 +30,7 @@ export function useLoads(): Loads {
     const servers = value?.servers.map((server) => {
       return error === undefined ? server : { ...server, load: undefined };
     });
-    return { servers, error };
+    return { servers, error, oldSinceMs };
   }, [value, error]);
 }
 

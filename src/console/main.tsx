@@ -8,11 +8,12 @@ import { ClusterPage } from "./cluster-page.tsx";
 import { ShownTopic } from "./decoding.ts";
 import { GroupPage } from "./group-page.tsx";
 import { GroupsPage } from "./groups-page.tsx";
-import { placeOf, usePlace } from "./hooks.ts";
+import { placeOf } from "./hooks.ts";
 import { Icon } from "./icons.tsx";
 import { JobPage } from "./job-page.tsx";
 import { KafkaGroupPage } from "./kafka-group-page.tsx";
 import { Failure, Form } from "./parts.tsx";
+import { currentPlace } from "./place.ts";
 import { enter, leave, may, messageOf, refusal, visitor } from "./session.ts";
 import { visible } from "./text.ts";
 import { TopicPage } from "./topic-page.tsx";
@@ -21,7 +22,7 @@ import { TopicsPage } from "./topics-page.tsx";
 const RETRY_MS = 2_000;
 
 function App() {
-  const { parts, query } = usePlace();
+  const { parts, query } = currentPlace();
   const [error, setError] = useState<string>();
   const known = visitor.value;
   useEffect(() => {
@@ -124,9 +125,12 @@ function Sidebar({ section }: { readonly section: string }) {
               Sign in
             </button>
           ) : (
-            <button type="button" class="quiet" onClick={leave}>
-              Sign out
-            </button>
+            // A page cannot make the browser forget its certificate.
+            known.kind !== CallerKind.CERTIFICATE && (
+              <button type="button" class="quiet" onClick={leave}>
+                Sign out
+              </button>
+            )
           )}
         </div>
       )}
@@ -145,6 +149,13 @@ function Login({ why }: { readonly why: string }) {
           <input name="token" type="password" autocomplete="off" required />
         </label>
       </Form>
+      {Boolean(visitor.value?.grants.length) && visitor.value?.kind === CallerKind.ANONYMOUS && (
+        <p>
+          <button type="button" onClick={leave}>
+            Continue without a token
+          </button>
+        </p>
+      )}
       <p class="soft">
         To sign in as an administrator, paste the file <code class="unbroken">admin-token</code>{" "}
         from the server's data directory.

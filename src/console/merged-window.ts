@@ -159,6 +159,17 @@ export class MergedWindow {
     this.#merge(false);
   }
 
+  /** Drops the records that the server has removed. @param statuses by partition */
+  async prune(statuses: readonly (TopicStatus | undefined)[], signal: AbortSignal): Promise<void> {
+    const countHeld = () =>
+      this.#sources.reduce((sum, { window }) => sum + window.records.length, 0);
+    const before = countHeld();
+    await this.#each(this.#readable, signal, ({ window, partition }) =>
+      window.prune(statuses[partition], signal),
+    );
+    if (countHeld() < before) this.#merge(false);
+  }
+
   /** The cursor from which a reader continues after a listed record. */
   cursorAfter(record: ListedRecord): string {
     const offsets = this.#sources.map((source) => (source.isOpen ? source.from : undefined));

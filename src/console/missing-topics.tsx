@@ -9,7 +9,7 @@ const NAMED_MAX = 20;
 export function MissingTopics() {
   const status = usePolled((signal) => cluster.getStatus({}, { signal }), EVERY_MS, "");
   const names = status.value?.missingTopics ?? [];
-  if (names.length === 0) return null;
+  if (names.length === 0 || status.error !== undefined) return null;
   const more = names.length - NAMED_MAX;
   return (
     <p class="warning" role="status">

@@ -1,18 +1,17 @@
-import { useState } from "preact/hooks";
+import { pageParameter } from "./place.ts";
 import { count } from "./text.ts";
 
 /**
- * Returns one page of a list, and the controls that select another one, if there are several.
- * @param key identifies the list's filter and order: a new key returns to the first page
+ * Returns the page of a list that the address selects, and the controls that select another one, if there are several.
+ * @param name of the parameter, which begins with `page`
  */
-export function usePage<Item>(all: readonly Item[], size: number, key: string, noun = "Rows") {
-  const [chosen, setChosen] = useState({ key, page: 0 });
+export function pageOf<Item>(all: readonly Item[], size: number, noun = "Rows", name = "page") {
+  const [chosen, choose] = pageParameter(name);
   const last = Math.max(0, Math.ceil(all.length / size) - 1);
-  const page = chosen.key === key ? Math.min(chosen.page, last) : 0;
-  if (chosen.key !== key) setChosen({ key, page });
+  const page = Math.min(chosen, last);
   const first = page * size;
   const shown = all.slice(first, first + size);
-  const turn = (by: number) => () => setChosen({ key, page: page + by });
+  const turn = (by: number) => () => choose(page + by);
   const pager = last > 0 && (
     <div class="bar pager">
       <span class="soft" role="status">

@@ -1,8 +1,8 @@
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
 import { placeOf } from "./hooks.ts";
-import { usePage } from "./pager.tsx";
+import { pageOf } from "./pager.tsx";
 import { Choice, Table } from "./parts.tsx";
+import { parameter, setFilter } from "./place.ts";
 
 const PAGE = 32;
 
@@ -28,13 +28,13 @@ export function PartitionTable<Status>(props: {
   readonly weightOf: (status: Status) => number;
 }) {
   const { topic, rows, columns, more, cellsOf, weightOf } = props;
-  const [order, setOrder] = useState<"number" | "weight">("number");
+  const order = parameter("order") === "weight" ? "weight" : "number";
   const rankOf = ({ status }: Row<Status>) => {
     if (status === undefined) return Number.MAX_VALUE;
     return order === "weight" ? weightOf(status) : 0;
   };
   const sorted = rows.toSorted((one, other) => rankOf(other) - rankOf(one));
-  const { shown, pager } = usePage(sorted, PAGE, order);
+  const { shown, pager } = pageOf(sorted, PAGE);
   return (
     <section aria-label="Partitions">
       <div class="bar">
@@ -42,7 +42,7 @@ export function PartitionTable<Status>(props: {
           label="Order of the partitions"
           all={{ number: "By partition", weight: props.largest }}
           chosen={order}
-          onChoose={setOrder}
+          onChoose={(order) => setFilter({ order })}
         />
         <span class="gap" />
         {pager}

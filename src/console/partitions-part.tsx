@@ -1,6 +1,7 @@
-import type { PartitionStatus } from "../gen/proglog/v1/topic_service_pb.ts";
+import type { PartitionStatus, TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
 import { PartitionTable } from "./partition-table.tsx";
-import { ago, count, size } from "./text.ts";
+import { ago, size } from "./text.ts";
+import { hasGaps, recordsText } from "./topic-state.ts";
 
 const COLUMNS = ["Records", "First offset", "Next offset", "Size", "Last append", "Leader"];
 const MORE_COLUMNS = ["First offset", "Next offset", "Last append"];
@@ -17,18 +18,22 @@ export function PartitionsPart(props: {
       more={MORE_COLUMNS}
       largest="Most records first"
       weightOf={({ firstOffset, nextOffset }) => Number(nextOffset - firstOffset)}
-      cellsOf={({ firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, leader }) => (
-        <>
-          <td>{count(nextOffset - firstOffset)}</td>
-          <td class="more">{`${firstOffset}`}</td>
-          <td class="more">{`${nextOffset}`}</td>
-          <td>{size(diskBytes)}</td>
-          <td class="more">{ago(lastAppendTimeUnixUs)}</td>
-          <td class={leader === undefined ? "behind" : "wrapped word"}>
-            {leader?.address ?? "none"}
-          </td>
-        </>
-      )}
+      cellsOf={(status) => <Cells status={status} />}
     />
+  );
+}
+
+function Cells({ status }: { readonly status: TopicStatus }) {
+  const { firstOffset, nextOffset, diskBytes, lastAppendTimeUnixUs, leader } = status;
+  const records = nextOffset - firstOffset;
+  return (
+    <>
+      <td class="wrapped">{recordsText({ records, hasGaps: hasGaps(status), unknown: [] })}</td>
+      <td class="more">{`${firstOffset}`}</td>
+      <td class="more">{`${nextOffset}`}</td>
+      <td>{size(diskBytes)}</td>
+      <td class="more">{ago(lastAppendTimeUnixUs)}</td>
+      <td class={leader === undefined ? "behind" : "wrapped word"}>{leader?.address ?? "none"}</td>
+    </>
   );
 }

@@ -2,6 +2,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 import type { Status } from "./group-state.ts";
 import { messageOf } from "./session.ts";
+import { useSubjectCheck } from "./subject.tsx";
 
 export function Badge({ status }: { readonly status: Status | undefined }) {
   return status === undefined ? null : <span class={`badge ${status.tone}`}>{status.text}</span>;
@@ -57,12 +58,15 @@ export function Form(props: {
 }) {
   const [error, setError] = useState<string>();
   const [isBusy, setBusy] = useState(false);
+  const checkSubject = useSubjectCheck();
   const send = async (event: SubmitEvent) => {
     event.preventDefault();
+    const fields = new FormData(event.currentTarget as HTMLFormElement);
     setBusy(true);
     setError(undefined);
     try {
-      await props.onSend(new FormData(event.currentTarget as HTMLFormElement));
+      await checkSubject();
+      await props.onSend(fields);
     } catch (thrown) {
       setError(thrown instanceof RangeError ? thrown.message : messageOf(thrown));
     }
@@ -310,8 +314,8 @@ export function Figures({ all }: { readonly all: readonly (readonly [string, str
   );
 }
 
-export function download(name: string, type: string, text: string): void {
-  const url = URL.createObjectURL(new Blob([text], { type }));
+export function download(name: string, content: Blob): void {
+  const url = URL.createObjectURL(content);
   const link = document.createElement("a");
   link.href = url;
   link.download = name;

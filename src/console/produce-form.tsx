@@ -1,11 +1,11 @@
 import { create } from "@bufbuild/protobuf";
-import { useState } from "preact/hooks";
-import { partitionName, partitionOfKey } from "../base/partitions.ts";
+import { useMemo, useState } from "preact/hooks";
 import {
   HeaderSchema,
   type Record as LogRecord,
   RecordSchema,
 } from "../gen/proglog/v1/record_pb.ts";
+import { Appender } from "./appender.ts";
 import {
   HEADER_NOTATIONS,
   type Header,
@@ -30,15 +30,18 @@ export function ProduceForm(props: {
   /** The partition to suggest if clients choose it. */
   readonly partition: number | undefined;
   readonly draft: LogRecord | undefined;
+  /** The key of a record that has no draft. */
+  readonly searchedKey: Uint8Array;
   readonly onDone: () => void;
 }) {
   const { layout, draft, onDone } = props;
-  const { name: topic, partitionCount, isByKey } = layout;
+  const { partitionCount, isByKey } = layout;
   const isByClient = partitionCount > 1 && !isByKey;
+  const appender = useMemo(() => new Appender(log, layout), [layout]);
   const [done, setDone] = useState<string>();
   /** A value that was refused as broken JSON. */
   const [refused, setRefused] = useState<string>();
-  const key = useRecordField("the key", KEY_NOTATIONS, draft?.key ?? NO_BYTES, notationOf);
+  const key = useRecordField("the key", KEY_NOTATIONS, draft?.key ?? props.searchedKey, notationOf);
   const value = useRecordField("the value", VALUE_NOTATIONS, draft?.value ?? NO_BYTES, notationOf);
   // The server's own headers describe the original, not its copy.
   const copied: readonly Header[] =
@@ -71,8 +74,6 @@ export function ProduceForm(props: {
         `The original value was JSON, but the edited value is not: ${fault}. Select Append again to append it anyway.`,
       );
     }
-    const ofKey = () =>
-      record.key.length > 0 ? partitionOfKey(record.key, partitionCount) : undefined;
     const named = isByClient
       ? parsePartition(`${fields.get("partition")}`, partitionCount)
       : undefined;
@@ -81,16 +82,12 @@ export function ProduceForm(props: {
         "Cannot append a tombstone without a partition, because any of them may have the key. Select one, or delete the key in the Keys tab.",
       );
     }
-    // In all other cases the server selects the partition.
-    const chosen = isByClient ? (named ?? ofKey()) : undefined;
-    const name = chosen === undefined ? topic : partitionName(topic, chosen);
-    const { firstOffset, partition } = await log.produce({
-      topic: name,
-      records: [{ ...record, erases }],
-    });
-    setDone(
-      `Appended at offset ${firstOffset}${partition === undefined ? "" : ` of partition ${partition}`}.`,
+    const { firstOffset, partition, duplicate } = await appender.append(
+      { ...record, erases },
+      named,
     );
+    const place = `offset ${firstOffset}${partition === undefined ? "" : ` of partition ${partition}`}`;
+    setDone(duplicate ? `This record was already appended, at ${place}.` : `Appended at ${place}.`);
     onDone();
   };
   return (

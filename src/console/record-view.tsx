@@ -4,19 +4,21 @@ import { encodeText } from "../base/bytes.ts";
 import type { ConsumedRecord, Record as LogRecord } from "../gen/proglog/v1/record_pb.ts";
 import { schemaIdOf } from "../schemas/framing.ts";
 import { useDecoded } from "./decoding.ts";
-import { NOT_BEFORE, ORIGINAL_OFFSET } from "./headers.ts";
+import { NOT_BEFORE, ORIGINAL_OFFSET, SERVER_HEADERS } from "./headers.ts";
 import { placeOf } from "./hooks.ts";
 import { jsonTokens } from "./json-tokens.ts";
 import { queryOf } from "./search.ts";
-import { clockTime, dump, type Form, formOf, jsonOf, preview, textOf, visible } from "./text.ts";
-
-/** The headers that only the server sets, by their names. */
-const RESERVED_HEADERS: ReadonlyMap<string, string> = new Map([
-  ["proglog-writer", "Writer"],
-  ["proglog-id", "ID"],
-  [NOT_BEFORE, "Originally due"],
-  [ORIGINAL_OFFSET, "Original offset"],
-]);
+import {
+  clockTime,
+  dump,
+  type Form,
+  formOf,
+  jsonOf,
+  preview,
+  textOf,
+  visible,
+  withVisibleEdges,
+} from "./text.ts";
 
 /** A record may have thousands. */
 const HEADERS_MAX = 100;
@@ -45,8 +47,8 @@ export function RecordFacts(props: {
   const { found, children } = props;
   if (found === undefined) return <dl class="facts">{children}</dl>;
   const { key, headers = [] } = found.record ?? {};
-  const reserved = headers.filter(({ name }) => RESERVED_HEADERS.has(name));
-  const others = headers.filter(({ name }) => !RESERVED_HEADERS.has(name));
+  const reserved = headers.filter(({ name }) => SERVER_HEADERS.has(name));
+  const others = headers.filter(({ name }) => !SERVER_HEADERS.has(name));
   return (
     <dl class="facts">
       {children}
@@ -62,7 +64,7 @@ export function RecordFacts(props: {
       </dd>
       {reserved.slice(0, HEADERS_MAX).map(({ name, value }, at) => (
         <div key={at}>
-          <dt>{RESERVED_HEADERS.get(name)}</dt>
+          <dt>{SERVER_HEADERS.get(name)}</dt>
           <dd>
             {name === NOT_BEFORE ? dueText(value) : <Preview bytes={value} charactersMax={2_000} />}
           </dd>
@@ -218,6 +220,7 @@ function Preview(props: { readonly bytes: Uint8Array; readonly charactersMax?: n
       </>
     );
   }
+  if (text.trim() === "") return withVisibleEdges(text);
   return /^(?:\{\s*"|\[\s*[[{"\d])/.test(text) ? <Json text={text} /> : text;
 }
 

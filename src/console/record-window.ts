@@ -1,8 +1,10 @@
 import type { Client } from "@connectrpc/connect";
+import { EMPTY_BYTES } from "../base/bytes.ts";
 import { parsePartitionName } from "../base/partitions.ts";
 import type { ConsumeResponse, LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { type ConsumedRecord, ReadDirection } from "../gen/proglog/v1/record_pb.ts";
 import type { TopicService, TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
+import { maxBigInt } from "./bigints.ts";
 import type { PartitionPlace } from "./search.ts";
 import { recordContains } from "./text.ts";
 
@@ -15,13 +17,19 @@ export interface RecordFilter {
   readonly text: string;
 }
 
-/** It has a partition only if its topic is partitioned. */
-export type ListedRecord = ConsumedRecord & { readonly partition?: number | undefined };
+export type ListedRecord = ConsumedRecord & {
+  /** Undefined unless the topic is partitioned. */
+  readonly partition?: number | undefined;
+  /** A follower has omitted records before this one. */
+  readonly isAfterGap?: boolean;
+};
 
 const PAGE_RECORDS = 500;
 const FOLLOWED_RECORDS = 100;
 /** When records are looked through, which costs little for each. */
 const SEARCHED_RECORDS = 10_000;
+/** The longest key of a request. A longer one is read by its beginning. */
+const KEY_BYTES_MAX = 1_024;
 const PAGE_BYTES = 1_000_000;
 /** Most records in memory. Then those are dropped that are furthest from where records are added. */
 export const KEPT_RECORDS = 100_000;
@@ -40,7 +48,7 @@ export class RecordWindow {
   readonly topic: string;
   readonly filter: RecordFilter;
   records: readonly ListedRecord[] = [];
-  /** Records that a follower has not shown, since there were too many. */
+  /** The offsets that a follower has omitted, since there were too many. One with a filter omits none. */
   skipped = 0n;
   /** End of the topic, as last heard. */
   highWatermark = 0n;
@@ -58,6 +66,9 @@ export class RecordWindow {
   #after = 0n;
   #firstOffset = 0n;
   #bytes = 0;
+  #isAfterGap = false;
+  /** Changes when the server removes records other than the first ones. */
+  #removals: string | undefined;
 
   constructor(
     log: Client<typeof LogService>,
@@ -137,17 +148,55 @@ export class RecordWindow {
 
   /** Reads one page forwards; at the end, what was appended since. */
   async newer(signal: AbortSignal, isFollowing = false, share = 1): Promise<void> {
-    const max = isFollowing ? FOLLOWED_RECORDS : undefined;
+    const maySkip = isFollowing && this.filter.text === "" && this.filter.key.length === 0;
+    const max = maySkip ? FOLLOWED_RECORDS : undefined;
     const page = await this.#read(this.#after, ReadDirection.OLDEST_FIRST, signal, share, max);
     this.newerUs = page.records.at(-1)?.appendTimeUnixUs ?? this.newerUs;
     this.highWatermark = page.highWatermark;
     this.#after = page.resumeOffset;
+    if (this.#isAfterGap && page.records[0] !== undefined) {
+      Object.assign(page.records[0], { isAfterGap: true });
+      this.#isAfterGap = false;
+    }
     this.#add(page.records.filter(this.#matches), false);
     const behind = page.highWatermark - page.resumeOffset;
-    if (!isFollowing || behind < BEHIND_MAX / BigInt(share) || this.filter.text !== "") return;
+    if (!maySkip || behind < BEHIND_MAX / BigInt(share)) return;
     const shown = SHOWN_AFTER_SKIP / BigInt(share);
     this.#after = page.highWatermark - shown;
     this.skipped += behind - shown;
+    this.#isAfterGap = true;
+  }
+
+  /** Drops the records that the server has removed. If the status shows an erasure or a compaction, they are read again. */
+  async prune(status: TopicStatus | undefined, signal: AbortSignal): Promise<void> {
+    if (status === undefined) return;
+    const { firstOffset, compaction, keyErasure } = status;
+    this.#firstOffset = maxBigInt(this.#firstOffset, firstOffset);
+    this.#after = maxBigInt(this.#after, firstOffset);
+    if (this.#before !== undefined && this.#before <= firstOffset) this.#before = undefined;
+    let kept = this.records.filter(({ offset }) => offset >= firstOffset);
+    const removals = `${compaction?.removedRecords} ${keyErasure?.erasedOffset} ${keyErasure?.waitingTombstones}`;
+    if (removals !== (this.#removals ?? removals)) {
+      this.cleanOffset = maxBigInt(this.cleanOffset, compaction?.cleanOffset ?? 0n);
+      kept = await this.#stillStored(kept, signal);
+    }
+    this.#removals = removals;
+    if (kept.length === this.records.length) return;
+    this.records = kept;
+    this.#bytes = kept.reduce((sum, record) => sum + bytesOf(record), 0);
+  }
+
+  async #stillStored(records: readonly ListedRecord[], signal: AbortSignal) {
+    const stored = new Set<bigint>();
+    let readEnd = 0n;
+    for (const { offset } of records) {
+      if (offset < readEnd) continue;
+      const page = await this.#read(offset, ReadDirection.OLDEST_FIRST, signal, 1);
+      for (const one of page.records) stored.add(one.offset);
+      readEnd = page.resumeOffset;
+      if (readEnd <= offset) throw new Error("The list could not be checked for erased records.");
+    }
+    return records.filter(({ offset }) => stored.has(offset));
   }
 
   /** Drops the records below `from`, and those from `to` on. They can be read again. */
@@ -169,10 +218,11 @@ export class RecordWindow {
     maxRecords = PAGE_RECORDS,
   ): Promise<ConsumeResponse> {
     const { topic, filter } = this;
-    const keyIsPrefix = filter.isPrefix === true && filter.key.length > 0;
+    const { length } = filter.key;
+    const keyIsPrefix = length > KEY_BYTES_MAX || (filter.isPrefix === true && length > 0);
     const request = {
       topic,
-      key: filter.key,
+      key: filter.key.subarray(0, KEY_BYTES_MAX),
       keyIsPrefix,
       direction,
       cleanOffset: this.cleanOffset,
@@ -190,8 +240,14 @@ export class RecordWindow {
     return page;
   }
 
-  readonly #matches = (found: ConsumedRecord): boolean =>
-    this.filter.text === "" || recordContains(found, this.filter.text);
+  readonly #matches = (found: ConsumedRecord): boolean => {
+    const { key, isPrefix, text } = this.filter;
+    const own = found.record?.key ?? EMPTY_BYTES;
+    const hasKey =
+      key.length <= KEY_BYTES_MAX ||
+      ((isPrefix || own.length === key.length) && key.every((byte, at) => own[at] === byte));
+    return hasKey && (text === "" || recordContains(found, text));
+  };
 
   #add(added: readonly ConsumedRecord[], isOlder: boolean): void {
     if (added.length === 0) return;

@@ -1,14 +1,18 @@
 import type { ComponentChildren } from "preact";
-import { useCallback, useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useCallback, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import type { TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
 import { maxBigInt } from "./bigints.ts";
+import { ExportDialog } from "./export-dialog.tsx";
 import { GrantedKeys } from "./granted-keys.tsx";
-import { placeOf } from "./hooks.ts";
-import { Dialog, download, Failure } from "./parts.tsx";
+import { placeOf, useStateOf } from "./hooks.ts";
+import { ListState } from "./list-state.tsx";
+import { Dialog, Failure } from "./parts.tsx";
 import { ProduceForm } from "./produce-form.tsx";
 import { RecordDetails } from "./record-details.tsx";
 import { DecodedPreview, DelayMark, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import {
+  keyOfSearch,
   matchOf,
   parsePlace,
   parseQuery,
@@ -16,10 +20,11 @@ import {
   printPlace,
   queryOf,
   type Search,
+  type Source,
 } from "./search.ts";
-import { clockTime, count, countRecords, toCsv } from "./text.ts";
+import { clockTime } from "./text.ts";
 import type { Layout } from "./topic-state.ts";
-import { type Source, useRecords } from "./use-records.ts";
+import { useRecords } from "./use-records.ts";
 import { VirtualList } from "./virtual-list.tsx";
 
 const LATEST: Search = { key: "", text: "", partition: "", place: "end" };
@@ -32,7 +37,9 @@ const LATEST: Search = { key: "", text: "", partition: "", place: "end" };
  */
 export function RecordsPart(props: {
   readonly layout: Layout;
+  readonly statuses: readonly (TopicStatus | undefined)[];
   readonly query: string;
+  readonly onChange: () => void;
   readonly children: ComponentChildren;
 }) {
   const { layout, query } = props;
@@ -42,22 +49,19 @@ export function RecordsPart(props: {
   const [turn, setTurn] = useState(0);
   const source = useMemo(() => sourceOf(layout, query), [layout, query, turn]);
   const { search, fault } = source;
-  const [follows, setFollows] = useState(search.place === "end");
-  const [chosen, setChosen] = useState<string>();
+  const [follows, setFollows] = useStateOf(source, search.place === "end");
+  const [chosen, setChosen] = useStateOf<string | undefined>(source, undefined);
+  const [isExporting, setExporting] = useState(false);
   const [mistake, setMistake] = useState<string>();
   /** A record to start from in the form for a new one; true: an empty form. */
   const [draft, setDraft] = useState<ListedRecord | true>();
-  const { found, want, stop } = useRecords(source, follows);
+  const { found, want, stop } = useRecords(source, follows, props.statuses);
   const { records } = found;
 
   const keyOf = useCallback((row: number) => idOf(records[row]), [records]);
   const row = chosen === undefined ? -1 : records.findIndex((one) => idOf(one) === chosen);
   const record = records[row];
 
-  useEffect(() => {
-    setFollows(search.place === "end");
-    setChosen(undefined);
-  }, [search]);
   // An ordinary effect runs after the form is shown, and could erase what has been typed by then.
   useLayoutEffect(() => form.current?.reset(), [query]);
 
@@ -152,12 +156,8 @@ export function RecordsPart(props: {
         <button type="button" class="main" onClick={() => setDraft(true)}>
           Append…
         </button>
-        <button
-          type="button"
-          disabled={records.length === 0}
-          onClick={() => download(`${topic}.csv`, "text/csv", toCsv(records))}
-        >
-          Export CSV
+        <button type="button" onClick={() => setExporting(true)}>
+          Export…
         </button>
       </form>
       <GrantedKeys topic={topic} part="records" />
@@ -168,6 +168,16 @@ export function RecordsPart(props: {
         </p>
       )}
       {records.length === 0 && props.children}
+      <ListState
+        found={found}
+        isFiltered={isFiltered}
+        follows={follows}
+        onWant={want}
+        onStop={() => {
+          stop();
+          if (!found.isAtEnd) setFollows(false);
+        }}
+      />
       <div class="split">
         <div
           class={isPartitioned ? "list partitioned" : "list"}
@@ -181,9 +191,13 @@ export function RecordsPart(props: {
             <span>Value</span>
           </div>
           <VirtualList
+            key={source}
             label={`Records of ${topic}`}
             count={records.length}
             keyOf={keyOf}
+            classOf={(at) =>
+              records[at] === found.target ? "target" : records[at]?.isAfterGap ? "after-gap" : ""
+            }
             chosen={row}
             onChoose={(at) => {
               // It would move away.
@@ -219,32 +233,6 @@ export function RecordsPart(props: {
               );
             }}
           />
-          <p class="state" role="status">
-            {found.isBusy && isFiltered ? (
-              <>
-                Searched {found.searched}, {count(records.length)} found.{" "}
-                <button type="button" class="quiet" onClick={stop}>
-                  Stop
-                </button>
-              </>
-            ) : found.isBusy ? (
-              "Loading…"
-            ) : records.length === 0 ? (
-              found.error !== undefined ? (
-                "The records could not be read."
-              ) : found.warning !== undefined ? (
-                "No records were found in the partitions that could be read."
-              ) : isFiltered ? (
-                "No records match the search."
-              ) : (
-                "No records to show."
-              )
-            ) : (
-              `${countRecords(records.length)}${follows ? ", waiting for more" : ""}`
-            )}
-            {found.skipped > 0n &&
-              ` (${count(found.skipped)} omitted because records arrived too quickly)`}
-          </p>
         </div>
         {record !== undefined && (
           <RecordDetails
@@ -256,13 +244,16 @@ export function RecordsPart(props: {
           />
         )}
       </div>
+      {isExporting && <ExportDialog source={source} onClose={() => setExporting(false)} />}
       {draft !== undefined && (
         <Dialog title={`Append to ${topic}`} onClose={() => setDraft(undefined)}>
           <ProduceForm
             layout={layout}
             partition={draft === true ? source.partition : draft.partition}
             draft={draft === true ? undefined : draft.record}
+            searchedKey={keyOfSearch(search)}
             onDone={() => {
+              props.onChange();
               // It comes next in a list that is at the end; another one keeps its place.
               if (found.isAtEnd) setFollows(true);
             }}

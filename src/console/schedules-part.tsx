@@ -4,8 +4,9 @@ import { askEach } from "./ask-each.ts";
 import { usePolled } from "./hooks.ts";
 import { jobPlace } from "./job-link.ts";
 import { nameOf } from "./jobs.ts";
-import { usePage } from "./pager.tsx";
-import { Confirmation, Failure, Table } from "./parts.tsx";
+import { pageOf } from "./pager.tsx";
+import { Confirmation, Table } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { groups } from "./session.ts";
 import { clockTime, orUnknown, visible } from "./text.ts";
 
@@ -27,21 +28,22 @@ export function SchedulesPart(props: Props) {
   const known = partitions.filter(({ status }) => status !== undefined);
   const isWhole = known.length === partitions.length;
   const names = isWhole ? [topic] : known.map(({ partition }) => nameOf(topic, partition));
-  const { value, error, refresh } = usePolled(
+  const polled = usePolled(
     (signal) => readSchedules(names, signal),
     Math.max(EVERY_MS, names.length * MS_PER_CALL),
     names.join(),
   );
-  const { shown, pager } = usePage(value ?? [], PAGE, "");
+  const { value, refresh } = polled;
+  const { shown, pager } = pageOf(value ?? [], PAGE);
   const [deleted, setDeleted] = useState<string>();
   return (
     <section class="schedules" aria-label="Schedules">
-      <Failure text={error} />
+      <PollFailure of={polled} />
       {!isWhole && (
         <p class="warning">This list omits the schedules of partitions that cannot be read.</p>
       )}
       {value?.some(({ overdue }) => overdue) && (
-        <p class="warning">
+        <p class="warning advice">
           No scheduler has appended the next run of an overdue schedule. Start its program, or
           delete the schedule if it is no longer needed.
         </p>

@@ -23,6 +23,14 @@ export interface Search {
   readonly place: Place;
 }
 
+/** What a list shows. */
+export interface Source {
+  readonly layout: Layout;
+  readonly search: Search;
+  /** The only partition to read. */
+  readonly partition: number | undefined;
+}
+
 const OFFSET = /^(?:\d+|\d{1,3}(?:[,_]\d{3})+)$/;
 /** A number and a unit, with or without `ago`. */
 const AGE = /^-?(\d[\d.,]*\s*[a-z].*?)(?:\s+ago)?$/i;
@@ -94,6 +102,10 @@ export function matchOf(field: unknown): Pick<Search, "match"> {
 /** The key or the prefix that a search selects. @throws {RangeError} for an invalid escape sequence */
 export function keyOfSearch({ key, match }: Search): Uint8Array {
   return match === "escaped" ? unescapeBytes(key) : new TextEncoder().encode(key);
+}
+
+export function filterOf(search: Search) {
+  return { key: keyOfSearch(search), isPrefix: search.match === "prefix", text: search.text };
 }
 
 /** The search for all records of a key. Its field must be able to hold every byte. */

@@ -1,13 +1,19 @@
 import { Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createConnectTransport } from "@connectrpc/connect-web";
 import { signal } from "@preact/signals";
-import { AccessService, Action, type WhoAmIResponse } from "../gen/proglog/v1/access_service_pb.ts";
+import {
+  AccessService,
+  Action,
+  type Grant,
+  type WhoAmIResponse,
+} from "../gen/proglog/v1/access_service_pb.ts";
 import { ClusterService } from "../gen/proglog/v1/cluster_service_pb.ts";
 import { GroupService } from "../gen/proglog/v1/group_service_pb.ts";
 import { LogService } from "../gen/proglog/v1/log_service_pb.ts";
 import { TopicService } from "../gen/proglog/v1/topic_service_pb.ts";
 import { TransactionService } from "../gen/proglog/v1/transaction_service_pb.ts";
 import { tokenIn } from "./entered-token.ts";
+import { covers } from "./grants.ts";
 
 /** The visitor's token is kept until this tab is closed, and sent nowhere but to this server. */
 const TOKEN = "proglog-token";
@@ -64,6 +70,13 @@ export function may(action: Action): boolean {
   return unguarded || has(action) || has(Action.ADMIN);
 }
 
+/** Whether the visitor may read all records of a topic and its groups. */
+export function mayConsume(topic: string): boolean {
+  const has = ({ actions, topic: pattern }: Grant) =>
+    actions.includes(Action.CONSUME) && covers(pattern, topic);
+  return may(Action.ADMIN) || visitor.value?.grants.some(has) === true;
+}
+
 export function leave(): void {
   sessionStorage.removeItem(TOKEN);
   visitor.value = undefined;
@@ -72,6 +85,11 @@ export function leave(): void {
 
 export function isRefused(thrown: unknown): boolean {
   return ConnectError.from(thrown).code === Code.Unauthenticated;
+}
+
+/** Whether what was asked for no longer exists, or may no longer be seen. */
+export function isGone(thrown: unknown): boolean {
+  return [Code.NotFound, Code.PermissionDenied].includes(ConnectError.from(thrown).code);
 }
 
 export function messageOf(thrown: unknown): string {

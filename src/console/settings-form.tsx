@@ -1,25 +1,37 @@
+import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { Confirmation, Form } from "./parts.tsx";
-import { type Setting, wordsOf } from "./settings.ts";
+import { messageOf } from "./session.ts";
+import { type Setting, withSettingNames, wordsOf } from "./settings.ts";
 
 const POSSIBLE_LOSS = "Records that the new settings do not keep are removed permanently.";
 
+/** The unsaved texts by their subjects, which outlast a visit to another page. */
+const drafts = signal<ReadonlyMap<string, ReadonlyMap<string, string>>>(new Map());
+
 /** Edits settings. Only those that were changed are sent, so that the changes of others are kept. */
 export function SettingsForm(props: {
+  /** Identifies the topic or the group. */
+  readonly subject: string;
   readonly all: readonly Setting[];
   /** Gets texts by the names of settings. An empty one restores the default. */
   readonly onSave: (edits: ReadonlyMap<string, string>) => Promise<void>;
   /** Says what the edits would remove, if anything. The form then asks before it saves them. */
   readonly lossOf?: (edits: ReadonlyMap<string, string>) => Promise<string | undefined>;
 }) {
-  const [typed, setTyped] = useState<ReadonlyMap<string, string>>(new Map());
+  const typed = drafts.value.get(props.subject) ?? new Map<string, string>();
+  const setTyped = (texts: ReadonlyMap<string, string>) => {
+    drafts.value = new Map(drafts.value).set(props.subject, texts);
+  };
   const [state, setState] = useState<"confirming" | "saved">();
   const [loss, setLoss] = useState<string>();
   const { all } = props;
   const changed = all.filter(({ name, own }) => (typed.get(name)?.trim() ?? own) !== own);
   const edits = new Map(changed.map(({ name }) => [name, typed.get(name) ?? ""]));
   const save = async () => {
-    await props.onSave(edits);
+    await props.onSave(edits).catch((thrown) => {
+      throw new RangeError(withSettingNames(messageOf(thrown), all), { cause: thrown });
+    });
     setTyped(new Map());
     setState("saved");
   };
@@ -32,7 +44,7 @@ export function SettingsForm(props: {
   };
   const edit = (name: string, text: string) => {
     setState(undefined);
-    setTyped((before) => new Map(before).set(name, text));
+    setTyped(new Map(drafts.value.get(props.subject)).set(name, text));
   };
   return (
     <section class="card settings" aria-label="Settings">
@@ -52,6 +64,14 @@ export function SettingsForm(props: {
         <p role="status" class="good">
           {state === "saved" && "The settings were saved."}
         </p>
+        {changed.length > 0 && (
+          <p>
+            Not saved: {changed.map(({ name }) => name).join(", ")}.{" "}
+            <button type="button" class="quiet" onClick={() => setTyped(new Map())}>
+              Discard
+            </button>
+          </p>
+        )}
       </Form>
       {state === "confirming" && (
         <Confirmation

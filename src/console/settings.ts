@@ -86,6 +86,14 @@ export function updateOf<Schema extends DescMessage>(
   return { settings, updateMask: { paths: edited.map(({ field }) => field.name) } };
 }
 
+/** Replaces the API's names in a server's message, such as `settings.retention_age`, with those of the form. */
+export function withSettingNames(message: string, all: readonly Setting[]): string {
+  return message.replaceAll(
+    /\b(?:settings\.)?(\w+)/g,
+    (word, field) => all.find(({ definition }) => definition.field === field)?.name ?? word,
+  );
+}
+
 /** Reads a value, and names its field in the error. @throws {RangeError} */
 export function named<T>(name: string, read: () => T): T {
   try {

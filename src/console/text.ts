@@ -83,13 +83,13 @@ export function seconds(exact: number): string {
   return value < 1 ? `${count(value * 1e3)} ms` : `${count(value)} s`;
 }
 
-/** How long ago, in one unit. */
-export function age(ms: number): string {
+/** A length of time, in one unit. */
+export function age(ms: number, round = Math.floor): string {
   const left = Math.max(0, ms / 1_000);
-  if (left < 60) return `${Math.floor(left)} s`;
-  if (left < 3_600) return `${Math.floor(left / 60)} min`;
-  if (left < 86_400) return `${Math.floor(left / 3_600)} h`;
-  return `${Math.floor(left / 86_400)} d`;
+  if (left < 60) return `${round(left)} s`;
+  if (left < 3_600) return `${round(left / 60)} min`;
+  if (left < 86_400) return `${round(left / 3_600)} h`;
+  return `${round(left / 86_400)} d`;
 }
 
 /** How long ago a time was, or a dash if there is none. */
@@ -144,6 +144,11 @@ export function visible(text: string, keeps = ""): string {
     if (code < 0x20) return String.fromCharCode(0x2400 + code);
     return code === 0x7f ? "\u2421" : `<U+${code.toString(16).toUpperCase().padStart(4, "0")}>`;
   });
+}
+
+/** Shows the spaces at both ends of a text, which a page would swallow. */
+export function withVisibleEdges(text: string): string {
+  return text.replaceAll(/^ +|(?<! ) +$/g, (spaces) => "\u2423".repeat(spaces.length));
 }
 
 export function hex(bytes: Uint8Array): string {
@@ -208,12 +213,13 @@ export function dump(bytes: Uint8Array, bytesMax = 64 * 1024): string {
 /** Spreadsheets run what begins like this as a formula, also behind spaces. */
 const FORMULA = /^\s*[=+\-@\t\r＝＋－＠]/u;
 
-/** A table of records that spreadsheets read: UTF-8 with a mark, so that Excel sees it. */
+/** A table of records that spreadsheets read: UTF-8 with a mark, so that Excel sees it. @param hasTitles false continues a table */
 export function toCsv(
   records: readonly (ConsumedRecord & { readonly partition?: number | undefined })[],
+  hasTitles = true,
 ): string {
   const first = records[0]?.partition === undefined ? [] : ["partition"];
-  const lines = [[...first, "offset", "time", "key", "value", "headers", "notes"]];
+  const lines = hasTitles ? [[...first, "offset", "time", "key", "value", "headers", "notes"]] : [];
   for (const { partition, offset, appendTimeUnixUs, record } of records) {
     const headers = record?.headers.map(({ name, value }) => `${name}: ${cellOf(value)}`) ?? [];
     lines.push([
@@ -223,7 +229,8 @@ export function toCsv(
       ...[cellOf(record?.key), cellOf(record?.value), headers.join("\n"), notesOf(record)],
     ]);
   }
-  return `\ufeff${lines.map((cells) => cells.map(quoted).join(",")).join("\r\n")}\r\n`;
+  const rows = lines.map((cells) => `${cells.map(quoted).join(",")}\r\n`);
+  return (hasTitles ? "\ufeff" : "") + rows.join("");
 }
 
 /** What the other cells of a row cannot show. */

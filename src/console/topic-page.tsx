@@ -11,6 +11,7 @@ import {
   countAll,
   findRemoval,
   printRecordCount,
+  statusesIn,
 } from "../client-core/removals.ts";
 import { Action } from "../gen/proglog/v1/access_service_pb.ts";
 import {
@@ -27,14 +28,16 @@ import { KeysPart } from "./keys-part.tsx";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { PartitionsPart } from "./partitions-part.tsx";
 import { Deletion, Dialog, Failure, Figures, Heading, Tabs } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { RecordsPart } from "./records-part.tsx";
 import { SchedulesPart } from "./schedules-part.tsx";
 import { may, topics } from "./session.ts";
 import { TopicRisks } from "./setting-risks.tsx";
 import { settingsOf, updateOf } from "./settings.ts";
 import { SettingsForm } from "./settings-form.tsx";
+import { Subject } from "./subject.tsx";
 import { ago, clockTime, count, size } from "./text.ts";
-import { type Layout, layoutOf, readTopic, sumText, totalsOf } from "./topic-state.ts";
+import { type Layout, layoutOf, readTopic, recordsText, sumText, totalsOf } from "./topic-state.ts";
 import { TransactionsPart, TransactionWarning } from "./transactions-part.tsx";
 import { Trimming } from "./trimming.tsx";
 
@@ -46,18 +49,19 @@ export function TopicPage(props: {
   readonly query: string;
 }) {
   const { topic, part, query } = props;
-  const { value, error, refresh } = usePolled(
-    (signal) => readTopic(topics, topic, signal),
-    STATUS_MS,
-    topic,
-  );
+  const polled = usePolled((signal) => readTopic(topics, topic, signal), STATUS_MS, topic);
+  const { value, refresh } = polled;
   const { topic: found, partitions = [] } = value ?? {};
   const layout = useMemo(() => found && layoutOf(found), [found?.id]);
+  const statuses = useMemo(() => (value ? statusesIn(value) : []), [value]);
   const totals = value && totalsOf(value);
   const differing = partitions.flatMap((one) => (one.settingsDiffer ? one.partition : []));
   const damage = value && describeArchiveDamage(verificationsOf(value));
   const erasure = value === undefined ? [] : describeErasure(value, clockTime);
   const hasTransactions = [value, ...partitions].some((one) => one?.status?.openTransactions);
+  /** The partitions of the deleted topic that the archive has missed. */
+  const [unarchived, setUnarchived] = useState<readonly string[]>();
+  const readIdentity = async () => `${(await readTopic(topics, topic)).topic?.id}`;
   const tabs = {
     records: "Records",
     keys: "Keys",
@@ -74,14 +78,14 @@ export function TopicPage(props: {
       <Heading title={topic} above={[["Topics", placeOf()]]}>
         {value !== undefined && <TopicFigures response={value} layout={layout} />}
       </Heading>
-      <Failure text={error} />
+      <PollFailure of={polled} />
       {totals !== undefined && totals.unknown.length > 0 && (
         <p class="warning">
           The status of {namePartitions(totals.unknown)} is unknown, so the totals are incomplete.
         </p>
       )}
       {differing.length > 0 && (
-        <p class="warning">
+        <p class="warning advice">
           The settings of {namePartitions(differing)} differ from the topic's, because a change has
           not reached all partitions. Repeat that change.
         </p>
@@ -99,31 +103,50 @@ export function TopicPage(props: {
         chosen={part}
         placeOf={(name) => placeOf("topics", topic, name)}
       />
-      {part === "groups" ? (
-        <GroupsPart topic={topic} layout={layout} />
-      ) : part === "partitions" && partitions.length > 0 ? (
-        <PartitionsPart topic={topic} partitions={partitions} />
-      ) : part === "keys" ? (
-        layout && <KeysPart layout={layout} query={query} />
-      ) : part === "delayed" ? (
-        value && <DelayedRecords key={found?.id} topic={topic} found={value} />
-      ) : part === "schedules" ? (
-        value && <SchedulesPart topic={topic} partitions={partitions} />
-      ) : part === "transactions" ? (
-        <TransactionsPart topic={topic} />
-      ) : part === "load" ? (
-        <LoadPart topic={topic} />
-      ) : part === "settings" ? (
-        value && found && <SettingsPart found={found} response={value} onChange={refresh} />
-      ) : (
-        layout !== undefined && (
-          <RecordsPart layout={layout} query={query}>
-            {totals?.isUnused && <FirstRecord layout={layout} />}
-          </RecordsPart>
-        )
+      <Subject noun="topic" identity={`${found?.id}`} read={readIdentity}>
+        {part === "groups" ? (
+          layout && <GroupsPart topic={topic} layout={layout} />
+        ) : part === "partitions" && partitions.length > 0 ? (
+          <PartitionsPart topic={topic} partitions={partitions} />
+        ) : part === "keys" ? (
+          layout && <KeysPart layout={layout} query={query} onChange={refresh} />
+        ) : part === "delayed" ? (
+          value && <DelayedRecords topic={topic} found={value} />
+        ) : part === "schedules" ? (
+          value && <SchedulesPart topic={topic} partitions={partitions} />
+        ) : part === "transactions" ? (
+          value && <TransactionsPart topic={topic} />
+        ) : part === "load" ? (
+          value && <LoadPart topic={topic} />
+        ) : part === "settings" ? (
+          value &&
+          found && (
+            <SettingsPart
+              found={found}
+              response={value}
+              onChange={refresh}
+              onUnarchived={setUnarchived}
+            />
+          )
+        ) : (
+          layout !== undefined && (
+            <RecordsPart layout={layout} statuses={statuses} query={query} onChange={refresh}>
+              {totals?.isUnused && <FirstRecord layout={layout} />}
+            </RecordsPart>
+          )
+        )}
+      </Subject>
+      {unarchived !== undefined && (
+        <Dialog title={`Deleted ${topic}`} onClose={leave}>
+          <p class="warning">{describeUnarchived(unarchived)}.</p>
+        </Dialog>
       )}
     </>
   );
+}
+
+function leave(): void {
+  location.hash = placeOf();
 }
 
 function verificationsOf({ status, partitions }: GetTopicResponse) {
@@ -139,7 +162,7 @@ function TopicFigures(props: {
   const totals = totalsOf(props.response);
   if (totals === undefined) return null;
   const isPartial = totals.unknown.length > 0;
-  const records = ["Records", sumText(totals.records, isPartial)] as const;
+  const records = ["Records", recordsText(totals)] as const;
   const bytes = ["Size", sumText(totals.diskBytes, isPartial, size)] as const;
   const verified = describeVerified(verificationsOf(props.response), ago);
   const archive = verified === undefined ? [] : [["Archive verified", verified] as const];
@@ -171,16 +194,14 @@ function SettingsPart(props: {
   readonly found: Topic;
   readonly response: GetTopicResponse;
   readonly onChange: () => void;
+  readonly onUnarchived: (partitions: readonly string[]) => void;
 }) {
   const { name: topic, id: topicId, settings, effectiveSettings } = props.found;
-  const [unarchived, setUnarchived] = useState<readonly string[]>();
-  const leave = () => {
-    location.hash = placeOf();
-  };
   return (
     <>
       <TopicRisks found={props.found} />
       <SettingsForm
+        subject={`${topicId}`}
         all={settingsOf(TopicSettingsSchema, settings, effectiveSettings)}
         lossOf={async (edits) => {
           const update = updateOf(TopicSettingsSchema, edits);
@@ -206,14 +227,9 @@ function SettingsPart(props: {
         onDelete={async () => {
           const { unarchivedPartitions } = await topics.deleteTopic({ topic, topicId });
           if (unarchivedPartitions.length === 0) leave();
-          else setUnarchived(unarchivedPartitions);
+          else props.onUnarchived(unarchivedPartitions);
         }}
       />
-      {unarchived !== undefined && (
-        <Dialog title={`Deleted ${topic}`} onClose={leave}>
-          <p class="warning">{describeUnarchived(unarchived)}.</p>
-        </Dialog>
-      )}
     </>
   );
 }

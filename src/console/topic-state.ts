@@ -61,6 +61,8 @@ export function readTopic(
 /** The sums over the partitions of a topic whose status is known. */
 export interface Totals {
   readonly records: bigint;
+  /** Compaction or erasure may have removed some of those records. */
+  readonly hasGaps: boolean;
   readonly diskBytes: bigint;
   readonly lastAppendUs: bigint | undefined;
   /** The partitions that the sums leave out. */
@@ -77,11 +79,24 @@ export function totalsOf({ status, partitions }: GetTopicResponse): Totals | und
   const unknown = partitions.flatMap((one) => (one.status === undefined ? one.partition : []));
   return {
     records: sum(recordCountOf),
+    hasGaps: known.some(hasGaps),
     diskBytes: sum((one) => one.diskBytes),
     lastAppendUs: times.length === 0 ? undefined : times.reduce(maxBigInt),
     unknown,
     isUnused: unknown.length === 0 && sum(logEndOf) === 0n,
   };
+}
+
+/** A status counts offsets, of which not all have a record after a compaction or an erasure. */
+export function hasGaps({ compaction, keyErasure }: TopicStatus): boolean {
+  const { erasedOffset = 0n, waitingTombstones } = keyErasure ?? { waitingTombstones: 0 };
+  return Boolean(compaction?.cleanOffset) || erasedOffset > 0n || waitingTombstones !== 0;
+}
+
+export function recordsText(totals: Pick<Totals, "records" | "hasGaps" | "unknown">): string {
+  const isPartial = totals.unknown.length > 0;
+  if (!totals.hasGaps || totals.records === 0n) return sumText(totals.records, isPartial);
+  return isPartial ? UNKNOWN : `up to ${count(totals.records)}`;
 }
 
 /** Prints a sum. One that leaves out partitions is only a lower bound. */

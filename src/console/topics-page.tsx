@@ -12,6 +12,8 @@ import { LoadCharts, type Loads, useLoads } from "./load-charts.tsx";
 import { loadOf } from "./load-samples.ts";
 import { MissingTopics } from "./missing-topics.tsx";
 import { Dialog, Failure, Form, Heading, SearchField, Table } from "./parts.tsx";
+import { pageParameter, parameter, setFilter } from "./place.ts";
+import { PollFailure } from "./poll-failure.tsx";
 import { groups, may, topics } from "./session.ts";
 import { ago, count, orUnknown, rate, size, visible } from "./text.ts";
 import {
@@ -20,6 +22,7 @@ import {
   layoutOf,
   PARTITIONS_MS,
   readTopic,
+  recordsText,
   sumText,
   type Totals,
   totalsOf,
@@ -45,8 +48,9 @@ interface Row {
 }
 
 export function TopicsPage() {
-  const [filter, setFilter] = useState("");
-  const [shown, setShown] = useState(PAGE);
+  const filter = parameter("search");
+  const [lastPage, showUpTo] = pageParameter();
+  const shown = (lastPage + 1) * PAGE;
   const [isNew, setNew] = useState(false);
   const loads = useLoads();
   const list = usePolled(
@@ -64,13 +68,13 @@ export function TopicsPage() {
         <SearchField
           label="Filter by name"
           text={filter}
-          onInput={(text) => setFilter(text.trim())}
+          onInput={(text) => setFilter({ search: text.trim() })}
         />
         <button type="button" class="main" onClick={() => setNew(true)}>
           New topic
         </button>
       </Heading>
-      <Failure text={list.error ?? loads.error} />
+      {list.error === undefined ? <Failure text={loads.error} /> : <PollFailure of={list} />}
       {may(Action.MONITOR) && <MissingTopics />}
       {first?.layout !== undefined ? (
         <FirstRecord layout={first.layout} />
@@ -84,7 +88,7 @@ export function TopicsPage() {
       )}
       {rows !== undefined && rows.length > 0 && <TopicTable rows={rows} loads={loads} />}
       {hasMore && (
-        <button type="button" onClick={() => setShown(shown + PAGE)}>
+        <button type="button" onClick={() => showUpTo(lastPage + 1)}>
           Show more
         </button>
       )}
@@ -132,8 +136,8 @@ function NewTopicDialog({ onClose }: { readonly onClose: () => void }) {
         </div>
         <p class="soft">
           Partitions spread a topic over several servers, and records are ordered only within each.
-          Select "by client" if your producers have their own partitioner. Neither setting can be
-          changed later.
+          Select "by client" if your producers have their own partitioner. A topic with several
+          partitions can get more only if it is partitioned by client.
         </p>
       </Form>
     </Dialog>
@@ -157,7 +161,9 @@ function TopicTable({ rows, loads }: { readonly rows: readonly Row[]; readonly l
             </th>
             <td class="more">{orUnknown(now.appended, rate)}</td>
             <td class="more">{orUnknown(now.read, rate)}</td>
-            <td class={isPartial ? "wrapped" : ""}>{sumText(totals?.records, isPartial)}</td>
+            <td class={isPartial || totals?.hasGaps ? "wrapped" : ""}>
+              {orUnknown(totals, recordsText)}
+            </td>
             <td class="more">{sumText(totals?.diskBytes, isPartial, size)}</td>
             <td class="more">
               {orUnknown(isPartial ? undefined : totals, (all) => ago(all.lastAppendUs))}

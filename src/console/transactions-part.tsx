@@ -4,6 +4,7 @@ import { ABORT_WARNING, describeUnreached } from "../base/transaction-texts.ts";
 import type { OpenTransaction } from "../gen/proglog/v1/transaction_service_pb.ts";
 import { placeOf, usePolled } from "./hooks.ts";
 import { Confirmation, Failure, Table } from "./parts.tsx";
+import { PollFailure } from "./poll-failure.tsx";
 import { transactions } from "./session.ts";
 import { age, countOf, countRecords, visible } from "./text.ts";
 
@@ -18,17 +19,18 @@ const COLUMNS = ["Transactional ID", "Owner", "Partition", "Age", "Holds back", 
 /** The open transactions of a topic. */
 export function TransactionsPart({ topic }: { readonly topic: string }) {
   const [chosen, setChosen] = useState<OpenTransaction>();
-  const { value, error, refresh } = usePolled(
+  const polled = usePolled(
     (signal) => transactions.listTransactions({ topic }, { signal }),
     LIST_MS,
     topic,
   );
+  const { value, error, refresh } = polled;
   const list = value?.list;
   if (list === undefined) return <Failure text={error} />;
   const unreached = describeUnreached(list);
   return (
-    <>
-      <Failure text={error} />
+    <section aria-label="Transactions">
+      <PollFailure of={polled} />
       {unreached !== undefined && <p class="warning">{unreached}.</p>}
       {list.transactions.length > 0 ? (
         <Table columns={COLUMNS} isText>
@@ -61,7 +63,7 @@ export function TransactionsPart({ topic }: { readonly topic: string }) {
           <p class="warning">{ABORT_WARNING}</p>
         </Confirmation>
       )}
-    </>
+    </section>
   );
 }
 

@@ -6,7 +6,7 @@ import { askEach } from "./ask-each.ts";
 import { Confirmation, Dialog, Form, PartitionField } from "./parts.tsx";
 import { checkPlace, type Place, parsePlace, placeInPartition, startOf } from "./search.ts";
 import { messageOf, topics } from "./session.ts";
-import { asSentence, count } from "./text.ts";
+import { asSentence, clockTime, count } from "./text.ts";
 import { type Layout, parsePartition, readTopic } from "./topic-state.ts";
 
 const EFFECT = "Trimming permanently removes the records before a position.";
@@ -18,6 +18,7 @@ interface Cut {
 }
 
 interface Plan extends RecordCount {
+  readonly place: Place;
   readonly cuts: readonly Cut[];
 }
 
@@ -82,6 +83,9 @@ export function Trimming(props: { readonly layout: Layout; readonly onChange: ()
           onConfirm={(fields) => confirm(fields, plan)}
           onClose={() => setPlan(undefined)}
         >
+          {typeof plan.place === "object" && "timeUs" in plan.place && (
+            <p>They were appended before {clockTime(plan.place.timeUs)}.</p>
+          )}
           <label>
             Enter the topic name to confirm
             <input name="name" required autocomplete="off" />
@@ -122,7 +126,12 @@ async function planTrim(layout: Layout, only: number | undefined, place: Place):
     if (beforeOffset > found.firstOffset) removed += beforeOffset - found.firstOffset;
     return { partition, beforeOffset };
   });
-  return { cuts, count: removed, isUpperBound: mayHaveGaps(await readTopic(topics, layout.name)) };
+  return {
+    place,
+    cuts,
+    count: removed,
+    isUpperBound: mayHaveGaps(await readTopic(topics, layout.name)),
+  };
 }
 
 /** @returns a sentence that says what was done @throws {RangeError} naming the partitions that have failed */

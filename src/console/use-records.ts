@@ -1,12 +1,12 @@
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 import { namePartitions, partitionName } from "../base/partitions.ts";
-import { pause } from "./hooks.ts";
+import type { TopicStatus } from "../gen/proglog/v1/topic_service_pb.ts";
+import { pause, useStateOf } from "./hooks.ts";
 import { MergedWindow } from "./merged-window.ts";
 import { type ListedRecord, RecordWindow } from "./record-window.ts";
-import { keyOfSearch, placeInPartition, type Search } from "./search.ts";
+import { filterOf, placeInPartition, type Source } from "./search.ts";
 import { log, messageOf, topics } from "./session.ts";
 import { asSentence, count } from "./text.ts";
-import type { Layout } from "./topic-state.ts";
 
 /** Interval of requests for new records. */
 const LOOK_MS = 500;
@@ -15,12 +15,14 @@ const BUSY_LOOK_MS = 1_000;
 const BUSY_RECORDS = 50;
 /** The server checks every partition for each such request, so the interval grows with their number. */
 const LOOK_PARTITION_MS = 2;
+/** A long list is checked for erased records less often, so that this takes a fifth of the time at most. */
+const PRUNE_PAUSE_FACTOR = 5;
 /** After a failure. */
 const RETRY_MS = 2_000;
 /** Rows to read ahead; a search continues until it has so many. */
 const ROWS_WANTED = 300;
 
-interface Found {
+export interface Found {
   readonly records: readonly ListedRecord[];
   readonly hasOlder: boolean;
   readonly isAtEnd: boolean;
@@ -29,6 +31,8 @@ interface Found {
   /** How far a search has come, in words. */
   readonly searched: string;
   readonly skipped: bigint;
+  /** The first record at or after the offset, time or cursor of the search. */
+  readonly target?: ListedRecord | undefined;
   readonly error: string | undefined;
   /** Names the partitions whose records the list may lack. */
   readonly warning?: string | undefined;
@@ -46,31 +50,27 @@ const NOTHING: Found = {
   error: undefined,
 };
 
-/** What a list shows. */
-export interface Source {
-  readonly layout: Layout;
-  readonly search: Search;
-  /** The only partition to read. */
-  readonly partition: number | undefined;
-}
+type Statuses = readonly (TopicStatus | undefined)[];
 
-/** The records that a search has found so far. It goes on where the list is scrolled to. */
-export function useRecords(source: Source, follows: boolean) {
+/**
+ * The records that a search has found so far. It goes on where the list is scrolled to.
+ * @param statuses those of the partitions, which tell when listed records have been removed
+ */
+export function useRecords(source: Source, follows: boolean, statuses?: Statuses) {
   const { search } = source;
-  const [found, setFound] = useState(NOTHING);
-  const wanted = useRef({ older: 0, newer: 0, follows, wake: () => {} });
-  wanted.current.follows = follows;
+  const [found, setFound] = useStateOf(source, NOTHING);
+  const wanted = useRef({ older: 0, newer: 0, follows, statuses, wake: () => {} });
+  Object.assign(wanted.current, { follows, statuses });
   useEffect(() => wanted.current.wake(), [follows]);
   useEffect(() => {
     const stop = new AbortController();
-    setFound(NOTHING);
     const isFromEnd = search.place === "end";
     Object.assign(wanted.current, {
       older: isFromEnd ? ROWS_WANTED : 0,
       newer: isFromEnd ? 0 : ROWS_WANTED,
     });
     const window = windowOf(source);
-    void read(window, source, wanted.current, stop.signal, (error) => {
+    void read(window, source, wanted.current, stop.signal, (target, error) => {
       const { older, newer } = wanted.current;
       const { records, hasOlder, isAtEnd, skipped } = window;
       setFound({
@@ -78,8 +78,9 @@ export function useRecords(source: Source, follows: boolean) {
         hasOlder,
         isAtEnd,
         skipped,
+        target,
         error,
-        isBusy: (older > 0 && hasOlder) || (newer > 0 && !isAtEnd),
+        isBusy: error === undefined && ((older > 0 && hasOlder) || (newer > 0 && !isAtEnd)),
         ...detailsOf(window),
       });
     });
@@ -91,17 +92,16 @@ export function useRecords(source: Source, follows: boolean) {
     else current.newer = ROWS_WANTED;
     current.wake();
   };
-  const stop = () => Object.assign(wanted.current, { older: 0, newer: 0 });
+  const stop = () => {
+    Object.assign(wanted.current, { older: 0, newer: 0 });
+    setFound({ ...found, isBusy: false });
+  };
   return { found, want, stop };
 }
 
 function windowOf({ layout, search, partition }: Source): RecordWindow | MergedWindow {
   const topic = layout.name;
-  const filter = {
-    key: keyOfSearch(search),
-    isPrefix: search.match === "prefix",
-    text: search.text,
-  };
+  const filter = filterOf(search);
   if (partition !== undefined) {
     return new RecordWindow(log, topics, partitionName(topic, partition), filter);
   }
@@ -129,6 +129,7 @@ interface Wanted {
   older: number;
   newer: number;
   follows: boolean;
+  statuses: Statuses | undefined;
   wake: () => void;
 }
 
@@ -137,7 +138,7 @@ async function read(
   { search, layout, partition }: Source,
   wanted: Wanted,
   stop: AbortSignal,
-  show: (error?: string) => void,
+  show: (target: ListedRecord | undefined, error?: string) => void,
 ): Promise<void> {
   const isMerged = window instanceof MergedWindow;
   const leastMs = isMerged ? layout.partitionCount * LOOK_PARTITION_MS : 0;
@@ -145,11 +146,21 @@ async function read(
     isMerged
       ? window.open(search.place, stop)
       : window.open(placeInPartition(search.place, partition ?? 0), stop);
+  let target: ListedRecord | undefined;
+  let pruned: { statuses?: Statuses; nextMs: number } = { nextMs: 0 };
+  const prune = async () => {
+    const { statuses } = wanted;
+    const startMs = Date.now();
+    if (statuses === undefined || statuses === pruned.statuses || startMs < pruned.nextMs) return;
+    await (isMerged ? window.prune(statuses, stop) : window.prune(statuses[partition ?? 0], stop));
+    pruned = { statuses, nextMs: startMs + PRUNE_PAUSE_FACTOR * (Date.now() - startMs) };
+  };
   for (let isOpen = false; !stop.aborted;) {
     let restMs = LOOK_MS;
     try {
       if (!isOpen) await open();
       isOpen = true;
+      await prune();
       const before = window.records.length;
       if (wanted.older > 0 && window.hasOlder) {
         await window.older(stop);
@@ -157,18 +168,19 @@ async function read(
         restMs = 0;
       } else if (wanted.follows || (wanted.newer > 0 && !window.isAtEnd)) {
         await window.newer(stop, wanted.follows);
+        if (typeof search.place === "object") target ??= window.records[before];
         wanted.newer -= window.records.length - before;
         const isBusy = window.records.length - before > BUSY_RECORDS;
         restMs = !window.isAtEnd && !wanted.follows ? 0 : isBusy ? BUSY_LOOK_MS : LOOK_MS;
       } else if (isMerged && window.missing.length > 0) {
-        show();
+        show(target);
         await window.retry(stop);
         restMs = RETRY_MS;
       }
-      if (!stop.aborted) show();
+      if (!stop.aborted) show(target);
     } catch (thrown) {
       if (stop.aborted) return;
-      show(messageOf(thrown));
+      show(target, messageOf(thrown));
       restMs = RETRY_MS;
     }
     if (restMs === 0) continue;

@@ -18,6 +18,8 @@ export function VirtualList(props: {
   /** Stays the same for a row when others are put before it. */
   readonly keyOf: (row: number) => string;
   readonly rowOf: (row: number) => ComponentChildren;
+  /** Returns further classes of a row. */
+  readonly classOf: (row: number) => string;
   readonly chosen: number;
   readonly onChoose: (row: number) => void;
   /** The list stays at its end when rows are added there. */
@@ -91,6 +93,7 @@ export function VirtualList(props: {
     const row = rows[event.key];
     if (row === undefined) return;
     event.preventDefault();
+    if (row < 0 || event.key === "Home") onNear("first");
     choose(row);
   };
 
@@ -106,6 +109,8 @@ export function VirtualList(props: {
       aria-label={label}
       tabIndex={0}
       onScroll={look}
+      // A list that is at its top, or is short, does not scroll.
+      onWheel={({ deltaY }) => deltaY < 0 && view.top === 0 && onNear("first")}
       onKeyDown={press}
       {...(chosen >= first && chosen < after && { "aria-activedescendant": idOf(chosen) })}
     >
@@ -116,7 +121,7 @@ export function VirtualList(props: {
           <div
             key={keyOf(row)}
             id={idOf(row)}
-            class="row"
+            class={`row ${props.classOf(row)}`}
             role="option"
             aria-selected={row === chosen}
             aria-posinset={row + 1}

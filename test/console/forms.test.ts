@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toJson } from "@bufbuild/protobuf";
-import { type GrantFields, grantsOf, NO_GRANT } from "../../src/console/grants.ts";
-import { settingsOf, updateOf } from "../../src/console/settings.ts";
+import { create, toJson } from "@bufbuild/protobuf";
+import { type GrantFields, grantsOf, NO_GRANT, scopeOf } from "../../src/console/grants.ts";
+import { settingsOf, updateOf, withSettingNames } from "../../src/console/settings.ts";
 import { Action } from "../../src/gen/proglog/v1/access_service_pb.ts";
 import { GroupSettingsSchema } from "../../src/gen/proglog/v1/group_service_pb.ts";
 import { TopicSettingsSchema } from "../../src/gen/proglog/v1/topic_service_pb.ts";
@@ -94,4 +94,21 @@ test("the settings for dead letters have the names and values of the job guides"
     const shown = settingsOf(GroupSettingsSchema, settings, settings);
     assert.deepEqual(new Map(shown.map(({ name, own }) => [name, own])), edits);
   }
+});
+
+test("a server's error names a setting as the form does", () => {
+  const all = settingsOf(
+    TopicSettingsSchema,
+    undefined,
+    create(TopicSettingsSchema, { retentionAge: {} }),
+  );
+  assert.equal(
+    withSettingNames("settings.retention_age is below retention_age_min", all),
+    "retention-age is below retention_age_min",
+  );
+});
+
+test("the spaces at the ends of a grant's key are visible", () => {
+  const grant = { actions: [Action.READ], topic: "chat", key: " ann b/*", group: "" };
+  assert.equal(scopeOf(grant), "chat, key \u2423ann b/*");
 });

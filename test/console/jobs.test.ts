@@ -16,6 +16,7 @@ test("a long list is read up to a number of records or bytes, and can be continu
   const headers = [{ name: "large", value: new Uint8Array(2 ** 20) }];
   const record = create(ConsumedRecordSchema, { record: { headers } });
   assert.equal((await readBatch(endless(jobs(1, { record })), "")).records.length, 16);
+  assert.equal((await readBatch(endless([]), "0")).nextPageToken, "64");
 });
 
 test("reasons are grouped by their first line, and a postponement is not called a failure", () => {

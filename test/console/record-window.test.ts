@@ -99,4 +99,18 @@ test("a follower that is far behind goes on near the end, and counts what it lef
   await window.newer(signal, true);
   assert.deepEqual(offsets(window), [...range(10, 110), ...range(4_960, 5_010)]);
   assert.equal(window.skipped, 4_850n);
+  const marked = window.records.filter(({ isAfterGap }) => isAfterGap);
+  assert.deepEqual(
+    marked.map(({ offset }) => offset),
+    [4_960n],
+  );
+});
+
+test("the follower of a key omits none of its records", async (t) => {
+  const { append, open } = await topicOf(t, 10);
+  const window = await open("end", "odd");
+  await append(10, 2_010);
+  do await window.newer(signal, true);
+  while (!window.isAtEnd);
+  assert.deepEqual([offsets(window), window.skipped], [range(11, 2_010, 2), 0n]);
 });

@@ -5,11 +5,11 @@
 
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
-import { mkdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { after, afterEach, before, describe, test } from "node:test";
+import { after, afterEach, before, describe, type TestContext, test } from "node:test";
 import { create, type DescMessage, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
-import type { Locator, Page } from "playwright-core";
+import type { Locator, Page, Route } from "playwright-core";
 import {
   GetLoadHistoryResponseSchema,
   GetStatusResponseSchema,
@@ -30,6 +30,7 @@ import {
   FindOffsetResponseSchema,
   GetSchemaResponseSchema,
   GetTopicResponseSchema,
+  KeyErasureWait,
   ListTopicsResponseSchema,
   Partitioning,
 } from "../../../src/gen/proglog/v1/topic_service_pb.ts";
@@ -46,14 +47,13 @@ import {
 import { eventually } from "../../support/eventually.ts";
 import { FakeRegistry, serialized } from "../../support/fake-registry.ts";
 import { withChromium } from "./browser/chromium.ts";
+import { examine as examinePage } from "./browser/examine.ts";
 
 // Goal: a person finds, appends and rewinds in the console, by its texts and labels alone. Method: one browser and one
 // server; the tests follow each other as a visit does. `SCREENSHOTS=DIR` saves pictures, among them those of docs/guides/console.md.
 
 const renderedText = (locator: Locator) => locator.innerText();
 
-const SCREENSHOTS = process.env["SCREENSHOTS"];
-const AXE = readFileSync("node_modules/axe-core/axe.min.js", "utf8");
 const HOSTILE = `<img src=x onerror="document.title='run'">`;
 const ITEMS = ["apple", "pear", "plum"];
 const RECORDS = 20_000;
@@ -133,33 +133,16 @@ describe("the console", () => {
   const button = (name: string | RegExp) => page.getByRole("button", { name });
   const option = (text: string) => page.getByRole("option").filter({ hasText: text });
 
-  /** Looks at a page as people do: in both themes, and on a phone. axe knows the rules for those who hear it. */
-  async function examine(name: string): Promise<void> {
-    await page.evaluate(AXE);
-    for (const colorScheme of ["light", "dark"] as const) {
-      await page.emulateMedia({ colorScheme });
-      // The themes differ only in their colours.
-      const rules = colorScheme === "dark" && { runOnly: ["color-contrast", "link-in-text-block"] };
-      const options = JSON.stringify({ resultTypes: ["violations"], ...rules });
-      const violations = (await page.evaluate(
-        `axe.run(${options}).then(({ violations }) => violations)`,
-      )) as { id: string; nodes: { html: string }[] }[];
-      assert.deepEqual(
-        violations.map(({ id, nodes }) => [id, nodes[0]?.html]),
-        [],
-        `${name}, ${colorScheme}`,
-      );
-      for (const width of [390, 1280]) {
-        await page.setViewportSize({ width, height: 800 });
-        const isFitting = "document.documentElement.scrollWidth <= innerWidth";
-        assert.equal(await page.evaluate(isFitting), true, `${name} is wider than ${width} pixels`);
-        if (SCREENSHOTS === undefined) continue;
-        mkdirSync(SCREENSHOTS, { recursive: true });
-        await page.screenshot({ path: join(SCREENSHOTS, `${name}-${colorScheme}-${width}.png`) });
-      }
-    }
-    await page.emulateMedia({ colorScheme: "light" });
+  async function exported(format: string, amount: string): Promise<string> {
+    await button("Export…").click();
+    await page.getByLabel(format).check();
+    const download = page.waitForEvent("download");
+    await button(/^Export$/).click();
+    await page.getByText(`Exported ${amount}.`).waitFor();
+    return readFileSync(await (await download).path(), "utf8");
   }
+
+  const examine = (name: string) => examinePage(page, name);
 
   test("opens in a browser whose language is not a valid tag", async (t) => {
     const other = await (page.context().browser() ?? assert.fail("no browser")).newPage();
@@ -288,14 +271,13 @@ describe("the console", () => {
     await option('"order":0,').first().waitFor();
   });
 
-  test("what is shown is saved for a spreadsheet", async () => {
+  test("all records are saved for a spreadsheet, also those that are not loaded", async () => {
     await visit("#/topics/orders");
     await page.getByRole("textbox", { name: "Go to an offset or a time" }).fill("start");
     await button("Find").click();
     await option('"order":0,').waitFor();
-    const download = page.waitForEvent("download");
-    await button("Export CSV").click();
-    const text = readFileSync(await (await download).path(), "utf8");
+    const text = await exported("CSV", "20,004 records");
+    assert.equal(text.split("\r\n").length, 20_006);
     assert.match(
       text,
       /^\ufeff"offset","time","key","value","headers","notes"\r\n"0","20\d\d-.*Z","order-0",/,
@@ -558,7 +540,10 @@ describe("the console", () => {
     const load = { rates, topics: [{ topic: name, rates }] };
     const status = { lagRecords: large, blockedRecords: large, asideRecords: 1_000 };
     await respond(ListTopicsResponseSchema, { topics: [{ name }] });
-    await respond(GetTopicResponseSchema, { status: { nextOffset: large, diskBytes: large } });
+    await respond(GetTopicResponseSchema, {
+      topic: { name },
+      status: { nextOffset: large, diskBytes: large },
+    });
     await respond(ListGroupsResponseSchema, { groups: [{ name, status }] });
     await respond(ListServersResponseSchema, { servers: [{ load }] });
     for (const [title, place] of [
@@ -1171,6 +1156,10 @@ describe("the console", () => {
     await link("State and actions").waitFor();
     assert.equal(await page.locator("main img").count(), 0);
     await button("Next").click();
+    await article("Queued job 11 of partition 2").getByRole("button").click();
+    await link("State and actions").click();
+    await badge("queued").waitFor();
+    await page.goBack();
     await article("Queued job 11 of partition 2").waitFor();
     assert.equal(await page.getByRole("article").count(), 4);
     assert.ok(await button("Next").isDisabled());
@@ -1178,31 +1167,18 @@ describe("the console", () => {
     await article("Queued job 1 of partition 0").waitFor();
     await groups.receive({ ...BACKLOG, topic: `${BACKLOG.topic}~0`, member: "worker-1" });
     await article("Queued job 1 of partition 0").waitFor({ state: "detached" });
-  });
-
-  test("a long search for queued jobs is stopped and continued", async () => {
-    const { log, topics, groups } = server.clients();
-    const topic = "shop.later";
-    await topics.createTopic({ topic });
-    await groups.createGroup({ topic, group: "sender" });
-    const records = Array.from({ length: 1_503 }, (_, id) => mail(id));
-    const due = { case: "delay", value: { seconds: 3_600n } } as const;
-    const recordOptions = records.slice(3).map((_, index) => ({ index, due }));
-    await log.produce({ topic, records, recordOptions });
-    let reads = 0;
-    // The second read is never answered.
-    await page.route("**/Consume", (route) => (++reads === 2 ? undefined : route.continue()));
-    await visit(`#/topics/${topic}/groups/sender/queued`);
-    await page.getByText(/^Searching… Searched offsets 0 to 10\d\d\.$/).waitFor();
-    await button("Stop").click();
-    await page.getByText(/^The search was stopped\. Searched offsets 0 to 10\d\d\.$/).waitFor();
-    await examine("queued-stopped");
-    await button("Continue").click();
-    await article("Queued job 1502").waitFor();
-    assert.equal(await page.getByRole("article").count(), 3);
-    assert.equal(await button(/Stop|Next/).count(), 0);
-    await page.goto("about:blank");
-    await topics.deleteTopic({ topic });
+    for (const text of ["user11@", "2-11"]) {
+      await page.getByRole("searchbox").fill(text);
+      await article("Queued job 11 of partition 2").waitFor();
+      assert.equal(await page.getByRole("article").count(), 1);
+    }
+    await link("Find a job").click();
+    await page.getByRole("textbox", { name: "Job" }).fill("user-1");
+    await button("Find").click();
+    await link("2-1").waitFor();
+    await examine("jobs-of-key");
+    await link("0-1").click();
+    await badge("running").waitFor();
   });
 
   test("the tabs and the queued jobs of a group that is not known do not read as empty", async () => {
@@ -1211,7 +1187,7 @@ describe("the console", () => {
       group: { topic: BACKLOG.topic, name: "sender", status: {}, incomplete: true, partitions },
     });
     await visit(`${BACKLOG_PAGE}/queued`);
-    await page.getByText("No queued jobs were found.").waitFor();
+    await page.getByText("There are none in the part of the topic that was read.").waitFor();
     assert.deepEqual(
       await page.locator(".tabs .badge").allTextContents(),
       Array(6).fill("unknown"),
@@ -1327,7 +1303,11 @@ describe("the console", () => {
     await examine("keys");
     await button("Next").click();
     await page.getByText("Keys 51 to 100").waitFor();
+    assert.ok(((await keyLink("bob/73").boundingBox())?.y ?? -1) >= 0, "the page is at its bottom");
     await button("Next").click();
+    await keyLink("bob/0").click();
+    await option("room 0").waitFor();
+    await page.goBack();
     await page.getByText("Keys 101 to 124 of 124").waitFor();
     assert.equal((await keys()).at(-1), "bob/0");
     assert.equal(await button("Next").isDisabled(), true);
@@ -1394,6 +1374,9 @@ describe("the console", () => {
     await visit("#/topics/chat/keys?prefix=cy");
     await page.getByText("This list may lack keys of partition 1. No leader.").waitFor();
     await page.getByText("No keys were found in the partitions that could be read.").waitFor();
+    await page.unrouteAll();
+    await button("Try again").click();
+    await page.getByText("No keys begin with this prefix.").waitFor();
     await respond(ConsumeResponseSchema, { filtered: true, records: [{ record: {} }] });
     await visit("#/topics/orders/records?key=order&match=prefix");
     await page.getByRole("alert").getByText("too old to read by key prefix").waitFor();
@@ -1420,6 +1403,209 @@ describe("the console", () => {
     await page.getByLabel("prefix-delimiter").fill("/");
     await button("Save changes").click();
     await page.getByText("The settings were saved.").waitFor();
+  });
+
+  /** Creates a topic for one test. */
+  async function scratch(t: TestContext, topic: string, partitions = 1) {
+    const { log, topics } = server.clients();
+    const settings = partitions > 1 ? { partitions, partitioning: Partitioning.CLIENT } : {};
+    const create = () => topics.createTopic({ topic, settings });
+    await create();
+    t.after(() => page.goto("about:blank").then(() => topics.deleteTopic({ topic })));
+    return {
+      append(keys: readonly string[], name = topic) {
+        const records = keys.map((key, at) => ({
+          key: Buffer.from(key),
+          value: Buffer.from(`v${at}`),
+        }));
+        return log.produce({ topic: name, records });
+      },
+      replace: () => topics.deleteTopic({ topic }).then(create),
+    };
+  }
+
+  test("a form does not change a topic that has replaced the one shown", async (t) => {
+    const { append, replace } = await scratch(t, "twice");
+    await append(["a"]);
+    await visit("#/topics/twice/settings");
+    await page.getByLabel("retention-age").fill("100d");
+    await link("Keys").click();
+    await link("Settings").click();
+    await page.getByText("Not saved: retention-age.").waitFor();
+    await examine("unsaved");
+    // A hidden page does not poll, so only the form can notice the change.
+    await new Promise((held) => void page.route("**/GetTopic", held, { times: 1 }));
+    await page.evaluate('Object.defineProperty(document, "hidden", { value: true }), 0');
+    await replace();
+    await button("Save changes").click();
+    await page.getByText("Nothing was changed, because this topic has been replaced").waitFor();
+    const { topic } = await server.clients().topics.getTopic({ topic: "twice" });
+    assert.equal(topic?.settings?.retentionAge, undefined);
+  });
+
+  test("a trim shows the time that it has read", async (t) => {
+    await (await scratch(t, "aging")).append(["a"]);
+    await visit("#/topics/aging/settings");
+    await button("Trim topic…").click();
+    await page.getByLabel("Remove the records before").fill("0s ago");
+    await dialogButton("Continue").click();
+    await page.getByText(/^They were appended before 20\d\d-/).waitFor();
+  });
+
+  test("a delayed job opens in the group that lists it, and a deleted group has no figures", async (t) => {
+    await scratch(t, "shared");
+    const { log, groups } = server.clients();
+    for (const group of ["a", "b"]) await groups.createGroup({ topic: "shared", group });
+    const due = { case: "delay", value: { seconds: 7_200n } } as const;
+    await log.produce({ topic: "shared", records: [mail(1)], recordOptions: [{ due }] });
+    const named: unknown[] = [];
+    await page.route("**/GetJob", (route) => {
+      named.push(route.request().postDataBuffer()?.includes("shared~0"));
+      return route.continue();
+    });
+    await visit("#/topics/shared/groups/b/delayed");
+    await page.getByText("due in 2 h").waitFor();
+    await button(/user-1/).click();
+    await link("State and actions").click();
+    await badge("delayed").waitFor();
+    assert.equal(await page.getByLabel("Consumer group").inputValue(), "b");
+    assert.deepEqual([...new Set(named)], [false]);
+
+    await link("b").click();
+    await button("Move…").waitFor();
+    await groups.deleteGroup({ topic: "shared", group: "b" });
+    await page
+      .getByRole("alert")
+      .getByText(/does not exist/)
+      .waitFor();
+    assert.equal(await button(/Move|Pause/).count(), 0);
+    assert.equal(await page.getByText("Waiting time").count(), 0);
+  });
+
+  test("an append whose response was lost is not repeated, and keeps its key and ID", async (t) => {
+    await scratch(t, "once");
+    await visit("#/topics/once/records?key=ann");
+    await button("Append…").click();
+    const headers = page.getByRole("textbox", { name: /^Headers/ });
+    await headers.fill("proglog-writer: bob");
+    await dialogButton("Append").click();
+    await page.getByText("Cannot set the header proglog-writer").waitFor();
+    await headers.fill("");
+    const lose = (route: Route) => route.fetch().then(() => route.abort("connectionreset"));
+    await page.route("**/Produce", lose, { times: 1 });
+    await dialogButton("Append").click();
+    await page.getByText("The server cannot be reached.").waitFor();
+    await dialogButton("Append").click();
+    await page.getByText("This record was already appended, at offset 0.").waitFor();
+    await headers.fill("proglog-id: order-1");
+    await dialogButton("Append").click();
+    await page.getByText("Appended at offset 1.").waitFor();
+    const { records } = await server.clients().log.consume({ topic: "once" });
+    assert.deepEqual(
+      records.map(({ record }) => [`${Buffer.from(record?.key ?? [])}`, record?.headers[0]?.name]),
+      [
+        ["ann", undefined],
+        ["ann", "proglog-id"],
+      ],
+    );
+  });
+
+  test("a part of a key's records is called a part, and their export can be appended again", async (t) => {
+    const { append } = await scratch(t, "whole", 4);
+    for (const partition of [0, 1, 2, 3])
+      await append([...Array(300).fill("ann"), "bob"], `whole~${partition}`);
+    await visit("#/topics/whole/records?key=ann");
+    await page.getByText(/^\d+ records loaded/).waitFor();
+    const input = await exported("JSON lines", "1,200 records");
+    await examine("export");
+    await scratch(t, "copied");
+    const args = ["produce", "copied", "--input", "json", "--server", server.address];
+    const { code, stderr } = await runCommand(args, { input });
+    assert.equal(code, 0, stderr);
+    const { status } = await server.clients().topics.getTopic({ topic: "copied" });
+    assert.equal(status?.nextOffset, 1_200n);
+  });
+
+  test("a search that was stopped is called incomplete, and can be continued", async (t) => {
+    await (await scratch(t, "long")).append(["needle", ...Array(9_999).fill("hay")]);
+    await server.clients().log.produce({ topic: "long", records: [{}] });
+    let reads = 0;
+    const held = new Promise<Route>((hold) => {
+      void page.route("**/Consume", (route) => (++reads === 2 ? hold(route) : route.continue()));
+    });
+    await visit("#/topics/long/records?text=needle");
+    const route = await held;
+    await button("Stop").click();
+    await page.getByText(/^The search is incomplete\. It has found nothing in offsets/).waitFor();
+    await examine("stopped");
+    await button("Search earlier").click();
+    await route.continue();
+    await option("needle").waitFor();
+  });
+
+  test("an open list drops what is erased or trimmed, and the count becomes a bound", async (t) => {
+    const { append } = await scratch(t, "fading");
+    await append(["old", "ann", "ann", "bob"]);
+    await visit("#/topics/fading");
+    await option("bob").waitFor();
+    await button("Append…").click();
+    await page.getByRole("textbox", { name: "Key", exact: true }).fill("ann");
+    await page.getByLabel("Tombstone").check();
+    await dialogButton("Append").click();
+    await page.getByText("Erasure of deleted keys: 1 tombstone waits").waitFor();
+    await page.keyboard.press("Escape");
+    const { topics } = server.clients();
+    await topics.eraseDeletedKeys({ topic: "fading" });
+    await topics.trimTopic({ topic: "fading", beforeOffset: 1n });
+    await page.getByText("Recordsup to 4").waitFor();
+    await page.getByText(/^2 records/).waitFor();
+  });
+
+  test("an erasure that waits for the archive says so", async () => {
+    const response = await server.clients().topics.getTopic({ topic: "orders" });
+    const keyErasure = { waitingTombstones: 2, waitingFor: KeyErasureWait.ARCHIVE };
+    await respond(GetTopicResponseSchema, { topic: response.topic, status: { keyErasure } });
+    await visit("#/topics/orders/settings");
+    await page.getByText("2 tombstones wait for the archive to catch up").waitFor();
+  });
+
+  test("a jump from the end lands on its target, from which the list scrolls up", async (t) => {
+    const { append } = await scratch(t, "jumps", 4);
+    const fill = async (key: string) => {
+      for (const partition of [0, 1, 2, 3])
+        await append(Array(400).fill(key), `jumps~${partition}`);
+    };
+    await fill("before");
+    await visit("#/topics/jumps");
+    await option("before").first().waitFor();
+    const { appendTimeUnixUs } = await append(["wanted"], "jumps~2");
+    await fill("after");
+    await option("after").first().waitFor();
+    const time = new Date(Number(appendTimeUnixUs / 1_000n)).toISOString();
+    await page.getByRole("textbox", { name: "Go to an offset or a time" }).fill(time);
+    await button("Find").click();
+    const target = page.locator(".row.target");
+    await target.getByText("wanted").waitFor();
+    assert.equal(await target.getAttribute("aria-posinset"), "1");
+    await examine("jump");
+    await target.hover();
+    await page.mouse.wheel(0, -100);
+    await option("before").first().waitFor();
+    await target.getByText("wanted").waitFor();
+  });
+
+  test("a long key and a blank one lead to their records", async (t) => {
+    const long = "k".repeat(1_500);
+    await (await scratch(t, "odd-keys")).append([" ", `${long}2`, long]);
+    for (const [row, value] of [
+      [0, "v2"],
+      [2, "v0"],
+    ] as const) {
+      await visit("#/topics/odd-keys/keys");
+      await page.getByRole("rowheader").nth(row).getByRole("link").click();
+      await page.getByText("1 record,").waitFor();
+      assert.equal(await listed(), value);
+    }
   });
 
   test("the first token closes the server, and its owner manages tokens and grants", async () => {
@@ -1552,6 +1738,9 @@ describe("the console", () => {
     await article("Queued job 0 of partition 2").waitFor();
     assert.equal(await page.getByText("example.com").count(), 0);
     assert.equal(await page.getByRole("alert").count(), 0);
+    await article("Queued job 0 of partition 2").getByRole("button").click();
+    await link("State and actions").click();
+    await badge("queued").waitFor();
   });
 
   test("who may read only some keys is led to them", async () => {
@@ -1578,7 +1767,9 @@ describe("the console", () => {
   });
 
   test("the browser had nothing to complain about but refused calls", () => {
-    const others = errors.filter((line) => !/status of (400|401|403|404)/.test(line));
+    const others = errors.filter(
+      (line) => !/status of (400|401|403|404)|ERR_CONNECTION_RESET/.test(line),
+    );
     assert.deepEqual(others, []);
   });
 });
