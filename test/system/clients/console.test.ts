@@ -1692,10 +1692,7 @@ describe("the console", () => {
     await dialog.getByRole("button", { name: "Append", exact: true }).click();
     await dialog.getByRole("alert").filter({ hasText: "produce" }).waitFor();
     await visit("#/topics/shop.invoices/job?group=sender&id=1:0");
-    await page
-      .getByRole("alert")
-      .filter({ hasText: /consume|work/ })
-      .waitFor();
+    await page.getByRole("alert").getByText('Cannot view topic "shop.invoices"').waitFor();
   });
 
   test("the whole file admin-token signs in, and other text is refused with advice", async () => {
