@@ -43,6 +43,7 @@ import { KafkaView } from "./kafka/kafka-view.ts";
 import { KnownAccess } from "./known-access.ts";
 import type { LocalNode } from "./local-node.ts";
 import type { ReplicaHealth } from "./maintenance/replica-health.ts";
+import { holdersOf } from "./partition-leaders.ts";
 import { type CatalogueCheckpointer, foreignOutcome } from "./replicas/catalogue-replica.ts";
 import type { PartitionCheckpointer } from "./replicas/open-partition.ts";
 import { ServerFreshness } from "./server-freshness.ts";
@@ -420,6 +421,8 @@ export class NodeView implements ClusterView {
       );
     const isUp = ({ nodeId }: ReplicaPlace) => directory.isUp(nodeId) !== false;
     const candidates = voters.filter(isUp);
+    // Those that are leaving serve the partition until the others have taken over.
+    if (candidates.length === 0) candidates.push(...entry.leaving.filter(isUp));
     for (const { nodeId } of candidates.length > 0 ? candidates : voters) {
       const address = directory.addressOf(nodeId);
       if (address !== undefined && nodeId !== this.nodeId) {
@@ -450,13 +453,22 @@ export class NodeView implements ClusterView {
   }
 
   /** As far as this node can know: of topics that it has no replica of others know. */
-  #isLeaderless({ id, replicas }: CatalogueEntry): boolean {
+  #isLeaderless(entry: CatalogueEntry): boolean {
+    const { catalogue, directory } = this.#node;
+    const { id, replicas, leaving } = entry;
     const partition = this.#node.replicas.get(id)?.checkpointer;
-    if (partition !== undefined) return partition.raft.leaderReplicaId === undefined;
+    if (partition !== undefined) {
+      const { leaderReplicaId } = partition.raft;
+      if (leaderReplicaId === undefined) return true;
+      // A replica that has been removed holds no election, and so keeps the last leader that it knew.
+      const isLeaving = leaving.some(({ replicaId }) => replicaId === partition.replicaId);
+      const leader = isLeaving ? directory.nodeOf(id, leaderReplicaId) : undefined;
+      return leader !== undefined && this.isDown(leader);
+    }
     if (this.#node.replicas.damage(id) === undefined) {
       // If all replicas are down, no other server can report the partition.
-      const isDown = ({ nodeId }: ReplicaPlace) => this.#node.directory.isUp(nodeId) === false;
-      return replicas.every(isDown);
+      const isGone = (nodeId: string) => catalogue.state.isRemoved(nodeId) || this.isDown(nodeId);
+      return holdersOf(entry).every(isGone);
     }
     const isOther = ({ nodeId, role }: ReplicaPlace) => role === "voter" && nodeId !== this.nodeId;
     return !replicas.some(isOther) || this.#health.unserved.has(id);

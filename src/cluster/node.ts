@@ -354,7 +354,7 @@ export class Node implements NodeListener {
     view.survey = () => survey.ask();
     view.histories = survey.histories;
     view.archiveStatusOf = (topicId) => archiver.verificationOf(topicId);
-    this.#loop = new ControlLoop(local, view, stopping);
+    this.#loop = new ControlLoop(local, view, health, stopping);
     const checkpoints = new Checkpoints(local);
     this.work = { ...local, survey, checkpoints, archiver, retention };
     this.#tasks = nodeTasks({ ...this.work, view, health, control: this.#loop }, stopping);

@@ -11,7 +11,7 @@
  * | 4 | `membership.ts` | Each partition's leader adds learners, promotes them when they have caught up, and removes old replicas. |
  *
  * `../tasks.ts` runs these steps every half second and soon after each change, for the partitions that have changed or are
- * incomplete. A step that fails is repeated, so there is never anything to undo.
+ * incomplete. A step that fails is repeated. Only a change whose voters have died is withdrawn (`stranded-changes.ts`).
  *
  * New nodes. A node with an empty directory either creates a cluster, or asks the servers in `--join` until one of them adds
  * it. Servers that start a cluster together first elect the one that creates it (`../startup/bootstrap.ts`). A new member
@@ -38,6 +38,7 @@ import { STORED_LEVELS } from "../../metadata/stored-levels.ts";
 import { initialTopicSettings } from "../../topics/definitions/initial-settings.ts";
 import { DEFAULT_TOPIC_NAME } from "../../topics/definitions/names.ts";
 import type { LocalNode } from "../local-node.ts";
+import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
 import { inspectDirectories } from "../replicas/replica-files.ts";
@@ -47,6 +48,7 @@ import { callerOf } from "../waiting.ts";
 import { LeaderMover } from "./leader-mover.ts";
 import { MembershipController } from "./membership.ts";
 import { Placer } from "./placer.ts";
+import { StrandedChanges } from "./stranded-changes.ts";
 
 /**
  * Time from when a server learns that it was removed until it ends: earlier responses and messages can still be sent.
@@ -100,15 +102,13 @@ export class ControlLoop {
   /** Cancels the end of a server that was removed. */
   #cancelEnd: (() => void) | undefined;
 
-  constructor(node: LocalNode, view: NodeView, stopping: AbortSignal) {
+  constructor(node: LocalNode, view: NodeView, health: ReplicaHealth, stopping: AbortSignal) {
     this.#node = node;
     this.#view = view;
     this.placer = new Placer(node, view);
     this.#membership = new MembershipController(
-      node.logger,
-      node.catalogue,
-      node.shareDeliveries,
-      node.errors,
+      node,
+      new StrandedChanges(node, health.verdicts, stopping),
     );
     const nowMs = node.clock.monotonicMs();
     this.#ledMs = nowMs;

@@ -1,11 +1,10 @@
-import type { Logger } from "../../base/environment.ts";
 import { hasReason } from "../../base/errors.ts";
 import type { PartitionPlacement, ReplicaPlace } from "../../metadata/members.ts";
 import type { ConfChange, ConfState, CoreStatus } from "../../raft/core.ts";
-import type { ErrorPolicy } from "../error-policy.ts";
-import type { ShareDeliveries } from "../kafka/share-deliveries.ts";
-import type { CatalogueCheckpointer, CatalogueClient } from "../replicas/catalogue-replica.ts";
+import type { LocalNode } from "../local-node.ts";
+import type { CatalogueCheckpointer } from "../replicas/catalogue-replica.ts";
 import type { PartitionCheckpointer } from "../replicas/open-partition.ts";
+import type { StrandedChanges } from "./stranded-changes.ts";
 
 /** Entries that a replica may lack and still count as caught up: they take less than a moment. */
 const CAUGHT_UP_ENTRIES = 256;
@@ -15,22 +14,13 @@ const CAUGHT_UP_ENTRIES = 256;
  * tells the catalogue which replicas have left. Every step may fail and is repeated.
  */
 export class MembershipController {
-  readonly #errors: ErrorPolicy;
-  readonly #logger: Logger;
-  readonly #catalogue: CatalogueClient;
-  readonly #shareDeliveries: ShareDeliveries;
+  readonly #node: LocalNode;
+  readonly #stranded: StrandedChanges;
   readonly #busy = new Set<number>();
 
-  constructor(
-    logger: Logger,
-    catalogue: CatalogueClient,
-    shareDeliveries: ShareDeliveries,
-    errors: ErrorPolicy,
-  ) {
-    this.#errors = errors;
-    this.#logger = logger;
-    this.#catalogue = catalogue;
-    this.#shareDeliveries = shareDeliveries;
+  constructor(node: LocalNode, stranded: StrandedChanges) {
+    this.#node = node;
+    this.#stranded = stranded;
   }
 
   /**
@@ -39,16 +29,16 @@ export class MembershipController {
    */
   async reconcile(partition: CatalogueCheckpointer | PartitionCheckpointer): Promise<boolean> {
     const { partitionId, raft } = partition;
-    const placement = this.#catalogue.state.partition(partitionId);
+    const placement = this.#node.catalogue.state.partition(partitionId);
     if (placement === undefined) return true;
     if (!raft.isLeaderReady || this.#busy.has(partitionId)) return false;
     this.#busy.add(partitionId);
     try {
       return await this.#step(partition, placement);
     } catch (error) {
-      if (!this.#errors.reportBug(error, partitionId) && !hasReason(error, "DRAINING")) {
+      if (!this.#node.errors.reportBug(error, partitionId) && !hasReason(error, "DRAINING")) {
         const fields = { topicId: partitionId, why: `${error}` };
-        this.#logger.debug("A step of a Raft membership change failed", fields);
+        this.#node.logger.debug("A step of a Raft membership change failed", fields);
       }
       return false;
     } finally {
@@ -61,6 +51,10 @@ export class MembershipController {
     placement: PartitionPlacement,
   ): Promise<boolean> {
     const { partitionId, replicaId, raft } = partition;
+    if (this.#stranded.isStranded(partition, placement)) {
+      await this.#stranded.withdrawIfDue(partition, placement);
+      return false;
+    }
     const places = [...placement.replicas, ...placement.leaving];
     const nameOf = (id: number) => places.find((place) => place.replicaId === id)?.nodeId ?? id;
     let status: CoreStatus | undefined;
@@ -76,7 +70,7 @@ export class MembershipController {
     });
     switch (step.kind) {
       case "change":
-        this.#logger.info("Changing the replicas of a topic", {
+        this.#node.logger.info("Changing the replicas of a topic", {
           topicId: partitionId,
           changes: step.changes
             .map(({ type, replicaId }) => `${type} ${nameOf(replicaId)}`)
@@ -85,7 +79,7 @@ export class MembershipController {
         await raft.changeConf(step.changes);
         return false;
       case "transfer":
-        await this.#shareDeliveries.pauseFor(partitionId, () =>
+        await this.#node.shareDeliveries.pauseFor(partitionId, () =>
           raft.transferLeadership(step.toReplica),
         );
         return false;
@@ -110,7 +104,7 @@ export class MembershipController {
     // The catalogue's change lets their nodes delete them.
     if (gone.length > 0) await raft.secureConf();
     for (const { replicaId } of gone) {
-      await this.#catalogue.submit({ kind: "left", partitionId, placementVersion, replicaId });
+      await this.#node.catalogue.submit({ kind: "left", partitionId, placementVersion, replicaId });
     }
     return leaving.length === 0;
   }

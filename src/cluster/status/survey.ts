@@ -20,6 +20,7 @@ import { keyIndexBuildsOf } from "../maintenance/key-indexer.ts";
 import type { OverdueMaintenance } from "../maintenance/overdue.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
+import { holdersOf } from "../partition-leaders.ts";
 import { describeDivergence } from "../replicas/divergence-file.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import type { AddressClaim } from "../startup/address-claim.ts";
@@ -300,8 +301,8 @@ export class Survey {
     const sets = setsOf(answers, ({ leaderless }) => leaderless, except);
     /** False when a server with a replica knows a leader. Those that it could not name are only counted. */
     const isLeaderless = (topicId: number) => {
-      const places = this.#node.catalogue.state.byId(topicId)?.replicas ?? [];
-      return places.every(({ nodeId }) => {
+      const entry = this.#node.catalogue.state.byId(topicId);
+      return (entry === undefined ? [] : holdersOf(entry)).every((nodeId) => {
         const said = sets.get(nodeId);
         return said === undefined || said.topicIds.has(topicId) || isCut(said);
       });
