@@ -1,4 +1,5 @@
-import { eventually } from "../../../support/eventually.ts";
+import assert from "node:assert/strict";
+import { eventually, succeeds } from "../../../support/eventually.ts";
 import { type Checks, objectOf, pick, type Session } from "../session.ts";
 
 /*
@@ -60,9 +61,10 @@ async function awaitBackgroundWork(session: Session) {
     await session.cli("job", "add", topic, "other", "--key", "other");
   }
   for (const topic of Object.keys(topics)) {
+    // Retention may overtake a read.
     await eventually(
       `${topic} loses a record`,
-      async () => !(await read(session, topic)).includes("old"),
+      succeeds(async () => assert.doesNotMatch(await read(session, topic), /old/)),
     );
   }
 }
