@@ -1397,6 +1397,7 @@ describe("the console", () => {
     assert.equal(await dialog.getByText("every key loses its history").count(), 0);
     await examine("erasure");
     await dialog.getByRole("button", { name: "Save" }).click();
+    await page.getByText("The settings were saved.").waitFor();
     await page.getByText("Erasure of deleted keys: 1 tombstone waits for the erasure").waitFor();
     const { settings } = (await server.clients().topics.getTopic({ topic: "chat~0" })).topic ?? {};
     assert.deepEqual([settings?.prefixDelimiter, settings?.compaction], [":", undefined]);
