@@ -63,7 +63,7 @@ export function usePolled<T>(
   };
 }
 
-/** A state that begins anew with each owner, before anything is rendered for that. */
+/** A state that is reset for each owner, before anything is rendered for it. */
 export function useStateOf<T>(owner: object, initial: T): readonly [T, (value: T) => void] {
   const [state, setState] = useState({ owner, value: initial });
   return [state.owner === owner ? state.value : initial, (value) => setState({ owner, value })];

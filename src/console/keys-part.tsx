@@ -110,7 +110,7 @@ type OnDelete = ((key: Uint8Array) => void) | undefined;
 function Pages(props: {
   readonly layout: Layout;
   readonly prefix: string;
-  /** Lists the same page anew. */
+  /** Lists the same page again. */
   readonly onRetry: () => void;
   readonly onDelete: OnDelete;
 }) {

@@ -53,7 +53,7 @@ const NOTHING: Found = {
 type Statuses = readonly (TopicStatus | undefined)[];
 
 /**
- * The records that a search has found so far. It goes on where the list is scrolled to.
+ * The records that a search has found so far. The search continues as the list is scrolled.
  * @param statuses those of the partitions, which tell when listed records have been removed
  */
 export function useRecords(source: Source, follows: boolean, statuses?: Statuses) {
