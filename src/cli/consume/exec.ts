@@ -1,9 +1,11 @@
 import { isUtf8 } from "node:buffer";
 import { type ChildProcess, spawn } from "node:child_process";
+import { closeSync } from "node:fs";
 import { onAbort } from "../../base/abortable.ts";
 import { UsageError } from "../../base/command-errors.ts";
 import { printJobId } from "../../base/job-identity.ts";
 import { requirePermission } from "../../platform/permissions.ts";
+import { Pipe } from "../../platform/pipe.ts";
 import { HAS_PROCESS_GROUPS, killTree, stopTree } from "../../platform/process-tree.ts";
 import { CAN_SEND_SIGNALS } from "../../platform/signals.ts";
 import {
@@ -14,6 +16,7 @@ import {
 } from "../../platform/windows-shell.ts";
 import type { StandardStreams } from "../context.ts";
 import { printTime } from "../time.ts";
+import { copyErrorOutput } from "./error-output.ts";
 import type { Handler, Job, JobFailure } from "./handler.ts";
 
 /** Systems limit the size of the environment, so longer keys are omitted. */
@@ -54,7 +57,9 @@ export function commandHandler(command: string, streams: StandardStreams): Handl
           reason: `not run, because cmd.exe would interpret characters in %${unsafe}%. Read the variable in your program instead`,
         };
       }
-      const failure = await runCommand(command, job.record.value, variables, streams, signal);
+      const failure = await withErrorOutput(streams[2], (stderr) =>
+        runCommand(command, job.record.value, variables, [streams[1], stderr], signal),
+      );
       const isCodeOfShell = NOT_RUNNABLE.includes(failure?.code ?? 0);
       hasRun ||=
         !isCodeOfShell && !(IS_SHELL_CMD && failure?.code !== undefined && lacksProgram(command));
@@ -69,11 +74,25 @@ export function commandHandler(command: string, streams: StandardStreams): Handl
   };
 }
 
+/** Adds the end of a command's standard error to its failure. `run` must start the command before it returns its promise. */
+async function withErrorOutput(
+  stderr: number,
+  run: (stderr: number) => Promise<JobFailure | undefined>,
+): Promise<JobFailure | undefined> {
+  const pipe = await Pipe.open();
+  if (pipe === undefined) return await run(stderr);
+  const ended = run(pipe.writer);
+  closeSync(pipe.writer);
+  const errorOutput = await copyErrorOutput(pipe, stderr, Promise.allSettled([ended]));
+  const failure = await ended;
+  return failure && errorOutput.length > 0 ? { ...failure, errorOutput } : failure;
+}
+
 async function runCommand(
   command: string,
   input: Uint8Array,
   variables: Readonly<Record<string, string>>,
-  [, stdout, stderr]: StandardStreams,
+  [stdout, stderr]: readonly [number, number],
   signal: AbortSignal,
 ): Promise<JobFailure | undefined> {
   // This process may be the command of another member: the variables of that record must not be passed on.

@@ -33,6 +33,7 @@ import { plural } from "../results.ts";
 import { firstDelayMsOf } from "../retries.ts";
 import { lossReport, type ServerConnection } from "../server-connection.ts";
 import type { Decoding } from "./decoding.ts";
+import { storedReason } from "./error-output.ts";
 import { deadLetterNotice, pauseNotice, settingsReader } from "./group-notices.ts";
 import type { Job, JobFailure } from "./handler.ts";
 import type { Handling } from "./handler-flags.ts";
@@ -318,13 +319,13 @@ class GroupWorker {
       await this.#holdOff(member, failure);
     } else if (handling.permanentCodes.includes(failure.code ?? 0)) {
       report(`${failure.reason}\n${deadLettered()}`);
-      member.settle(delivery, offsets, Outcome.SET_ASIDE, failure.reason);
+      member.settle(delivery, offsets, Outcome.SET_ASIDE, storedReason(failure));
     } else {
       report(job.isLastAttempt ? `${failure.reason}\n${deadLettered()}` : failure.reason);
       // A short Retry-After must not use up the attempts sooner than the group's back-off would.
       const backoffMs = retryDelayMs(firstDelayMsOf(settings), attempt);
       const delayMs = failure.delayMs && Math.max(failure.delayMs, backoffMs);
-      member.settle(delivery, offsets, Outcome.FAILED, failure.reason, delayMs);
+      member.settle(delivery, offsets, Outcome.FAILED, storedReason(failure), delayMs);
       await this.#holdOff(member, failure);
     }
     this.#stopped.throwIfAborted();
@@ -342,7 +343,9 @@ class GroupWorker {
     const cancel = this.#clock.schedule(timeLimitMs, () => expired.abort());
     const failure = await handler.handle(job, signal).finally(cancel);
     if (failure === undefined || !expired.signal.aborted) return failure;
-    return { reason: `exceeded the time limit of ${printDuration(timeLimitMs)}` };
+    const { errorOutput } = failure;
+    const reason = `exceeded the time limit of ${printDuration(timeLimitMs)}`;
+    return { reason, ...(errorOutput && { errorOutput }) };
   }
 
   /** Waits or exits after a failure that other records would have too. The member holds no record meanwhile. */

@@ -16,6 +16,8 @@ export interface Job {
 export interface JobFailure {
   /** Its first line is the same for all failures with the same cause. */
   readonly reason: string;
+  /** The end of a command's standard error. The worker has already printed it, so only the stored reason includes it. */
+  readonly errorOutput?: Uint8Array;
   /** The exit code or the HTTP status. */
   readonly code?: number;
   /** The record was not handed over or may not be the cause, so it is released without using an attempt. */
