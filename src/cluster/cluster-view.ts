@@ -145,6 +145,8 @@ export interface ServerReport {
   readonly overdueMaintenance?: readonly string[];
   /** The largest key indexes that it is building. It is absent if there are none. */
   readonly keyIndexBuilds?: readonly KeyIndexBuild[];
+  /** Its voters that might have to lead without their index of keys or IDs. It is absent if there are none. */
+  readonly unindexedVoterCount?: number;
 }
 
 export interface KeyIndexBuild {
@@ -321,6 +323,7 @@ export interface Problem {
     | "replicasMisplaced"
     | "replicasQuarantined"
     | "replicasDiffer"
+    | "keyIndexMissing"
     | "recordsLost"
     | "diskFull"
     | "diskSlow"

@@ -162,6 +162,19 @@ test("status --check says by its exit code whether the next server may be restar
   assert.equal((await run("cluster status --check -o json")).code, 4);
 });
 
+test("status --check waits for the key indexes of the other servers", async (t) => {
+  const { cluster, run } = await startCluster(t);
+  cluster.memberList = [memberAt(ONE), memberAt(TWO, "two:8400"), memberAt(THREE)];
+  cluster.replicaList = [ONE, TWO, THREE].map((nodeId) => replica(nodeId, "voter"));
+  cluster.problems = [
+    { kind: "keyIndexMissing", nodeId: ONE, message: "It indexes", blocksRestart: true },
+  ];
+  const codes = [];
+  for (const flags of ["", ` --restart ${TWO}`, ` --restart ${ONE}`])
+    codes.push((await run(`cluster status --check${flags}`)).code);
+  assert.deepEqual(codes, [4, 4, 0]);
+});
+
 test("status --check names the topics that a restart stops, and refuses it from three servers on", async (t) => {
   const { cluster, run } = await startCluster(t);
   const leader = { nodeId: TWO, address: "two:8400", term: 4 };

@@ -87,6 +87,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
     details: [
       "The server that receives the request collects the status of all the others. A server is up when it can reach the others and they can reach it.",
       "--check also exits with code 4 while a server keeps records that the other servers have lost. It names their topics and offsets.",
+      "--check also exits with code 4 while another server is building a key index, because reads by key and conditional appends would wait for it.",
       "--check also exits with code 4 if a server of another cluster has taken the address of a member. A member without --join is only a warning.",
       "A topic with a replication factor of 1 or 2 has a single voter, and is unavailable while that server restarts. --check lists such topics and exits with code 4. In a cluster of one or two servers, every topic has a single voter, so --check lists them but exits with code 0.",
     ],
@@ -583,8 +584,8 @@ function urlOf(address: string): string {
 }
 
 /**
- * Only a restart ends a quarantine, so no quarantine blocks the restart of a server that has one. A slow disk blocks only
- * the restart of other servers.
+ * Only a restart ends a quarantine, so no quarantine blocks the restart of a server that has one. A slow disk and a
+ * missing key index block only the restart of other servers.
  */
 function statusForRestart(
   status: GetStatusResponse,
@@ -594,7 +595,9 @@ function statusForRestart(
     ({ kind }) => kind === ProblemKind.REPLICAS_QUARANTINED,
   );
   const own = status.problems.filter((problem) => problem.serverId === serverId);
-  const harmless = own.filter(({ kind }) => kind === ProblemKind.DISK_SLOW);
+  const harmless = own.filter(
+    ({ kind }) => kind === ProblemKind.DISK_SLOW || kind === ProblemKind.KEY_INDEX_MISSING,
+  );
   if (own.some((problem) => quarantines.includes(problem))) harmless.push(...quarantines);
   const problems = status.problems.map((problem) =>
     harmless.includes(problem) ? { ...problem, blocksRestart: false } : problem,

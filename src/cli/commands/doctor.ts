@@ -321,6 +321,10 @@ const ADVICE: Readonly<Partial<Record<ProblemKind, Advice>>> = {
     "replicas",
     "Start the servers that are down, so that a majority can decide. See Replicas that differ, in docs/operations/dead-server.md.",
   ],
+  [ProblemKind.KEY_INDEX_MISSING]: [
+    "replicas",
+    "Wait before you restart another server. proglog cluster status shows the progress.",
+  ],
   [ProblemKind.RECORDS_LOST]: ["lost records", RECOVER],
   [ProblemKind.DISK_FULL]: [
     "disk",

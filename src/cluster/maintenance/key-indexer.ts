@@ -8,8 +8,9 @@
  * | 3 | this file | On every replica, `catchUp` makes the files that are missing from the log. |
  * | 4 | `topics/keys/key-index.ts` | From then on, the keys of applied records become files without a read of the log. |
  * | 5 | `../control/leader-mover.ts`, `../node-view.ts` | Until step 3 has ended, the replica leaves the leadership and reads by key to others. |
+ * | 6 | `../status/problems.ts` | Until then, the other servers must not be restarted. |
  *
- * The index of record IDs takes steps 3 to 5.
+ * The index of record IDs takes steps 3 to 6.
  */
 
 import { ProglogError } from "../../base/errors.ts";
@@ -125,6 +126,21 @@ export function keyIndexBuildsOf({ replicaIndex }: LocalNode): KeyIndexBuild[] {
   return builds.sort((one, other) => other.remainingRecords - one.remainingRecords);
 }
 
+function lacksIndex({ machine }: LocalReplica): boolean {
+  return machine.indexes.some(({ isBehind }) => isBehind);
+}
+
+/**
+ * The voters here that might become leaders before they have their index, if another server stops. This includes those
+ * whose files are not checked yet. A replica that is being restored or copied is indexed only afterwards.
+ */
+export function unindexedVoterCountOf({ replicaIndex }: LocalNode): number {
+  return replicaIndex
+    .using("keyIndex")
+    .filter(({ raft }) => raft.conf.voters.includes(raft.replicaId) && !raft.isOnlyVoter)
+    .filter((replica) => isReadable(replica) && lacksIndex(replica)).length;
+}
+
 /** Whether that server's replica of a partition can be searched without a scan. False if it does not respond. */
 export function hasKeyIndex(
   node: LocalNode,
@@ -146,7 +162,9 @@ export function keyIndexHandlers(
       if (raft?.isLeaderReady) void handle?.indexKeys().catch(node.errors.tolerate(partitionId));
       return {};
     },
-    hasKeyIndex: (partitionId) =>
-      node.replicas.get(partitionId)?.machine.indexes.some(({ isBehind }) => isBehind) === false,
+    hasKeyIndex: (partitionId) => {
+      const replica = node.replicas.get(partitionId);
+      return replica !== undefined && !lacksIndex(replica);
+    },
   };
 }

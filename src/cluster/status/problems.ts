@@ -30,7 +30,7 @@ export type Answer = ServerReport | "silent";
 
 /**
  * The problems of the cluster, the worst first. Those that block a restart are states in which one server less may leave a
- * topic without a majority.
+ * topic without a majority, or without a leader that can serve it promptly.
  *
  * @param status its counts leave out the topics whose state `quarantines` explain
  * @param answers by node id, of all members that are not down
@@ -92,6 +92,11 @@ export function problemsOf(
       const effect = answer.isStale ? `. The server ${IS_STALE}` : "";
       add("diskSlow", describeSlowDisk(name, answer.slowDisk) + effect, nodeId);
     } else if (answer.isStale) add("serverNotReady", `${name} ${IS_STALE}`, nodeId);
+    if (answer.unindexedVoterCount) {
+      const count = answer.unindexedVoterCount;
+      const what = count === 1 ? "1 replica" : `${count} replicas`;
+      add("keyIndexMissing", `${name} is still building the key index of ${what}`, nodeId);
+    }
     for (const other of answer.downNodes) {
       // A server that is down here has a line already.
       if (!answers.has(other)) continue;

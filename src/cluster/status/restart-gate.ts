@@ -1,5 +1,8 @@
 import type { ClusterView, Problem } from "../cluster-view.ts";
 
+/** These problems of a server block only the restart of the others. */
+const HARMLESS_IF_STOPPED: readonly Problem["kind"][] = ["diskSlow", "keyIndexMissing"];
+
 /**
  * The kinds of problems because of which a rollout must not stop a server now. Topics with a single voter are not among
  * them: no waiting makes their restart safe.
@@ -24,7 +27,8 @@ export async function restartBlockers(
   const kinds = problems
     .filter(({ blocksRestart }) => blocksRestart)
     .filter(
-      ({ kind, nodeId }) => kind !== "diskSlow" || !stopped.some((one) => one.nodeId === nodeId),
+      ({ kind, nodeId }) =>
+        !HARMLESS_IF_STOPPED.includes(kind) || !stopped.some((one) => one.nodeId === nodeId),
     )
     .map(({ kind }) => kind)
     .filter((kind) => kind !== "replicasQuarantined" || !mayEndQuarantine);

@@ -16,7 +16,7 @@ import {
   topicSetOf,
 } from "../cluster-view.ts";
 import type { LocalNode } from "../local-node.ts";
-import { keyIndexBuildsOf } from "../maintenance/key-indexer.ts";
+import { keyIndexBuildsOf, unindexedVoterCountOf } from "../maintenance/key-indexer.ts";
 import type { OverdueMaintenance } from "../maintenance/overdue.ts";
 import type { ReplicaHealth } from "../maintenance/replica-health.ts";
 import type { NodeView } from "../node-view.ts";
@@ -119,6 +119,7 @@ export class Survey {
     const { expiringAuthorities, renewalProblems } = this.#node.server;
     const overdueMaintenance = this.#overdue.describe();
     const keyIndexBuilds = keyIndexBuildsOf(this.#node).slice(0, KEY_INDEX_BUILDS_MAX);
+    const unindexedVoterCount = unindexedVoterCountOf(this.#node);
     const failedGroups = this.#ledGroups(({ name }, { handle }) => handle.groups.isFailed(name));
     const quarantined = this.#node.replicas
       .damagedReplicas()
@@ -159,6 +160,7 @@ export class Survey {
       ...(oldTransactions.length > 0 && { oldTransactions }),
       ...(overdueMaintenance.length > 0 && { overdueMaintenance }),
       ...(keyIndexBuilds.length > 0 && { keyIndexBuilds }),
+      ...(unindexedVoterCount > 0 && { unindexedVoterCount }),
     };
   }
 

@@ -592,6 +592,7 @@ export function fromServerReport(report: ServerReport) {
     ...(report.tolerance && { tolerance: report.tolerance }),
     oldTransactions: [...(report.oldTransactions ?? [])],
     overdueMaintenance: [...(report.overdueMaintenance ?? [])],
+    unindexedVoterCount: report.unindexedVoterCount ?? 0,
     keyIndexBuilds: (report.keyIndexBuilds ?? []).map(({ topic, remainingRecords }) => ({
       topic,
       remainingRecords: BigInt(remainingRecords),
@@ -654,6 +655,7 @@ export function toServerReport(message: wire.ReportResponse): ServerReport {
     ...(message.overdueMaintenance.length > 0 && {
       overdueMaintenance: message.overdueMaintenance,
     }),
+    ...(message.unindexedVoterCount > 0 && { unindexedVoterCount: message.unindexedVoterCount }),
     ...(message.keyIndexBuilds.length > 0 && {
       keyIndexBuilds: message.keyIndexBuilds.map(({ topic, remainingRecords }) => ({
         topic,

@@ -241,6 +241,7 @@ const PROBLEMS = {
   externalAddressMissing: ProblemKind.EXTERNAL_ADDRESS_MISSING,
   archiveFailing: ProblemKind.ARCHIVE_FAILING,
   replicasDiffer: ProblemKind.REPLICAS_DIFFER,
+  keyIndexMissing: ProblemKind.KEY_INDEX_MISSING,
   recordsLost: ProblemKind.RECORDS_LOST,
   replicasQuarantined: ProblemKind.REPLICAS_QUARANTINED,
 } as const satisfies Record<Problem["kind"], ProblemKind>;

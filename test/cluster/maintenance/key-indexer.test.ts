@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
+import { restartBlockers } from "../../../src/cluster/status/restart-gate.ts";
 import {
   KEY_INDEX_OFF,
   KEY_INDEX_ON,
@@ -112,6 +113,31 @@ test("a replica that builds its index is shown, and leaves reads by key and the 
   await cluster.until(() => cluster.leader("t")?.name === name);
   assert.deepEqual([await buildsOf(), routeOf(true)], [undefined, "here"]);
   await assertNoScan(t, cluster, name);
+});
+
+test("no other server may be restarted from a replica's start until it has its index", async (t) => {
+  const cluster = await start(t, { keyIndex: KEY_INDEX_ON });
+  await cluster.until(() => NAMES.every((name) => isIndexed(cluster, name)));
+  const blockersOf = async (name?: string) => {
+    await cluster.clock.advance(3_000);
+    const view = cluster.node("a").cluster;
+    const member = view.members().find(({ nodeId }) => name && nodeId === cluster.server(name).id);
+    return await cluster.run(restartBlockers(view, member?.address));
+  };
+  assert.deepEqual(await blockersOf(), []);
+  const paths = keyFilesOn(cluster, "c");
+  await cluster.stop("c");
+  const { fs } = cluster.server("c");
+  for (const path of paths.slice(1)) await fs.remove(path);
+  const releaseWrite = fs.hold({ op: "write", path: /\.keys\.tmp$/ });
+  const releaseRead = fs.hold({ op: "read", path: /\.keys$/ });
+  await cluster.start("c", OPTIONS);
+  for (const release of [releaseRead, releaseWrite]) {
+    const blockers = [await blockersOf(), await blockersOf("b"), await blockersOf("c")];
+    assert.deepEqual(blockers, [["keyIndexMissing"], ["keyIndexMissing"], []]);
+    release();
+  }
+  assert.deepEqual(await blockersOf(), []);
 });
 
 test("a new replica builds the index without a read", async (t) => {

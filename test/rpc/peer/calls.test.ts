@@ -380,6 +380,7 @@ test("how a server is comes whole, with all that it says", async (t) => {
     failedGroups: [{ topic: "orders", group: "mails" }],
     overdueMaintenance: ['has made no progress with the compaction of "orders" for 16 minutes'],
     keyIndexBuilds: [{ topic: "orders~1", remainingRecords: 2 ** 33 }],
+    unindexedVoterCount: 3,
     quarantined: { topicIds: [7], count: 1 },
     diverged: ["has records that the other servers have lost"],
     disagreements: [{ topic: "orders", nodeIds: ["three"], hasMajority: true }],
