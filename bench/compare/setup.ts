@@ -1,6 +1,6 @@
 /** Reads, checks and describes the settings and the machine of a comparison. */
 import { mkdirSync, statfsSync } from "node:fs";
-import { loadavg } from "node:os";
+import { cpus } from "node:os";
 import { spaceOf } from "../../src/platform/disk-space.ts";
 import { describeMachine } from "../support/banner.ts";
 import type { Settings } from "./comparison.ts";
@@ -9,6 +9,7 @@ import type { InstalledSystem } from "./systems.ts";
 
 const FREE_BYTES_MIN = 20e9;
 const WARM_UP_SECONDS_MAX = 120;
+const LOAD_SAMPLE_MS = 3_000;
 
 /** Reads the options `--quick`, `--rounds` and `--seconds`. */
 export function settingsOf(
@@ -46,14 +47,27 @@ export function select<Item>(kind: string, list: string, known: ReadonlyMap<stri
   });
 }
 
-/** @returns a description of the machine. @throws if a comparison cannot run on it */
+/** The share of all cores that other programs use now. A load average would include the benchmark, or the previous one. */
+function sampleLoad(): number {
+  const read = () => {
+    const times = cpus().map((cpu) => cpu.times);
+    const sum = (values: number[]) => values.reduce((total, value) => total + value);
+    return { idle: sum(times.map(({ idle }) => idle)), all: sum(times.flatMap(Object.values)) };
+  };
+  const before = read();
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, LOAD_SAMPLE_MS);
+  const after = read();
+  return 1 - (after.idle - before.idle) / (after.all - before.all);
+}
+
+/** Call it before a run. @returns a description of the machine and its load. @throws if a comparison cannot run on it */
 export function checkMachine(): string {
   if (process.platform !== "linux") throw new Error("The comparison runs on Linux only");
   mkdirSync("dist", { recursive: true });
   const machine = describeMachine("dist");
   if (spaceOf(statfsSync("dist")).freeBytes < FREE_BYTES_MIN)
     throw new Error("The comparison needs 20 GB of free disk");
-  return machine;
+  return `${machine}, load before the run ${Math.round(100 * sampleLoad())}%`;
 }
 
 /** Describes a run that has just ended. */
@@ -65,7 +79,7 @@ export function describeRun(
 ): Run {
   return {
     date: new Date().toISOString().slice(0, 10),
-    machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
+    machine,
     rounds,
     seconds,
     notes,

@@ -1,7 +1,6 @@
 /** Measures healthy and failing jobs beside BullMQ. */
 import { once } from "node:events";
 import { connect } from "node:net";
-import { loadavg } from "node:os";
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { Comparison, type Settings } from "../compare/comparison.ts";
@@ -9,7 +8,7 @@ import type { Deployment } from "../compare/deployment.ts";
 import { BULLMQ_VERSION, installBullMq, installRedis, runTool } from "../compare/install.ts";
 import { writeFiles } from "../compare/publish.ts";
 import type { Results } from "../compare/results.ts";
-import { checkMachine, select, settingsOf } from "../compare/setup.ts";
+import { checkMachine, describeRun, select, settingsOf } from "../compare/setup.ts";
 import { portOf, proglogSystem, type System } from "../compare/systems.ts";
 import { withBench } from "../rpc/bench-directory.ts";
 import { loadBullMq, openProglog } from "./queues.ts";
@@ -104,17 +103,8 @@ async function measure(comparison: Comparison, workloads: readonly Workload[], p
 }
 
 function resultsOf({ settings, systems, measurements }: Comparison, machine: string): Results {
-  const run = {
-    date: new Date().toISOString().slice(0, 10),
-    machine: `${machine}, load average ${loadavg()[0]?.toFixed(1)}`,
-    rounds: settings.rounds,
-    seconds: settings.seconds,
-    notes: [`The clients run on Node.js ${process.versions.node}`],
-    systems: systems.map(({ name, title, configuration, program: { version } }) => {
-      return { name, title, configuration, version };
-    }),
-  };
-  return { run, measurements };
+  const notes = [`The clients run on Node.js ${process.versions.node}`];
+  return { run: describeRun(machine, settings, systems, notes), measurements };
 }
 
 async function main(options: ReturnType<typeof parseOptions>): Promise<void> {
