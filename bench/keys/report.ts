@@ -6,7 +6,7 @@ import {
   ratioColumn,
   TO_BASELINE,
 } from "../compare/figures.ts";
-import { formatNumber, type Results } from "../compare/results.ts";
+import { BASELINE, formatNumber, type Results } from "../compare/results.ts";
 
 export const RESULTS_PATH = "bench/keys/results.jsonl";
 export const PREFIXES_PATH = "bench/keys/prefixes.jsonl";
@@ -62,10 +62,15 @@ function lookUpLabelOf(workload: string, title: string): string | undefined {
   return label && `${title}, ${millions(Number(count))} keys, ${label}${connections}`;
 }
 
+function clusterLabelOf(workload: string, title: string): string | undefined {
+  const label = CLUSTER_ROWS[workload];
+  return label && (title === BASELINE ? `${label} (${title})` : label);
+}
+
 export function tablesOf(results: Results): string {
   return [
     ...figureTable(results, "Look-ups on one server", READ_COLUMNS, lookUpLabelOf),
-    ...figureTable(results, "Three servers", CLUSTER_COLUMNS, (workload) => CLUSTER_ROWS[workload]),
+    ...figureTable(results, "Three servers", CLUSTER_COLUMNS, clusterLabelOf),
   ].join("\n\n");
 }
 

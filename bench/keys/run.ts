@@ -27,7 +27,7 @@ import {
   CONNECTIONS,
   GENERATOR,
   LOOK_UP_ROWS,
-  measureCluster,
+  measureClusters,
   measureLookUps,
 } from "./workloads.ts";
 
@@ -56,7 +56,7 @@ Measures look-ups by key and reads by prefix, in about 50 minutes. It needs Linu
   --quick                 one short round with a twentieth of the keys, to test the benchmark
   --publish               replace the results of the parts that were run; it excludes --rows
   --executable FILE       measure this executable instead of building one
-  --baseline FILE         also measure this executable on one server, such as the previous release; it is not published
+  --baseline FILE         also measure this executable, such as the previous release; it is not published
   --peers-dir DIR         where NATS is installed (default dist/peers)
 
 Rows:
@@ -159,7 +159,9 @@ async function main(options: Options): Promise<void> {
       );
   const keyCases = casesOf(systems, options.millions);
   const prefixCases = casesOf(prefixSystems, options["prefix-millions"]);
-  const proglog = rows.includes("cluster") && systems.find(({ name }) => name === "proglog");
+  const clustered = rows.includes("cluster")
+    ? systems.filter(({ name }) => ["proglog", BASELINE].includes(name))
+    : [];
 
   const resultsOf = (measurements: Measurement[], some: InstalledSystem[], notes: string[]) => ({
     run: describeRun(machine, settings, some, notes),
@@ -175,11 +177,12 @@ async function main(options: Options): Promise<void> {
     const plan = { ...settings, bench, warmUp, rows };
     const ofKeys = [
       ...(hasAny(LOOK_UP_ROWS) ? await measureLookUps(plan, keyCases, connections) : []),
-      ...(proglog ? await measureCluster(plan, proglog, clusterCount) : []),
+      ...(await measureClusters(plan, clustered, clusterCount)),
     ];
-    const notes = proglog
-      ? [`The three servers begin with ${formatNumber(clusterCount)} keys`]
-      : [];
+    const notes =
+      clustered.length > 0
+        ? [`The three servers begin with ${formatNumber(clusterCount)} keys`]
+        : [];
     report(RESULTS_PATH, resultsOf(ofKeys, systems, notes), tablesOf);
     const ofPrefixes = hasAny(PREFIX_ROWS) ? await measurePrefixes(plan, prefixCases) : [];
     report(PREFIXES_PATH, resultsOf(ofPrefixes, prefixSystems, []), prefixTablesOf);

@@ -95,13 +95,8 @@ export async function whenServing({ name }: InstalledSystem, addr: string): Prom
   } else await call(addr, "LogService/Consume", { topic: "default", lastRecords: "1" });
 }
 
-/** Compares appends to a topic that is read by key with those to another one, and then kills the leader of the first. */
-export async function measureCluster(
-  { bench, rounds, seconds }: Plan,
-  system: InstalledSystem,
-  keyCount: number,
-): Promise<Measurement[]> {
-  process.stderr.write(`Loading ${keyCount} keys into three servers\n`);
+async function startCluster({ bench }: Plan, system: InstalledSystem, keyCount: number) {
+  process.stderr.write(`Loading ${keyCount} keys into three servers of ${system.title}\n`);
   const probe = (address: string) => whenServing(system, address);
   const deployment = await Deployment.start(bench, system, {
     serverCount: 3,
@@ -115,29 +110,43 @@ export async function measureCluster(
   await fill(deployment, keyCount, addr);
   // The balancer leaves these leaderships alone.
   for (const topic of ["default", "plain"]) command("cluster", "transfer", topic, addr);
+  return { deployment, addr };
+}
 
+/**
+ * Compares appends to a topic that is read by key with those to another one, and then kills the leader of the first. Each
+ * system has a cluster of its own. They take turns.
+ */
+export async function measureClusters(
+  plan: Plan,
+  systems: readonly InstalledSystem[],
+  keyCount: number,
+): Promise<Measurement[]> {
+  const clusters = [];
+  for (const system of systems) clusters.push(await startCluster(plan, system, keyCount));
   const samples = new Samples();
-  const records = Math.ceil(APPENDS_PER_SECOND * seconds);
-  for (let round = 0; round <= rounds; round += 1) {
+  const records = Math.ceil(APPENDS_PER_SECOND * plan.seconds);
+  for (let round = 0; round <= plan.rounds; round += 1) {
+    const batches = { first: keyCount + round * records, records, size: 100, inflight: 4 };
     for (const [workload, topic] of [
       ["append-plain", "plain"],
       ["append-keyed", "default"],
     ] as const) {
-      const before = sumOf(deployment, cpuSecondsOf);
-      const batches = { first: keyCount + round * records, records, size: 100, inflight: 4 };
-      const { perSecond = 0 } = await generate(deployment, {
-        addr,
-        topic,
-        mode: "append",
-        ...batches,
-      });
-      await whenIdle(deployment);
-      const serverUs = (1e6 * (sumOf(deployment, cpuSecondsOf) - before)) / records;
-      if (round > 0) samples.add(workload, system.name, { perSecond, serverUs });
+      for (const { deployment, addr } of clusters) {
+        const before = sumOf(deployment, cpuSecondsOf);
+        const flags = { addr, topic, mode: "append", ...batches };
+        const { perSecond = 0 } = await generate(deployment, flags);
+        await whenIdle(deployment);
+        const serverUs = (1e6 * (sumOf(deployment, cpuSecondsOf) - before)) / records;
+        if (round > 0) samples.add(workload, deployment.system.name, { perSecond, serverUs });
+      }
     }
   }
-  for (let round = 0; round < rounds; round += 1) await failOver(deployment, keyCount, samples);
-  await deployment.discard();
+  for (const { deployment } of clusters) {
+    for (let round = 0; round < plan.rounds; round += 1)
+      await failOver(deployment, keyCount, samples);
+    await deployment.discard();
+  }
   return samples.measurements;
 }
 
