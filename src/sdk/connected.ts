@@ -22,8 +22,11 @@ export class Connected implements Log, Session {
   /** Those in use, by the program or by their own work: a name has one order of appends. */
   readonly #topics = new Map<string, WeakRef<OpenTopic>>();
   #topicsMax = TOPICS_MIN;
+  readonly #stopping = new AbortController();
+  readonly stopping: AbortSignal = this.#stopping.signal;
   readonly #closing = new AbortController();
   readonly closing: AbortSignal = this.#closing.signal;
+  readonly workers = new Set<Promise<unknown>>();
   readonly commits = new Set<Promise<void>>();
   #following: ReadCalls | undefined;
 
@@ -74,7 +77,10 @@ export class Connected implements Log, Session {
   async close(extra?: unknown): Promise<void> {
     // A listener of a process signal gets its name.
     if (typeof extra !== "string") checkNoOptions(extra);
-    this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
+    this.#stopping.abort(new LogError("The log was closed", { code: "canceled" }));
+    // Handlers in progress may still use the client. Without workers, the very next call is refused.
+    if (this.workers.size > 0) await Promise.allSettled(this.workers);
+    this.#closing.abort(this.stopping.reason);
     await Promise.allSettled(this.commits);
     await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));
   }

@@ -63,7 +63,7 @@ export async function schedule(
   if (schema !== undefined) await checkParts(schema, parts);
 
   const coalesces = toFlag(options.coalesce ?? false, "coalesce");
-  const signal = AbortSignal.any(options.signal ? [log.closing, options.signal] : [log.closing]);
+  const signal = AbortSignal.any(options.signal ? [log.stopping, options.signal] : [log.stopping]);
   const { value } = parts;
   const scheduler = new Scheduler({
     log,

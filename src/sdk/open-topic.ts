@@ -33,7 +33,7 @@ export class OpenTopic implements Topic, TopicInternals {
   readonly #appender: Appender;
   readonly #runs: Set<Promise<unknown>>;
 
-  /** @param plain the handle without a schema, whose workers this one shares */
+  /** @param plain the handle without a schema, whose appends in middleware this one shares */
   constructor(log: Session, name: string, appender?: Appender, schema?: Schema, plain?: OpenTopic) {
     this.name = name;
     this.#log = log;
@@ -70,9 +70,9 @@ export class OpenTopic implements Topic, TopicInternals {
   }
 
   /** Makes `close` wait for it. The result has no handler, so that a failure that nobody awaits is reported. */
-  #track<T>(running: Promise<T>): Promise<T> {
-    this.#runs.add(running);
-    return running.finally(() => this.#runs.delete(running));
+  #track<T>(running: Promise<T>, runs = this.#runs): Promise<T> {
+    runs.add(running);
+    return running.finally(() => runs.delete(running));
   }
 
   appendAll(
@@ -121,7 +121,8 @@ export class OpenTopic implements Topic, TopicInternals {
   async *#read(options: ReadOptions): AsyncGenerator<LogRecord, undefined> {
     checkKnown(options, READ_OPTIONS);
     let { onCaughtUp } = options;
-    const stopping = this.#orClosing(options.signal);
+    const ending = options.follow ? this.#log.stopping : this.#log.closing;
+    const stopping = either(ending, options.signal);
     const messages = readMessages(this.#log, this.name, options, stopping);
     try {
       for await (const { records, isCaughtUp } of messages) {
@@ -136,7 +137,7 @@ export class OpenTopic implements Topic, TopicInternals {
       }
     } catch (thrown) {
       // What follows a topic has no end that it could miss.
-      if (!options.follow || thrown !== this.#log.closing.reason) throw thrown;
+      if (!options.follow || thrown !== ending.reason) throw thrown;
     }
     return undefined;
   }
@@ -151,7 +152,9 @@ export class OpenTopic implements Topic, TopicInternals {
             () => import("./groups/group.ts"),
             options,
             (group, call) => group.run(call, name, handle, isBatch),
+            this.#log.stopping,
           ),
+          this.#log.workers,
         );
     const control =
       <Name extends keyof typeof Control>(method: Name, job?: JobRef) =>
@@ -180,17 +183,18 @@ export class OpenTopic implements Topic, TopicInternals {
     load: () => Promise<Module>,
     options: Options,
     work: (module: Module, call: TopicCall<Options>) => Promise<Result>,
+    ending = this.#log.closing,
   ): Promise<Result> {
     const log = this.#log;
-    log.closing.throwIfAborted();
-    const [appender, signal] = [this.#appender, this.#orClosing(options.signal)];
+    ending.throwIfAborted();
+    const [appender, signal] = [this.#appender, either(ending, options.signal)];
     const { sender } = appender;
     return work(await load(), { log, appender, sender, schema: this.#schema, options, signal });
   }
+}
 
-  #orClosing(signal: AbortSignal | undefined): AbortSignal {
-    return signal === undefined ? this.#log.closing : AbortSignal.any([this.#log.closing, signal]);
-  }
+function either(ending: AbortSignal, signal: AbortSignal | undefined): AbortSignal {
+  return signal ? AbortSignal.any([ending, signal]) : ending;
 }
 
 const loadKeys = () => import("./keys/keys.ts");

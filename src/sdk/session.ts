@@ -37,11 +37,18 @@ export interface Session {
   readonly calls: FetchCalls;
   readonly timeoutMs: number;
   readonly waitsForServer: boolean;
+  /** Aborted when `close` begins. It ends what would never end by itself: workers, schedules and tails. */
+  readonly stopping: AbortSignal;
+  /** Aborted with the same reason when the workers have ended. It ends and refuses all other calls. */
   readonly closing: AbortSignal;
+  /** The workers for which `close` waits first. */
+  readonly workers?: Set<Promise<unknown>>;
   /** The commits for which `close` waits. */
   readonly commits?: Set<Promise<void>>;
   /** The calls of reads that follow topics. */
   following(): Promise<ReadCalls>;
+  /** Calls a worker's handler, so that `close` can recognize a call from it. */
+  inHandler?(work: () => unknown): Promise<void>;
 }
 
 /** A call of a method whose code is loaded on first use. */

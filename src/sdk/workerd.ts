@@ -53,7 +53,10 @@ class Scope implements Session {
   readonly timeoutMs: number;
   readonly waitsForServer: boolean;
   readonly stop = new AbortController();
-  readonly closing: AbortSignal = this.stop.signal;
+  readonly stopping: AbortSignal = this.stop.signal;
+  readonly close = new AbortController();
+  readonly closing: AbortSignal = this.close.signal;
+  readonly workers = new Set<Promise<unknown>>();
   readonly commits = new Set<Promise<void>>();
   readonly appender: Appender;
   readonly topic: OpenTopic;
@@ -98,6 +101,7 @@ class WorkerdLog implements Log, Session {
   readonly #writing = new Set<Scope>();
   /** Producers without a batch in flight. Reusing one saves a round trip, and spares the server a producer per request. */
   readonly #idle: Appender[] = [];
+  #stopped: LogError | undefined;
   #closed: LogError | undefined;
 
   constructor(calls: FetchCalls, timeoutMs: number, { logger, waitForServer }: ConnectOptions) {
@@ -105,6 +109,11 @@ class WorkerdLog implements Log, Session {
     this.calls = calls;
     this.timeoutMs = timeoutMs;
     this.waitsForServer = Boolean(waitForServer);
+  }
+
+  /** A new signal each time. */
+  get stopping(): AbortSignal {
+    return this.#stopped ? AbortSignal.abort(this.#stopped) : new AbortController().signal;
   }
 
   /** A new signal each time. */
@@ -177,9 +186,15 @@ class WorkerdLog implements Log, Session {
   async close(extra?: unknown): Promise<void> {
     // A listener of a process signal gets its name.
     if (typeof extra !== "string") checkNoOptions(extra);
-    this.#closed ??= new LogError("The log was closed", { code: "canceled" });
-    const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
-    for (const { stop } of own) stop.abort(this.#closed);
+    this.#stopped ??= new LogError("The log was closed", { code: "canceled" });
+    const ownScopes = () => [...this.#scopes].filter((scope) => scope.isOfThisRequest);
+    for (const { stop } of ownScopes()) stop.abort(this.#stopped);
+    // Handlers in progress may still use the client, and so add scopes.
+    const workers = ownScopes().flatMap((scope) => [...scope.workers]);
+    if (workers.length > 0) await Promise.allSettled(workers);
+    this.#closed = this.#stopped;
+    const own = ownScopes();
+    for (const { close } of own) close.abort(this.#closed);
     await Promise.allSettled(own.flatMap(({ commits }) => [...commits]));
     await Promise.all(own.map(({ topic }) => topic.whenIdle()));
   }
@@ -212,7 +227,8 @@ class WorkerdLog implements Log, Session {
   }
 
   #enter(scope: Scope): void {
-    if (this.#closed !== undefined) scope.stop.abort(this.#closed);
+    if (this.#stopped !== undefined) scope.stop.abort(this.#stopped);
+    if (this.#closed !== undefined) scope.close.abort(this.#closed);
     scope.callCount += 1;
     this.#scopes.add(scope);
     for (const oldest of this.#scopes) {

@@ -68,6 +68,18 @@ const ROUTES = {
     own.topic("t").append({ key, value: 7 });
     await own.close();
   },
+  /** The client is closed while a handler runs. */
+  async draining(key) {
+    const own = connect(process.env.SERVER);
+    const queue = await own.createQueue("draining", "g");
+    await queue.append("a");
+    let closing;
+    await queue.group("g").run(async () => {
+      closing = own.close();
+      await own.topic("t").append({ key, value: 9 });
+    });
+    await closing;
+  },
   /** The client is closed when its commit asks for the token. */
   async committing(key) {
     const sent = Promise.withResolvers();

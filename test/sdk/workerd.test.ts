@@ -104,5 +104,7 @@ test("groups, streams and close work, and workerd reports nothing", async () => 
   assert.equal(await call("latest/closed"), 7);
   await call("committing/committed");
   assert.equal(await call("latest/committed"), 8);
+  await call("draining/drained");
+  assert.equal(await call("latest/drained"), 9);
   assert.doesNotMatch(output, /different request|hung|Uncaught/);
 });

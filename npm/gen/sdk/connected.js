@@ -10,8 +10,11 @@ export class Connected {
     /** Those in use, by the program or by their own work: a name has one order of appends. */
     #topics = new Map();
     #topicsMax = TOPICS_MIN;
+    #stopping = new AbortController();
+    stopping = this.#stopping.signal;
     #closing = new AbortController();
     closing = this.#closing.signal;
+    workers = new Set();
     commits = new Set();
     #following;
     constructor(calls, timeoutMs, { worker, waitForServer, logger }) {
@@ -50,7 +53,11 @@ export class Connected {
         // A listener of a process signal gets its name.
         if (typeof extra !== "string")
             checkNoOptions(extra);
-        this.#closing.abort(new LogError("The log was closed", { code: "canceled" }));
+        this.#stopping.abort(new LogError("The log was closed", { code: "canceled" }));
+        // Handlers in progress may still use the client. Without workers, the very next call is refused.
+        if (this.workers.size > 0)
+            await Promise.allSettled(this.workers);
+        this.#closing.abort(this.stopping.reason);
         await Promise.allSettled(this.commits);
         await Promise.all([...this.#topics.values()].map((topic) => topic.deref()?.whenIdle()));
     }

@@ -10,7 +10,7 @@ export class OpenTopic {
     #schema;
     #appender;
     #runs;
-    /** @param plain the handle without a schema, whose workers this one shares */
+    /** @param plain the handle without a schema, whose appends in middleware this one shares */
     constructor(log, name, appender, schema, plain) {
         this.name = name;
         this.#log = log;
@@ -43,9 +43,9 @@ export class OpenTopic {
         }
     }
     /** Makes `close` wait for it. The result has no handler, so that a failure that nobody awaits is reported. */
-    #track(running) {
-        this.#runs.add(running);
-        return running.finally(() => this.#runs.delete(running));
+    #track(running, runs = this.#runs) {
+        runs.add(running);
+        return running.finally(() => runs.delete(running));
     }
     appendAll(records, options = {}) {
         return this.later(() => import("./append/bulk.js"), options, (bulk, call) => bulk.appendAll(call, records));
@@ -69,7 +69,8 @@ export class OpenTopic {
     async *#read(options) {
         checkKnown(options, READ_OPTIONS);
         let { onCaughtUp } = options;
-        const stopping = this.#orClosing(options.signal);
+        const ending = options.follow ? this.#log.stopping : this.#log.closing;
+        const stopping = either(ending, options.signal);
         const messages = readMessages(this.#log, this.name, options, stopping);
         try {
             for await (const { records, isCaughtUp } of messages) {
@@ -86,14 +87,14 @@ export class OpenTopic {
         }
         catch (thrown) {
             // What follows a topic has no end that it could miss.
-            if (!options.follow || thrown !== this.#log.closing.reason)
+            if (!options.follow || thrown !== ending.reason)
                 throw thrown;
         }
         return undefined;
     }
     group(name, extra) {
         checkGroup(name, extra);
-        const runner = (isBatch) => (handle, options = {}) => this.#track(this.later(() => import("./groups/group.js"), options, (group, call) => group.run(call, name, handle, isBatch)));
+        const runner = (isBatch) => (handle, options = {}) => this.#track(this.later(() => import("./groups/group.js"), options, (group, call) => group.run(call, name, handle, isBatch), this.#log.stopping), this.#log.workers);
         const control = (method, job) => (options = {}) => this.later(() => import("./jobs/control.js"), options, (methods, call) => methods[method](call, name, job));
         return {
             name,
@@ -109,15 +110,15 @@ export class OpenTopic {
             }),
         };
     }
-    async later(load, options, work) {
+    async later(load, options, work, ending = this.#log.closing) {
         const log = this.#log;
-        log.closing.throwIfAborted();
-        const [appender, signal] = [this.#appender, this.#orClosing(options.signal)];
+        ending.throwIfAborted();
+        const [appender, signal] = [this.#appender, either(ending, options.signal)];
         const { sender } = appender;
         return work(await load(), { log, appender, sender, schema: this.#schema, options, signal });
     }
-    #orClosing(signal) {
-        return signal === undefined ? this.#log.closing : AbortSignal.any([this.#log.closing, signal]);
-    }
+}
+function either(ending, signal) {
+    return signal ? AbortSignal.any([ending, signal]) : ending;
 }
 const loadKeys = () => import("./keys/keys.js");

@@ -763,9 +763,12 @@ export interface Log {
      */
     transaction<Result>(work: (transaction: Transaction) => Result | Promise<Result>, options?: Pick<TransactOptions, "signal">): Promise<Result>;
     /**
-     * Closes the client, so that it no longer keeps the process alive. It waits for pending `append` calls, commits and
-     * handlers in progress. `run` and reads with `follow: true` finish normally; other reads and `appendAll` fail with an
-     * error. Do not await `close` inside a handler, because it waits for that handler.
+     * Closes the client, so that it no longer keeps the process alive. `run` and reads with `follow: true` finish normally.
+     * Handlers in progress can use the client until they end. Then other reads, `appendAll` and all later calls fail with an
+     * error, and `close` waits for pending `append` calls and commits.
+     *
+     * Inside a handler, it resolves after one second if that handler is still running. In browsers and Cloudflare Workers,
+     * do not await it there, because it waits for that handler.
      */
     close(): Promise<void>;
 }

@@ -40,7 +40,10 @@ class Scope {
     timeoutMs;
     waitsForServer;
     stop = new AbortController();
-    closing = this.stop.signal;
+    stopping = this.stop.signal;
+    close = new AbortController();
+    closing = this.close.signal;
+    workers = new Set();
     commits = new Set();
     appender;
     topic;
@@ -82,12 +85,17 @@ class WorkerdLog {
     #writing = new Set();
     /** Producers without a batch in flight. Reusing one saves a round trip, and spares the server a producer per request. */
     #idle = [];
+    #stopped;
     #closed;
     constructor(calls, timeoutMs, { logger, waitForServer }) {
         this.host = { logger };
         this.calls = calls;
         this.timeoutMs = timeoutMs;
         this.waitsForServer = Boolean(waitForServer);
+    }
+    /** A new signal each time. */
+    get stopping() {
+        return this.#stopped ? AbortSignal.abort(this.#stopped) : new AbortController().signal;
     }
     /** A new signal each time. */
     get closing() {
@@ -149,10 +157,18 @@ class WorkerdLog {
         // A listener of a process signal gets its name.
         if (typeof extra !== "string")
             checkNoOptions(extra);
-        this.#closed ??= new LogError("The log was closed", { code: "canceled" });
-        const own = [...this.#scopes].filter((scope) => scope.isOfThisRequest);
-        for (const { stop } of own)
-            stop.abort(this.#closed);
+        this.#stopped ??= new LogError("The log was closed", { code: "canceled" });
+        const ownScopes = () => [...this.#scopes].filter((scope) => scope.isOfThisRequest);
+        for (const { stop } of ownScopes())
+            stop.abort(this.#stopped);
+        // Handlers in progress may still use the client, and so add scopes.
+        const workers = ownScopes().flatMap((scope) => [...scope.workers]);
+        if (workers.length > 0)
+            await Promise.allSettled(workers);
+        this.#closed = this.#stopped;
+        const own = ownScopes();
+        for (const { close } of own)
+            close.abort(this.#closed);
         await Promise.allSettled(own.flatMap(({ commits }) => [...commits]));
         await Promise.all(own.map(({ topic }) => topic.whenIdle()));
     }
@@ -182,8 +198,10 @@ class WorkerdLog {
         }
     }
     #enter(scope) {
+        if (this.#stopped !== undefined)
+            scope.stop.abort(this.#stopped);
         if (this.#closed !== undefined)
-            scope.stop.abort(this.#closed);
+            scope.close.abort(this.#closed);
         scope.callCount += 1;
         this.#scopes.add(scope);
         for (const oldest of this.#scopes) {

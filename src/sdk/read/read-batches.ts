@@ -15,8 +15,9 @@ const { onCaughtUp: _, ...BATCH_OPTIONS } = READ_OPTIONS;
 export async function* readBatches(
   call: TopicCall<BatchReadOptions>,
 ): AsyncGenerator<RecordBatch, undefined> {
-  const { log, options, schema, sender, signal } = call;
+  const { log, options, schema, sender } = call;
   checkKnown(options, BATCH_OPTIONS);
+  const signal = options.follow ? AbortSignal.any([call.signal, log.stopping]) : call.signal;
   let [lastCursor, wasCaughtUp] = ["", false];
   try {
     for await (const message of readMessages(log, sender.topic.name, options, signal)) {
@@ -36,7 +37,7 @@ export async function* readBatches(
     }
   } catch (thrown) {
     // What follows a topic has no end that it could miss.
-    if (!options.follow || thrown !== log.closing.reason) throw thrown;
+    if (!options.follow || thrown !== log.stopping.reason) throw thrown;
   }
   return undefined;
 }

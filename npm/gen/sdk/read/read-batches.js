@@ -8,8 +8,9 @@ const RECORDS_MAX = 1_000;
 const { onCaughtUp: _, ...BATCH_OPTIONS } = READ_OPTIONS;
 /** @throws {LogError} @throws {SchemaError} @throws {TypeError} */
 export async function* readBatches(call) {
-    const { log, options, schema, sender, signal } = call;
+    const { log, options, schema, sender } = call;
     checkKnown(options, BATCH_OPTIONS);
+    const signal = options.follow ? AbortSignal.any([call.signal, log.stopping]) : call.signal;
     let [lastCursor, wasCaughtUp] = ["", false];
     try {
         for await (const message of readMessages(log, sender.topic.name, options, signal)) {
@@ -32,7 +33,7 @@ export async function* readBatches(call) {
     }
     catch (thrown) {
         // What follows a topic has no end that it could miss.
-        if (!options.follow || thrown !== log.closing.reason)
+        if (!options.follow || thrown !== log.stopping.reason)
             throw thrown;
     }
     return undefined;
