@@ -203,6 +203,9 @@ const ReasonStreamDiffers Reason = "STREAM_DIFFERS"
 // ReasonStreamClosed: The stream is closed and accepts no more appends.
 const ReasonStreamClosed Reason = "STREAM_CLOSED"
 
+// ReasonTopicCompacted: A stream cannot be created or written in a compacted topic, which keeps only the latest record of each key.
+const ReasonTopicCompacted Reason = "TOPIC_COMPACTED"
+
 // ReasonFollowNotFound: ChangeSubscriptions refers to a Follow stream that is no longer open.
 const ReasonFollowNotFound Reason = "FOLLOW_NOT_FOUND"
 
@@ -411,6 +414,7 @@ func (r Reason) code() string {
 		ReasonTransactionsDisabled,
 		ReasonTransactionStateInvalid,
 		ReasonStreamClosed,
+		ReasonTopicCompacted,
 		ReasonArchiveRefused,
 		ReasonServerRemoved,
 		ReasonServerTooOld,
@@ -567,6 +571,7 @@ func (r Reason) retry() string {
 		ReasonStreamNotFound,
 		ReasonStreamDiffers,
 		ReasonStreamClosed,
+		ReasonTopicCompacted,
 		ReasonFollowNotFound,
 		ReasonStoreCorrupt,
 		ReasonArchiveRefused,

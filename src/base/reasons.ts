@@ -432,6 +432,12 @@ const TABLE = {
     fix: "Append to another stream.",
     metadata: ["topic", "stream", "nextOffset"],
   },
+  TOPIC_COMPACTED: {
+    code: "failed_precondition",
+    when: "A stream cannot be created or written in a compacted topic, which keeps only the latest record of each key.",
+    fix: "Use another topic, or turn off the topic's `compaction`.",
+    metadata: ["topic"],
+  },
   FOLLOW_NOT_FOUND: {
     code: "not_found",
     retry: "no",

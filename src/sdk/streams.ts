@@ -12,6 +12,8 @@ import { concat, EMPTY_BYTES } from "../base/bytes.ts";
 import { BOOLEAN, checkNoOptions, SIGNAL } from "../base/option-names.ts";
 import { pause } from "../base/pause.ts";
 import { WEB_RANDOM } from "../client-core/random.ts";
+import { AdminCalls } from "./admin/calls.ts";
+import type { Json } from "./admin/json.ts";
 import { CLOCK } from "./clock.ts";
 import { failureReason } from "./groups/failure-reason.ts";
 import { checkKnown, toMs } from "./input.ts";
@@ -30,6 +32,11 @@ const RECORD_BYTES_MAX = 2 ** 16;
 
 const HEARTBEAT_MS = 15_000;
 const IDLE_MS = 60_000;
+
+/** How long a topic is assumed to stay uncompacted. Reading its settings takes a call, which reaches all its partitions. */
+const UNCOMPACTED_MS = 10_000;
+/** The monotonic time at which that ends, for each handle. */
+const uncompacted = new WeakMap<Topic, number>();
 
 const DEFAULT_HEADERS = {
   "content-type": "text/plain; charset=utf-8",
@@ -66,12 +73,12 @@ export interface ResumeOptions {
 
 /**
  * Starts to append the chunks of `source` to a key, and resolves as soon as {@link resumeStream} finds the stream. Writing
- * continues whether or not anybody reads. Strings are stored as UTF-8. The topic must not be compacted.
+ * continues whether or not anybody reads. Strings are stored as UTF-8.
  *
  * A key can have one stream after another. Do not append other records to it. A tombstone of the key stops the writer and
  * cancels the source, provided that the client may read the key.
  *
- * @throws {LogError} if the first append fails. The source is then canceled.
+ * @throws {LogError} if the topic is compacted, or the first append fails. The source is then canceled.
  */
 export async function writeStream(
   topic: Topic,
@@ -90,8 +97,8 @@ export async function writeStream(
     throw new TypeError("Cannot write the stream: expected a ReadableStream");
   }
   const chunks = new Chunks(source);
-  const first = await topic
-    .append({ key, value: "", headers: { [PART]: "start" } })
+  const first = await refuseCompacted(topic)
+    .then(() => topic.append({ key, value: "", headers: { [PART]: "start" } }))
     .catch((error) => {
       chunks.cancel(error);
       throw error;
@@ -113,6 +120,31 @@ export async function writeStream(
       return finished;
     },
   };
+}
+
+/** @throws {LogError} TOPIC_COMPACTED */
+async function refuseCompacted(topic: Topic): Promise<void> {
+  const [log] = (topic as Partial<TopicInternals>).internals?.() ?? [];
+  if (log === undefined) return;
+  const { clock } = log.calls;
+  if (clock.monotonicMs() < (uncompacted.get(topic) ?? 0)) return;
+  const { name } = topic;
+  const request = {
+    topic: name,
+    consistency: "READ_CONSISTENCY_COMMITTED",
+    includePartitions: true,
+  };
+  // If this call fails, the append reports the cause or outlasts it.
+  const found = await new AdminCalls(log).once("TopicService/GetTopic", request).catch(() => {});
+  if (found === undefined) return;
+  const settings = (found["topic"] as Json | undefined)?.["effectiveSettings"] as Json | undefined;
+  if (settings?.["compaction"] === true) {
+    throw new LogError(
+      `Cannot write a stream to topic "${name}": it is compacted, so it keeps only the latest record of each key. Use a topic without compaction`,
+      { code: "failed_precondition", reason: "TOPIC_COMPACTED", metadata: { topic: name } },
+    );
+  }
+  uncompacted.set(topic, clock.monotonicMs() + UNCOMPACTED_MS);
 }
 
 /** One append is in flight at a time, so a failure leaves no gap. */

@@ -72,6 +72,7 @@ export const GET_TOPIC = operation(
 export interface TopicBounds {
   /** The topic adds a header with the writer to every record. */
   readonly isStamped: boolean;
+  readonly isCompacted: boolean;
   readonly firstOffset: number;
   /** The setting `maxRecordBytes`. */
   readonly recordBytesMax: number;
@@ -87,6 +88,7 @@ export const GET_BOUNDS = operation(
     return {
       hasArchivedName: topic.hasArchivedName === true,
       firstOffset: topic.status().firstOffset,
+      isCompacted: info.effectiveSettings.compaction === 1,
       isStamped: info.effectiveSettings.stampWriter === 1,
       recordBytesMax: info.effectiveSettings.maxRecordBytes,
     };

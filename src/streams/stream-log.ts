@@ -195,8 +195,12 @@ export class StreamLog {
   }
 
   /** Returns the first offset that a topic retains, and the size of the largest encoded record that it accepts. */
-  async describe(place: StreamPlace, context: RequestContext): Promise<TopicBounds> {
-    const request = { topic: place.topic, consistency: undefined };
+  async describe(
+    place: StreamPlace,
+    context: RequestContext,
+    consistency?: ReadRequest["consistency"],
+  ): Promise<TopicBounds> {
+    const request = { topic: place.topic, consistency };
     const bounds = await this.#service.run(
       onStream(GET_BOUNDS, place),
       request,

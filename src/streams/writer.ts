@@ -60,6 +60,9 @@ import type { StreamLog } from "./stream-log.ts";
 const REMEMBERED_MAX = 1_000;
 const REMEMBERED_BYTES_MAX = 4 * MIB;
 
+/** How long a partition is assumed to stay uncompacted, so that most writes need no call to read its settings. */
+const UNCOMPACTED_MS = 1_000;
+
 /** Attempts at a write while others write to the same stream. */
 const ATTEMPTS_MAX = 100;
 /** Attempts that conflict although the topic has not advanced for readers, which means that a transaction is open. */
@@ -144,6 +147,8 @@ interface NewBatch extends StateInBatch {
   readonly closes?: boolean;
   /** Nothing may have been appended since the stream was looked at. Otherwise only its state must be the same. */
   readonly isExclusive?: boolean;
+  /** It creates a stream or appends to a created one, so a compacted topic must refuse it. */
+  readonly needsHistory?: boolean;
 }
 
 /** Decides what to write, from the state of the stream. Undefined: the write was made before. */
@@ -168,6 +173,8 @@ export class StreamWriter {
   #rememberedBytes = 0;
   /** Writes that change the state of one stream wait for each other. */
   readonly #turns = new Map<string, Promise<void>>();
+  /** The IDs of the partitions that are known to be uncompacted, and the monotonic time at which all are forgotten. */
+  #uncompacted = { ids: new Set<number>(), endMs: 0 };
 
   constructor(log: StreamLog, { clock, limits }: ServerContext) {
     this.#log = log;
@@ -176,7 +183,7 @@ export class StreamWriter {
     this.#copiedProducers = new CopiedProducers(log, clock);
   }
 
-  /** @throws STREAM_DIFFERS, MESSAGE_INVALID */
+  /** @throws STREAM_DIFFERS, MESSAGE_INVALID, TOPIC_COMPACTED */
   async create(
     place: StreamPlace,
     wanted: NewStream,
@@ -216,6 +223,7 @@ export class StreamWriter {
         deletes,
         deletesStates: deletes || known.remnant === "state",
         isExclusive: true,
+        needsHistory: true,
       };
     };
     return await memory.run(() => this.#inTurn(place, call, decide));
@@ -224,7 +232,7 @@ export class StreamWriter {
   /**
    * Appends, closes, or does both.
    * @throws STREAM_NOT_FOUND, STREAM_CLOSED, STREAM_DIFFERS, PRODUCER_FENCED, SEQUENCE_GAP, SEQUENCE_TOO_OLD,
-   *   PRODUCER_UNKNOWN, FIELD_INVALID, MESSAGE_INVALID
+   *   PRODUCER_UNKNOWN, FIELD_INVALID, MESSAGE_INVALID, TOPIC_COMPACTED
    */
   async append(
     place: StreamPlace,
@@ -257,7 +265,9 @@ export class StreamWriter {
             end = cut(messages, from);
             return { messages, from, to: end };
           });
-          return batch && { ...batch, options: this.#optionsOf(scoped(request, known), from, end) };
+          if (batch === undefined) return undefined;
+          const options = this.#optionsOf(scoped(request, known), from, end);
+          return { ...batch, options, needsHistory: state !== undefined };
         };
         const written = await (keepsState
           ? this.#change(place, call, decide)
@@ -537,6 +547,13 @@ export class StreamWriter {
         batch = decide(known);
         if (batch === undefined) return { known, isRepeated: true };
       }
+      if (batch.needsHistory && (await this.#isCompacted(place, known.topicId, call))) {
+        this.#forget(id);
+        if (known !== remembered) throw compacted(place);
+        // The remembered stream may belong to an earlier topic of this name.
+        known = undefined;
+        continue;
+      }
       try {
         const { isDuplicate, ...written } = await this.#write(place, known, batch, call);
         // The conditions of a duplicate are not checked, so it does not show that `known` is current.
@@ -555,6 +572,17 @@ export class StreamWriter {
         known = undefined;
       }
     }
+  }
+
+  async #isCompacted(place: StreamPlace, topicId: number, call: RequestContext): Promise<boolean> {
+    const nowMs = this.#clock.monotonicMs();
+    if (nowMs >= this.#uncompacted.endMs)
+      this.#uncompacted = { ids: new Set(), endMs: nowMs + UNCOMPACTED_MS };
+    const { ids } = this.#uncompacted;
+    if (ids.has(topicId)) return false;
+    const { isCompacted } = await this.#log.describe(place, call, "replica");
+    if (!isCompacted) ids.add(topicId);
+    return isCompacted;
   }
 
   async #write(
@@ -787,6 +815,14 @@ function dataOf(
 function filled(messages: Messages): Messages {
   if (messages.length > 0) return messages;
   throw fieldError("the body", "it has no messages");
+}
+
+function compacted({ topic, key }: StreamPlace): ProglogError {
+  return new ProglogError(
+    "TOPIC_COMPACTED",
+    `Cannot write stream "${key}": topic "${topic}" is compacted, so it keeps only the latest record of each key. Use a topic without compaction`,
+    { metadata: { topic } },
+  );
 }
 
 function differs({ topic, key }: StreamPlace, why: string): ProglogError {

@@ -42,6 +42,21 @@ test("a resumed stream forbids transformation, and keeps the caller's directives
   assert.equal(await directivesOf({ "cache-control": "no-transform" }), "no-transform");
 });
 
+test("a stream is refused in a compacted topic, and its key keeps its record", async () => {
+  for (const partitions of [1, 2]) {
+    const topic = await log.createTopic(`compacted-${partitions}`, {
+      compaction: true,
+      partitions,
+    });
+    await topic.append({ key: "k", value: "kept" });
+    const { stream, canceled } = source();
+    const refusal = { reason: "TOPIC_COMPACTED", message: /"compacted-\d": it is compacted/ };
+    await assert.rejects(writeStream(topic, "k", stream), refusal);
+    assert.ok((await canceled) instanceof Error);
+    assert.equal((await topic.latest(["k"]))[0]?.text(), "kept");
+  }
+});
+
 test("readers that join at any time get the whole stream", async () => {
   const topic = await log.createTopic("joined");
   const { stream, controller } = source();

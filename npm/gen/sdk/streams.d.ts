@@ -32,12 +32,12 @@ export interface ResumeOptions {
 }
 /**
  * Starts to append the chunks of `source` to a key, and resolves as soon as {@link resumeStream} finds the stream. Writing
- * continues whether or not anybody reads. Strings are stored as UTF-8. The topic must not be compacted.
+ * continues whether or not anybody reads. Strings are stored as UTF-8.
  *
  * A key can have one stream after another. Do not append other records to it. A tombstone of the key stops the writer and
  * cancels the source, provided that the client may read the key.
  *
- * @throws {LogError} if the first append fails. The source is then canceled.
+ * @throws {LogError} if the topic is compacted, or the first append fails. The source is then canceled.
  */
 export declare function writeStream(topic: Topic, key: string | Uint8Array, source: ReadableStream<string> | ReadableStream<Uint8Array>): Promise<WrittenStream>;
 /**

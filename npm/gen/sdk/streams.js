@@ -12,6 +12,7 @@ import { concat, EMPTY_BYTES } from "../base/bytes.js";
 import { BOOLEAN, checkNoOptions, SIGNAL } from "../base/option-names.js";
 import { pause } from "../base/pause.js";
 import { WEB_RANDOM } from "../client-core/random.js";
+import { AdminCalls } from "./admin/calls.js";
 import { CLOCK } from "./clock.js";
 import { failureReason } from "./groups/failure-reason.js";
 import { checkKnown, toMs } from "./input.js";
@@ -24,6 +25,10 @@ const POSITION = "body-position";
 const RECORD_BYTES_MAX = 2 ** 16;
 const HEARTBEAT_MS = 15_000;
 const IDLE_MS = 60_000;
+/** How long a topic is assumed to stay uncompacted. Reading its settings takes a call, which reaches all its partitions. */
+const UNCOMPACTED_MS = 10_000;
+/** The monotonic time at which that ends, for each handle. */
+const uncompacted = new WeakMap();
 const DEFAULT_HEADERS = {
     "content-type": "text/plain; charset=utf-8",
     "cache-control": "no-store",
@@ -39,8 +44,8 @@ export async function writeStream(topic, key, source, extra) {
         throw new TypeError("Cannot write the stream: expected a ReadableStream");
     }
     const chunks = new Chunks(source);
-    const first = await topic
-        .append({ key, value: "", headers: { [PART]: "start" } })
+    const first = await refuseCompacted(topic)
+        .then(() => topic.append({ key, value: "", headers: { [PART]: "start" } }))
         .catch((error) => {
         chunks.cancel(error);
         throw error;
@@ -62,6 +67,30 @@ export async function writeStream(topic, key, source, extra) {
             return finished;
         },
     };
+}
+/** @throws {LogError} TOPIC_COMPACTED */
+async function refuseCompacted(topic) {
+    const [log] = topic.internals?.() ?? [];
+    if (log === undefined)
+        return;
+    const { clock } = log.calls;
+    if (clock.monotonicMs() < (uncompacted.get(topic) ?? 0))
+        return;
+    const { name } = topic;
+    const request = {
+        topic: name,
+        consistency: "READ_CONSISTENCY_COMMITTED",
+        includePartitions: true,
+    };
+    // If this call fails, the append reports the cause or outlasts it.
+    const found = await new AdminCalls(log).once("TopicService/GetTopic", request).catch(() => { });
+    if (found === undefined)
+        return;
+    const settings = found["topic"]?.["effectiveSettings"];
+    if (settings?.["compaction"] === true) {
+        throw new LogError(`Cannot write a stream to topic "${name}": it is compacted, so it keeps only the latest record of each key. Use a topic without compaction`, { code: "failed_precondition", reason: "TOPIC_COMPACTED", metadata: { topic: name } });
+    }
+    uncompacted.set(topic, clock.monotonicMs() + UNCOMPACTED_MS);
 }
 /** One append is in flight at a time, so a failure leaves no gap. */
 async function appendChunks(writer, start, chunks) {

@@ -148,6 +148,7 @@ export class GrpcRemoteLog implements RemoteLog {
     return {
       firstOffset: Number(status?.firstOffset ?? 0n),
       hasArchivedName: status?.hasArchivedName === true,
+      isCompacted: topic?.effectiveSettings?.compaction === true,
       isStamped: topic?.effectiveSettings?.stampWriter === true,
       recordBytesMax: topic?.effectiveSettings?.maxRecordBytes ?? Number.POSITIVE_INFINITY,
     };

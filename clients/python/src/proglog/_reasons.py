@@ -71,6 +71,7 @@ REASONS: Final[dict[str, tuple[str, str]]] = {
     "STREAM_NOT_FOUND": ("not_found", "no"),
     "STREAM_DIFFERS": ("already_exists", "no"),
     "STREAM_CLOSED": ("failed_precondition", "no"),
+    "TOPIC_COMPACTED": ("failed_precondition", "no"),
     "FOLLOW_NOT_FOUND": ("not_found", "no"),
     "STORE_CORRUPT": ("data_loss", "no"),
     "DISK_FULL": ("resource_exhausted", "after-backoff"),
