@@ -72,7 +72,8 @@ func parseCursor(text string) *cursor {
 }
 
 // CursorCovers reports whether a read with this cursor has passed the result of an append or of a commit. Use it to
-// wait until a read model has a user's own write. The read must include the record's topic and partition.
+// wait until a read model has a user's own write. The read must include all partitions of the record's topic. For a
+// read of only the record's partition, set only Offset, because such a cursor does not name its partition.
 func CursorCovers(cursor string, record Appended) (bool, error) {
 	from, at := AfterCursor(cursor), record.Partition
 	if from.err != nil {
@@ -82,9 +83,6 @@ func CursorCovers(cursor string, record Appended) (bool, error) {
 		return false, invalid("cannot compare a cursor with offset %d of partition %d", record.Offset, at)
 	}
 	positions := from.cursor.positions
-	if len(positions) == 1 {
-		at = 0
-	}
 	return at < len(positions) && positions[at].offset > uint64(record.Offset), nil
 }
 

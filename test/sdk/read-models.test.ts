@@ -44,6 +44,23 @@ for (const partitions of [1, 3]) {
   });
 }
 
+test("a cursor from before a topic grew covers no record of a new partition", () =>
+  simulate({ seed: 1 }, async (simulation) => {
+    const client = simulation.connect();
+    const topic = await client.createTopic("grown");
+    const old = await topic.append("old");
+    const cursorOf = async (from?: string) => {
+      let cursor = "";
+      for await (const batch of readBatches(topic, from ? { from } : {})) cursor = batch.cursor;
+      return cursor;
+    };
+    const before = await cursorOf();
+    await createAdmin(client).addPartitions("grown", 2, { partitioning: "client" });
+    const added = await topic.append("new", { partition: 1 });
+    assert.deepEqual([cursorCovers(before, old), cursorCovers(before, added)], [true, false]);
+    assert.ok(cursorCovers(await cursorOf(before), added));
+  }));
+
 test("the cursor of a tail advances while its keys are quiet", () =>
   simulate({ seed: 1 }, async (simulation) => {
     const client = simulation.connect();

@@ -74,6 +74,11 @@ def test_cursor(text: str, cursor: Cursor) -> None:
     assert (parse_cursor(text), format_cursor(cursor)) == (cursor, text)
 
 
+def test_a_cursor_covers_no_partition_that_it_lacks() -> None:
+    covered = [cursor_covers("c5_0-7", Staged(0, partition)) for partition in (None, 0, 1)]
+    assert covered == [True, True, False]
+
+
 def test_missing_cursor_is_named() -> None:
     with pytest.raises(TypeError, match="cursor must be a str, not NoneType"):
         cursor_covers(None, Staged(0))  # type: ignore[arg-type]

@@ -4,7 +4,8 @@ import { invalid } from "../input.ts";
 /**
  * Returns whether a read with this cursor has passed a record. Use it to wait until a read model has a user's own write.
  *
- * @param cursor of a read that includes the record's topic and partition
+ * @param cursor of a read of all partitions of the record's topic. For a read of only the record's partition, pass
+ *   `{ offset }` as the record, because such a cursor does not name its partition.
  * @param record the result of an append, a committed record of a transaction, or a record that was read
  * @throws {TypeError} if the cursor is invalid, or the record has no offset
  */
@@ -17,5 +18,5 @@ export function cursorCovers(
   const { offset, partition = 0 } = record;
   if (offset === undefined || !(offset >= 0))
     throw invalid(offset, "the offset", "that of an appended or committed record");
-  return (positions[positions.length === 1 ? 0 : partition]?.offset ?? 0) > offset;
+  return (positions[partition]?.offset ?? 0) > offset;
 }

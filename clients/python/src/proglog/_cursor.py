@@ -92,14 +92,15 @@ class Positioned(Protocol):
 def cursor_covers(cursor: str, record: Positioned) -> bool:
     """Whether a read with this cursor has passed the result of an append or of a commit.
 
-    Use it to wait until a read model has a user's own write. The read must include the record's
-    topic and partition.
+    Use it to wait until a read model has a user's own write. The read must include all
+    partitions of the record's topic. For a read of only the record's partition, pass
+    `Staged(offset)`, because such a cursor does not name its partition.
     """
     if not isinstance(cursor, str):
         raise TypeError(f"cursor must be a str, not {type(cursor).__name__}")
     positions = parse_cursor(cursor, "cursor must be the whole cursor of a read").positions
     offset = to_count(record.offset, "the offset of a committed record")
-    at = 0 if len(positions) == 1 else record.partition or 0
+    at = record.partition or 0
     position = positions[at] if at < len(positions) else None
     return position is not None and position[0] > offset
 

@@ -189,6 +189,23 @@ export const COMMANDS: readonly Scenario[] = [
     ],
   },
   {
+    name: "commands: a cursor from before a topic grew covers no record of a new partition",
+    topic: { partitions: 2, partitioning: "client" },
+    steps: [
+      ...commit(
+        "grown",
+        {
+          stage: [
+            { ...TOPIC, record: { value: "1" }, partition: 0 },
+            { ...TOPIC, record: { value: "2" }, partition: 1 },
+          ],
+        },
+        { ok: { staged: [{ isCovered: true }, { isCovered: false }] } },
+        { cursor: "c5_0-7" },
+      ),
+    ],
+  },
+  {
     name: "commands: after a lost response, only the positions of keys that were read are known",
     connect: { direct: false },
     steps: [
