@@ -182,7 +182,8 @@ def test_a_batch_lacks_an_invalid_value_and_the_rest_of_its_key(log: Log, topic:
 
     seen: list[int | None] = []
     stop, numbers = threading.Event(), log.create_queue(topic.name, "g", value_type=int)
-    numbers.append_all([1, NewRecord("two", key="k"), numbers.record(3, key="k"), 4])
+    topic.append_all(["1", NewRecord("two", key="k")])
+    numbers.append_all([numbers.record(3, key="k"), 4])
     numbers.group("g").run_batches(handle, stop=stop)
     assert seen == [1, 4]
     assert [one.offset for one in numbers.group("g").list_dead_letters()] == [1]
