@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 import uuid
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
@@ -188,6 +188,28 @@ def test_a_batch_lacks_an_invalid_value_and_the_rest_of_its_key(log: Log, topic:
     assert seen == [1, 4]
     assert [one.offset for one in numbers.group("g").list_dead_letters()] == [1]
     assert [one and one.data for one in (*numbers.latest(["k"]), *numbers.read(-1))] == [3, 4]
+
+
+def test_a_new_record_must_fit_the_type_of_its_topic(log: Log, topic: Topic) -> None:
+    numbers, wrong = log.topic(topic.name, value_type=int), NewRecord('"two"', key="k")
+    appends: list[Callable[[], object]] = [
+        lambda: numbers.append(wrong),
+        lambda: numbers.append_all([wrong]),
+        lambda: numbers.append_all([numbers.record(2).replace(value='"two"')]),
+        lambda: numbers.append(log.topic(topic.name, value_type=str).record("two")),
+        lambda: numbers.transact(["k"], lambda _: [wrong]),
+        lambda: log.transaction(lambda transaction: transaction.append(numbers, wrong)),
+    ]
+    for append in appends:
+        with pytest.raises(ValueError, match="value must be int, not str"):
+            append()
+    assert list(topic.read()) == []
+
+    # A record that was read is copied as it is, whatever its type.
+    topic.append(wrong)
+    [read] = numbers.read()
+    numbers.append_all([NewRecord("3"), read, numbers.record(read), NewRecord.tombstone("l")])
+    assert [one.value for one in topic.read()] == [b'"two"', b"3", b'"two"', b'"two"', b""]
 
 
 def test_a_handler_that_overlooks_a_tombstone_is_not_called_again(log: Log, topic: Topic) -> None:

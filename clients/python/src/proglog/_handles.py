@@ -80,9 +80,17 @@ class TopicHandle[V = Any](Handle):
     ) -> NewRecord:
         """Build a record with a value of the topic's type, for `append_all` or `transact`."""
         data: Any = value
-        if self._codec is not None and not isinstance(value, (NewRecord, Record)):
-            data = self._codec.encode(value)
-        return build_record(data, key, headers, id, delay, not_before, client_time)
+        codec = self._codec
+        if codec is None:
+            return build_record(data, key, headers, id, delay, not_before, client_time)
+        if isinstance(value, NewRecord):
+            if value._accepted_by is not codec.token and not value._deletes_key:
+                codec.decode(value.value)
+        elif not isinstance(value, Record):
+            data = codec.encode(value)
+        record = build_record(data, key, headers, id, delay, not_before, client_time)
+        record._accepted_by = codec.token
+        return record
 
     @property
     def _admin(self) -> TopicAdmin:

@@ -40,6 +40,8 @@ _OPTIONS_BYTES = 512
 class NewRecord:
     """A record to append, which cannot be changed. Strings are stored as UTF-8.
 
+    A topic with a `value_type` raises ValueError unless the value is JSON of that type.
+
     Args:
         key: Identifies the entity that the record belongs to. The records of a key stay in order.
         headers: A mapping, or pairs of name and value, in which a name can occur more than once.
@@ -50,7 +52,7 @@ class NewRecord:
         client_time: When the event happened. It has no effect on order, retention or reads by time.
     """
 
-    __slots__ = ("_fields", "_id", "_key", "_options", "_size", "_value")
+    __slots__ = ("_accepted_by", "_fields", "_id", "_key", "_options", "_size", "_value")
 
     def __init__(
         self,
@@ -66,6 +68,8 @@ class NewRecord:
         self._value = value if type(value) is bytes else to_bytes(value, "value")
         self._key = b"" if key is None else to_bytes(key, "key")
         self._id = id
+        # The token of the codec that has accepted the value, and need not decode it again.
+        self._accepted_by: object = None
         self._size = len(self._value) + len(self._key)
         # The other fields of the messages Record and RecordOptions.
         self._fields: dict[str, Any] | None = None

@@ -45,6 +45,8 @@ class Codec:
     def __init__(self, value_type: object) -> None:
         self._convert = _converter(value_type, {})
         self._round_trip = RoundTrip(value_type, _converts)
+        # Identifies the codec in a record, which could not be pickled with the codec itself.
+        self.token = object()
 
     def encode(self, value: object) -> bytes:
         """Refuse a value that a worker could not decode, or would get with other content."""
