@@ -13,6 +13,7 @@ import type { ServerConnection } from "../../src/cli/server-connection.ts";
 import { TopicService } from "../../src/gen/proglog/v1/topic_service_pb.ts";
 import { killLeftovers } from "../support/child-process/cli.ts";
 import { eventually } from "../support/eventually.ts";
+import { clientsOf } from "../support/in-process/api.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
 
 // Goal: HTTP streams read after `log import` as they did before. Method: the topics of a stopped server are imported into
@@ -104,11 +105,18 @@ before(async () => {
   await old.run(["produce", "trimmed"], "1\n2\n3\n");
   await run(old, "topic", "trim", "trimmed", "--before", "end", "--yes");
   await run(old, "group", "create", "trimmed", "workers");
-  const compaction = ["--compaction", "on", "--compaction-max-lag", "1s"];
-  await run(old, "topic", "create", "compacted", ...compaction, "--conflict-window-records", "30");
+  await run(old, "topic", "create", "compacted", "--conflict-window-records", "30");
   await run(old, "topic", "create", "damaged");
   for (const topic of ["trimmed", "compacted", "damaged"]) await writeStreams(old, topic);
+  const compaction = ["--compaction", "on", "--compaction-max-lag", "1s"];
+  await run(old, "topic", "update", "compacted", ...compaction, "--yes");
+  const { topics } = clientsOf(Number(old.address.split(":")[1]));
+  const status = async () => (await topics.getTopic({ topic: "compacted" })).status;
+  const end = (await status())?.nextOffset ?? assert.fail();
   await old.run(["produce", "compacted"], "filler\n".repeat(30));
+  // While compaction runs, one read may lack a record that a later read still returns.
+  const isCompacted = async () => ((await status())?.compaction?.cleanOffset ?? 0n) >= end;
+  await eventually("the compaction of all streams", isCompacted);
   const lastRemoved = async () => (await readAll(old, "compacted"))["open"] === "text/plain c";
   await eventually("the removal of the last record", lastRemoved);
   for (const topic of ["trimmed", "compacted"]) expected.set(topic, await readAll(old, topic));
