@@ -89,7 +89,7 @@ func (serverReader) history(
 	defer done()
 	request := &pb.ConsumeRequest{
 		Key: key, MaxRecords: pageRecordsMax, Consistency: pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE,
-		Start: &pb.ConsumeRequest_Offset{Offset: from},
+		Start: &pb.ConsumeRequest_Offset{Offset: from}, RequireUncompacted: true,
 	}
 	if from > 0 {
 		// The response has the end of the compacted records, but at most this value, or from without one.
@@ -115,6 +115,7 @@ func (serverReader) history(
 		state.name = partitionName(topic.name, state.partition)
 	}
 	for end := page.HighWatermark; ; {
+		// An older server ignores RequireUncompacted.
 		if page.CleanOffset > from {
 			return nil, keyState{}, refusal(ReasonOffsetOutOfRange, map[string]string{"topic": topic.name},
 				"cannot read a history in topic %q from offset %d: compaction may have removed some of its records",

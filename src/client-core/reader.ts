@@ -15,6 +15,7 @@ import {
   CONSUME_STREAM_REQUEST_KEY_TAG,
   CONSUME_STREAM_REQUEST_LAST_RECORDS_TAG,
   CONSUME_STREAM_REQUEST_OFFSET_TAG,
+  CONSUME_STREAM_REQUEST_REQUIRE_UNCOMPACTED_NUMBER,
   CONSUME_STREAM_REQUEST_TOPIC_ID_TAG,
   CONSUME_STREAM_REQUEST_TOPIC_TAG,
   CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER,
@@ -61,6 +62,8 @@ export interface Selection {
   /** If true, `key` selects all keys that begin with it. */
   readonly isPrefix?: boolean | undefined;
   readonly isNewestFirst: boolean;
+  /** See `ConsumeRequest.require_uncompacted`. Only streams support it. */
+  readonly requiresUncompacted?: true;
 }
 
 export const EVERYTHING: Selection = { key: new Uint8Array(0), isNewestFirst: false };
@@ -278,7 +281,7 @@ export function encodeRequest(
   options: Omit<StreamOptions, "calls"> & { readonly calls: Pick<ReadCalls, "watchesSilence"> },
   { start, end, topicId, cleanOffset }: Position,
 ): Uint8Array {
-  const { key, isPrefix, isNewestFirst } = options.selection ?? EVERYTHING;
+  const { key, isPrefix, isNewestFirst, requiresUncompacted } = options.selection ?? EVERYTHING;
   const writer = new ByteWriter().u8(CONSUME_STREAM_REQUEST_TOPIC_TAG).text(options.topic);
   if (start.offset !== undefined) writer.u8(CONSUME_STREAM_REQUEST_OFFSET_TAG).varint(start.offset);
   else if (start.lastRecords !== undefined)
@@ -298,5 +301,8 @@ export function encodeRequest(
   if (isPrefix) writer.u8(CONSUME_STREAM_REQUEST_KEY_IS_PREFIX_TAG).u8(1);
   if (isNewestFirst) writer.u8(CONSUME_STREAM_REQUEST_DIRECTION_TAG).u8(NEWEST_FIRST);
   if (cleanOffset !== 0) writer.u8(CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG).varint(cleanOffset);
+  // This tag has two bytes.
+  if (requiresUncompacted)
+    writer.varint(CONSUME_STREAM_REQUEST_REQUIRE_UNCOMPACTED_NUMBER << 3).u8(1);
   return writer.finish();
 }

@@ -13,7 +13,9 @@ import { simulate } from "proglog/testing";
 import { z } from "zod";
 import { partitionOfKey } from "../../src/base/partitions.ts";
 import { connect as connectWith } from "../../src/sdk/index.ts";
-import { textsOf, useServer } from "./support.ts";
+import { Log as StoredLog } from "../../src/storage/log.ts";
+import { fromTier } from "../support/tier.ts";
+import { ServerForTests, textsOf, useServer } from "./support.ts";
 
 let log: Log;
 let address: string;
@@ -161,3 +163,40 @@ test("a missing key, offset or cursor is refused", async () => {
   ];
   for (const [work, message] of cases) await assert.rejects(log.transaction(work), message);
 });
+
+test(
+  "a history is refused while the first compaction is still removing it",
+  fromTier("ci"),
+  async (t) => {
+    const [shortened, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    t.after(() => released.resolve());
+    const { rewrite } = StoredLog.prototype;
+    t.mock.method(
+      StoredLog.prototype,
+      "rewrite",
+      async function (this: StoredLog, ...args: Parameters<typeof rewrite>) {
+        const freedBytes = await rewrite.apply(this, args);
+        shortened.resolve();
+        await released.promise;
+        return freedBytes;
+      },
+    );
+    const server = await ServerForTests.start({ sync: "none", "retention-interval": "1s" });
+    const client = connectWith(server.address);
+    t.after(async () => {
+      await client.close();
+      await server.stop();
+    });
+    const settings = { compaction: true, compactionMaxLag: 1_000, conflictWindowRecords: 1_024 };
+    const events = await client.createTopic("events", settings);
+    // These move the history out of the conflict window, and out of the recent records in memory.
+    const filler = Array.from({ length: 2_048 }, () => ({ key: "bob", value: "x".repeat(10_000) }));
+    await events.appendAll([...[1, 2, 3].map((value) => ({ key: "ann", value })), ...filler]);
+    await shortened.promise;
+    const history = client.transaction(async (one) =>
+      (await one.read(events, { key: "ann" })).map((record) => record.text()),
+    );
+    const outcome = await history.catch(({ reason }) => reason);
+    assert.equal(outcome, "OFFSET_OUT_OF_RANGE");
+  },
+);

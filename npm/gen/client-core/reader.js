@@ -153,7 +153,7 @@ function silenceMsOf({ answerMs = 0 }) {
 }
 /** Encodes a ConsumeStreamRequest. */
 export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
-    const { key, isPrefix, isNewestFirst } = options.selection ?? EVERYTHING;
+    const { key, isPrefix, isNewestFirst, requiresUncompacted } = options.selection ?? EVERYTHING;
     const writer = new ByteWriter().u8(/* CONSUME_STREAM_REQUEST_TOPIC_TAG */ 0x0a).text(options.topic);
     if (start.offset !== undefined)
         writer.u8(/* CONSUME_STREAM_REQUEST_OFFSET_TAG */ 0x10).varint(start.offset);
@@ -182,5 +182,8 @@ export function encodeRequest(options, { start, end, topicId, cleanOffset }) {
         writer.u8(/* CONSUME_STREAM_REQUEST_DIRECTION_TAG */ 0x60).u8(NEWEST_FIRST);
     if (cleanOffset !== 0)
         writer.u8(/* CONSUME_STREAM_REQUEST_CLEAN_OFFSET_TAG */ 0x68).varint(cleanOffset);
+    // This tag has two bytes.
+    if (requiresUncompacted)
+        writer.varint(/* CONSUME_STREAM_REQUEST_REQUIRE_UNCOMPACTED_NUMBER */ 16 << 3).u8(1);
     return writer.finish();
 }

@@ -222,6 +222,7 @@ function toSelectionFields(selection: Selection) {
     start: toStartField(selection.start),
     consistency: toConsistencyField(selection),
     direction: selection.isNewestFirst ? ReadDirection.NEWEST_FIRST : ReadDirection.UNSPECIFIED,
+    requireUncompacted: selection.requiresUncompacted === true,
     cleanOffset: BigInt(selection.cleanOffset),
   };
 }

@@ -207,6 +207,7 @@ function toSelection(
     isPrefix: message.keyIsPrefix,
     isNewestFirst: direction === ReadDirection.NEWEST_FIRST,
     includesOpen: message.includeOpenTransactions,
+    requiresUncompacted: message.requireUncompacted,
     cleanOffset: toClampedInteger(message.cleanOffset),
     sizes,
     isFiltered: key.length > 0 || direction !== ReadDirection.UNSPECIFIED,

@@ -112,7 +112,7 @@ async function readRecords(source: Source, key: Uint8Array, from: number): Promi
     start: { offset: from },
     // The response has the end of the compacted records, but at most this value, or `from` without one.
     cleanOffset: from && from + 1,
-    selection: { key, isNewestFirst: false },
+    selection: { key, isNewestFirst: false, requiresUncompacted: true },
     end: "end",
     triesMax: TRIES_MAX,
     waitsForServer: true,
@@ -123,6 +123,7 @@ async function readRecords(source: Source, key: Uint8Array, from: number): Promi
   let end = { name: topic, topicId: 0, since: 0 };
   for await (const message of messages) {
     const { partition, topicId, resumeOffset: since } = message;
+    // An older server ignores `requiresUncompacted`.
     if (message.cleanOffset > from)
       throw new LogError(
         `Cannot read a history in topic "${topic}" from offset ${from}: compaction may have removed some of its records`,

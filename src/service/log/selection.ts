@@ -40,6 +40,8 @@ export interface Selection extends StartRequest, ConsistentRead {
   readonly isNewestFirst: boolean;
   /** A start at a time moves back to the stable offset of that time. */
   readonly includesOpen?: boolean;
+  /** The read fails where compaction may have removed records; see `DeletionWatch`. */
+  readonly requiresUncompacted?: boolean;
   /** The value that an earlier result gave to this reader, or 0; see `DeletionWatch`. */
   readonly cleanOffset: number;
   readonly sizes: ResponseSizes;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
+import { ReadConsistency, ReadDirection } from "../../../src/gen/proglog/v1/record_pb.ts";
 import { NOT_COMPACTED } from "../../../src/storage/log-types.ts";
 import {
   clientsOf,
@@ -205,4 +205,24 @@ test("GetLatest does not say that a key had no record where compaction may have 
   assert.equal(await latest("3", 49n), 43n, "below the point a key has its latest record");
   assert.equal(await latest("none", 50n), undefined);
   await failsWith(latest("none", 49n), "OFFSET_OUT_OF_RANGE");
+});
+
+test("a read can require records that no compaction has begun to remove, also if it is forwarded", async (t) => {
+  const { leader, other } = await startPair(t);
+  await leader.clients().log.produce({ ...TOPIC, records: records(100) });
+  leader.topics.topic("default").compaction = { ...NOT_COMPACTED, pendingBytes: 0, endOffset: 80 };
+  const from = (value: bigint, requireUncompacted = true) => ({
+    ...TOPIC,
+    key: text("3"),
+    start: { case: "offset", value } as const,
+    consistency: ReadConsistency.LINEARIZABLE,
+    requireUncompacted,
+  });
+  for (const { log } of [leader.clients(), other.clients()]) {
+    assert.deepEqual(offsetsOf(await log.consume(from(80n))), [83, 93]);
+    assert.deepEqual(offsetsOf(await log.consume(from(79n, false))), [83, 93]);
+    await failsWith(log.consume(from(79n)), "OFFSET_OUT_OF_RANGE");
+    const stream = log.consumeStream({ ...from(0n), endOffset: 100n });
+    await failsWith(collect(stream), "OFFSET_OUT_OF_RANGE");
+  }
 });

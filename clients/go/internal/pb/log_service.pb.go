@@ -675,6 +675,7 @@ type ConsumeRequest struct {
 	CleanOffset             uint64                 `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	IncludeOpenTransactions bool                   `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
 	KeyIsPrefix             bool                   `protobuf:"varint,15,opt,name=key_is_prefix,json=keyIsPrefix,proto3" json:"key_is_prefix,omitempty"`
+	RequireUncompacted      bool                   `protobuf:"varint,16,opt,name=require_uncompacted,json=requireUncompacted,proto3" json:"require_uncompacted,omitempty"`
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -820,6 +821,13 @@ func (x *ConsumeRequest) GetKeyIsPrefix() bool {
 	return false
 }
 
+func (x *ConsumeRequest) GetRequireUncompacted() bool {
+	if x != nil {
+		return x.RequireUncompacted
+	}
+	return false
+}
+
 type isConsumeRequest_Start interface {
 	isConsumeRequest_Start()
 }
@@ -960,6 +968,7 @@ type ConsumeStreamRequest struct {
 	CleanOffset             uint64                       `protobuf:"varint,13,opt,name=clean_offset,json=cleanOffset,proto3" json:"clean_offset,omitempty"`
 	IncludeOpenTransactions bool                         `protobuf:"varint,14,opt,name=include_open_transactions,json=includeOpenTransactions,proto3" json:"include_open_transactions,omitempty"`
 	KeyIsPrefix             bool                         `protobuf:"varint,15,opt,name=key_is_prefix,json=keyIsPrefix,proto3" json:"key_is_prefix,omitempty"`
+	RequireUncompacted      bool                         `protobuf:"varint,16,opt,name=require_uncompacted,json=requireUncompacted,proto3" json:"require_uncompacted,omitempty"`
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -1094,6 +1103,13 @@ func (x *ConsumeStreamRequest) GetIncludeOpenTransactions() bool {
 func (x *ConsumeStreamRequest) GetKeyIsPrefix() bool {
 	if x != nil {
 		return x.KeyIsPrefix
+	}
+	return false
+}
+
+func (x *ConsumeStreamRequest) GetRequireUncompacted() bool {
+	if x != nil {
+		return x.RequireUncompacted
 	}
 	return false
 }
@@ -1711,7 +1727,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\"\n" +
 	"\rmax_in_flight\x18\x02 \x01(\rR\vmaxInFlight\x12\x1f\n" +
 	"\vproducer_id\x18\x03 \x01(\tR\n" +
-	"producerId\"\xb4\x04\n" +
+	"producerId\"\xe5\x04\n" +
 	"\x0eConsumeRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1727,7 +1743,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\tdirection\x18\f \x01(\x0e2\x19.proglog_go.ReadDirectionR\tdirection\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
 	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactions\x12\"\n" +
-	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefixB\a\n" +
+	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefix\x12/\n" +
+	"\x13require_uncompacted\x18\x10 \x01(\bR\x12requireUncompactedB\a\n" +
 	"\x05start\"\xe8\x02\n" +
 	"\x0fConsumeResponse\x124\n" +
 	"\arecords\x18\x01 \x03(\v2\x1a.proglog_go.ConsumedRecordR\arecords\x12#\n" +
@@ -1740,7 +1757,7 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\x12filtered_by_prefix\x18\x0f \x01(\bH\x01R\x10filteredByPrefix\x88\x01\x01B\f\n" +
 	"\n" +
 	"_partitionB\x15\n" +
-	"\x13_filtered_by_prefix\"\xca\x04\n" +
+	"\x13_filtered_by_prefix\"\xfb\x04\n" +
 	"\x14ConsumeStreamRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x18\n" +
 	"\x06offset\x18\x02 \x01(\x04H\x00R\x06offset\x12#\n" +
@@ -1755,7 +1772,8 @@ const file_proglog_go_log_service_proto_rawDesc = "" +
 	"\tdirection\x18\f \x01(\x0e2\x19.proglog_go.ReadDirectionR\tdirection\x12!\n" +
 	"\fclean_offset\x18\r \x01(\x04R\vcleanOffset\x12:\n" +
 	"\x19include_open_transactions\x18\x0e \x01(\bR\x17includeOpenTransactions\x12\"\n" +
-	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefixB\a\n" +
+	"\rkey_is_prefix\x18\x0f \x01(\bR\vkeyIsPrefix\x12/\n" +
+	"\x13require_uncompacted\x18\x10 \x01(\bR\x12requireUncompactedB\a\n" +
 	"\x05startB\r\n" +
 	"\v_end_offset\"\xb8\x03\n" +
 	"\x15ConsumeStreamResponse\x124\n" +

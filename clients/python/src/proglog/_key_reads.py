@@ -92,7 +92,7 @@ class ServerReads:
             consistency=READ_CONSISTENCY_LINEARIZABLE,
             max_records=_PAGE_RECORDS_MAX,
         )
-        request.offset = start
+        request.offset, request.require_uncompacted = start, True
         # The response has the end of the compacted records, but at most this value, or `start`
         # without one.
         request.clean_offset = start and start + 1
@@ -108,6 +108,7 @@ class ServerReads:
         request.topic_id, end = page.topic_id, page.high_watermark
         records: list[Record] = []
         while True:
+            # An older server ignores `require_uncompacted`.
             if page.clean_offset > start:
                 message = (
                     f'Cannot read a history in topic "{source.topic}" from offset {start}: '

@@ -82,7 +82,7 @@ async function readRecords(source, key, from) {
         start: { offset: from },
         // The response has the end of the compacted records, but at most this value, or `from` without one.
         cleanOffset: from && from + 1,
-        selection: { key, isNewestFirst: false },
+        selection: { key, isNewestFirst: false, requiresUncompacted: true },
         end: "end",
         triesMax: TRIES_MAX,
         waitsForServer: true,
@@ -93,6 +93,7 @@ async function readRecords(source, key, from) {
     let end = { name: topic, topicId: 0, since: 0 };
     for await (const message of messages) {
         const { partition, topicId, resumeOffset: since } = message;
+        // An older server ignores `requiresUncompacted`.
         if (message.cleanOffset > from)
             throw new LogError(`Cannot read a history in topic "${topic}" from offset ${from}: compaction may have removed some of its records`, { code: "out_of_range", reason: "OFFSET_OUT_OF_RANGE", metadata: { topic } });
         message.forEachRecord(record, () => records.push(new Received(record, partition)) > 0);

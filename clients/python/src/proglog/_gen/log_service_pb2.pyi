@@ -117,7 +117,7 @@ class OpenProducerResponse(_message.Message):
     def __init__(self, epoch: _Optional[int] = ..., max_in_flight: _Optional[int] = ..., producer_id: _Optional[str] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "max_records", "max_bytes", "wait", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -132,6 +132,7 @@ class ConsumeRequest(_message.Message):
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     KEY_IS_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    REQUIRE_UNCOMPACTED_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -146,7 +147,8 @@ class ConsumeRequest(_message.Message):
     clean_offset: int
     include_open_transactions: bool
     key_is_prefix: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ...) -> None: ...
+    require_uncompacted: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., max_records: _Optional[int] = ..., max_bytes: _Optional[int] = ..., wait: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "filtered", "clean_offset", "partition", "filtered_by_prefix")
@@ -169,7 +171,7 @@ class ConsumeResponse(_message.Message):
     def __init__(self, records: _Optional[_Iterable[_Union[_record_pb2.ConsumedRecord, _Mapping]]] = ..., resume_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., topic_id: _Optional[int] = ..., filtered: _Optional[bool] = ..., clean_offset: _Optional[int] = ..., partition: _Optional[int] = ..., filtered_by_prefix: _Optional[bool] = ...) -> None: ...
 
 class ConsumeStreamRequest(_message.Message):
-    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix")
+    __slots__ = ("topic", "offset", "last_records", "append_time_unix_us", "consistency", "topic_id", "end_offset", "heartbeat_interval", "key", "direction", "clean_offset", "include_open_transactions", "key_is_prefix", "require_uncompacted")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     LAST_RECORDS_FIELD_NUMBER: _ClassVar[int]
@@ -183,6 +185,7 @@ class ConsumeStreamRequest(_message.Message):
     CLEAN_OFFSET_FIELD_NUMBER: _ClassVar[int]
     INCLUDE_OPEN_TRANSACTIONS_FIELD_NUMBER: _ClassVar[int]
     KEY_IS_PREFIX_FIELD_NUMBER: _ClassVar[int]
+    REQUIRE_UNCOMPACTED_FIELD_NUMBER: _ClassVar[int]
     topic: str
     offset: int
     last_records: int
@@ -196,7 +199,8 @@ class ConsumeStreamRequest(_message.Message):
     clean_offset: int
     include_open_transactions: bool
     key_is_prefix: bool
-    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ...) -> None: ...
+    require_uncompacted: bool
+    def __init__(self, topic: _Optional[str] = ..., offset: _Optional[int] = ..., last_records: _Optional[int] = ..., append_time_unix_us: _Optional[int] = ..., consistency: _Optional[_Union[_record_pb2.ReadConsistency, str]] = ..., topic_id: _Optional[int] = ..., end_offset: _Optional[int] = ..., heartbeat_interval: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., key: _Optional[bytes] = ..., direction: _Optional[_Union[_record_pb2.ReadDirection, str]] = ..., clean_offset: _Optional[int] = ..., include_open_transactions: _Optional[bool] = ..., key_is_prefix: _Optional[bool] = ..., require_uncompacted: _Optional[bool] = ...) -> None: ...
 
 class ConsumeStreamResponse(_message.Message):
     __slots__ = ("records", "resume_offset", "high_watermark", "topic_id", "heartbeat_interval", "filtered", "clean_offset", "partition", "filtered_by_prefix")

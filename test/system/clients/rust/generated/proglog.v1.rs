@@ -278,6 +278,8 @@ pub struct ConsumeRequest {
     pub include_open_transactions: bool,
     #[prost(bool, tag = "15")]
     pub key_is_prefix: bool,
+    #[prost(bool, tag = "16")]
+    pub require_uncompacted: bool,
     #[prost(oneof = "consume_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_request::Start>,
 }
@@ -337,6 +339,8 @@ pub struct ConsumeStreamRequest {
     pub include_open_transactions: bool,
     #[prost(bool, tag = "15")]
     pub key_is_prefix: bool,
+    #[prost(bool, tag = "16")]
+    pub require_uncompacted: bool,
     #[prost(oneof = "consume_stream_request::Start", tags = "2, 3, 4")]
     pub start: ::core::option::Option<consume_stream_request::Start>,
 }
