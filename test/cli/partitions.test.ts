@@ -178,6 +178,14 @@ test("a topic with one partition has cursors too, and its JSON has no partition"
   assert.doesNotMatch((await run("topic get default")).stdout, /partition/);
 });
 
+test("an empty --cursor-file is refused before a record is printed", async () => {
+  await run("topic create unsaved");
+  await run("produce unsaved", "a\n");
+  const { code, stdout, stderr } = await server.run(["consume", "unsaved", "--cursor-file", ""]);
+  assert.deepEqual([code, stdout.toString()], [2, ""]);
+  assert.match(stderr, /--cursor-file: the path is empty/);
+});
+
 test("the topic commands show a partitioned topic as one, and trim all of it", async () => {
   await run("topic create --partitions 2 -- -Wide_");
   assert.match((await run("topic get -Wide_", "", 2)).stderr, /-- -Wide_/);

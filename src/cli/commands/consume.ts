@@ -129,6 +129,12 @@ export const consumeCommand = serverCommand({
     const format = parseFormat(input.value("format") ?? "text", topic, !input.has("group"));
     const countMax = input.read("count", COUNT) ?? Number.POSITIVE_INFINITY;
     const isFollowing = input.has("follow");
+    const path = input.value("cursor-file");
+    if (path === "") {
+      throw new UsageError(
+        "Cannot read --cursor-file: the path is empty. To read without saving the cursor, omit the flag",
+      );
+    }
     const group = input.value("group");
     const handling = await readHandling(input, context);
     const decoding = readDecoding(input, context);
@@ -145,7 +151,6 @@ export const consumeCommand = serverCommand({
       return decoding?.finish();
     }
     const closed = new AbortController();
-    const path = input.value("cursor-file");
     const file =
       path === undefined ? undefined : new CursorFile(path, (error) => closed.abort(error));
     const cursor = readCursor(input) ?? file?.read();
