@@ -177,7 +177,13 @@ test("a shorter hold of dead letters asks only if there are any that it releases
 test("a group that keeps records beyond the retention is reported", async (t) => {
   const { run, server, warnings } = await start(t, { "retention-interval": "1s" });
   const reportsOf = async (topic: string) => {
-    const lines = [`doctor ${server.address}`, `queue get ${topic} g`, `group get ${topic} g`];
+    const lines = [
+      `doctor ${server.address}`,
+      `queue get ${topic} g`,
+      `group get ${topic} g`,
+      `topic get ${topic}`,
+      `topic describe ${topic}`,
+    ];
     const results = await Promise.all(lines.map((line) => server.run(line.split(" "))));
     const report = new RegExp(`group g (of topic ${topic} )?keeps records beyond`);
     return results.map(({ stdout, stderr }) => report.test(`${stdout}${stderr}`));
@@ -194,11 +200,11 @@ test("a group that keeps records beyond the retention is reported", async (t) =>
   await eventually("the log to name the group", () =>
     warnings.some((line) => /beyond a topic's retention .*"aged~\d","groups":"g"/.test(line)),
   );
-  assert.deepEqual(await reportsOf("aged"), [true, true, true]);
-  assert.deepEqual(await reportsOf("large"), [true, true, true]);
-  assert.deepEqual(await reportsOf("within"), [false, false, false]);
+  assert.deepEqual(await reportsOf("aged"), [true, true, true, true, true]);
+  assert.deepEqual(await reportsOf("large"), [true, true, true, true, true]);
+  assert.deepEqual(await reportsOf("within"), [false, false, false, false, false]);
   await run("consume aged --group g");
-  assert.deepEqual(await reportsOf("aged"), [false, false, false]);
+  assert.deepEqual(await reportsOf("aged"), [false, false, false, false, false]);
 });
 
 test("a restore asks before it creates a topic whose retention removes restored records", async (t) => {

@@ -51,6 +51,7 @@ import { type ServerConnection, serverCommand } from "../server-connection.ts";
 import { TOPIC_SETTINGS } from "../settings.ts";
 import { groupTable } from "../status/group-reports.ts";
 import { noticesOf, partitionTable, statusesOf, sumOf } from "../status/partition-reports.ts";
+import { reportHolds, sayHold } from "../status/retention-holds.ts";
 import { compactionRisks, warnOf } from "../status/setting-risks.ts";
 import { describeTransactions, printOldestTransaction } from "../status/transaction-reports.ts";
 import { printRoughly, printTime } from "../time.ts";
@@ -159,6 +160,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
     async call(server, input, context) {
       const answer = await getTopic(server, { topic: await readAddress(server, input) });
       for (const notice of noticesOf(answer)) context.say(notice);
+      await reportHolds(server, answer, context);
       const { partitions } = answer;
       const details = partitions.length === 0 ? "" : `\n${partitionTable(partitions)}`;
       context.print(
@@ -194,6 +196,7 @@ export const TOPIC_COMMANDS: readonly Command[] = [
           context,
         ),
       ]);
+      for (const group of groups) sayHold(answer, group, context);
       if (context.isJson) {
         const json = protoJson(GetTopicResponseSchema, answer);
         const items = replicas.map((replica) => protoJson(ReplicaSchema, replica));

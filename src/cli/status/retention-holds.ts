@@ -1,5 +1,6 @@
 /* Tells the user that a consumer group keeps records beyond the retention of its topic. */
 
+import { Code } from "@connectrpc/connect";
 import { topicOfName } from "../../base/partitions.ts";
 import { retentionOf } from "../../base/setting-risks.ts";
 import { holdsBackRetention } from "../../client-core/retention-holds.ts";
@@ -7,7 +8,7 @@ import type { Group } from "../../gen/proglog/v1/group_service_pb.ts";
 import type { GetTopicResponse } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { failureOf } from "../client/failure.ts";
 import type { CommandContext } from "../context.ts";
-import { getTopic } from "../partitions.ts";
+import { getTopic, listGroups } from "../partitions.ts";
 import type { ServerConnection } from "../server-connection.ts";
 
 /** Undefined unless the group holds back retention. `what` completes a sentence that begins with the group. */
@@ -19,6 +20,31 @@ export function describeHold(found: GetTopicResponse, group: Group) {
   };
 }
 
+/** Names the groups that hold back a topic's retention. It says nothing to a caller that may not list them. */
+export async function reportHolds(
+  server: ServerConnection,
+  found: GetTopicResponse,
+  context: CommandContext,
+): Promise<void> {
+  const { topic, partitions } = found;
+  if (topic === undefined || retentionOf(topic) === undefined) return;
+  // A partition that is unavailable has been reported, and would delay the command again.
+  if (partitions.some(({ status }) => status === undefined)) return;
+  try {
+    for (const group of await listGroups(server, topic.name)) sayHold(found, group, context);
+  } catch (thrown) {
+    if (context.interrupted.aborted) throw thrown;
+    const { code, message } = failureOf(thrown);
+    if (code !== Code.PermissionDenied && code !== Code.Unauthenticated)
+      context.say(`Cannot check whether a consumer group holds back retention: ${message}`);
+  }
+}
+
+export function sayHold(found: GetTopicResponse, group: Group, context: CommandContext): void {
+  const hold = describeHold(found, group);
+  if (hold !== undefined) context.say(`Consumer group ${group.name} ${hold.what}. ${hold.fix}`);
+}
+
 export async function reportHold(
   server: ServerConnection,
   group: Group,
@@ -28,8 +54,7 @@ export async function reportHold(
   // A partition that is unavailable has been reported, and would delay the command again.
   if (!group.effectiveSettings?.holdsRetention || !hasJobs || group.incomplete) return;
   try {
-    const hold = describeHold(await getTopic(server, { topic: group.topic }), group);
-    if (hold !== undefined) context.say(`Consumer group ${group.name} ${hold.what}. ${hold.fix}`);
+    sayHold(await getTopic(server, { topic: group.topic }), group, context);
   } catch (thrown) {
     if (context.interrupted.aborted) throw thrown;
     context.say(
