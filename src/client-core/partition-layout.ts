@@ -1,3 +1,6 @@
+/** The partitions that are called at the same time. A browser has only six connections to a server without TLS. */
+export const CALLS_AT_ONCE = 4;
+
 /** What the metadata of PARTITION_REQUIRED says about a topic. */
 export interface PartitionLayout {
   readonly topicId: number;

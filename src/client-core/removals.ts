@@ -13,11 +13,9 @@ import type {
   TopicSettings,
   TopicStatus,
 } from "../gen/proglog/v1/topic_service_pb.ts";
+import { CALLS_AT_ONCE } from "./partition-layout.ts";
 
 export type Topics = Pick<Client<typeof TopicService>, "getTopic" | "findOffset">;
-
-/** Partitions that are asked at the same time. A browser has only six connections to a server without TLS. */
-export const CALLS_AT_ONCE = 4;
 
 export interface RecordCount {
   /** Undefined if it is unknown. */

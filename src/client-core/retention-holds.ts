@@ -5,8 +5,8 @@ import { forEachOf } from "../base/for-each.ts";
 import { partitionName } from "../base/partitions.ts";
 import type { Group, GroupSettings, GroupStatus } from "../gen/proglog/v1/group_service_pb.ts";
 import type { GetTopicResponse } from "../gen/proglog/v1/topic_service_pb.ts";
+import { CALLS_AT_ONCE } from "./partition-layout.ts";
 import {
-  CALLS_AT_ONCE,
   limitsOf,
   partitionOf,
   type RecordCount,

@@ -9,6 +9,7 @@ import {
   ERASURE_CALL_MS,
   type KeyPlace,
 } from "../client-core/key-deletion.ts";
+import { CALLS_AT_ONCE } from "../client-core/partition-layout.ts";
 import { LINEARIZABLE, ReadMessage } from "../client-core/reader.ts";
 import { contentsOf, numberIn, splitFields } from "../client-core/wire.ts";
 import {
@@ -32,8 +33,6 @@ import { withRetries } from "./transport/retry.ts";
 import type { DeletedKeys, DeleteKeysOptions, ReadOptions } from "./types.ts";
 import { encodeParts, partsOf } from "./values/values.ts";
 
-/** Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 const PAGE_KEYS = 1_000;
 
 type Selected = Pick<ReadOptions, "key" | "keyPrefix">;
@@ -76,7 +75,7 @@ export async function deleteKeys(call: TopicCall<DeleteKeysOptions>): Promise<De
   const topic = sender.topic.name;
   const { failureOf } = calls;
   const deleted = await deleteListedKeys(topic, {
-    callsAtOnce: CALLS_MAX,
+    callsAtOnce: CALLS_AT_ONCE,
     list,
     remove,
     failureOf,

@@ -4,6 +4,7 @@ import { ByteWriter, concat, EMPTY_BYTES } from "../base/bytes.js";
 import { BOOLEAN, checkKnown, SIGNAL } from "../base/option-names.js";
 import { ConsumedRecord } from "../client-core/consumed-record.js";
 import { deleteListedKeys, ERASURE_CALL_MS, } from "../client-core/key-deletion.js";
+import { CALLS_AT_ONCE } from "../client-core/partition-layout.js";
 import { LINEARIZABLE, ReadMessage } from "../client-core/reader.js";
 import { contentsOf, numberIn, splitFields } from "../client-core/wire.js";
 import { BatchSender } from "./append/batch-sender.js";
@@ -11,8 +12,6 @@ import { selectionOf } from "./arguments.js";
 import { retrier } from "./read/retrier.js";
 import { withRetries } from "./transport/retry.js";
 import { encodeParts, partsOf } from "./values/values.js";
-/** Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 const PAGE_KEYS = 1_000;
 const UTF8 = new TextDecoder();
 /** @throws {LogError} @throws {TypeError} */
@@ -50,7 +49,7 @@ export async function deleteKeys(call) {
     const topic = sender.topic.name;
     const { failureOf } = calls;
     const deleted = await deleteListedKeys(topic, {
-        callsAtOnce: CALLS_MAX,
+        callsAtOnce: CALLS_AT_ONCE,
         list,
         remove,
         failureOf,

@@ -1,7 +1,7 @@
 import { concat } from "../../base/bytes.ts";
-import { forEachOf } from "../../base/for-each.ts";
-import { allPartitions, partitionName } from "../../base/partitions.ts";
-import type { PartitionLayout } from "../../client-core/partition-layout.ts";
+import { partitionName } from "../../base/partitions.ts";
+import { CALLS_AT_ONCE, type PartitionLayout } from "../../client-core/partition-layout.ts";
+import { copyTombstones } from "../../client-core/tombstone-copies.ts";
 import { FieldCursor } from "../../client-core/wire.ts";
 import { RECORD_DELETION_TAG, RECORD_KEY_TAG } from "../../gen/fields.ts";
 import { type LogError, withMore } from "../log-error.ts";
@@ -11,13 +11,7 @@ import { BatchSender } from "./batch-sender.ts";
 import type { EncodedRecord } from "./placement.ts";
 import { optionFields } from "./record-options.ts";
 
-/** Browsers have six connections to a server. */
-const CALLS_MAX = 4;
-
-/** The caller may not read the keys, or one is too long to be looked up. The partition then gets every tombstone. */
-const CANNOT_LOOK_UP: readonly string[] = ["permission_denied", "invalid_argument"];
-
-/** In a topic that is partitioned by client, appends each tombstone also to the other partitions that have its key (ADR 105). */
+/** Makes the library's calls for {@link copyTombstones}. */
 export class TombstoneCopies {
   readonly #reader: KeyReader;
   /** By the name of the partition. */
@@ -28,7 +22,7 @@ export class TombstoneCopies {
   }
 
   /**
-   * Call it before the records are sent to their own partition, so that no copy is newer than a later record of its key.
+   * Call it before the records are sent to their own partition.
    * @param records for which the caller has named no partition
    * @throws {LogError}
    */
@@ -44,26 +38,23 @@ export class TombstoneCopies {
     if (tombstones.length === 0) return;
     const { calls, timeoutMs, topic } = this.#reader;
     const [keys, never] = [tombstones.map(({ key }) => key), new AbortController().signal];
-    const copyTo = async (name: string) => {
-      const found = await readLatest(this.#reader, keys, never, { name, topicId }).catch(
-        (thrown) => {
-          if (!CANNOT_LOOK_UP.includes(calls.failureOf(thrown).code)) throw thrown;
-        },
-      );
-      const copies = tombstones.filter((_, at) => !found || found.records[at] !== undefined);
-      if (copies.length === 0) return;
-      const sender = this.#senders.get(name) ?? new BatchSender(calls, { name }, timeoutMs);
-      this.#senders.set(name, sender);
-      await sender.send(concat([...copies.map(({ bytes }) => bytes), optionFields(copies)]), {
-        topicId,
-      });
-    };
-    const others = allPartitions(partitionCount).filter((partition) => partition !== own);
-    await forEachOf(others, CALLS_MAX, (partition) =>
-      copyTo(partitionName(topic.name, partition)).catch((thrown) => {
-        throw inPartition(ofOriginals(calls.failureOf(thrown)), topic.name, partition);
-      }),
-    );
+    await copyTombstones(tombstones, partitionCount, own, {
+      callsAtOnce: CALLS_AT_ONCE,
+      lookUp: async (partition) => {
+        const name = partitionName(topic.name, partition);
+        return (await readLatest(this.#reader, keys, never, { name, topicId })).records;
+      },
+      append: (partition, copies) => {
+        const name = partitionName(topic.name, partition);
+        const sender = this.#senders.get(name) ?? new BatchSender(calls, { name }, timeoutMs);
+        this.#senders.set(name, sender);
+        const batch = concat([...copies.map(({ bytes }) => bytes), optionFields(copies)]);
+        return sender.send(batch, { topicId });
+      },
+      codeOf: (thrown) => calls.failureOf(thrown).code,
+      errorOf: (thrown, partition) =>
+        inPartition(ofOriginals(calls.failureOf(thrown)), topic.name, partition),
+    });
   }
 }
 

@@ -6,7 +6,7 @@ import {
   partitionOfKey,
   topicOfName,
 } from "../../base/partitions.ts";
-import { layoutOf } from "../../client-core/partition-layout.ts";
+import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.ts";
 import type { Appender } from "../append/appender.ts";
 import type { BatchSender } from "../append/batch-sender.ts";
 import { type EncodedRecord, placeOf, placeOfKey } from "../append/placement.ts";
@@ -14,9 +14,6 @@ import type { LogError } from "../log-error.ts";
 import { inPartition, keysSpanPartitions, wrongPartition } from "../partition-errors.ts";
 import { type Latest, readLatest } from "../read/read-latest.ts";
 import type { LogRecord } from "../types.ts";
-
-/** The partitions that are searched at a time. Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 
 /**
  * Reads each key in its own partition of a topic that is partitioned by key.
@@ -40,7 +37,7 @@ export async function readEach(
   const records: (LogRecord | undefined)[] = keys.map(() => undefined);
   const failed = new AbortController();
   const stopping = AbortSignal.any([signal, failed.signal]);
-  await forEachOf([...places], CALLS_MAX, async ([partition, indexes]) => {
+  await forEachOf([...places], CALLS_AT_ONCE, async ([partition, indexes]) => {
     const own = indexes.map((at) => keys[at] as Uint8Array);
     const where = { name: partitionName(name, partition), topicId: 0 };
     const found = await readLatest(sender, own, stopping, where).catch((thrown) => {
@@ -90,7 +87,7 @@ export async function searchAll(
     }
   };
   try {
-    await Promise.all(Array.from({ length: CALLS_MAX }, search));
+    await Promise.all(Array.from({ length: CALLS_AT_ONCE }, search));
     return records;
   } catch (thrown) {
     const error = thrown as LogError | undefined;

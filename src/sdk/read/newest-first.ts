@@ -4,6 +4,7 @@ import { forEachOf } from "../../base/for-each.ts";
 import { NewestFirst, type PagedList } from "../../base/newest-first.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
+import { CALLS_AT_ONCE } from "../../client-core/partition-layout.ts";
 import type { ReadMessage } from "../../client-core/reader.ts";
 import { toCount } from "../input.ts";
 import { LogError } from "../log-error.ts";
@@ -13,9 +14,6 @@ import type { InvalidOption, InvalidRecord, LogRecord } from "../types.ts";
 import { addData } from "../values/schema.ts";
 import { Received } from "../values/values.ts";
 import { retrier } from "./retrier.ts";
-
-/** The partitions that are called at a time. Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 
 /** The first pages of many partitions are small, because few of their records may be needed. Later ones double. */
 const PAGE_RECORDS_MIN = 10;
@@ -91,7 +89,7 @@ export async function forEachPartition<T extends { readonly target: Target }>(
 ): Promise<void> {
   const failed = new AbortController();
   const signal = AbortSignal.any([call.signal, failed.signal]);
-  await forEachOf(all, CALLS_MAX, async (one) => {
+  await forEachOf(all, CALLS_AT_ONCE, async (one) => {
     if (signal.aborted) return;
     await work(one, signal).catch((thrown) => {
       const { partition } = one.target;

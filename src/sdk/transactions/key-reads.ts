@@ -1,7 +1,13 @@
 /** The requests with which a transaction reads keys. */
-import { partitionName, partitionOfKey, topicOfName } from "../../base/partitions.ts";
+import { forEachOf } from "../../base/for-each.ts";
+import {
+  allPartitions,
+  partitionName,
+  partitionOfKey,
+  topicOfName,
+} from "../../base/partitions.ts";
 import { ConsumedRecord } from "../../client-core/consumed-record.ts";
-import { layoutOf } from "../../client-core/partition-layout.ts";
+import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.ts";
 import { read } from "../../client-core/reader.ts";
 import { readSnapshot } from "../keys/keys.ts";
 import { LogError } from "../log-error.ts";
@@ -11,9 +17,6 @@ import { Received } from "../values/values.ts";
 import type { Condition } from "./request.ts";
 
 const TRIES_MAX = 10;
-
-/** The partitions that are searched at a time. Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 
 /** A topic or one of its partitions, as a client reads it. */
 export interface Source {
@@ -67,14 +70,10 @@ function namesPartition({ name, partition }: Source): boolean {
 }
 
 async function searchAll(source: Source, keys: readonly Uint8Array[], partitionCount: number) {
-  const states: KeyState[] = [];
-  for (let first = 0; first < partitionCount; first += CALLS_MAX) {
-    const reads = Array.from({ length: Math.min(CALLS_MAX, partitionCount - first) }, (_, at) =>
-      readStates({ ...source, partition: first + at }, keys),
-    );
-    states.push(...(await Promise.all(reads)).flat());
-  }
-  return states;
+  const states = await forEachOf(allPartitions(partitionCount), CALLS_AT_ONCE, (partition) =>
+    readStates({ ...source, partition }, keys),
+  );
+  return states.flat();
 }
 
 export interface History {

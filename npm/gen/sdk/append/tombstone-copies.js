@@ -1,18 +1,15 @@
 // Generated from src/sdk/append/tombstone-copies.ts by "npm run generate -- code". Do not edit.
 import { concat } from "../../base/bytes.js";
-import { forEachOf } from "../../base/for-each.js";
-import { allPartitions, partitionName } from "../../base/partitions.js";
+import { partitionName } from "../../base/partitions.js";
+import { CALLS_AT_ONCE } from "../../client-core/partition-layout.js";
+import { copyTombstones } from "../../client-core/tombstone-copies.js";
 import { FieldCursor } from "../../client-core/wire.js";
 import { withMore } from "../log-error.js";
 import { inPartition } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
 import { BatchSender } from "./batch-sender.js";
 import { optionFields } from "./record-options.js";
-/** Browsers have six connections to a server. */
-const CALLS_MAX = 4;
-/** The caller may not read the keys, or one is too long to be looked up. The partition then gets every tombstone. */
-const CANNOT_LOOK_UP = ["permission_denied", "invalid_argument"];
-/** In a topic that is partitioned by client, appends each tombstone also to the other partitions that have its key (ADR 105). */
+/** Makes the library's calls for {@link copyTombstones}. */
 export class TombstoneCopies {
     #reader;
     /** By the name of the partition. */
@@ -21,7 +18,7 @@ export class TombstoneCopies {
         this.#reader = reader;
     }
     /**
-     * Call it before the records are sent to their own partition, so that no copy is newer than a later record of its key.
+     * Call it before the records are sent to their own partition.
      * @param records for which the caller has named no partition
      * @throws {LogError}
      */
@@ -34,24 +31,22 @@ export class TombstoneCopies {
             return;
         const { calls, timeoutMs, topic } = this.#reader;
         const [keys, never] = [tombstones.map(({ key }) => key), new AbortController().signal];
-        const copyTo = async (name) => {
-            const found = await readLatest(this.#reader, keys, never, { name, topicId }).catch((thrown) => {
-                if (!CANNOT_LOOK_UP.includes(calls.failureOf(thrown).code))
-                    throw thrown;
-            });
-            const copies = tombstones.filter((_, at) => !found || found.records[at] !== undefined);
-            if (copies.length === 0)
-                return;
-            const sender = this.#senders.get(name) ?? new BatchSender(calls, { name }, timeoutMs);
-            this.#senders.set(name, sender);
-            await sender.send(concat([...copies.map(({ bytes }) => bytes), optionFields(copies)]), {
-                topicId,
-            });
-        };
-        const others = allPartitions(partitionCount).filter((partition) => partition !== own);
-        await forEachOf(others, CALLS_MAX, (partition) => copyTo(partitionName(topic.name, partition)).catch((thrown) => {
-            throw inPartition(ofOriginals(calls.failureOf(thrown)), topic.name, partition);
-        }));
+        await copyTombstones(tombstones, partitionCount, own, {
+            callsAtOnce: CALLS_AT_ONCE,
+            lookUp: async (partition) => {
+                const name = partitionName(topic.name, partition);
+                return (await readLatest(this.#reader, keys, never, { name, topicId })).records;
+            },
+            append: (partition, copies) => {
+                const name = partitionName(topic.name, partition);
+                const sender = this.#senders.get(name) ?? new BatchSender(calls, { name }, timeoutMs);
+                this.#senders.set(name, sender);
+                const batch = concat([...copies.map(({ bytes }) => bytes), optionFields(copies)]);
+                return sender.send(batch, { topicId });
+            },
+            codeOf: (thrown) => calls.failureOf(thrown).code,
+            errorOf: (thrown, partition) => inPartition(ofOriginals(calls.failureOf(thrown)), topic.name, partition),
+        });
     }
 }
 /** The originals have not been sent, and have other numbers in their batch. */

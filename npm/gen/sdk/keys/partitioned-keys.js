@@ -2,12 +2,10 @@
 /** What `latest` and `transact` need on partitioned topics. This code is loaded on first use. */
 import { forEachOf } from "../../base/for-each.js";
 import { partitionIdOf, partitionName, partitionOfKey, topicOfName, } from "../../base/partitions.js";
-import { layoutOf } from "../../client-core/partition-layout.js";
+import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.js";
 import { placeOf, placeOfKey } from "../append/placement.js";
 import { inPartition, keysSpanPartitions, wrongPartition } from "../partition-errors.js";
 import { readLatest } from "../read/read-latest.js";
-/** The partitions that are searched at a time. Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 /**
  * Reads each key in its own partition of a topic that is partitioned by key.
  * @param refusal the error for keys of several partitions
@@ -27,7 +25,7 @@ export async function readEach(sender, keys, signal, refusal) {
     const records = keys.map(() => undefined);
     const failed = new AbortController();
     const stopping = AbortSignal.any([signal, failed.signal]);
-    await forEachOf([...places], CALLS_MAX, async ([partition, indexes]) => {
+    await forEachOf([...places], CALLS_AT_ONCE, async ([partition, indexes]) => {
         const own = indexes.map((at) => keys[at]);
         const where = { name: partitionName(name, partition), topicId: 0 };
         const found = await readLatest(sender, own, stopping, where).catch((thrown) => {
@@ -72,7 +70,7 @@ export async function searchAll(sender, keys, signal, required) {
         }
     };
     try {
-        await Promise.all(Array.from({ length: CALLS_MAX }, search));
+        await Promise.all(Array.from({ length: CALLS_AT_ONCE }, search));
         return records;
     }
     catch (thrown) {

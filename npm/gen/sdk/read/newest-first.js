@@ -4,14 +4,13 @@ import { forEachOf } from "../../base/for-each.js";
 import { NewestFirst } from "../../base/newest-first.js";
 import { parsePartitionName, partitionName } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
+import { CALLS_AT_ONCE } from "../../client-core/partition-layout.js";
 import { toCount } from "../input.js";
 import { LogError } from "../log-error.js";
 import { inPartition } from "../partition-errors.js";
 import { addData } from "../values/schema.js";
 import { Received } from "../values/values.js";
 import { retrier } from "./retrier.js";
-/** The partitions that are called at a time. Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 /** The first pages of many partitions are small, because few of their records may be needed. Later ones double. */
 const PAGE_RECORDS_MIN = 10;
 const PAGE_RECORDS_MAX = 1_000;
@@ -60,7 +59,7 @@ export function merge(call, all) {
 export async function forEachPartition(call, all, work) {
     const failed = new AbortController();
     const signal = AbortSignal.any([call.signal, failed.signal]);
-    await forEachOf(all, CALLS_MAX, async (one) => {
+    await forEachOf(all, CALLS_AT_ONCE, async (one) => {
         if (signal.aborted)
             return;
         await work(one, signal).catch((thrown) => {

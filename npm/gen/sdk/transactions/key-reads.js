@@ -1,15 +1,14 @@
 // Generated from src/sdk/transactions/key-reads.ts by "npm run generate -- code". Do not edit.
 /** The requests with which a transaction reads keys. */
-import { partitionName, partitionOfKey, topicOfName } from "../../base/partitions.js";
+import { forEachOf } from "../../base/for-each.js";
+import { allPartitions, partitionName, partitionOfKey, topicOfName, } from "../../base/partitions.js";
 import { ConsumedRecord } from "../../client-core/consumed-record.js";
-import { layoutOf } from "../../client-core/partition-layout.js";
+import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.js";
 import { read } from "../../client-core/reader.js";
 import { readSnapshot } from "../keys/keys.js";
 import { LogError } from "../log-error.js";
 import { Received } from "../values/values.js";
 const TRIES_MAX = 10;
-/** The partitions that are searched at a time. Browsers have six connections to a server. */
-const CALLS_MAX = 4;
 /** Reads keys of any partitions. A topic that is partitioned by client gives a state for each key in each partition. */
 export async function readStates(source, keys) {
     const { log, partition: chosen, signal } = source;
@@ -45,12 +44,8 @@ function namesPartition({ name, partition }) {
     return partition !== undefined || name !== topicOfName(name);
 }
 async function searchAll(source, keys, partitionCount) {
-    const states = [];
-    for (let first = 0; first < partitionCount; first += CALLS_MAX) {
-        const reads = Array.from({ length: Math.min(CALLS_MAX, partitionCount - first) }, (_, at) => readStates({ ...source, partition: first + at }, keys));
-        states.push(...(await Promise.all(reads)).flat());
-    }
-    return states;
+    const states = await forEachOf(allPartitions(partitionCount), CALLS_AT_ONCE, (partition) => readStates({ ...source, partition }, keys));
+    return states.flat();
 }
 /**
  * Reads the records of a key in one partition, from an offset on.
