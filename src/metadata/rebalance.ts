@@ -171,8 +171,10 @@ export function checkRemoval(
     ];
     const rest = wanted.filter((other) => other !== nodeId);
     // Those that vote now decide to let it go; then the rest decides alone.
-    if (!hasMajority(now, isUp) || !hasMajority(rest, isUp))
-      throw quorumAtRisk(nodeId, partition.name);
+    if (!hasMajority(now, isUp)) throw quorumAtRisk(nodeId, partition.name);
+    if (hasMajority(rest, isUp)) continue;
+    const isChanging = now.some((voter) => !wanted.includes(voter));
+    throw quorumAtRisk(nodeId, partition.name, isChanging);
   }
 }
 
@@ -204,10 +206,13 @@ function moveError(
   return new ProglogError(reason, message, { metadata: { topic, serverId: nodeId } });
 }
 
-function quorumAtRisk(nodeId: string, topic: string): ProglogError {
+function quorumAtRisk(nodeId: string, topic: string, isChanging = false): ProglogError {
+  const why = isChanging
+    ? "its replicas are being changed, and too few of those that it would keep are up; try again when that change has finished or has been withdrawn"
+    : "too few of its other voters are up";
   return new ProglogError(
     "QUORUM_AT_RISK",
-    `Cannot remove server "${nodeId}": topic "${topic}" would lose its quorum, because too few of its other voters are up`,
+    `Cannot remove server "${nodeId}": topic "${topic}" would lose its quorum, because ${why}`,
     { metadata: { serverId: nodeId, topic } },
   );
 }

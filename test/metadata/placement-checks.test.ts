@@ -55,6 +55,18 @@ test("a replica that is still leaving counts", () => {
   assert.equal(removal(world, "n01"), "QUORUM_AT_RISK _cluster");
 });
 
+test("a removal that only a change of replicas prevents names that change", () => {
+  const world = worldOf(3);
+  const { id: partitionId = 0, placementVersion = 0 } = world.state.get("t1") ?? {};
+  const places = [{ nodeId: "n03", role: "voter" as const }];
+  world.apply({ kind: "place", partitionId, placementVersion, places });
+  world.down.add("n03");
+  const remove = (voters: string[]) => () =>
+    checkRemoval(world.layout(), "n03", true, (id) => (id === partitionId ? voters : undefined));
+  assert.throws(remove(["n01", "n02", "n03"]), /its replicas are being changed/);
+  assert.throws(remove(["n03"]), /too few of its other voters are up/);
+});
+
 test("nothing is removed that a majority of voters that are up hangs on, whatever is forced", () => {
   const world = worldOf(3);
   assert.equal(removal(world, "n03"), "ok");
