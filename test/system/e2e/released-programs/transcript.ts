@@ -71,9 +71,9 @@ function differences(actual: unknown, expected: unknown, path: string): string[]
   );
 }
 
-/** The upgrade notes declare that a deletion erases in new topics. The API omits that value. */
+/** The upgrade notes declare that a deletion erases in new topics. The API omits that value, which is nil in Go. */
 function isNewDefault(actual: unknown, expected: unknown, path: string): boolean {
-  const isAuto = actual === "auto" || actual === undefined;
+  const isAuto = (actual ?? "auto") === "auto";
   return isAuto && expected === false && path.endsWith(".eraseDeletedKeys");
 }
 
