@@ -4,12 +4,12 @@
  */
 
 import { sendGrowing } from "./append/growing-batches.ts";
+import { Connected } from "./connected.ts";
 import { readOptions } from "./options.ts";
 import { FetchCalls, type Platform } from "./transport/fetch-calls.ts";
 import { watchHealth } from "./transport/health-checks.ts";
 import { Http2Routes } from "./transport/http2-routes.ts";
 import { LeaderCalls } from "./transport/leader-calls.ts";
-import { NodeClient } from "./transport/node-client.ts";
 import { isReachable } from "./transport/node-network.ts";
 import { thisProcess } from "./transport/node-process.ts";
 import type { ConnectOptions, Log } from "./types.ts";
@@ -41,7 +41,7 @@ export function connect(
       ? new FetchCalls(urls, token, ...platform)
       : new LeaderCalls(urls, options, tryConnecting, ...platform);
   Object.assign(calls, { sendGrowing });
-  const log = new NodeClient(watchHealth(calls, options.logger, tryConnecting), timeoutMs, options);
+  const log = new Connected(watchHealth(calls, options.logger, tryConnecting), timeoutMs, options);
   log.closing.addEventListener("abort", () => routes.close());
   // A simulation must not depend on its machine.
   if (clock === undefined) log.host.process = thisProcess;

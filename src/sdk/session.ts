@@ -47,8 +47,6 @@ export interface Session {
   readonly commits?: Set<Promise<void>>;
   /** The calls of reads that follow topics. */
   following(): Promise<ReadCalls>;
-  /** Calls a worker's handler, so that `close` can recognize a call from it. */
-  inHandler?(work: () => unknown): Promise<void>;
 }
 
 /** A call of a method whose code is loaded on first use. */

@@ -89,18 +89,6 @@ test("shutdownTimeout limits the wait of close", async () => {
   assert.notEqual(await firstStateOf("limited"), "done");
 });
 
-test("a handler can await close", async () => {
-  const { own, topic, group } = await start("awaited");
-  await group.run(async () => {
-    await topic.append("before");
-    await own.close();
-    await topic.append("after");
-  });
-  await own.close();
-  assert.deepEqual(await valuesOf("awaited"), ["first", "before", "after"]);
-  assert.equal(await firstStateOf("awaited"), "done");
-});
-
 test("a close that a handler begins without awaiting it waits for that handler", async () => {
   const { own, group } = await start("begun");
   let state: Promise<string> | undefined;

@@ -4,12 +4,12 @@
  * straight to a leader, batches that grow with the link, HTTP/2, and large requests without copies.
  */
 import { sendGrowing } from "./append/growing-batches.js";
+import { Connected } from "./connected.js";
 import { readOptions } from "./options.js";
 import { FetchCalls } from "./transport/fetch-calls.js";
 import { watchHealth } from "./transport/health-checks.js";
 import { Http2Routes } from "./transport/http2-routes.js";
 import { LeaderCalls } from "./transport/leader-calls.js";
-import { NodeClient } from "./transport/node-client.js";
 import { isReachable } from "./transport/node-network.js";
 import { thisProcess } from "./transport/node-process.js";
 export { JobCanceledError, PermanentError, UnknownJobError } from "./groups/handler-errors.js";
@@ -33,7 +33,7 @@ export function connect(url, options = {}, ...[fetch, clock, random]) {
         ? new FetchCalls(urls, token, ...platform)
         : new LeaderCalls(urls, options, tryConnecting, ...platform);
     Object.assign(calls, { sendGrowing });
-    const log = new NodeClient(watchHealth(calls, options.logger, tryConnecting), timeoutMs, options);
+    const log = new Connected(watchHealth(calls, options.logger, tryConnecting), timeoutMs, options);
     log.closing.addEventListener("abort", () => routes.close());
     // A simulation must not depend on its machine.
     if (clock === undefined)

@@ -767,8 +767,7 @@ export interface Log {
      * Handlers in progress can use the client until they end. Then other reads, `appendAll` and all later calls fail with an
      * error, and `close` waits for pending `append` calls and commits.
      *
-     * Inside a handler, it resolves after one second if that handler is still running. In browsers and Cloudflare Workers,
-     * do not await it there, because it waits for that handler.
+     * Do not await `close` inside a handler, because it waits for that handler.
      */
     close(): Promise<void>;
 }

@@ -278,7 +278,7 @@ export class Attempts {
       : handle;
     try {
       // In a task of its own, `AsyncLocalStorage.enterWith` cannot change the worker's context.
-      await Promise.resolve().then(() => (log.inHandler ? log.inHandler(start) : start()));
+      await Promise.resolve().then(start);
       transaction.end();
       if (transaction.isUsed) await transaction.prepare();
     } catch (thrown) {
