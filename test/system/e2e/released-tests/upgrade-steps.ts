@@ -72,6 +72,12 @@ $&`,
     upgradeNote: "A tombstone deletes its key's HTTP stream, and expiry appends one.",
   },
   {
+    file: "test/cli/import-streams.test.ts",
+    from: /"compacted", \.\.\.compaction, (.*?await writeStreams\(old, topic\);)/s,
+    to: '"compacted", $1\n  await run(old, "topic", "update", "compacted", ...compaction, "--yes");',
+    upgradeNote: "A compacted topic refuses streams.",
+  },
+  {
     file: "test/cli/operations-recipes.test.ts",
     from: "before 1742",
     to: "before \\[17,42\\]",
