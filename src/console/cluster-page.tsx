@@ -10,8 +10,9 @@ import { usePolled } from "./hooks.ts";
 import { LoadCharts, useLoads } from "./load-charts.tsx";
 import { Figures, Heading, Table } from "./parts.tsx";
 import { PollFailure } from "./poll-failure.tsx";
+import { RestartAdvice } from "./restart-advice.tsx";
 import { cluster } from "./session.ts";
-import { ago, asSentence, count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
+import { ago, count, orUnknown, rate, size, UNKNOWN } from "./text.ts";
 import { sumText } from "./topic-state.ts";
 
 const EVERY_MS = 3_000;
@@ -61,35 +62,22 @@ export function ClusterPage() {
           In the archive, {MISSING_RETENTION.text}. {MISSING_RETENTION.fix}
         </p>
       )}
-      {value !== undefined &&
-        (value.problems.length === 0 ? (
-          <p class="notice advice">
-            The cluster is healthy. It is safe to restart one server.
-            {value.servers === 1 &&
-              " This is the only server, so reads and appends are unavailable while it restarts."}
-          </p>
-        ) : (
-          <ul class="problems advice">
-            {value.problems.map(({ message, serverId, blocksRestart }) => (
-              <li key={`${serverId} ${message}`}>
-                {asSentence(message)}
-                {blocksRestart && (
-                  <strong> Do not restart another server until this is resolved.</strong>
-                )}
-              </li>
-            ))}
-          </ul>
-        ))}
+      {value !== undefined && (
+        <RestartAdvice status={value} servers={servers} replicas={replicas?.all ?? []} />
+      )}
       <Table columns={COLUMNS} more={MORE_COLUMNS}>
         {servers.map((server) => {
           const { id, address, zone, disk, load } = server;
-          const own = replicas && (replicas.get(id) ?? NO_REPLICAS);
+          const own = replicas && (replicas.counts.get(id) ?? NO_REPLICAS);
           const isLedPartial = own?.mayLeadMore === true && server.health !== ServerHealth.DOWN;
+          const portAt = address.lastIndexOf(":") + 1;
           const lag = load?.lagEntries;
           return (
             <tr key={id}>
               <th scope="row">
-                {address} {zone !== "" && <span class="soft">{zone}</span>}
+                {address.slice(0, portAt)}
+                <wbr />
+                {address.slice(portAt)} {zone !== "" && <span class="soft">{zone}</span>}
               </th>
               <td>
                 <span class={server.health === ServerHealth.DOWN ? "badge bad" : "badge accent"}>
@@ -122,7 +110,7 @@ export function ClusterPage() {
   );
 }
 
-/** The replicas of partitions by server. Undefined when there are too many to count. */
+/** The replicas of partitions, and their numbers by server. Undefined when there are too many to count. */
 async function countReplicas(signal: AbortSignal) {
   const found: Replica[] = [];
   let pageToken = "";
@@ -145,5 +133,5 @@ async function countReplicas(signal: AbortSignal) {
       mayLeadMore: mayLeadMore || !withLeader.has(topic),
     });
   }
-  return counts;
+  return { all: found, counts };
 }

@@ -112,6 +112,18 @@ test("a cluster that loses its servers is shown as incomplete, and then as old",
       await erasing;
     });
 
+    await t.test("a restart is not called safe while a topic has a single replica", async () => {
+      const page = await open("cluster");
+      const warning = page.getByText("A restart interrupts the topics that need that server");
+      await warning.waitFor();
+      await page.getByText(`${lost.address} is needed by single~1`).waitFor();
+      assert.equal(await page.getByText("It is safe").count(), 0);
+      await examine(page, "cluster-single-replica");
+      await (await cluster.leaderOf()).calls.topics.deleteTopic({ topic: "single" });
+      await warning.waitFor({ state: "detached" });
+      await page.close();
+    });
+
     await t.test("the page of a dead server marks its values, and gives no advice", async () => {
       const page = await open("cluster");
       const advice = page.getByText("It is safe to restart one server.");

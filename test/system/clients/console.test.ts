@@ -483,11 +483,20 @@ describe("the console", () => {
 
   test("the cluster's servers are shown, and whether one may be restarted", async () => {
     await visit("#/cluster");
-    const advice = "It is safe to restart one server. This is the only server";
-    await page.getByText(advice).waitFor();
+    await page.getByText("This is the only server, so reads and appends are unavailable").waitFor();
+    assert.equal(await page.getByText("It is safe").count(), 0);
     const row = page.getByRole("row").filter({ hasText: server.address });
     assert.match(`${await row.textContent()}`, /up.*free of/);
     await examine("cluster");
+  });
+
+  test("no restart is called safe while the cluster's tolerance is unknown", async () => {
+    await respond(GetStatusResponseSchema, { servers: 3 });
+    await visit("#/cluster");
+    await page
+      .getByText("It is not known yet whether a restart would interrupt a topic.")
+      .waitFor();
+    assert.equal(await page.getByText("It is safe").count(), 0);
   });
 
   test("numbers that the servers do not report are shown as unknown", async () => {
