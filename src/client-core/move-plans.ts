@@ -1,5 +1,7 @@
 /* Asks the server what a move of a consumer group would skip, so that the CLI and the console can have it confirmed. */
 import type { Client, ConnectError } from "@connectrpc/connect";
+import { forEachOf } from "../base/for-each.ts";
+import { partitionName } from "../base/partitions.ts";
 import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb.ts";
 import type {
   GroupService,
@@ -24,6 +26,8 @@ type Target<Request extends MoveGroupRequest | ResetKafkaOffsetsRequest> = Pick<
   "topic" | "group" | "start"
 > & { readonly topicId?: bigint };
 
+const CALLS_AT_ONCE = 4;
+
 const UNCOUNTED = { skippedRecords: undefined, offset: undefined };
 
 /** A server of the previous release can move a group, but cannot count beforehand. */
@@ -32,7 +36,7 @@ function unlessOlder(thrown: Partial<ConnectError>): undefined {
   if (info?.reason !== "FIELD_UNKNOWN") throw thrown;
 }
 
-/** In a single partition, the move does not skip records that are appended while the user decides. */
+/** A move to the end, or any move in a single partition, does not skip records that are appended while the user decides. */
 export async function planMove(
   groups: Pick<Groups, "moveGroup">,
   target: Target<MoveGroupRequest> & { readonly skipUnfinished?: boolean },
@@ -43,12 +47,37 @@ export async function planMove(
   const { offset, partitions, skippedRecords } = counted;
   const isSingle = partitions.length === 0;
   const skips = skippedRecords !== 0n;
+  if (!isSingle && skips && target.start.case === "lastRecords" && target.start.value === 0n)
+    return { skippedRecords, offset: undefined, move: () => skipTo(groups, target, counted) };
   const isPinned = isSingle && (skips || target.start.case === "lastRecords");
   const confirmed = { start: { case: "offset", value: offset }, skipUnfinished: skips } as const;
   return {
     skippedRecords,
     offset: isSingle ? offset : undefined,
     move: () => groups.moveGroup({ ...request, ...(isPinned && confirmed) }),
+  };
+}
+
+/** Moves a group to the counted end of each partition, and adds up the responses. */
+async function skipTo(
+  groups: Pick<Groups, "moveGroup">,
+  target: Target<MoveGroupRequest>,
+  counted: MoveGroupResponse,
+): Promise<MoveGroupResponse> {
+  const moved = await forEachOf(counted.partitions, CALLS_AT_ONCE, ({ partition, offset }) =>
+    groups.moveGroup({
+      ...target,
+      topic: partitionName(target.topic, partition),
+      start: { case: "offset", value: offset },
+      skipUnfinished: true,
+    }),
+  );
+  const counts = moved.flatMap(({ skippedRecords }) => skippedRecords ?? []);
+  return {
+    ...counted,
+    inFlightRecords: moved.reduce((sum, one) => sum + one.inFlightRecords, 0),
+    skippedRecords:
+      counts.length === moved.length ? counts.reduce((sum, one) => sum + one, 0n) : undefined,
   };
 }
 

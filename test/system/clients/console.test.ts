@@ -1462,6 +1462,24 @@ describe("the console", () => {
     await page.getByText(/^They were appended before 20\d\d-/).waitFor();
   });
 
+  test("a move to the end of all partitions skips only the jobs that were confirmed", async (t) => {
+    const { append } = await scratch(t, "skipped", 2);
+    const { groups } = server.clients();
+    const group = { topic: "skipped", group: "g" };
+    await groups.createGroup(group);
+    await append(["a", "b"], "skipped~0");
+    await append(["c"], "skipped~1");
+    await visit("#/topics/skipped/groups/g");
+    await button("Move…").click();
+    await page.getByLabel("New position").fill("end");
+    await dialogButton("Move").click();
+    await button("Skip 3 unfinished jobs").waitFor();
+    await append(["later"], "skipped~1");
+    await button("Skip 3 unfinished jobs").click();
+    await page.getByText("in 2 partitions. It skips 3 unfinished jobs.").waitFor();
+    assert.equal((await groups.getGroup(group)).group?.status?.lagRecords, 1n);
+  });
+
   test("a delayed job opens in the group that lists it, and a deleted group has no figures", async (t) => {
     await scratch(t, "shared");
     const { log, groups } = server.clients();
