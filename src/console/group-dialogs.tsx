@@ -10,7 +10,7 @@ import { placeOf } from "./hooks.ts";
 import { MoveForm } from "./move-form.tsx";
 import { Dialog, Form } from "./parts.tsx";
 import { RETRY_CHOICES } from "./retries.ts";
-import { offsetNeedsPartition, type PartitionPlace, parsePlace, startOf } from "./search.ts";
+import { offsetNeedsPartition, type PartitionPlace, parseStrictPlace, startOf } from "./search.ts";
 import { groups } from "./session.ts";
 import { ORDERS } from "./settings.ts";
 import { count, countRecords, orUnknown } from "./text.ts";
@@ -132,7 +132,7 @@ function describeMove(moved: MoveGroupResponse, partition: number | undefined): 
 
 /** @param isOfOne the place is one in a single partition @throws {RangeError} */
 export function parseStart(text: string, isOfOne: boolean): PartitionPlace {
-  const place = parsePlace(text);
+  const place = parseStrictPlace(text);
   if (typeof place === "string") return place;
   if ("cursor" in place) throw new RangeError("Cannot use a cursor as the position of a group.");
   if ("offset" in place && !isOfOne) throw offsetNeedsPartition(place.offset);

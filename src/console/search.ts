@@ -59,6 +59,18 @@ export function parsePlace(text: string, now = new Date()): Place {
   );
 }
 
+/** As {@link parsePlace}, for a change that removes or skips records. It refuses what would mean the end by mistake. */
+export function parseStrictPlace(text: string, now = new Date()): Place {
+  if (text.trim() === "") throw new RangeError("Enter a position, such as start, end or 10m ago.");
+  const place = parsePlace(text, now);
+  if (typeof place === "object" && "timeUs" in place && place.timeUs > now.getTime() * 1_000) {
+    throw new RangeError(
+      `Cannot use "${text.trim()}", because that time is in the future. To select the end, enter "end".`,
+    );
+  }
+  return place;
+}
+
 /**
  * Reads a date, or a time of today, as microseconds since 1970.
  * @returns undefined if the text has another form

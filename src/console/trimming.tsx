@@ -1,10 +1,16 @@
 import { useState } from "preact/hooks";
 import { allPartitions, namePartitions, partitionName } from "../base/partitions.ts";
-import { mayHaveGaps, printRecordCount, type RecordCount } from "../client-core/removals.ts";
+import {
+  mayHaveGaps,
+  printRecordCount,
+  type RecordCount,
+  recordCountOf,
+  statusesIn,
+} from "../client-core/removals.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import { askEach } from "./ask-each.ts";
 import { Confirmation, Dialog, Form, PartitionField } from "./parts.tsx";
-import { checkPlace, type Place, parsePlace, placeInPartition, startOf } from "./search.ts";
+import { checkPlace, type Place, parseStrictPlace, placeInPartition, startOf } from "./search.ts";
 import { messageOf, topics } from "./session.ts";
 import { asSentence, clockTime, count } from "./text.ts";
 import { type Layout, parsePartition, readTopic } from "./topic-state.ts";
@@ -32,7 +38,7 @@ export function Trimming(props: { readonly layout: Layout; readonly onChange: ()
   const send = async (fields: FormData) => {
     setDone(undefined);
     const partition = parsePartition(`${fields.get("partition") ?? ""}`, partitionCount);
-    const place = parseLimit(`${fields.get("place")}`);
+    const place = parseStrictPlace(`${fields.get("place")}`);
     checkPlace(place, layout, partition);
     const found = await planTrim(layout, partition, place);
     if (found.count === 0n) setDone("There are no records before that position.");
@@ -96,16 +102,6 @@ export function Trimming(props: { readonly layout: Layout; readonly onChange: ()
   );
 }
 
-/** Refuses what would remove all records by mistake. @throws {RangeError} */
-function parseLimit(text: string): Place {
-  if (text.trim() === "") throw new RangeError("Enter the position of the first record to keep.");
-  const place = parsePlace(text);
-  if (typeof place === "object" && "timeUs" in place && place.timeUs > Date.now() * 1_000) {
-    throw new RangeError('Cannot trim before a future time. To remove all records, enter "end".');
-  }
-  return place;
-}
-
 function addressOf({ name, partitionCount }: Layout, partition: number): string {
   return partitionCount === 1 ? name : partitionName(name, partition);
 }
@@ -113,6 +109,7 @@ function addressOf({ name, partitionCount }: Layout, partition: number): string 
 /** Resolves the position once, so that the trim removes only the records that were counted. */
 async function planTrim(layout: Layout, only: number | undefined, place: Place): Promise<Plan> {
   const partitions = only === undefined ? allPartitions(layout.partitionCount) : [only];
+  const described = await readTopic(topics, layout.name);
   let removed = 0n;
   const cuts = await askEach(partitions, async (partition) => {
     const start = startOf(placeInPartition(place, partition));
@@ -123,6 +120,14 @@ async function planTrim(layout: Layout, only: number | undefined, place: Place):
       start.case === "offset" ? { topic } : { topic, start, consistency },
     );
     const beforeOffset = start.case === "offset" ? start.value : found.offset;
+    // The reported next offset leaves out the records that an open transaction holds back.
+    const status = statusesIn(described)[partition];
+    const nextOffset = status ? status.firstOffset + recordCountOf(status) : beforeOffset;
+    if (start.case === "offset" && beforeOffset > nextOffset) {
+      throw new RangeError(
+        `Cannot trim before offset ${beforeOffset}, because the next offset is ${nextOffset}.`,
+      );
+    }
     if (beforeOffset > found.firstOffset) removed += beforeOffset - found.firstOffset;
     return { partition, beforeOffset };
   });
@@ -130,7 +135,7 @@ async function planTrim(layout: Layout, only: number | undefined, place: Place):
     place,
     cuts,
     count: removed,
-    isUpperBound: mayHaveGaps(await readTopic(topics, layout.name)),
+    isUpperBound: mayHaveGaps(described),
   };
 }
 

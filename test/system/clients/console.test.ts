@@ -1462,6 +1462,31 @@ describe("the console", () => {
     await page.getByText(/^They were appended before 20\d\d-/).waitFor();
   });
 
+  test("a trim beyond the end is refused before records are counted", async (t) => {
+    await (await scratch(t, "short")).append(["a", "b"]);
+    await visit("#/topics/short/settings");
+    await button("Trim topic…").click();
+    await page.getByLabel("Remove the records before").fill("3");
+    await dialogButton("Continue").click();
+    await page.getByText("Cannot trim before offset 3, because the next offset is 2.").waitFor();
+  });
+
+  test("a blank or future position is not taken for the end", async (t) => {
+    await (await scratch(t, "vague")).append(["a"]);
+    await visit("#/topics/vague/groups");
+    await button("New group").click();
+    await page.getByRole("dialog").getByLabel("Name").fill("late");
+    for (const [place, refusal] of [
+      [" ", "Enter a position"],
+      ["2999-01-01", "because that time is in the future"],
+    ] as const) {
+      await page.getByLabel(/^Position/).fill(place);
+      await dialogButton("Create").click();
+      await page.getByRole("alert").getByText(refusal).waitFor();
+    }
+    assert.deepEqual((await server.clients().groups.listGroups({ topic: "vague" })).groups, []);
+  });
+
   test("a move to the end of all partitions skips only the jobs that were confirmed", async (t) => {
     const { append } = await scratch(t, "skipped", 2);
     const { groups } = server.clients();
