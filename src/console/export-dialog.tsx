@@ -13,16 +13,18 @@ export function ExportDialog(props: { readonly source: Source; readonly onClose:
   const { source } = props;
   const { layout, search, partition } = source;
   const [format, setFormat] = useState<keyof typeof FORMATS>("csv");
-  const [state, setState] = useState<{ total: number; progress?: number }>();
+  const [state, setState] = useState<{ total: number; progress?: number; isHeldBack?: boolean }>();
   const stop = useMemo(() => new AbortController(), []);
   useEffect(() => () => stop.abort(), []);
   const save = async () => {
     // A browser can keep a blob on disk, unlike a string.
     const parts: Blob[] = [];
-    let total = 0;
+    let [total, isHeldBack] = [0, false];
     setState({ total, progress: 0 });
     try {
-      for await (const { records, progress } of readAll(log, topics, source, stop.signal)) {
+      for await (const step of readAll(log, topics, source, stop.signal)) {
+        const { records, progress } = step;
+        isHeldBack ||= step.isHeldBack === true;
         if (records.length > 0)
           parts.push(
             new Blob([format === "csv" ? toCsv(records, total === 0) : toJsonLines(records)]),
@@ -35,7 +37,7 @@ export function ExportDialog(props: { readonly source: Source; readonly onClose:
       throw new RangeError(`Nothing was saved. ${messageOf(thrown)}`, { cause: thrown });
     }
     if (total > 0) download(`${layout.name}.${format}`, new Blob(parts, { type: TYPES[format] }));
-    setState({ total });
+    setState({ total, isHeldBack });
   };
   return (
     <Dialog title={`Export from ${layout.name}`} onClose={props.onClose}>
@@ -60,6 +62,12 @@ export function ExportDialog(props: { readonly source: Source; readonly onClose:
             </>
           )}
         </p>
+        {state?.isHeldBack && (
+          <p class="warning" role="alert">
+            The export lacks the records that an open transaction holds back. Export again when the
+            transaction has ended.
+          </p>
+        )}
       </Form>
     </Dialog>
   );

@@ -11,6 +11,8 @@ export interface ExportStep {
   readonly records: readonly ListedRecord[];
   /** The share of the work that is done, from 0 to 1. */
   readonly progress: number;
+  /** An open transaction holds back later records of this partition. */
+  readonly isHeldBack?: boolean;
 }
 
 /**
@@ -38,6 +40,8 @@ export async function* readAll(
       const share = Math.min(1, Number(window.searchedTo - start) / Number(end - start));
       yield { records, progress: (at + share) / partitions.length };
     }
+    if (window.wasHeldBack)
+      yield { records: [], progress: (at + 1) / partitions.length, isHeldBack: true };
   }
 }
 

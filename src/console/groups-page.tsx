@@ -72,7 +72,7 @@ export function GroupsPage() {
             ? error === undefined && "Loading…"
             : unreadCount > 0
               ? `Read ${count(topicCount - unreadCount)} of ${count(topicCount)} topics…`
-              : `Found ${countOf(rows.length - gaps.length, "group")} in ${countOf(topicCount, "topic")}`}
+              : describeTotal(rows.length - gaps.length, topicCount, isComplete)}
         </span>
       </div>
       {shown.length > 0 ? (
@@ -100,6 +100,12 @@ export function GroupsPage() {
       )}
     </>
   );
+}
+
+function describeTotal(groupCount: number, topicCount: number, isComplete: boolean): string {
+  const where = `in ${countOf(topicCount, "topic")}`;
+  if (!isComplete && groupCount === 0) return `The number of groups ${where} is unknown`;
+  return `Found ${isComplete ? "" : "at least "}${countOf(groupCount, "group")} ${where}`;
 }
 
 /** Reads all topics in rounds, and shows the results as they arrive, so that a slow topic hides no other. */

@@ -29,7 +29,7 @@ const FOLLOWED_RECORDS = 100;
 /** When records are looked through, which costs little for each. */
 const SEARCHED_RECORDS = 10_000;
 /** The longest key of a request. A longer one is read by its beginning. */
-const KEY_BYTES_MAX = 1_024;
+export const KEY_BYTES_MAX = 1_024;
 const PAGE_BYTES = 1_000_000;
 /** Most records in memory. Then those are dropped that are furthest from where records are added. */
 export const KEPT_RECORDS = 100_000;
@@ -52,6 +52,8 @@ export class RecordWindow {
   skipped = 0n;
   /** End of the topic, as last heard. */
   highWatermark = 0n;
+  /** When the window was opened, an open transaction held back later records. */
+  wasHeldBack = false;
   /** See `ConsumeRequest.clean_offset`. */
   cleanOffset = 0n;
   /** The records before the window were appended at this time or earlier. */
@@ -116,6 +118,7 @@ export class RecordWindow {
         : {
             ...status,
             offset: status.nextOffset,
+            heldBack: false,
             cleanOffset: status.compaction?.cleanOffset ?? 0n,
           };
     this.olderUs = isTime && place.timeUs < lastUs ? place.timeUs : lastUs;
@@ -123,6 +126,7 @@ export class RecordWindow {
     this.#firstOffset = found.firstOffset;
     this.cleanOffset = found.cleanOffset;
     this.highWatermark = found.nextOffset;
+    this.wasHeldBack = found.heldBack;
     const wanted =
       place === "start"
         ? found.firstOffset

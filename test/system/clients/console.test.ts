@@ -499,6 +499,19 @@ describe("the console", () => {
     assert.equal(await page.getByText("It is safe").count(), 0);
   });
 
+  test("values are marked as old while the server hangs, before the request fails", async () => {
+    await visit("#/cluster");
+    const advice = page.getByText("This is the only server");
+    await advice.waitFor();
+    const held = await new Promise<Route>(
+      (hold) => void page.route("**/GetStatus", hold, { times: 1 }),
+    );
+    await page.getByText("The server has not responded yet. These values are old").waitFor();
+    assert.equal(await advice.isVisible(), false);
+    await held.continue();
+    await advice.waitFor();
+  });
+
   test("numbers that the servers do not report are shown as unknown", async () => {
     const refused = /\/(GetTopic|ListGroups|ListReplicas)$/;
     await page.route(refused, (route) => route.fulfill({ status: 404 }));
@@ -509,6 +522,7 @@ describe("the console", () => {
     assert.deepEqual((await cells("orders").allTextContents()).slice(2), Array(5).fill("unknown"));
     await page.getByRole("link", { name: "Groups" }).click();
     await page.getByText("some groups of 2 topics could not be listed").waitFor();
+    await page.getByText("The number of groups in 2 topics is unknown").waitFor();
     assert.deepEqual((await cells("orders").allTextContents()).slice(1), Array(7).fill("unknown"));
     await visit("#/cluster");
     await cells(server.address).first().waitFor();
@@ -1503,6 +1517,19 @@ describe("the console", () => {
     await button("Skip 3 unfinished jobs").click();
     await page.getByText("in 2 partitions. It skips 3 unfinished jobs.").waitFor();
     assert.equal((await groups.getGroup(group)).group?.status?.lagRecords, 1n);
+  });
+
+  test("an export says that an open transaction has held back records", async (t) => {
+    const { append } = await scratch(t, "held");
+    await append(["before"]);
+    const client = await WireClient.connect(server.address);
+    t.after(() => client.close());
+    await (await startProducer(client, "holder")).produce("held", ["open"]);
+    await append(["behind"]);
+    await visit("#/topics/held");
+    await exported("JSON lines", "1 record");
+    await page.getByText("The export lacks the records that an open transaction holds").waitFor();
+    await examine("export-held-back");
   });
 
   test("a delayed job opens in the group that lists it, and a deleted group has no figures", async (t) => {
