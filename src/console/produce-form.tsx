@@ -15,7 +15,7 @@ import {
 } from "./notations.ts";
 import { Form, PartitionField } from "./parts.tsx";
 import { RecordInput, useRecordField } from "./record-field.tsx";
-import { log } from "./session.ts";
+import { isUnanswered, log, messageOf } from "./session.ts";
 import { formOf, textOf } from "./text.ts";
 import { type Layout, parsePartition } from "./topic-state.ts";
 
@@ -82,10 +82,9 @@ export function ProduceForm(props: {
         "Cannot append a tombstone without a partition, because any of them may have the key. Select one, or delete the key in the Keys tab.",
       );
     }
-    const { firstOffset, partition, duplicate } = await appender.append(
-      { ...record, erases },
-      named,
-    );
+    const { firstOffset, partition, duplicate } = await appender
+      .append({ ...record, erases }, named)
+      .catch(explainFailure);
     const place = `offset ${firstOffset}${partition === undefined ? "" : ` of partition ${partition}`}`;
     setDone(duplicate ? `This record was already appended, at ${place}.` : `Appended at ${place}.`);
     onDone();
@@ -114,6 +113,14 @@ export function ProduceForm(props: {
       </label>
       <p role="status">{done}</p>
     </Form>
+  );
+}
+
+function explainFailure(thrown: unknown): never {
+  if (!isUnanswered(thrown)) throw thrown;
+  throw new RangeError(
+    `${messageOf(thrown)} The record may have been appended. Select Append again without editing it, which appends it only once.`,
+    { cause: thrown },
   );
 }
 

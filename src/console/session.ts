@@ -92,9 +92,15 @@ export function isGone(thrown: unknown): boolean {
   return [Code.NotFound, Code.PermissionDenied].includes(ConnectError.from(thrown).code);
 }
 
+/** Whether a request got no response, so that it may or may not have taken effect. */
+export function isUnanswered(thrown: unknown): boolean {
+  const { code, rawMessage } = ConnectError.from(thrown);
+  const isLost = code === Code.Unknown && /fetch|network|load failed/i.test(rawMessage);
+  return isLost || code === Code.DeadlineExceeded;
+}
+
 export function messageOf(thrown: unknown): string {
   const { code, rawMessage } = ConnectError.from(thrown);
   if (code === Code.DeadlineExceeded) return "The server did not respond in time.";
-  const isLost = code === Code.Unknown && /fetch|network|load failed/i.test(rawMessage);
-  return isLost ? "The server cannot be reached." : rawMessage;
+  return isUnanswered(thrown) ? "The server cannot be reached." : rawMessage;
 }

@@ -1574,7 +1574,7 @@ describe("the console", () => {
     const lose = (route: Route) => route.fetch().then(() => route.abort("connectionreset"));
     await page.route("**/Produce", lose, { times: 1 });
     await dialogButton("Append").click();
-    await page.getByText("The server cannot be reached.").waitFor();
+    await page.getByText("The server cannot be reached. The record may have been").waitFor();
     await dialogButton("Append").click();
     await page.getByText("This record was already appended, at offset 0.").waitFor();
     await headers.fill("proglog-id: order-1");
