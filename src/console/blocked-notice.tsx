@@ -2,7 +2,7 @@ import { type Group, JobState } from "../gen/proglog/v1/group_service_pb.ts";
 import { jobCountOf, jobCountText } from "./group-state.ts";
 import { placeOf, usePolled } from "./hooks.ts";
 import { nameOf } from "./jobs.ts";
-import { DecodedPreview } from "./record-view.tsx";
+import { KeyPreview } from "./record-view.tsx";
 import { groups } from "./session.ts";
 
 const EVERY_MS = 5_000;
@@ -35,7 +35,7 @@ export function BlockedNotice({ found }: { readonly found: Group }) {
         <span key={at}>
           {at === 0 ? `, including those with the ${keys.length === 1 ? "key" : "keys"} ` : ", "}
           <code>
-            <DecodedPreview bytes={key} charactersMax={60} isNarrow />
+            <KeyPreview bytes={key} charactersMax={60} />
           </code>
         </span>
       ))}

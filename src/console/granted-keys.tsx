@@ -3,7 +3,7 @@ import { covers } from "./grants.ts";
 import { placeOf } from "./hooks.ts";
 import { queryOf } from "./search.ts";
 import { visitor } from "./session.ts";
-import { visible, withVisibleEdges } from "./text.ts";
+import { visible, withVisibleSpaces } from "./text.ts";
 
 /** The keys and the patterns, such as `ann/*`, to which the visitor's grants limit its reads of a topic. Empty if they do not. */
 export function grantedKeys(topic: string): readonly string[] {
@@ -38,7 +38,7 @@ export function GrantedKeys(props: { readonly topic: string; readonly part: "rec
       <span class="soft">You may read these keys:</span>
       {patterns.map((pattern) => (
         <a key={pattern} href={placeOfPattern(pattern)}>
-          {visible(withVisibleEdges(pattern))}
+          {visible(withVisibleSpaces(pattern))}
         </a>
       ))}
     </p>

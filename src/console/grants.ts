@@ -1,5 +1,5 @@
 import { Action, type Grant } from "../gen/proglog/v1/access_service_pb.ts";
-import { withVisibleEdges } from "./text.ts";
+import { withVisibleSpaces } from "./text.ts";
 
 /* Grants as people read and enter them. */
 
@@ -40,7 +40,7 @@ export function covers(pattern: string, topic: string): boolean {
 export function scopeOf({ actions, topic, key, group }: GrantFields): string {
   if (actions.every(isOfServer)) return "the cluster";
   const topics = topic === "*" ? "all topics" : topic;
-  return [topics, key && `key ${withVisibleEdges(key)}`, group && `group ${group}`]
+  return [topics, key && `key ${withVisibleSpaces(key)}`, group && `group ${group}`]
     .filter(Boolean)
     .join(", ");
 }

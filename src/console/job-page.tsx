@@ -12,7 +12,7 @@ import { JobsOfKey } from "./jobs-of-key.tsx";
 import { Badge, Confirmation, Failure, Heading } from "./parts.tsx";
 import { PollFailure } from "./poll-failure.tsx";
 import { randomId } from "./random-id.ts";
-import { groups, topics } from "./session.ts";
+import { groups, mayConsume, topics } from "./session.ts";
 import { visible } from "./text.ts";
 import { type Layout, layoutOf, PAGE_MAX, PARTITIONS_MS, readTopic } from "./topic-state.ts";
 
@@ -132,7 +132,9 @@ function JobCard(props: { readonly layout: Layout; readonly group: string; reado
   // The record can be large, and reading it needs a further permission.
   const content = usePolled(
     async (signal) =>
-      job && (await groups.getJob({ ...request, includeRecord: true }, { signal })).job?.record,
+      job && mayConsume(topic)
+        ? (await groups.getJob({ ...request, includeRecord: true }, { signal })).job?.record
+        : undefined,
     RECORD_MS,
     `${job?.offset}`,
   );

@@ -12,8 +12,8 @@ import { pageOf } from "./pager.tsx";
 import { parameter, setParameters } from "./place.ts";
 import { byReason } from "./reasons.ts";
 import {
-  DecodedPreview,
   DecodingFailure,
+  KeyPreview,
   RecordFacts,
   RecordLink,
   RecordValue,
@@ -22,6 +22,7 @@ import {
   ValuePreview,
 } from "./record-view.tsx";
 import { queryOf } from "./search.ts";
+import { mayConsume } from "./session.ts";
 import {
   age,
   ago,
@@ -126,7 +127,7 @@ function JobRow({ topic, group, item, job, buttonsOf }: Props & { readonly job: 
             {record !== undefined && (
               <>
                 <b>
-                  <DecodedPreview bytes={record.key} charactersMax={60} isNarrow />
+                  <KeyPreview bytes={record.key} charactersMax={60} />
                 </b>{" "}
                 <ValuePreview record={record} />
               </>
@@ -248,7 +249,11 @@ export function JobDetails(props: {
       </RecordFacts>
       <DecodingFailure cause={error} />
       {record === undefined ? (
-        <p class="soft">The server did not return this record. Select its offset to look for it.</p>
+        <p class="soft">
+          {mayConsume(props.topic)
+            ? "The server did not return this record. Select its offset to look for it."
+            : "You need the permission consume to see this record."}
+        </p>
       ) : record.deletion ? (
         <p class="soft">This record is a tombstone.</p>
       ) : (

@@ -8,7 +8,7 @@ import { placeOf } from "./hooks.ts";
 import { KeyList, PAGE_KEYS } from "./key-list.ts";
 import { Confirmation, Failure, Table } from "./parts.tsx";
 import { pageParameter, setFilter } from "./place.ts";
-import { DecodedPreview, ValuePreview } from "./record-view.tsx";
+import { KeyPreview, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import { queryOf, searchOfKey } from "./search.ts";
 import { log, may, messageOf } from "./session.ts";
@@ -75,7 +75,7 @@ export function KeysPart(props: {
           onClose={() => setDoomed(undefined)}
         >
           <p class="word">
-            <DecodedPreview bytes={doomed} charactersMax={200} isNarrow />
+            <KeyPreview bytes={doomed} charactersMax={200} />
           </p>
           <p>
             Unless the topic has erase-deleted-keys off, this permanently erases all records of the
@@ -230,7 +230,7 @@ function Row(props: {
     <tr>
       <th scope="row" class="word">
         <a href={`${placeOf("topics", topic, "records")}?${history}`}>
-          <DecodedPreview bytes={record.key} charactersMax={200} isNarrow />
+          <KeyPreview bytes={record.key} charactersMax={200} />
         </a>
       </th>
       <td class="word">

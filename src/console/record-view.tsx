@@ -17,7 +17,7 @@ import {
   preview,
   textOf,
   visible,
-  withVisibleEdges,
+  withVisibleSpaces,
 } from "./text.ts";
 
 /** A record may have thousands. */
@@ -59,7 +59,7 @@ export function RecordFacts(props: {
         {key === undefined || key.length === 0 ? (
           <i>none</i>
         ) : (
-          <DecodedPreview bytes={key} charactersMax={1_024} showsCause />
+          <DecodedPreview bytes={key} charactersMax={1_024} isKey showsCause />
         )}
       </dd>
       {reserved.slice(0, HEADERS_MAX).map(({ name, value }, at) => (
@@ -165,17 +165,23 @@ export function ValuePreview({ record }: { readonly record: LogRecord }) {
   return record.deletion ? <i>tombstone</i> : <DecodedPreview bytes={record.value} />;
 }
 
+/** A key in a list, where there is no room to name its schema. */
+export function KeyPreview(props: { readonly bytes: Uint8Array; readonly charactersMax: number }) {
+  return <DecodedPreview {...props} isKey isNarrow />;
+}
+
 /** The beginning of a key or a value, which is decoded if it has a schema. */
-export function DecodedPreview(props: {
+function DecodedPreview(props: {
   readonly bytes: Uint8Array;
+  readonly isKey?: boolean;
   readonly charactersMax?: number;
   readonly showsCause?: boolean;
   /** There is no room to name the schema. */
   readonly isNarrow?: boolean;
 }) {
-  const { bytes, charactersMax = 300 } = props;
+  const { bytes, charactersMax = 300, isKey = false } = props;
   const decoded = useDecoded(bytes);
-  const stored = <Preview bytes={bytes} charactersMax={charactersMax} />;
+  const stored = <Preview bytes={bytes} charactersMax={charactersMax} isKey={isKey} />;
   if (decoded === undefined) return stored;
   return decoded.json === undefined ? (
     <>
@@ -210,18 +216,25 @@ export function useShownValue(stored: Uint8Array, chosen?: Form) {
   }, [stored, chosen, json, error]);
 }
 
-/** The beginning of a key, a value or a header, in one line. */
-function Preview(props: { readonly bytes: Uint8Array; readonly charactersMax?: number }) {
-  const { text, isHex } = preview(props.bytes, props.charactersMax);
-  if (isHex) {
-    return (
-      <>
-        <span class="mark">hex</span> {text}
-      </>
-    );
-  }
-  if (text.trim() === "") return withVisibleEdges(text);
-  return /^(?:\{\s*"|\[\s*[[{"\d])/.test(text) ? <Json text={text} /> : text;
+/** The beginning of a key, a value or a header, in one line. Keys that differ only in their spaces look different. */
+function Preview(props: {
+  readonly bytes: Uint8Array;
+  readonly charactersMax: number;
+  readonly isKey?: boolean;
+}) {
+  const { text, isHex, isCut } = preview(props.bytes, props.charactersMax);
+  const shown = props.isKey || text.trim() === "" ? withVisibleSpaces(text) : text;
+  return (
+    <>
+      {isHex && (
+        <>
+          <span class="mark">hex</span>{" "}
+        </>
+      )}
+      {/^(?:\{\s*"|\[\s*[[{"\d])/.test(shown) ? <Json text={shown} /> : shown}
+      {isCut && "…"}
+    </>
+  );
 }
 
 function Json({ text }: { readonly text: string }) {

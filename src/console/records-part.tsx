@@ -9,7 +9,7 @@ import { ListState } from "./list-state.tsx";
 import { Dialog, Failure } from "./parts.tsx";
 import { ProduceForm } from "./produce-form.tsx";
 import { RecordDetails } from "./record-details.tsx";
-import { DecodedPreview, DelayMark, ValuePreview } from "./record-view.tsx";
+import { DelayMark, KeyPreview, ValuePreview } from "./record-view.tsx";
 import type { ListedRecord } from "./record-window.ts";
 import {
   keyOfSearch,
@@ -223,7 +223,7 @@ export function RecordsPart(props: {
                   <span class="offset">{`${offset}`}</span>
                   <span class="time">{clockTime(appendTimeUnixUs ?? 0n)}</span>
                   <span>
-                    <DecodedPreview bytes={content.key} charactersMax={60} isNarrow />
+                    <KeyPreview bytes={content.key} charactersMax={60} />
                   </span>
                   <span>
                     <DelayMark record={content} />

@@ -121,16 +121,23 @@ function readableTextOf(bytes: Uint8Array): string | undefined {
 }
 
 /** One line for a list, with what is invisible shown. Binary data is written in hexadecimal. */
-export function preview(bytes: Uint8Array, charactersMax = 300): { text: string; isHex: boolean } {
+export function preview(
+  bytes: Uint8Array,
+  charactersMax = 300,
+): { text: string; isHex: boolean; isCut: boolean } {
   // A character has up to 4 bytes. One that is cut in the middle is left out, as if more came.
   const part = bytes.subarray(0, charactersMax * 4);
-  const asHex = () => ({ text: hex(part.subarray(0, charactersMax / 3)), isHex: true });
+  const asHex = () => {
+    const shown = part.subarray(0, charactersMax / 3);
+    return { text: hex(shown), isHex: true, isCut: shown.length < bytes.length };
+  };
   if (part.includes(0)) return asHex();
   try {
     const text = new TextDecoder("utf-8", STRICT).decode(part, {
       stream: part.length < bytes.length,
     });
-    return { text: visible(text.slice(0, charactersMax)), isHex: false };
+    const isCut = text.length > charactersMax || part.length < bytes.length;
+    return { text: visible(text.slice(0, charactersMax)), isHex: false, isCut };
   } catch {
     return asHex();
   }
@@ -146,9 +153,9 @@ export function visible(text: string, keeps = ""): string {
   });
 }
 
-/** Shows the spaces at both ends of a text, which a page would swallow. */
-export function withVisibleEdges(text: string): string {
-  return text.replaceAll(/^ +|(?<! ) +$/g, (spaces) => "\u2423".repeat(spaces.length));
+/** Shows the spaces that a page would swallow: those at both ends of a text, and several in a row. */
+export function withVisibleSpaces(text: string): string {
+  return text.replaceAll(/ {2,}|^ | $/g, (spaces) => "\u2423".repeat(spaces.length));
 }
 
 export function hex(bytes: Uint8Array): string {

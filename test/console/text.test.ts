@@ -63,10 +63,10 @@ test("what cannot be seen is shown, and a character is never cut in two", () => 
 });
 
 test("binary data is marked as hexadecimal, even if it is valid UTF-8", () => {
-  assert.deepEqual(preview(utf8("ff 01")), { text: "ff 01", isHex: false });
-  assert.deepEqual(preview(Uint8Array.of(0xff, 1)), { text: "ff 01", isHex: true });
+  assert.deepEqual(preview(utf8("ff 01")), { text: "ff 01", isHex: false, isCut: false });
+  assert.deepEqual(preview(Uint8Array.of(0xff, 1)), { text: "ff 01", isHex: true, isCut: false });
   const value = Uint8Array.of(0, 7, 0x61);
-  assert.deepEqual(preview(value), { text: "00 07 61", isHex: true });
+  assert.deepEqual(preview(value), { text: "00 07 61", isHex: true, isCut: false });
   assert.match(
     toCsv([create(ConsumedRecordSchema, { record: { value } })]),
     /"00 07 61","","value in hex"/,

@@ -1688,6 +1688,21 @@ describe("the console", () => {
     }
   });
 
+  test("keys that look alike can be told apart, and a long key is deleted alone", async (t) => {
+    const long = "k".repeat(1_500);
+    await (await scratch(t, "alike")).append(["a b", "a  b", "ann", "ann ", `${long}2`, long]);
+    await visit("#/topics/alike/keys");
+    await page.getByText("Keys 1 to 6 of 6").waitFor();
+    const cut = `${"k".repeat(200)}…`;
+    const keys = await page.getByRole("rowheader").allInnerTexts();
+    assert.deepEqual(keys, [cut, cut, "ann␣", "ann", "a␣␣b", "a b"]);
+    await examine("alike");
+    await button("Delete…").first().click();
+    await dialogButton("Delete").click();
+    await page.getByText("Keys 1 to 5 of 5").waitFor();
+    await page.getByRole("cell", { name: "v4" }).waitFor();
+  });
+
   test("the first token closes the server, and its owner manages tokens and grants", async () => {
     const dialog = page.getByRole("dialog");
     const submit = (name: string) => dialog.getByRole("button", { name, exact: true }).click();
@@ -1818,6 +1833,9 @@ describe("the console", () => {
     await article("Queued job 0 of partition 2").getByRole("button").click();
     await link("State and actions").click();
     await badge("queued").waitFor();
+    await page.getByText("You need the permission consume to see this record.").waitFor();
+    assert.equal(await page.getByRole("alert").count(), 0);
+    await examine("job-of-worker");
   });
 
   test("who may read only some keys is led to them", async () => {
