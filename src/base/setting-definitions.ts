@@ -91,8 +91,8 @@ export const TOPIC_SETTINGS = {
     max: PARTITION_COUNT_MAX,
     fallback: 1,
     isFixed: true,
-    help: "Number of partitions. It cannot be changed if the topic is partitioned by key.",
-    hint: "Number of partitions. It is final if they are selected by key. The other settings apply to each partition.",
+    help: "Number of partitions. It cannot be changed if the topic has several and is partitioned by key.",
+    hint: "Number of partitions. With more than one, it is final if they are selected by key. The other settings apply to each partition.",
   },
   partitioning: {
     tag: 16,
@@ -104,7 +104,7 @@ export const TOPIC_SETTINGS = {
     fallback: 0,
     isFixed: true,
     help: "Whether the hash of a record's key or the client selects its partition. It changes only when a topic with one partition grows.",
-    hint: "Whether the key or the client selects a record's partition. It cannot be changed.",
+    hint: "Whether the key or the client selects a record's partition. With several partitions, it cannot be changed.",
   },
   /** It includes what the server adds to a record (ENVELOPE_BYTES_MAX). */
   maxRecordBytes: {

@@ -471,7 +471,7 @@ export type GetStatusResponse = Message<"proglog.v1.GetStatusResponse"> & {
 
   /**
    * Up to 100 current problems, most severe first. It is safe to restart the next server if
-   * none of them has `blocks_restart` set.
+   * none of them has `blocks_restart` set, and that server is not the only voter of a topic.
    *
    * @generated from field: repeated proglog.v1.Problem problems = 10;
    */
