@@ -14,6 +14,7 @@ import type { Node } from "../cluster/node.ts";
 import { ERROR_INFO_REASON_TAG } from "../gen/fields.ts";
 import { IS_BUN } from "../platform/runtime.ts";
 import type { RaftCore } from "../raft/core.ts";
+import type { Session } from "../sdk/session.ts";
 import type { Platform } from "../sdk/transport/fetch-calls.ts";
 import type { ConnectOptions, Log } from "../sdk/types.ts";
 import { lagOf } from "../topics/groups/lag.ts";
@@ -234,7 +235,11 @@ class SimulatedCluster implements Simulation {
   end(): void {
     this.#isOver = true;
     for (const server of this.servers) server.kill();
-    for (const client of this.#clients) void client.close();
+    for (const client of this.#clients) {
+      // A client would otherwise wait for its workers before it ends its other calls.
+      (client as Partial<Session>).workers?.clear();
+      void client.close();
+    }
   }
 
   #skipIdleTime(): void {
