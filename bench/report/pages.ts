@@ -1,5 +1,5 @@
 /** Generates the figures of the manual and of the README from the published results. */
-import { existsSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { RESULTS_PATH as CALLS_PATH, tablesOf as callTables } from "../calls/report.ts";
 import { RESULTS_PATH as API_PATH } from "../compare/publish.ts";
 import { decodeResults, type Results } from "../compare/results.ts";
@@ -21,7 +21,7 @@ import {
 } from "../pauses/report.ts";
 import { RESULTS_PATH as STREAMS_PATH, tableOf as streamTable } from "../streams/report.ts";
 import { ARCHIVE_RESULTS_PATH, archiveTableOf } from "./archive.ts";
-import { headlineTableOf } from "./headlines.ts";
+import { headlineTablesOf } from "./headlines.ts";
 
 const PAGES = ["docs/reference/benchmarks.md", "README.md"];
 const KAFKA_PATH = resultsPath(RESULTS_DIR, "defaults");
@@ -39,8 +39,7 @@ const TABLES = [
   { name: "archive", path: ARCHIVE_RESULTS_PATH, tableOf: archiveTableOf },
   { name: "keys", path: KEYS_PATH, tableOf: keyTables },
   { name: "prefixes", path: PREFIXES_PATH, tableOf: prefixTablesOf },
-  // That version was measured before this benchmark existed.
-  { name: "streams", path: STREAMS_PATH, tableOf: streamTable, absentIn: "0.21.0" },
+  { name: "streams", path: STREAMS_PATH, tableOf: streamTable },
 ];
 
 const read = (path: string) => decodeResults(readFileSync(path, "utf8"));
@@ -51,6 +50,7 @@ export function generatedFiles(): Map<string, string> {
     api: read(API_PATH),
     calls: read(CALLS_PATH),
     keys: read(KEYS_PATH),
+    streams: read(STREAMS_PATH),
     jobs: read(JOBS_PATH),
     kafka: read(KAFKA_PATH),
   };
@@ -58,13 +58,10 @@ export function generatedFiles(): Map<string, string> {
   const sections: Record<string, string> = {
     ...apiSections(comparisons.api),
     pauses: `${pauses}\n\n${machine}`,
-    headlines: headlineTableOf(comparisons),
+    headlines: headlineTablesOf(comparisons),
   };
-  for (const { name, path, tableOf } of TABLES) {
-    sections[name] = existsSync(path)
-      ? `${tableOf(read(path))}\n\n${methodOf(read(path))}`
-      : "Not measured.";
-  }
+  for (const { name, path, tableOf } of TABLES)
+    sections[name] = `${tableOf(read(path))}\n\n${methodOf(read(path))}`;
   return new Map(PAGES.map((path) => [path, fillSections(readFileSync(path, "utf8"), sections)]));
 }
 
@@ -73,21 +70,18 @@ export function generatedFiles(): Map<string, string> {
  * the machine of each table, but the README names only one, so its results must also share that.
  */
 export function findInconsistentResults(): string[] {
-  const versionAt = (path: string) =>
-    existsSync(path) ? versionOf(read(path), "proglog") : undefined;
+  const versionAt = (path: string) => versionOf(read(path), "proglog");
   // A description of a machine can end with its load.
   const machineAt = (path: string) => read(path).run.machine.split(", load")[0];
   const [version, machine] = [versionAt(API_PATH), machineAt(API_PATH)];
   const pauses = readResults(PAUSES_PATH);
   const origins = [
-    ...TABLES.filter(({ path, absentIn }) => existsSync(path) || absentIn !== version).map(
-      ({ path }) => [path, versionAt(path), version],
-    ),
+    ...TABLES.map(({ path }) => [path, versionAt(path), version]),
     ...[...FAULTS.keys()].map((row) => {
       const result = pauses.find((one) => one.row === row);
       return [`${PAUSES_PATH} (${row})`, result?.versions.split(" ")[0], version];
     }),
-    ...[CALLS_PATH, KEYS_PATH, JOBS_PATH, KAFKA_PATH].map((path) => [
+    ...[CALLS_PATH, KEYS_PATH, STREAMS_PATH, JOBS_PATH, KAFKA_PATH].map((path) => [
       path,
       machineAt(path),
       machine,

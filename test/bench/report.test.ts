@@ -15,7 +15,7 @@ import {
 import { sectionsOf } from "../../bench/compare/tables.ts";
 import { tablesOf as keyTables, prefixTablesOf } from "../../bench/keys/report.ts";
 import { archiveTableOf } from "../../bench/report/archive.ts";
-import { headlineTableOf } from "../../bench/report/headlines.ts";
+import { headlineTablesOf } from "../../bench/report/headlines.ts";
 import { fillSections, findInconsistentResults, generatedFiles } from "../../bench/report/pages.ts";
 import { tableOf as streamTable } from "../../bench/streams/report.ts";
 import { fromTier } from "../support/tier.ts";
@@ -71,7 +71,7 @@ test(
 
 test("the README compares each workload with the fastest other system, and omits none", () => {
   const workloads =
-    "batch-8 connections three-batch-8 catch-up produce-1-json present-1000000 work-16 add-1 add-bulk 3-lz4 3-none";
+    "single post-1000 batch-8 connections three-batch-8 catch-up produce-1-json present-1000000 work-16 add-1 add-bulk 3-lz4 3-none";
   const measurements = workloads.split(" ").flatMap((workload) =>
     Object.entries({ proglog: 30, redis: 20, nats: 60 }).map(([system, rate]) =>
       measurementOf(workload, system, [
@@ -81,28 +81,38 @@ test("the README compares each workload with the fastest other system, and omits
     ),
   );
   const results = { ...INVENTED, measurements };
-  const all = { api: results, calls: results, keys: results, jobs: results, kafka: results };
-  assert.match(headlineTableOf(all), /Produce with[^|]+\| 30 \| 60 \(nats\) \| 0\.50 \|/);
-  assert.match(headlineTableOf(all), /Consume with[^|]+\| 60 \| 120 \(nats\) \| 0\.50 \|/);
+  const all = {
+    api: results,
+    calls: results,
+    keys: results,
+    streams: results,
+    jobs: results,
+    kafka: results,
+  };
+  assert.match(headlineTablesOf(all), /Produce with[^|]+\| 30 \| 60 \(nats\) \| 0\.50 \|/);
+  assert.match(headlineTablesOf(all), /Consume with[^|]+\| 60 \| 120 \(nats\) \| 0\.50 \|/);
   const other = { ...results, run: { ...results.run, machine: "another machine" } };
-  assert.match(headlineTableOf(all), /^Measured on /m);
+  assert.match(headlineTablesOf(all), /^Measured on /m);
   assert.match(
-    headlineTableOf({ ...all, kafka: other }),
+    headlineTablesOf({ ...all, kafka: other }),
     /^Kafka's protocol: measured .* another machine\.$/m,
   );
   const systems = results.run.systems.map((system) => ({ ...system, version: "2 (abc)" }));
   const newer = { ...results, run: { ...results.run, systems } };
   assert.match(
-    headlineTableOf({ ...all, calls: newer, keys: newer }),
+    headlineTablesOf({ ...all, calls: newer, keys: newer }),
     /^Own API, .*: measured on proglog 1\..*\nJSON .* and Reads by key: measured on proglog 2\./m,
   );
-  assert.throws(() => headlineTableOf({ ...all, jobs: INVENTED }), /no comparison/);
+  assert.throws(() => headlineTablesOf({ ...all, jobs: INVENTED }), /no comparison/);
 });
 
 test("the README's cells say which systems do not sync, and where only one was compared", () => {
   const readme = generatedFiles().get("README.md") ?? "";
   assert.match(readme, /\| [\d,]+ \(no sync\) \| [\d,]+ \(connect-go, stores nothing\) † \|/);
-  assert.match(readme, /^\| Job queue \|.*\(BullMQ, no sync\) \|/m);
+  const [, alike = "", unlike = ""] = readme.split(/^\| Interface \|/m);
+  assert.doesNotMatch(alike, /no sync|stores nothing|in memory/);
+  assert.match(alike, /^\| Job queue \|.*\(BullMQ, synced\) † \|/m);
+  assert.match(unlike, /^\| Job queue \|.*\(BullMQ, no sync\) † \|/m);
   assert.match(readme, /^\| Kafka's protocol \|.*Kafka, no sync\) † \|/m);
   assert.match(readme, /^\| Own API \|.*three servers.*\(JetStream, synced\) † \|/m);
   assert.match(readme, /^† This is the only other system/m);
