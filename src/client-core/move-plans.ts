@@ -10,6 +10,7 @@ import type {
   MoveGroupResponse,
   ResetKafkaOffsetsRequest,
 } from "../gen/proglog/v1/group_service_pb.ts";
+import { CALLS_AT_ONCE } from "./partition-layout.ts";
 
 type Groups = Client<typeof GroupService>;
 
@@ -25,8 +26,6 @@ type Target<Request extends MoveGroupRequest | ResetKafkaOffsetsRequest> = Pick<
   Request,
   "topic" | "group" | "start"
 > & { readonly topicId?: bigint };
-
-const CALLS_AT_ONCE = 4;
 
 const UNCOUNTED = { skippedRecords: undefined, offset: undefined };
 
