@@ -169,7 +169,7 @@ test("a JWT signs in behind a proxy's path prefix", async (t) => {
     const base = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/tools/log`;
     await page.goto(`${base}/`);
     await page.getByLabel("Filter by name").fill("def");
-    assert.equal(page.url(), `${base}/#/?search=def`);
+    await page.waitForURL(`${base}/#/?search=def`);
     await button(page, "Sign in").click();
     await examine(page, "login-optional");
     await button(page, "Continue without a token").click();
