@@ -219,6 +219,8 @@ export function dump(bytes: Uint8Array, bytesMax = 64 * 1024): string {
 
 /** Spreadsheets run what begins like this as a formula, also behind spaces. */
 const FORMULA = /^\s*[=+\-@\t\r＝＋－＠]/u;
+/** A spreadsheet whose locale separates with semicolons ignores our quotes, and begins a cell after each one and in each line. */
+const INNER_FORMULA = /(?<=[;\r\n])(?=(?:[^\S\r\n]|")*[=+\-@＝＋－＠])/gu;
 
 /** A table of records that spreadsheets read: UTF-8 with a mark, so that Excel sees it. @param hasTitles false continues a table */
 export function toCsv(
@@ -263,5 +265,6 @@ function cellOf(bytes: Uint8Array | undefined): string {
 function quoted(cell: string): string {
   // An apostrophe makes it a text. Numbers stay numbers, negative ones too.
   const isFormula = FORMULA.test(cell) && !/^-?\d+(\.\d+)?$/.test(cell);
-  return `"${(isFormula ? `'${cell}` : cell).replaceAll('"', '""')}"`;
+  const text = (isFormula ? `'${cell}` : cell).replace(INNER_FORMULA, "'");
+  return `"${text.replaceAll('"', '""')}"`;
 }

@@ -119,6 +119,15 @@ test("a spreadsheet gets texts, and runs none of them", () => {
   );
 });
 
+test("no part of a cell is a formula for a spreadsheet that separates with semicolons", () => {
+  const cellOf = (value: string) =>
+    toCsv([create(ConsumedRecordSchema, { record: { value: utf8(value) } })], false).split(",")[3];
+  assert.equal(cellOf("a;=1+1;"), `"a;'=1+1;"`);
+  assert.equal(cellOf('a; "@SUM(1)'), `"a;' ""@SUM(1)"`);
+  assert.equal(cellOf("a\r\n+1+1\n-A1"), `"a\r\n'+1+1\n'-A1"`);
+  assert.equal(cellOf("a; b=1\nc-d"), `"a; b=1\nc-d"`);
+});
+
 test("a preview does not drop the last bytes of a value that ends within a character", () => {
   assert.equal(preview(Uint8Array.of(0x61, 0xc3)).text, "61 c3");
 });
