@@ -4,6 +4,7 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { connect } from "proglog";
 import { examplesOf } from "../../../sdk/examples.ts";
+import { runCommand } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { FakeRegistry, serialized } from "../../../support/fake-registry.ts";
 import { activeCalls, bundleApplication } from "../browser/application-page.ts";
@@ -164,6 +165,7 @@ async function checkLibrary(t: TestContext, page: Session): Promise<void> {
   await site.start();
   assert.equal(await page.evaluate(`append("${url}", "c")`), 2);
   await page.until("seen.join()", "a,b,c");
+  await runCommand(["group", "create", "default", "pages", "--offset=end", `--server=${url}`]);
   await page.evaluate(`work("${url}")`);
   const haveCalls = (method: string, is: number) =>
     eventually(`calls of ${method}`, () => activeCalls(url, method), { is });
