@@ -104,7 +104,10 @@ for (const [cause, prepare] of Object.entries(CAUSES)) {
 
 test("a trim works after one disk has filled up while another server is down", async (t) => {
   const cluster = await start(t, [200, 16, 200]);
+  const { nodeId } = cluster.server("c").node.work.server;
   cluster.kill("c");
+  // Until then, the leader counts on that server's room (ADR 101).
+  await cluster.until(() => cluster.server("a").node.work.directory.isUp(nodeId) === false);
   const { error } = await load(cluster);
   assert.ok(hasReason(error, "DISK_FULL"), `${error}`);
   await REMEDIES["a trim"](cluster);
