@@ -1,7 +1,6 @@
 /** What scripts do with the command-line program. */
-import { eventually } from "../../../support/eventually.ts";
 import { GROUP, PREFIX } from "./access.ts";
-import { command, startCommand, type Visit } from "./visit.ts";
+import { command, type Visit } from "./visit.ts";
 
 const [EVENTS, KEYED, BULK, JOBS] = ["events", "keyed", "bulk", "jobs"].map(
   (name) => `${PREFIX}cli-${name}`,
@@ -72,11 +71,7 @@ export async function useQueue(visit: Visit): Promise<void> {
   });
   const get = `queue get ${queue} ${JSON_OUTPUT}`;
   // After a change of the leader, the number of workers is unknown for 10 seconds.
-  await eventually("the number of workers", async () => {
-    const { code, stdout } = await startCommand(visit, "worker", get.split(" ")).ended;
-    return code !== 0 || JSON.parse(stdout).activity?.workers !== undefined;
-  });
-  await command(visit, "worker", get, status);
+  await command(visit, "worker", get, { ...status, until: /"workers":/ });
   await command(visit, "operator", `job cancel ${queue} ${failing} --yes ${JSON_OUTPUT}`);
 }
 

@@ -1,6 +1,7 @@
 import { execFile } from "node:child_process";
 import { LATE_COMPILATION } from "../../../../scripts/test/environment.ts";
 import { EXECUTABLE } from "../../../support/child-process/server.ts";
+import { eventually } from "../../../support/eventually.ts";
 import type { Credentials, Role } from "./access.ts";
 import type { Options } from "./transcript.ts";
 
@@ -53,6 +54,8 @@ interface CommandOptions extends Options {
   /** Brings the lines of the output into the form that is compared. */
   // biome-ignore lint/suspicious/noExplicitAny: a line is text or any JSON.
   readonly arrange?: (lines: any[]) => unknown;
+  /** A command that succeeds is repeated until its output matches. */
+  readonly until?: RegExp;
 }
 
 /** Runs a command, and observes its exit code and its standard output. */
@@ -62,10 +65,15 @@ export async function command(
   line: string,
   options: CommandOptions = {},
 ) {
-  const { input, more = [], arrange = (lines) => lines } = options;
+  const { input, more = [], arrange = (lines) => lines, until } = options;
   const args = [...line.split(" "), ...more];
   const run = () => startCommand(visit, role, args, input).ended;
-  const first = await run();
+  let first = await run();
+  const isFinal = () => first.code !== 0 || (until?.test(first.stdout) ?? true);
+  await eventually(`${until} in the output of ${line}`, async () => {
+    if (!isFinal()) first = await run();
+    return isFinal();
+  });
   const isRepeated = visit.executable !== EXECUTABLE && LEADER_MOVED.test(first.message);
   const { code, stdout, message } = isRepeated ? await run() : first;
   const lines = stdout.match(/.+/g) ?? [];
