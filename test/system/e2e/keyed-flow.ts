@@ -2,7 +2,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import type { Log, LogRecord } from "proglog";
 
 const KEY_COUNT = 1_000;
-const GROUP = "workers";
+export const GROUP = "workers";
 const PADDING = " ".repeat(90);
 const VIOLATIONS_MAX = 20;
 

@@ -9,7 +9,7 @@ import { connect } from "proglog";
 import { ClusterProcesses } from "../../support/child-process/cluster.ts";
 import { makeDirectory, removeDirectory } from "../../support/child-process/server.ts";
 import { eventually } from "../../support/eventually.ts";
-import { KeyedFlow } from "./keyed-flow.ts";
+import { GROUP, KeyedFlow } from "./keyed-flow.ts";
 
 // Goal: keyed records pass through a partitioned topic and a consumer group while the cluster changes: none is lost,
 // duplicated in the log, or out of order for its key. Method: applications use the TypeScript client, while leaders are
@@ -32,6 +32,7 @@ test("keyed records pass through 12 partitions and ten workers while the servers
   const flow = new KeyedFlow(() => connect(urls, { timeoutMs: WAIT_MS_MAX }), TOPIC);
   try {
     await succeed(cluster, "topic", "create", TOPIC, `--partitions=${PARTITIONS}`);
+    await succeed(cluster, "group", "create", TOPIC, GROUP);
     await cluster.whenSettled(WAIT_MS_MAX);
     const beganMs = performance.now();
     const seconds = () => ((performance.now() - beganMs) / 1_000).toFixed(1);
