@@ -5,7 +5,11 @@ clean: true
 inputs:
   - directory: ../../../../proto
     # What the program calls.
-    types: [log.v1.Log, proglog.v1.LogService, proglog.v1.TopicService]
+    paths:
+      - ../../../../proto/log/v1/log.proto
+      - ../../../../proto/proglog/v1/log_service.proto
+      - ../../../../proto/proglog/v1/record.proto
+      - ../../../../proto/proglog/v1/topic_service.proto
 managed:
   enabled: true
   override:
