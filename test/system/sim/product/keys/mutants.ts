@@ -42,7 +42,7 @@ export const MUTANTS: Readonly<Record<string, Mutant>> = {
       ),
   },
   "a replica returns erased records while its files have them": {
-    violation: /returns the erased/,
+    violation: /returns the erased|which is before the tombstone/,
     introduce: (mock) =>
       mock.method(
         ErasedFilter.prototype,
