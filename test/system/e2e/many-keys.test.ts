@@ -104,13 +104,15 @@ test(`${KEY_COUNT} keys are read through a failover and a replacement`, { skip }
 
   const waitsBefore = new Map<ClusterNode, number>();
   for (const node of cluster.nodes) waitsBefore.set(node, await scanWaitsOf(node));
-  const assertNoScan = async () => {
-    for (const node of cluster.nodes)
-      assert.equal(await scanWaitsOf(node), waitsBefore.get(node) ?? 0, `Waits on ${node.name}`);
+  const assertNoScan = async (stage: string) => {
+    for (const node of cluster.nodes) {
+      const what = `Waits on ${node.name} during ${stage}`;
+      assert.equal(await scanWaitsOf(node), waitsBefore.get(node) ?? 0, what);
+    }
   };
   load = new Load(cluster, KEY_COUNT, (await first()).readOffset, IS_FULL ? 10 : 300);
   await load.advance(CALL_COUNT);
-  await assertNoScan();
+  await assertNoScan("the first calls");
 
   const killed = await cluster.leaderOf(TOPIC);
   const serverId = killed.id;
@@ -121,6 +123,7 @@ test(`${KEY_COUNT} keys are read through a failover and a replacement`, { skip }
   const remove = () => added.calls.cluster.removeServer({ serverId, force: true });
   await eventually("the removal", succeeds(remove));
   await whenIndexed(cluster);
+  await assertNoScan("the replacement");
   const transfer = () =>
     added.calls.cluster.transferLeadership({ topic: TOPIC, serverId: added.id });
   await eventually("the new server's leadership", succeeds(transfer));
@@ -132,7 +135,7 @@ test(`${KEY_COUNT} keys are read through a failover and a replacement`, { skip }
   await load.advance(CALL_COUNT);
   await load.finish();
 
-  await assertNoScan();
+  await assertNoScan("the compaction");
   const printed = [...peaks].map(([name, bytes]) => `${name} ${Math.round(bytes / MIB)} MiB`);
   t.diagnostic(`Peaks: ${printed.join(", ")}. Calls: ${JSON.stringify(load.counts)}`);
   assert.equal(peaks.size, 4);
