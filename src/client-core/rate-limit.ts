@@ -39,6 +39,12 @@ export class RateLimit {
     this.#periodMs = periodMs;
   }
 
+  /** Whether no record may begin now. */
+  get isReached(): boolean {
+    this.#expire();
+    return this.#room === 0;
+  }
+
   /** @returns how many records to ask for, from 1 to `wanted` @throws the signal's reason */
   async reserve(member: Member, wanted: number, signal: AbortSignal): Promise<number> {
     this.cancel(member);
