@@ -37,6 +37,7 @@ from proglog import (
 from proglog._attempt import Attempt, OnLoop
 from proglog._cron import Cron
 from proglog._keys import Keys
+from proglog._member import Lease, Member
 from proglog.otel import Tracing
 
 VECTORS = Path(__file__).parents[3] / "test/system/clients/scenarios/cron-vectors.json"
@@ -173,6 +174,38 @@ def test_a_rate_limit_spans_partitions(partitioned: Topic) -> None:
     worker.join()
     assert group.info().lag == 17
     assert len(work(group, 17, print, rate_limit=(5, 0.01))) == 17
+
+
+def test_a_late_delivery_is_released_at_the_rate_limit(
+    partitioned: Topic, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert partitioned.append_all(NewRecord("v", key=str(n)) for n in range(20)).count == 20
+    group, stop = partitioned.create_group("g"), threading.Event()
+    receive, delayed, arrived = Member.receive, list[Lease](), threading.Event()
+
+    async def delay_first(member: Member, count: int, wait: int) -> Lease | None:
+        lease = await receive(member, count, wait)
+        if lease is not None and not delayed:
+            delayed.append(lease)
+            while (await asyncio.to_thread(group.info)).lag == 20:
+                await asyncio.sleep(0.05)
+            arrived.set()
+        return lease
+
+    monkeypatch.setattr(Member, "receive", delay_first)
+    options = {"rate_limit": (1, 3_600), "stop": stop}
+    worker = threading.Thread(target=group.run, args=[print], kwargs=options)
+    worker.start()
+    try:
+        assert arrived.wait(60)
+        deadline = time.monotonic() + 60
+        while group.info().in_flight:
+            assert time.monotonic() < deadline
+            time.sleep(0.05)
+    finally:
+        stop.set()
+        worker.join()
+    assert group.info().lag == 19
 
 
 def test_a_batch_lacks_an_invalid_value_and_the_rest_of_its_key(log: Log, topic: Topic) -> None:

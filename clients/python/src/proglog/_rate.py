@@ -14,7 +14,9 @@ class RateLimit:
         if not isinstance(limit, tuple | list) or len(limit) != 2:
             raise TypeError(f"rate_limit must be a pair of records and period, not {limit!r}")
         self._free = to_count(limit[0], "the records of rate_limit", 1)
-        self.period = to_positive_seconds(limit[1], "the period of rate_limit")
+        self._period = to_positive_seconds(limit[1], "the period of rate_limit")
+        # The free permits and the reserved ones.
+        self.unspent = self._free
         self._line = asyncio.Lock()
         self._returned = asyncio.Event()
 
@@ -32,6 +34,16 @@ class RateLimit:
         self._free += count
         self._returned.set()
 
+    def spend(self, count: int) -> None:
+        """Use permits that were taken. They return after a period."""
+
+        def restore() -> None:
+            self.unspent += count
+            self.give(count)
+
+        self.unspent -= count
+        asyncio.get_running_loop().call_later(self._period, restore)
+
 
 class Permits:
     """The permits of one member."""
@@ -43,6 +55,9 @@ class Permits:
     @property
     def may_wait(self) -> bool:
         return self._limit is not None and not self._held
+
+    def is_limit_reached(self) -> bool:
+        return self._limit is not None and not self._limit.unspent
 
     async def reserve(self, count: int) -> int:
         """Return how many of `count` records may begin, which is at least one."""
@@ -62,5 +77,5 @@ class Permits:
         if self._limit is not None:
             count = min(count, self._held)
             self._held -= count
-            asyncio.get_running_loop().call_later(self._limit.period, self._limit.give, count)
+            self._limit.spend(count)
         return count

@@ -37,7 +37,7 @@ from ._partitions import partition_name
 from ._rate import Permits, RateLimit
 from ._records import identity_of, typed
 from ._staging import Staging
-from ._tasks import Stopped, Tasks, poll, until
+from ._tasks import Stopped, Tasks, poll, until, until_true
 from ._transport import ANSWER_SECONDS, Transport
 from ._values import Codec
 
@@ -386,9 +386,12 @@ class Worker:
                 if lease is None:
                     break
                 with member.renewing(lease):
-                    await slot.take()
-                    if permits.may_wait:
+                    if not permits.may_wait:
+                        await slot.take()
+                    else:
                         with contextlib.suppress(Stopped, TimeoutError):
+                            # The turns that wait for the limit keep their slots for a period.
+                            await until_true(permits.is_limit_reached, slot.take())
                             reserving = self._reserve(permits, len(lease.records))
                             await asyncio.wait_for(reserving, _REGAIN_SECONDS)
                     await self._work(member, lease, max(partition, 0), permits)
