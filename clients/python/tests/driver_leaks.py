@@ -10,9 +10,13 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
 
+from proglog._cursor import _format_position
+
 
 def take_census() -> dict[str, int]:
     """Count the live objects by type, which includes tasks, and the threads and descriptors."""
+    # This cache is bounded, but a test has too few records to fill it.
+    _format_position.cache_clear()
     gc.collect()
     counts = Counter(threads=threading.active_count(), descriptors=len(os.listdir("/dev/fd")))
     for one in gc.get_objects():
