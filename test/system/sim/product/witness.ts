@@ -199,9 +199,10 @@ export class Witness {
   }
 
   /** The readers' checks rely on the product's offset of erasure, so it needs rules of its own. */
-  #checkErasure(topic: TopicHistory, { erasedTo, nextOffset }: Moment): void {
+  #checkErasure(topic: TopicHistory, { erasedTo, firstOffset, nextOffset }: Moment): void {
     const what = `${topic} has erased keys up to offset ${erasedTo}`;
-    if (!topic.hasErasedKeys) this.#report(`${what} without the setting`);
+    // `EraseDeletedKeys` logs an erasure at the start of a trimmed topic, which covers no tombstone.
+    if (!topic.hasErasedKeys && erasedTo > firstOffset) this.#report(`${what} without the setting`);
     else if (erasedTo < topic.now.erasedTo || erasedTo > nextOffset)
       this.#report(`${what}, expected ${topic.now.erasedTo} to ${nextOffset}`);
   }
