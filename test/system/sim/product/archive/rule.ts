@@ -218,14 +218,14 @@ export function findForeignRecord(source: TopicHistory, log: RestoredLog): strin
   return foreign && `it has ${describe(foreign)}, which the source does not have there`;
 }
 
-/** A record may be absent only if the source has compacted it, or if the settings of the restored topic allow that. */
+/** A record may be absent only if the source has compacted or erased it, or if the settings of the restored topic allow that. */
 function findMissingRecord(source: TopicHistory, log: RestoredLog): string | undefined {
   const { firstOffset, nextOffset, records, protectedCount } = log;
   const compactedTo = Math.max(source.now.compactedTo, nextOffset - protectedCount);
   const compacted = latestByKey(source.between(firstOffset, Math.min(compactedTo, nextOffset)));
   const offsets = new Set(records.map(({ offset }) => offset));
   for (const entry of source.between(firstOffset, nextOffset)) {
-    if (offsets.has(entry.offset)) continue;
+    if (offsets.has(entry.offset) || source.mayBeErased(entry, nextOffset)) continue;
     const latest = entry.key === "" ? undefined : compacted.get(entry.key);
     if (latest !== undefined && latest.offset > entry.offset) continue;
     if (latest !== entry || !entry.isDeletion) return `${describe(entry)} is missing`;
