@@ -56,6 +56,12 @@ for (const seed of isAtLeast("release") ? seedsFromEnv(12) : []) {
   });
 }
 
+// None of the seeds above draws this fault.
+test("clients make progress while a link works in one direction", fromTier("release"), async () => {
+  const { counts } = await run(2, { faults: ["one-way-link"] });
+  assert.ok(counts.has("minority: one-way-link"));
+});
+
 test("every fault has happened, and every check has been made", {
   skip: !isAtLeast("release") || process.env["SEED"] !== undefined,
 }, () => {
