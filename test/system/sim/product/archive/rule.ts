@@ -163,7 +163,11 @@ export class Expectation {
     const then = this.#stateAt(source, untilUs).groups;
     for (const group of new Set([...log.groups.keys(), ...(finished?.keys() ?? [])])) {
       const min = Math.min(finished?.get(group) ?? 0, log.nextOffset);
-      const max = Math.max(then.get(group) ?? 0, log.firstOffset);
+      const oldestOpen = then.get(group) ?? 0;
+      // An erasure cancels that job, and the model does not know which of the later ones were finished.
+      const job = source.entries.get(oldestOpen);
+      const isCanceled = job !== undefined && source.mayBeErased(job, log.nextOffset);
+      const max = isCanceled ? log.nextOffset : Math.max(oldestOpen, log.firstOffset);
       const position = log.groups.get(group);
       if (position === undefined || position < min || position > max)
         return `group ${group} is at offset ${position}, expected ${min} to ${max}`;
