@@ -9,7 +9,7 @@
  * 3. A full delivery puts its partition at the end of the queue. So one partition can occupy all slots, and several
  *    share them in rotation. After two in a row it begins two turns, so that a backlog fills n slots in log n round trips.
  * 4. A Receive without a response after STALL_MS gives up its slot, so that a partition without a leader holds up no
- *    other. If it gets records later, they take the next free slot.
+ *    other. If it gets records later, they take the next free slot, or are released if the rate limit is reached.
  *
  * A topic without partitions needs neither 1 nor 4. Instead, one Receive at a time waits for records, which saves a round
  * trip. Either way, an idle worker has one call in flight.
@@ -237,13 +237,18 @@ class Scheduler {
                     }
                     if (partition.fullCount > 0)
                         this.#queue.add(partition);
+                    // The turns that wait for the rate limit keep their slots for up to its period.
+                    if (!slot.isHeld && limit?.isReached) {
+                        release(member, delivery);
+                        break;
+                    }
                     const isLeased = slot.isHeld || (await this.#regainSlot(member, delivery, slot));
                     this.#advance();
                     if (this.#signal.aborted)
                         release(member, delivery);
                     else if (isLeased)
                         await work(member, delivery);
-                    if (recordsMax() === 0)
+                    if (recordsMax() === 0 || (limit && this.#late.length > 0))
                         break;
                 } while (!this.#signal.aborted &&
                     (clock.monotonicMs() < endMs || !this.#isWanted(partition)));

@@ -17,6 +17,11 @@ export class RateLimit {
         this.#room = records;
         this.#periodMs = periodMs;
     }
+    /** Whether no record may begin now. */
+    get isReached() {
+        this.#expire();
+        return this.#room === 0;
+    }
     /** @returns how many records to ask for, from 1 to `wanted` @throws the signal's reason */
     async reserve(member, wanted, signal) {
         this.cancel(member);
