@@ -179,7 +179,13 @@ class SettingsActor implements Actor {
   }
 
   #updateTopic(changes: Partial<TopicValues>): Promise<void> {
-    const request = { topic: TOPIC, settings: TOPIC_FIELDS.toMessage(changes) };
+    // `auto` is an absent field, which only a mask can set.
+    const needsMask = changes.eraseDeletedKeys === ERASE_AUTO;
+    const request = {
+      topic: TOPIC,
+      settings: TOPIC_FIELDS.toMessage(changes),
+      ...(needsMask && { updateMask: TOPIC_FIELDS.toUpdateMask(changes, []) }),
+    };
     return this.#insist("update the topic", () => this.#rpc.topics.updateTopic(request));
   }
 
