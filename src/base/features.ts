@@ -9,10 +9,10 @@
 import { ProglogError } from "./errors.ts";
 
 /** The highest level that this version supports. A released level never gets another feature. */
-export const FEATURE_LEVEL = 25;
+export const FEATURE_LEVEL = 26;
 
 /** The level of the previous release. Older data is raised to it before any partition runs: see `cluster/startup/level-floor.ts`. */
-export const LEVEL_FLOOR = 24;
+export const LEVEL_FLOOR = 25;
 
 /** The level of each feature above the floor, and its description in `docs/operations/upgrades.md`. */
 export const FEATURES = {
@@ -27,6 +27,12 @@ export const FEATURES = {
     "A tombstone stops the writers of its key's HTTP stream, and the expiry of a stream appends one.",
   ],
   commitResults: [25, "A commit reports the positions of records that repeat an ID."],
+  heldErasure: [26, "An unfinished job postpones the erasure of its own key only."],
+  keptLetters: [26, "A dead letter keeps its own record instead of its partition."],
+  groupTombstones: [26, "New queues do not deliver tombstones."],
+  keptTimes: [26, "Moving a consumer group back keeps the new times of its jobs."],
+  endedIds: [26, "A deletion ends the record IDs of its key."],
+  deleteAction: [26, "Erasing needs the action `delete`."],
 } as const;
 
 type Feature = keyof typeof FEATURES;

@@ -47,6 +47,7 @@ export const RELEASES = [
   { version: "0.19.0", revision: "43390f5f", featureLevel: 22 },
   { version: "0.20.0", revision: "4cf9629d", featureLevel: 23 },
   { version: "0.21.0", revision: "688b55fd", featureLevel: 24 },
+  { version: "0.22.0", revision: "7864cfcf", featureLevel: 25 },
 ] as const;
 
 export type Release = (typeof RELEASES)[number];
