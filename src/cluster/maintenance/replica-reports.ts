@@ -52,7 +52,7 @@ export class ReplicaReports {
 
   /**
    * Whether full disks leave a topic that this node leads without a majority that can write. Only then may records be
-   * removed that a consumer group or the archive still needs. Otherwise another replica takes over.
+   * removed that the archive still needs. Otherwise another replica takes over.
    */
   async isOutOfSpace(topic: LocalReplica): Promise<boolean> {
     const { entry, raft, checkpointer } = topic;

@@ -148,8 +148,9 @@ export class Trimmer {
     const { state } = replica.machine;
     const { startOffset } = state;
     if (wanted <= startOffset) return;
+    // Full disks override the archive's hold, but never that of a consumer group (ADR 76).
     const isOutOfSpace = await reports.isOutOfSpace(replica);
-    const heldFrom = isOutOfSpace ? wanted : this.#heldFrom(replica);
+    const heldFrom = isOutOfSpace ? this.#keptByGroupsFrom(replica) : this.#heldFrom(replica);
     const beforeOffset = Math.min(wanted, heldFrom, state.stableOffset);
     if (beforeOffset <= startOffset) return;
     if (
@@ -158,9 +159,10 @@ export class Trimmer {
     )
       return;
     const { settings } = state;
-    const isHeld = () =>
-      replica.machine.copies.holdsTrims || this.#keptByGroupsFrom(replica) < beforeOffset;
-    const isDue = () => state.settings === settings && (isOutOfSpace || !isHeld());
+    const isDue = () =>
+      state.settings === settings &&
+      this.#keptByGroupsFrom(replica) >= beforeOffset &&
+      (isOutOfSpace || !replica.machine.copies.holdsTrims);
     if (!isDue()) return;
     const { firstOffset } = await replica.handle.trim(beforeOffset, {}, cause, isDue);
     if (firstOffset < beforeOffset) return;
