@@ -16,17 +16,6 @@ export const LEVEL_FLOOR = 25;
 
 /** The level of each feature above the floor, and its description in `docs/operations/upgrades.md`. */
 export const FEATURES = {
-  keptJobs: [25, "Moving a consumer group back keeps its unfinished jobs."],
-  wholeTopics: [25, "`GetTopic` accepts a partitioned topic without `include_partitions`."],
-  liveLists: [25, "The tail of a list fails when retention removes one of its keys."],
-  idLookups: [25, "Record IDs hold for their whole window, however many there are."],
-  erasingDeletions: [25, "A deletion erases the history of its key in new topics."],
-  streamRecords: [25, "The states of HTTP streams do not count in the lag of consumer groups."],
-  streamDeletions: [
-    25,
-    "A tombstone stops the writers of its key's HTTP stream, and the expiry of a stream appends one.",
-  ],
-  commitResults: [25, "A commit reports the positions of records that repeat an ID."],
   heldErasure: [26, "An unfinished job postpones the erasure of its own key only."],
   keptLetters: [26, "A dead letter keeps its own record instead of its partition."],
   groupTombstones: [26, "New queues do not deliver tombstones."],

@@ -19,7 +19,7 @@ import {
   topicNotFound,
   topicRestoring,
 } from "../topics/definitions/errors.ts";
-import { initialTopicSettings } from "../topics/definitions/initial-settings.ts";
+import { INITIAL_TOPIC_SETTINGS } from "../topics/definitions/initial-settings.ts";
 import { kafkaConfigsOf } from "../topics/definitions/kafka-configs.ts";
 import { checkKnownTopicName, checkTopicName } from "../topics/definitions/names.ts";
 import {
@@ -85,8 +85,7 @@ export class TopicRegistry implements Topics {
   }
 
   async create(name: string, settings: TopicSettings): Promise<TopicInfo> {
-    const initial = initialTopicSettings(this.#node.hasLevel);
-    return await this.#create(name, settings, "", initial);
+    return await this.#create(name, settings, "", INITIAL_TOPIC_SETTINGS);
   }
 
   /** @param restoreSource creates the partitions of a partitioned topic unavailable, for the restore that it identifies */
@@ -138,7 +137,7 @@ export class TopicRegistry implements Topics {
     const endsCompression = checked.compression === 0 || reset.includes("compression");
     if (endsCompression && checked["compression.type"] === undefined)
       reset.push("compression.type");
-    const initial = initialTopicSettings(this.#node.hasLevel);
+    const initial = INITIAL_TOPIC_SETTINGS;
     const restored = reset.filter((setting) => setting in initial);
     const info = await handle.update(
       { ...checked, ...Object.fromEntries(restored.map((setting) => [setting, initial[setting]])) },

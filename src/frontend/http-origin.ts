@@ -143,10 +143,7 @@ export class HttpOrigin implements Origin {
   }
 
   get usesStreamRecords(): boolean {
-    const value = this.headers[STREAM_RECORDS_HEADER];
-    // A server of 0.21.0 does not say which of the calls that it forwards are for streams. Unlike a client, it names a writer.
-    if (value === undefined) return this.isForwarded && this.forwardedWriter !== undefined;
-    return value === "true";
+    return this.headers[STREAM_RECORDS_HEADER] === "true";
   }
 
   get requestId(): string | undefined {

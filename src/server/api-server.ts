@@ -297,7 +297,7 @@ function servicesOf(
     serve(LogService, log),
     serve(FollowService, followService(server, log.consumeStream, stats, limits)),
     serve(TopicService, {
-      ...topicService(self, server.service.hasLevel),
+      ...topicService(self),
       getSchema: getSchemaMethod(schemas),
     }),
     serve(GroupService, groupService(server.forwarding)),

@@ -1,6 +1,5 @@
 import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
-import { LEVELS } from "../base/features.ts";
 import { partitionOfId } from "../base/partitions.ts";
 import type { TopicResource } from "../service/access/rules.ts";
 import { asksForDelay, useOfKeys, wideUse } from "../service/access/topic-use.ts";
@@ -113,11 +112,6 @@ export class StreamLog {
   constructor(service: Service, remote: RemoteLog) {
     this.#service = service;
     this.#remote = remote;
-  }
-
-  /** Whether leaders delete the streams that have expired. */
-  get deletesExpired(): boolean {
-    return this.#service.hasLevel(LEVELS.streamDeletions);
   }
 
   /**

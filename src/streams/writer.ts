@@ -604,7 +604,7 @@ export class StreamWriter {
     for (const value of data)
       records.push({ key, value, label: isJson ? labelOfJson(value) : undefined });
     if (closes) records.push({ key, label: "stream-closed" });
-    const isTimed = (state?.ttl ?? state?.expires) !== undefined && this.#log.deletesExpired;
+    const isTimed = (state?.ttl ?? state?.expires) !== undefined;
     const stored = state && encodeState({ ...state, isTimed, topicId: known.topicId }, batch);
     if (stored !== undefined) records.push({ key: stateKey, value: stored });
     const unchanged = [stateKey, isExclusive ? key : deletionsKeyOf(key)];

@@ -2,7 +2,7 @@ import { type Abortable, onAbort } from "../base/abortable.ts";
 import type { RecordSpans } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { hasReason, ProglogError, withOutcome } from "../base/errors.ts";
-import { type HasLevel, LEVELS, needLevel } from "../base/features.ts";
+import type { HasLevel } from "../base/features.ts";
 import { countWorkers, stemOfMember } from "../base/member-names.ts";
 import { Serial } from "../base/serial.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
@@ -54,13 +54,7 @@ import {
 import { countBlocking, type DeadLetter, listDeadLetters } from "./groups/dead-letters/listing.ts";
 import { parseFailure } from "./groups/failures.ts";
 import type { JobChange } from "./groups/jobs/commands.ts";
-import {
-  blockingOffsetOf,
-  keysBehindOf,
-  lagOf,
-  oldestLaggingOf,
-  oldestOpenOf,
-} from "./groups/lag.ts";
+import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf } from "./groups/lag.ts";
 import { MEMBERS_MAX } from "./groups/members.ts";
 import { awaitsRetry, type OpenRecord } from "./groups/open-record.ts";
 import { POSTPONED_MS_MIN } from "./groups/retry-rules.ts";
@@ -550,13 +544,9 @@ export class GroupsHandle implements PartitionGroups {
     const led = this.#led;
     const { state } = led.group(group);
     const keeps = keepsJobs(led, state, offset, options);
-    if (keeps && oldestLaggingOf(state) < offset) {
-      const what = `move consumer group "${group}" back and keep its unfinished jobs before offset ${offset}`;
-      needLevel(led.hasLevel, LEVELS.keptJobs, what);
-    }
     const counting = keeps ? 0 : countSkipped(led, state, offset);
     if (!options.validateOnly) {
-      const kind = keeps && led.hasLevel(LEVELS.keptJobs) ? "rewind-group" : "move-group";
+      const kind = keeps ? "rewind-group" : "move-group";
       await led.propose({ kind, group, offset }, "group-changed");
       if (this.isFailed(group)) this.#dispatchers.delete(group);
       this.#changed(group);

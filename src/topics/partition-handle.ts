@@ -4,7 +4,6 @@ import { type RecordSpans, spansOf } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { assert, elementAt, hasReason, ProglogError, withOutcome } from "../base/errors.ts";
 import type { HasLevel } from "../base/features.ts";
-import { LEVELS, needLevel } from "../base/features.ts";
 import type { Freshness } from "../base/freshness.ts";
 import type { Generations } from "../base/generations.ts";
 import { RELAY_PRODUCER_PREFIX } from "../base/job-identity.ts";
@@ -148,7 +147,6 @@ export class PartitionHandle implements Partition {
   readonly #dueTimes: DueTimes;
   readonly delays: Releaser;
   readonly schedules: Schedules;
-  readonly #hasLevel: HasLevel;
   readonly #idTableSize: number;
   readonly #streamRecordsEnd: StreamRecordsEnd;
   #idLookups: IdLookups | undefined;
@@ -166,7 +164,6 @@ export class PartitionHandle implements Partition {
     const { entry, replica, raft, isSynced, usage, clock, hasLevel, topicsBefore, delayHost } =
       options;
     this.#delayHost = delayHost;
-    this.#hasLevel = options.hasLevel;
     this.#idTableSize = options.idTableSize ?? RECORD_IDS_MAX;
     this.delays = new Releaser(replica, raft, clock, delayHost);
     this.schedules = new Schedules({
@@ -407,36 +404,21 @@ export class PartitionHandle implements Partition {
     const mode = this.#replica.state.settings.eraseDeletedKeys;
     if (batch.isFromKafka)
       return mode === ERASE_AUTO ? markTombstones(recordsOf(batch), () => false) : undefined;
-    const marks = mode === ERASE_AUTO || (mode === ERASE_ON && this.#knowsMarks);
-    if (!marks) return markTombstones(recordsOf(batch), () => undefined);
+    if (mode !== ERASE_AUTO && mode !== ERASE_ON)
+      return markTombstones(recordsOf(batch), () => undefined);
     const nowUs = this.#clock.wallUs();
     const delayed = batch.options?.filter((one) => one.delayMs || (one.notBeforeUs ?? 0) > nowUs);
     const indexes = new Set(delayed?.map(({ index }) => index));
     return markTombstones(recordsOf(batch), (index) => !indexes.has(index));
   }
 
-  /** Whether all replicas do. This server may learn of the level later than of a setting that needs it. */
-  get #knowsMarks(): boolean {
-    const { eraseDeletedKeys } = this.#replica.state.settings;
-    return eraseDeletedKeys === ERASE_AUTO || this.#hasLevel(LEVELS.erasingDeletions);
-  }
-
-  /** What the replicas must know about the tombstones of a batch, if anything. @throws FEATURE_LEVEL_LOW */
+  /** What the replicas must know about the tombstones of a batch, if anything. */
   #factsOf({ isErasing, isUnmarked }: MarkedRecords): ProposedAppend["tombstones"] {
-    if (!this.#knowsMarks) {
-      if (isErasing)
-        needLevel(
-          this.#hasLevel,
-          LEVELS.erasingDeletions,
-          "append a tombstone with the field erases",
-        );
-      return undefined;
-    }
     const mayLackSetting = isUnmarked && !this.#raft.isLeaderReady;
     return isErasing || mayLackSetting ? { isErasing, isUnmarked: mayLackSetting } : undefined;
   }
 
-  /** The positions of a batch's states and closing marks, if the feature level allows them in an entry. @throws RECORD_INVALID */
+  /** The positions of a batch's states and closing marks. @throws RECORD_INVALID */
   #streamRecordsOf(sent: RecordSpans, { transaction }: ProduceBatch, { sender }: Appending) {
     // A batch that may have one is never kept.
     const indexes = sent instanceof KeptBatch ? undefined : findStreamRecords(sent);
@@ -444,7 +426,7 @@ export class PartitionHandle implements Partition {
     if (sender !== undefined && sender.usesStreamRecords !== true)
       refuseStreamRecords(sent, indexes);
     // An aborted record would be subtracted from a lag twice.
-    if (transaction !== undefined || !this.#hasLevel(LEVELS.streamRecords)) return undefined;
+    if (transaction !== undefined) return undefined;
     return indexes.map((index) => ({ index }));
   }
 
@@ -455,7 +437,6 @@ export class PartitionHandle implements Partition {
     this.#idLookups ??= new IdLookups({
       replica: this.#replica,
       raft: this.#raft,
-      hasLevel: this.#hasLevel,
       tableSize: this.#idTableSize,
     });
     return this.#idLookups.inTurn(ids, options.caller, async (lookup, failure) => {
@@ -476,10 +457,7 @@ export class PartitionHandle implements Partition {
 
   #conditionOf({ since, keys }: UnchangedKeys): UnchangedHashes {
     const name = nameOfDeletionsKey(keys.at(-1));
-    // A new leader may not know the feature level yet, but only that level makes the state note the records of streams.
-    const isKnown =
-      this.#replica.state.streamRecords.end > 0 || this.#hasLevel(LEVELS.streamDeletions);
-    if (name === undefined || !isKnown) return hashesOf({ since, keys });
+    if (name === undefined) return hashesOf({ since, keys });
     return { ...hashesOf({ since, keys: keys.with(-1, name) }), endsWithDeletions: true };
   }
 

@@ -3,7 +3,6 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { Backoff, NO_JITTER } from "../../base/backoff.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS, needLevel } from "../../base/features.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import { waitFor } from "../../base/wait.ts";
 import { membersOf } from "../../raft/core.ts";
@@ -67,11 +66,9 @@ export class ImmediateErasure {
   }
 
   async #run(): Promise<void> {
-    const { node, planner } = this.#parts;
+    const { planner } = this.#parts;
     const { entry, handle, machine, raft } = this.#replica;
     const { state } = machine;
-    // Servers of the previous release would not purge their journals.
-    needLevel(node.hasLevel, LEVELS.erasingDeletions, "erase deleted keys at once");
     await handle.confirm({ caller: this.#caller });
     // The streams of the tombstones behind an open transaction are found only after it has ended.
     if (state.stableOffset < state.nextOffset) await this.#erase();

@@ -209,8 +209,7 @@ export class KeyErasurePlanner {
     let known = this.#known.get(replica);
     if (known?.term !== term || known.point !== point) {
       const jobs = known?.jobs ?? new ErasedJobs(replica.handle.groups);
-      const remnants =
-        known?.term === term ? known.remnants : new StreamRemnants(this.#node, replica);
+      const remnants = known?.term === term ? known.remnants : new StreamRemnants(replica);
       known = { term, point, mode, oldestUs: undefined, finished, jobs, remnants };
       this.#known.set(replica, known);
     }

@@ -1,5 +1,4 @@
 import { elementAt } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { recordsOfPrefix } from "../../topics/keys/key-format.ts";
@@ -15,7 +14,6 @@ import {
 import { PRODUCERS_PREFIX, STREAM_NAME_BYTES_MAX } from "../../topics/records/stream-keys.ts";
 import { namesStates } from "../../topics/records/stream-records.ts";
 import { erasesKeys, waitingRangeOf } from "../../topics/state/erasure-point.ts";
-import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { deleteKeys } from "./own-tombstones.ts";
 
@@ -26,14 +24,12 @@ const PRODUCERS = recordsOfPrefix(PRODUCERS_PREFIX);
  * too (ADR 33). It belongs to one term of a leader.
  */
 export class StreamRemnants {
-  readonly #node: LocalNode;
   readonly #replica: LocalReplica;
   readonly #streamsEnd: StreamRecordsEnd;
   /** The tombstones below this offset were looked at. */
   #done: { readonly erasesAll: boolean; offset: number } | undefined;
 
-  constructor(node: LocalNode, replica: LocalReplica) {
-    this.#node = node;
+  constructor(replica: LocalReplica) {
     this.#replica = replica;
     this.#streamsEnd = new StreamRecordsEnd(replica.machine.state, replica.machine.keys);
   }
@@ -45,7 +41,7 @@ export class StreamRemnants {
   async delete(): Promise<boolean> {
     const { machine } = this.#replica;
     const { state, tombstones } = machine;
-    if (!erasesKeys(state) || !this.#node.hasLevel(LEVELS.streamDeletions)) return true;
+    if (!erasesKeys(state)) return true;
     const erasesAll = state.settings.eraseDeletedKeys === ERASE_ON;
     if (this.#done?.erasesAll !== erasesAll)
       this.#done = { erasesAll, offset: waitingRangeOf(state)?.from ?? state.stableOffset };

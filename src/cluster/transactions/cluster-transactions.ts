@@ -71,7 +71,7 @@ export interface NativeTransaction {
   plan(): Promise<readonly TransactionPart[]>;
 }
 
-/** The range is empty if all records repeat an ID. Below the level of `commitResults`, `duplicates` lists none of them. */
+/** The range is empty if all records repeat an ID. */
 export type CommittedPart = ResponseOf<"appendReporting">;
 
 /** The offsets of the records by partition ID, or undefined if an earlier attempt has committed the transaction. */

@@ -7,7 +7,6 @@
  */
 import type { Abortable } from "../../base/abortable.ts";
 import { hasReason, ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS, levelRefusal } from "../../base/features.ts";
 import { delegationIdOf } from "../../topics/transactions/decisions.ts";
 import type { LocalNode } from "../local-node.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
@@ -47,10 +46,6 @@ export class Delegation {
         delegateId = partitionId;
     }
     if (delegateId === home.entry.id) return undefined;
-    const what =
-      "check a transaction for duplicates across topics with different replication factors";
-    const refusal = levelRefusal(this.#node.hasLevel, LEVELS.commitResults, what);
-    if (refusal !== undefined && transaction.refusesPartialDuplicates) throw refusal;
     await this.#calls.awaitLeader(delegateId);
     await this.#record(home, transaction, delegateId, caller);
     return delegateId;
@@ -94,9 +89,8 @@ export class Delegation {
       const hasOptions = parts?.some(({ options }) => options !== undefined);
       const request = { id, input, parts, refusesPartialDuplicates, retryAgeMs, writer };
       let kind: "commit" | "commitExtended" | "commitReporting" = "commit";
-      if (input !== undefined || hasOptions) kind = "commitExtended";
-      if (hasOptions && (refusesPartialDuplicates || this.#node.hasLevel(LEVELS.commitResults)))
-        kind = "commitReporting";
+      if (hasOptions) kind = "commitReporting";
+      else if (input !== undefined) kind = "commitExtended";
       const ranges = await this.#calls.call(delegateId, kind, request, nowMs);
       return (
         ranges &&

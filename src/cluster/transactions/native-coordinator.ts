@@ -17,7 +17,6 @@
 
 import type { Abortable } from "../../base/abortable.ts";
 import { assert, ProglogError, withOutcome } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { refusalError, refuse } from "../../topics/definitions/errors.ts";
 import type { TransactionSettlement } from "../../topics/groups/commands.ts";
@@ -212,12 +211,8 @@ export class NativeCoordinator {
     // Without retries, two transactions with the same IDs in two partitions cannot wait for each other.
     const endMs = options.some(({ id }) => id) ? this.#node.clock.monotonicMs() : undefined;
     const withOptions = { ...request, options };
-    if (this.#node.hasLevel(LEVELS.commitResults)) {
-      const result = await this.#calls.call(partitionId, "appendReporting", withOptions, endMs);
-      return { ...result, repeated: result.duplicates.map(({ index }) => index) };
-    }
-    const result = await this.#calls.call(partitionId, "appendWithOptions", withOptions, endMs);
-    return { ...result, duplicates: [], repeated: result.duplicates };
+    const result = await this.#calls.call(partitionId, "appendReporting", withOptions, endMs);
+    return { ...result, repeated: result.duplicates.map(({ index }) => index) };
   }
 
   /** A transaction with a settlement needs no ID, because it cannot commit twice. @throws TRANSACTION_LIMIT */

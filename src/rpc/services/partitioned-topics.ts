@@ -9,24 +9,17 @@ import {
 } from "../../gen/proglog/v1/topic_service_pb.ts";
 import { requireAll } from "../../service/routing/all-partitions.ts";
 import type { SpanningRequest } from "../../service/service.ts";
-import { type PartitionedTopic, partitionRequired } from "../../topics/records/partitioning.ts";
+import type { PartitionedTopic } from "../../topics/records/partitioning.ts";
 
 /* The responses of TopicService for a partitioned topic, made from those of its partitions. */
 
 /** A partition that cannot be reached is reported as unknown. The call fails only if none can be. */
 export async function getPartitionedTopic({
   topic,
-  request,
   serveAll,
-}: SpanningRequest<{ readonly includesPartitions: boolean }, GetTopicResponse>): Promise<
+}: SpanningRequest<unknown, GetTopicResponse>): Promise<
   MessageInitShape<typeof GetTopicResponseSchema>
 > {
-  if (!request.includesPartitions)
-    throw partitionRequired(
-      topic,
-      "the cluster's upgrade is not finalized",
-      "Set include_partitions to true",
-    );
   const outcomes = await serveAll();
   const [first] = outcomes.flatMap((outcome) => (outcome.error ? [] : (outcome.value.topic ?? [])));
   if (first === undefined) throw outcomes[0]?.error;

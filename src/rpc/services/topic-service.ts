@@ -1,4 +1,3 @@
-import { type HasLevel, LEVELS } from "../../base/features.ts";
 import type {
   ArchiveStatus,
   KeyErasureStatus,
@@ -52,10 +51,7 @@ export interface ServerSelf {
  * `proglog.v1.TopicService`, by the local names of its methods.
  * @param self returns undefined until it is known
  */
-export function topicService(
-  self: () => ServerSelf | undefined,
-  hasLevel: HasLevel,
-): Readonly<Record<string, Method>> {
+export function topicService(self: () => ServerSelf | undefined): Readonly<Record<string, Method>> {
   const { method } = TopicService;
   const toResponse = (info: TopicInfo) => ({ topic: toTopicMessage(info) });
   return {
@@ -75,12 +71,7 @@ export function topicService(
       messages(
         method.getTopic,
         GET_TOPIC,
-        ({ topic, consistency, includePartitions }) => ({
-          topic,
-          consistency: toConsistency(consistency),
-          // The previous release's CLI learns from the refusal that a topic is partitioned.
-          includesPartitions: includePartitions || hasLevel(LEVELS.wholeTopics),
-        }),
+        ({ topic, consistency }) => ({ topic, consistency: toConsistency(consistency) }),
         ({
           info,
           status,

@@ -1,5 +1,4 @@
 import { ProglogError } from "../../base/errors.ts";
-import { LEVELS } from "../../base/features.ts";
 import { ERASE_OFF } from "../../base/setting-definitions.ts";
 import type { KeySelector } from "../../topics/records/reads.ts";
 import type { Partition } from "../../topics/topics.ts";
@@ -93,8 +92,7 @@ export const LIST_KEYS: Operation<ListKeysRequest, ListKeysResult> = {
     checkNotCompacted(topic, readOffset);
     topic.usage.read(slice.recordCount, slice.byteLength);
     traceDelivery(context, slice);
-    const isLive =
-      position === undefined && !isForDeletion && node.view.access.featureLevel >= LEVELS.liveLists;
+    const isLive = position === undefined && !isForDeletion;
     const isPartDone = slice.resumeOffset === 0 && part + 1 < parts.length;
     return {
       slice,

@@ -1,6 +1,5 @@
 import type { Abortable } from "../../base/abortable.ts";
 import { withOutcome } from "../../base/errors.ts";
-import { type HasLevel, LEVELS } from "../../base/features.ts";
 import type { BatchAnnotations, FoundId, IdLookup } from "../records/annotations.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import type { IdIndex } from "./id-index.ts";
@@ -13,7 +12,6 @@ type Ids = BatchAnnotations["ids"];
 interface IdLookupsOptions {
   readonly replica: { readonly state: PartitionState; readonly idIndex: IdIndex | undefined };
   readonly raft: { readonly isLeaderReady: boolean; readonly isSole: boolean };
-  readonly hasLevel: HasLevel;
   /** See `IdLookup.tableSize`. */
   readonly tableSize: number;
 }
@@ -89,7 +87,7 @@ export class IdLookups {
     for (const batch of this.#waiting) {
       const isCrowded =
         this.#searchCount === SEARCHES_MAX ||
-        (this.#pendingCount > replica.state.ids.keptCountFor(tableSize) && this.#hasLookups);
+        this.#pendingCount > replica.state.ids.keptCountFor(tableSize);
       if (isCrowded && batch.ids.length > 0) break;
       this.#waiting.delete(batch);
       this.#started.add(batch);
@@ -106,14 +104,8 @@ export class IdLookups {
     }
   }
 
-  /** A new leader may not know the feature level yet. */
-  get #hasLookups(): boolean {
-    const { hasLevel, replica } = this.#options;
-    return replica.state.ids.evicted !== undefined || hasLevel(LEVELS.idLookups);
-  }
-
   #start(batch: Batch): void {
-    if (batch.ids.length === 0 || !this.#hasLookups) {
+    if (batch.ids.length === 0) {
       batch.result = { lookup: undefined };
       return;
     }

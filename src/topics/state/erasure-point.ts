@@ -34,7 +34,7 @@ const OFFSETS = struct({ endOffset: INTEGER, recordsEnd: INTEGER });
 const MARKING = struct({ markedFrom: optional(INTEGER), isRepeated: FLAG });
 
 /** Whether the point needs the fields that exist from feature level 25 on. */
-export function hasMarking({ markedFrom, isRepeated }: KeyErasure): boolean {
+function hasMarking({ markedFrom, isRepeated }: KeyErasure): boolean {
   return markedFrom !== undefined || isRepeated === true;
 }
 

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LEVELS } from "../../../src/base/features.ts";
 import { OUTCOME_DEAD_LETTER, OUTCOME_FAILED } from "../../../src/topics/groups/commands.ts";
 import type { GroupsHandle } from "../../../src/topics/groups-handle.ts";
 import { keyed } from "../../support/keyed-records.ts";
@@ -93,16 +92,5 @@ test("a move that skips jobs counts them, and changes nothing if it only validat
     "moved-past",
     "queued",
   ]);
-  await queue.stop();
-});
-
-test("below its feature level, a move back is refused if it would drop a job", async () => {
-  const queue = await withUnfinishedJobs();
-  const groups = queue.topic.groups as GroupsHandle;
-  Object.assign(groups.led, { hasLevel: (level: number) => level < LEVELS.keptJobs });
-  await assert.rejects(groups.move("g", 6), { reason: "FEATURE_LEVEL_LOW" });
-  assert.deepEqual(await queue.states(0, 1, 2, 3, 4), UNFINISHED);
-  assert.equal((await groups.move("g", 0)).skippedRecords, 0);
-  assert.equal((await queue.status()).position, 0);
   await queue.stop();
 });

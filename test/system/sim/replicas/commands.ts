@@ -47,10 +47,7 @@ export const GENERATORS: Readonly<Record<CommandKind, Generator>> = {
   settings: [
     2,
     ({ draw, leader }) =>
-      leader.handle.update(
-        drawTopicChanges(draw, leader.node.work.hasLevel),
-        draw.some(["segment.ms"] as const, 0.2),
-      ),
+      leader.handle.update(drawTopicChanges(draw), draw.some(["segment.ms"] as const, 0.2)),
   ],
   clock: [1, ({ leader }) => leader.handle.resetTime()],
   "reset-id-times": [1, ({ leader }) => leader.handle.resetIdTimes()],

@@ -88,7 +88,7 @@ async function runPhases(
     reads.checkWindow(replica);
     faults.evictKeys(replica.machine);
   };
-  await form(cluster, draw.fork(), isCurrent);
+  await form(cluster, draw.fork());
   const working = workload.run();
   const restore = async (own: Draw) => {
     await cluster.wait(own.integer(500, 3_000));
@@ -123,10 +123,10 @@ async function keepRunning(cluster: Cluster, work: Promise<void> | false): Promi
   });
 }
 
-async function form(cluster: Cluster, draw: Draw, isCurrent: boolean): Promise<void> {
+async function form(cluster: Cluster, draw: Draw): Promise<void> {
   const { servers, topic } = cluster;
   const settings = {
-    ...drawTopicSettings(draw, () => isCurrent),
+    ...drawTopicSettings(draw),
     replicationFactor: draw.integer(3, servers.length),
   };
   for (const server of servers) server.start();

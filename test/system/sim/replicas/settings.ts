@@ -1,13 +1,11 @@
-import { type HasLevel, LEVELS } from "../../../../src/base/features.ts";
 import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../../src/base/setting-definitions.ts";
 import { KIB } from "../../../../src/base/units.ts";
 import type { GroupSettings, TopicSettings } from "../../../../src/topics/definitions/settings.ts";
 import type { Draw } from "../draw.ts";
 
 /** Segments are tiny, so that a copy or a compaction has many steps, and times are short, so that maintenance has work. */
-export function drawTopicSettings(draw: Draw, hasLevel: HasLevel): TopicSettings {
+export function drawTopicSettings(draw: Draw): TopicSettings {
   const erasesKeys = draw.chance(0.5);
-  const modes = hasLevel(LEVELS.erasingDeletions) ? [ERASE_ON, ERASE_AUTO] : [ERASE_ON];
   return {
     maxSegmentBytes: draw.scaled(KIB, 32 * KIB),
     maxSegmentRecords: draw.scaled(6, 100),
@@ -26,12 +24,12 @@ export function drawTopicSettings(draw: Draw, hasLevel: HasLevel): TopicSettings
     stampWriter: Number(draw.chance(0.1)),
     keyIndex: draw.one([0, 0, 0, 1, 2]),
     prefixDelimiter: draw.one(["\0", "\0", "/", "/", ":"]).charCodeAt(0),
-    eraseDeletedKeys: erasesKeys ? draw.one(modes) : ERASE_OFF,
+    eraseDeletedKeys: erasesKeys ? draw.one([ERASE_ON, ERASE_AUTO]) : ERASE_OFF,
   };
 }
 
-export function drawTopicChanges(draw: Draw, hasLevel: HasLevel): TopicSettings {
-  return Object.fromEntries(draw.some(Object.entries(drawTopicSettings(draw, hasLevel)), 0.15));
+export function drawTopicChanges(draw: Draw): TopicSettings {
+  return Object.fromEntries(draw.some(Object.entries(drawTopicSettings(draw)), 0.15));
 }
 
 export function drawGroupSettings(draw: Draw, isNew: boolean): GroupSettings {

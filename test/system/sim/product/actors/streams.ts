@@ -1,4 +1,3 @@
-import { LEVELS } from "../../../../../src/base/features.ts";
 import type { Feature } from "../actor-context.ts";
 import type { PlainRequest, PlainResponse } from "../cluster.ts";
 import { describe, ID_HEADER, RECORD_IDS, type TopicHistory } from "../history.ts";
@@ -42,12 +41,6 @@ export const STREAMS: Feature = {
     };
 
     const appendTombstone = async (name: string) => {
-      const { cluster } = world;
-      // Until the upgrade is finalized, a server that remembers the stream continues it.
-      if (
-        !cluster.machines.every((one) => cluster.nodeOf(one)?.work.hasLevel(LEVELS.streamDeletions))
-      )
-        return;
       const sent = world.ledger.add(STREAM_TOPIC, name, true);
       const headers = [{ name: ID_HEADER, value: Buffer.from(sent.id) }];
       const records = [{ key: Buffer.from(name), deletion: true, headers }];
