@@ -14,7 +14,7 @@ import { extractRevision } from "../system/released/extract.ts";
 import { PREVIOUS_RELEASE } from "../system/released/releases.ts";
 
 const PROGRAM = `
-import { addMiddleware, connect, type Log, type Schema, type Topic, type TypedTopic } from "proglog";
+import { addMiddleware, connect, listKeys, type Log, readBatches, readPage, type Schema, type Topic, type TypedTopic } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { schedule } from "proglog/cron";
 import { resumeStream } from "proglog/streams";
@@ -46,13 +46,8 @@ await log.transaction(async (transaction) => {
   // @ts-expect-error The value does not match the schema.
   transaction.append(typed, { value: { at: 1 } });
   const [latest] = await transaction.latest(typed, ["key"]);
-  // Since the upgrade note "A tombstone's \`data\` is undefined", programs must check for one.
   if (latest?.isDeletion === false) latest.data.at satisfies Date;
 });
-`;
-
-const NEW_CALLS = `
-import { listKeys, readBatches, readPage } from "proglog";
 (await readPage(typed)).records[0]?.data?.at satisfies Date | undefined;
 // @ts-expect-error A tombstone has no data.
 await typed.group("a").run(({ data }) => data.at);
@@ -65,7 +60,7 @@ await listKeys(log.topic("a"));
 `;
 
 /** The member of each type whose change has an upgrade note. */
-const CHANGED: Readonly<Record<string, string>> = { Admin: "seekGroup", TestJob: "given" };
+const CHANGED: Readonly<Record<string, string>> = {};
 
 const { version, revision } = PREVIOUS_RELEASE;
 mkdirSync("dist", { recursive: true });
@@ -97,16 +92,7 @@ function assertCompiles(programs: Readonly<Record<string, string>>): void {
   assert.equal(status, 0, stdout);
 }
 
-test(`no type of ${version} has gained a required member`, (t) => {
-  // `Transaction` has an upgrade note. The types that hand one out are checked with the current one.
-  const sdk = join(released, "npm/gen/sdk/types.d.ts");
-  const original = read(sdk);
-  t.after(() => writeFileSync(sdk, original));
-  const alias = `export type Transaction = import("${resolve("npm/gen/sdk/types.js")}").Transaction;`;
-  writeFileSync(
-    sdk,
-    original.replace("export interface Transaction {", `${alias}\ninterface Old {`),
-  );
+test(`no type of ${version} has gained a required member`, () => {
   const declarations = globSync(join(released, "npm/gen/**/*.d.ts")).map(read).join("\n");
   const { exports } = JSON.parse(read(join(released, "package.json")));
   const lines = Object.entries<{ types?: string }>(exports).flatMap(([entry, { types }], index) => {
@@ -125,6 +111,6 @@ test(`no type of ${version} has gained a required member`, (t) => {
   assertCompiles({ "types.ts": lines.join("\n") });
 });
 
-test(`a program with fakes compiles with ${version} and with this version, where it can also call the new functions`, () => {
-  assertCompiles({ "released/program.ts": PROGRAM, "program.ts": PROGRAM + NEW_CALLS });
+test(`a program with fakes compiles with ${version} and with this version`, () => {
+  assertCompiles({ "released/program.ts": PROGRAM, "program.ts": PROGRAM });
 });

@@ -61,9 +61,9 @@ function extractDrivers(revision: string, dir: string): void {
 
 async function startDrivers(dir: string): Promise<Programs["drivers"]> {
   const [typescript, python] = [join(dir, DRIVERS.typescript), join(dir, DRIVERS.python)];
-  // Users have the compiled library, not its source. The driver's own `fetch` must also suit this version of Node.js.
+  // Users have the compiled library, not its source.
   for (const file of globSync(join(dirname(typescript), "typescript-*.ts"))) {
-    const source = readFileSync(file, "utf8").replace("globalDispatcher.1", "globalDispatcher.2");
+    const source = readFileSync(file, "utf8");
     writeFileSync(file, source.replaceAll(/\/src\/(sdk\/.*)\.ts"/g, '/npm/gen/$1.js"'));
   }
   const go = join(dir, "go-driver");
