@@ -33,11 +33,7 @@ export class ReleasedCheckout {
   }
 
   /** Runs a test file of the release, and checks that only its exceptions fail. */
-  async check(
-    file: string,
-    variables: Readonly<Record<string, string>> = {},
-    skipped?: RegExp,
-  ): Promise<Outcome[]> {
+  async check(file: string, variables: Readonly<Record<string, string>>): Promise<Outcome[]> {
     // `--test` reports a file that cannot be loaded, or whose process ends early, as a failed test.
     const options = [
       "--test",
@@ -45,7 +41,6 @@ export class ReleasedCheckout {
       "--test-force-exit",
       "--import=./test/support/node-test-hooks.ts",
       `--test-reporter=${REPORTER}`,
-      ...(skipped ? [`--test-skip-pattern=${skipped}`] : []),
     ];
     // With this variable, the child would report to the runner of this process.
     const env = { ...process.env, NODE_TEST_CONTEXT: undefined, ...variables };
