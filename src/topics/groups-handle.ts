@@ -2,7 +2,7 @@ import { type Abortable, onAbort } from "../base/abortable.ts";
 import type { RecordSpans } from "../base/bytes.ts";
 import type { Clock, Logger } from "../base/environment.ts";
 import { hasReason, ProglogError, withOutcome } from "../base/errors.ts";
-import type { HasLevel } from "../base/features.ts";
+import { type HasLevel, LEVELS } from "../base/features.ts";
 import { countWorkers, stemOfMember } from "../base/member-names.ts";
 import { Serial } from "../base/serial.ts";
 import { GROUP_SETTINGS } from "../base/setting-definitions.ts";
@@ -547,7 +547,8 @@ export class GroupsHandle implements PartitionGroups {
     const counting = keeps ? 0 : countSkipped(led, state, offset);
     if (!options.validateOnly) {
       const kind = keeps ? "rewind-group" : "move-group";
-      await led.propose({ kind, group, offset }, "group-changed");
+      const keepsTimes = led.hasLevel(LEVELS.keptTimes);
+      await led.propose({ kind, group, offset, keepsTimes }, "group-changed");
       if (this.isFailed(group)) this.#dispatchers.delete(group);
       this.#changed(group);
     }

@@ -40,10 +40,13 @@ const KIND_STORE_FAILURES = 33;
 const KIND_QUEUE_RULES = 34;
 /** Replaces that kind for a command that also has `renewsBatches`. */
 const KIND_RENEW_BATCHES = 35;
+/** Precedes a `move-group` or `rewind-group` with `keepsTimes`. */
+const KIND_KEEP_TIMES = 36;
 
 /** The flags of a delivery. */
 const IS_EARLY = 1;
 const HAS_MEMBER_FLAGS = 2;
+const HAS_SKIPPED = 4;
 
 /** Shared by all calls, which are synchronous. */
 const varint: Varint = { value: 0, next: -1 };
@@ -135,6 +138,8 @@ export interface DeliverCommand {
    * the new position when it is applied, because the append was refused otherwise.
    */
   readonly isEarly?: boolean;
+  /** The number of tombstones that the position moves past, in a consumer group that skips them. */
+  readonly skippedCount?: number;
   /** Invariant: no lane is in the picks of two recipients. */
   readonly recipients: readonly Recipient[];
 }
@@ -191,6 +196,8 @@ type GroupChange =
       readonly kind: "move-group" | "rewind-group";
       readonly group: string;
       readonly offset: number;
+      /** The jobs from the target on that are not due yet keep their times. */
+      readonly keepsTimes?: boolean;
     }
   | {
       /** The last two also apply to records that await a retry. */
@@ -230,6 +237,7 @@ const KINDS = [
  *     4 settle  [group][member][by Receive u8][sequence]
  *               [count] per settlement  [delivery id][outcome u8][delay ms + 1, or 0][reason][offsets]
  *     5 deliver [group][revision][new position][flags u8: 0 early, 1 members have a flag. Since feature level 18]
+ *               [skipped tombstones, if flag 2 is set. Since feature level 26]
  *               [count] per member  [counts expiry u8]?[member][sequence]
  *                                   [count] per lane  [lane u48][new position - next offset, or 0]
  *                                                     [count][new position - first offset][differences]
@@ -249,6 +257,7 @@ const KINDS = [
  *     33        a command of another kind, which stores the details of failures. Since feature level 14
  *     34        [partitions], then as 33. The rules of feature level 18 apply from this command on
  *     35        as 34. A request to cancel a job does not affect the lease of other jobs. Since feature level 22
+ *     36        a command of kind 6 or 15, which keeps the times of jobs. Since feature level 26
  *
  *     offsets   [count][first one][differences]
  *
@@ -268,6 +277,8 @@ export function writeGroupCommand(writer: ByteWriter, command: GroupCommand): vo
   }
   const isSetting = command.kind === "create-group" || command.kind === "update-group";
   if (isSetting && command.mayOversubscribe === true) writer.u8(KIND_OVERSUBSCRIBE);
+  const isMove = command.kind === "move-group" || command.kind === "rewind-group";
+  if (isMove && command.keepsTimes === true) writer.u8(KIND_KEEP_TIMES);
   if (command.kind === "create-group" && command.idBase !== undefined) {
     writer.u8(KIND_CREATE_ABOVE).varint(command.idBase);
   } else writer.u8(KINDS.indexOf(command.kind));
@@ -336,12 +347,20 @@ export function readGroupCommand(reader: ByteReader): GroupCommand {
 }
 
 function readChange(reader: ByteReader, number: number): GroupChange {
+  if (number === KIND_KEEP_TIMES) return readKeepingTimes(reader);
   if (number !== KIND_OVERSUBSCRIBE) return readOfKind(reader, number);
   const command = readOfKind(reader, reader.u8());
   if (command.kind === "create-group" || command.kind === "update-group") {
     return { ...command, mayOversubscribe: true };
   }
   throw new MalformedBytesError(`The command ${command.kind} cannot oversubscribe a topic`);
+}
+
+function readKeepingTimes(reader: ByteReader): GroupChange {
+  const command = readOfKind(reader, reader.u8());
+  if (command.kind === "move-group" || command.kind === "rewind-group")
+    return { ...command, keepsTimes: true };
+  throw new MalformedBytesError(`The command ${command.kind} cannot keep the times of jobs`);
 }
 
 function readJobChange(reader: ByteReader, isMemoryFull: boolean) {
@@ -409,10 +428,13 @@ function readSettlements(reader: ByteReader): Settlement[] {
 }
 
 function writeDelivery(writer: ByteWriter, command: DeliverCommand): void {
-  const { revision, to, isEarly = false, recipients } = command;
+  const { revision, to, isEarly = false, skippedCount = 0, recipients } = command;
   const hasMemberFlags = recipients.some(({ countsExpiry }) => countsExpiry);
   const flags = (isEarly ? IS_EARLY : 0) | (hasMemberFlags ? HAS_MEMBER_FLAGS : 0);
-  writer.varint(revision).varint(to).u8(flags).varint(recipients.length);
+  writer.varint(revision).varint(to);
+  if (skippedCount === 0) writer.u8(flags);
+  else writer.u8(flags | HAS_SKIPPED).varint(skippedCount);
+  writer.varint(recipients.length);
   for (const { member, sequence, picks, singles, countsExpiry = false } of recipients) {
     if (hasMemberFlags) writer.u8(Number(countsExpiry));
     const singleCount = singles?.lanes.length ?? 0;
@@ -477,6 +499,7 @@ function readSingles(reader: ByteReader, max: number, to: number, singles: Picke
 function readDelivery(reader: ByteReader, group: string): DeliverCommand {
   const [revision, to, flags] = [reader.varint(), reader.varint(), reader.u8()];
   const isEarly = (flags & IS_EARLY) !== 0;
+  const skippedCount = (flags & HAS_SKIPPED) === 0 ? 0 : reader.varint();
   const recipients: Recipient[] = [];
   for (let left = reader.varint(); left > 0; left -= 1) {
     const countsExpiry = (flags & HAS_MEMBER_FLAGS) !== 0 && reader.u8() === 1;
@@ -493,7 +516,15 @@ function readDelivery(reader: ByteReader, group: string): DeliverCommand {
     }
     recipients.push({ member, sequence, picks, singles, ...(countsExpiry && { countsExpiry }) });
   }
-  return { kind: "deliver", group, revision, to, ...(isEarly && { isEarly }), recipients };
+  return {
+    kind: "deliver",
+    group,
+    revision,
+    to,
+    ...(isEarly && { isEarly }),
+    ...(skippedCount > 0 && { skippedCount }),
+    recipients,
+  };
 }
 
 function readRun(reader: ByteReader, to: number, count: number): readonly number[] {

@@ -15,6 +15,7 @@ const NAMES = [
   "lastRun",
   "cancelRequests",
   "rewind",
+  "clockStart",
 ] as const;
 
 /** A section with nothing to store is undefined. */

@@ -402,8 +402,14 @@ export class GroupState {
     postpone(this.#data, offset, deliveryId, delayMs);
   }
 
-  /** Seeks to `offset` as soon as nothing is in flight. @param isRewind keeps the unfinished records below it */
-  move(offset: number, isRewind = false): void {
+  /**
+   * Seeks to `offset` as soon as nothing is in flight.
+   * @param isRewind keeps the unfinished records below it
+   * @param clockUs the leader's wall clock, if the jobs from `offset` on are to keep their times
+   */
+  move(offset: number, isRewind = false, clockUs?: number): void {
+    this.#data.clockStartMs =
+      clockUs === undefined ? undefined : Math.max(0, Math.floor(clockUs / 1_000) - this.nowMs);
     this.#data.moveTo = offset;
     this.#data.isRewind = isRewind;
     this.#data.revision += 1;

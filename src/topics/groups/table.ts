@@ -67,7 +67,12 @@ export type GroupOutcome =
  * therefore never runs ahead of real time: a failover extends a lease, and a jump of the wall clock cannot shorten one.
  */
 export class GroupTable {
-  readonly #counters: GroupCounters = { nowMs: 0, lastDeliveryId: 0, lastFencingToken: 0 };
+  readonly #counters: GroupCounters = {
+    nowMs: 0,
+    lastDeliveryId: 0,
+    lastFencingToken: 0,
+    countDeferred: () => this.deferredCount,
+  };
   #clock: LeaderClock = { term: 0, atMs: 0 };
   /** Invariant: the map is sorted by name. */
   #groups = new Map<string, Group>();
@@ -283,7 +288,11 @@ export class GroupTable {
         return { kind: "group-changed", group };
       case "move-group":
       case "rewind-group":
-        state.move(command.offset, command.kind === "rewind-group");
+        state.move(
+          command.offset,
+          command.kind === "rewind-group",
+          command.keepsTimes ? clockUs : undefined,
+        );
         return { kind: "group-changed", group };
       default: {
         const { kind, offsets } = command;

@@ -1,17 +1,38 @@
 /* Checks what is written to a partition against the cluster's feature level. Whatever is not named here needs only the floor. */
 
 import type { ProglogError } from "../../base/errors.ts";
-import type { HasLevel } from "../../base/features.ts";
+import { type HasLevel, LEVELS, levelRefusal, needLevel } from "../../base/features.ts";
+import type { GroupCommand } from "../groups/commands.ts";
 import type { ProposedCommand } from "./commands.ts";
 import type { PartitionState } from "./partition-state.ts";
 
 /** See `StateMachine.levelRefusal`. */
 export function refusalOfCommand(
-  _hasLevel: HasLevel,
-  _command: ProposedCommand,
+  hasLevel: HasLevel,
+  command: ProposedCommand,
 ): ProglogError | undefined {
-  return undefined;
+  return command.kind === "group" ? refusalOfGroupCommand(hasLevel, command.command) : undefined;
+}
+
+function refusalOfGroupCommand(
+  hasLevel: HasLevel,
+  command: GroupCommand,
+): ProglogError | undefined {
+  switch (command.kind) {
+    case "move-group":
+    case "rewind-group":
+      return command.keepsTimes
+        ? levelRefusal(hasLevel, LEVELS.keptTimes, "keep the times of jobs in a move")
+        : undefined;
+    default:
+      return undefined;
+  }
 }
 
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
-export function needLevelOfState(_hasLevel: HasLevel, _archived: PartitionState): void {}
+export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
+  for (const { state } of archived.groups.all()) {
+    if (state.isMoving && state.save().sections?.clockStart !== undefined)
+      needLevel(hasLevel, LEVELS.keptTimes, "restore a consumer group that is being moved");
+  }
+}

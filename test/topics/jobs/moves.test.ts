@@ -94,3 +94,44 @@ test("a move that skips jobs counts them, and changes nothing if it only validat
   ]);
   await queue.stop();
 });
+
+for (const skipsUnfinished of [false, true]) {
+  test(`a move back keeps the times of retrying and rescheduled jobs (skips unfinished: ${skipsUnfinished})`, async () => {
+    const queue = await Queue.start(SETTINGS);
+    for (const key of ["a", "b", "", "c", "a"]) await queue.append(key);
+    for (let left = 3; left > 0; left -= 1)
+      await settle(queue.topic, "g", await queue.receive(1), FAILED);
+    await queue.reschedule(1, { delayMs: 3 * HOUR_MS });
+    await queue.reschedule(3, { delayMs: 2 * HOUR_MS });
+    await queue.drain();
+    const dueSeconds = () =>
+      Promise.all(
+        [0, 1, 2, 3].map(async (one) => Math.round(((await queue.get(one)).dueTimeUs ?? 0) / 1e6)),
+      );
+    const before = await dueSeconds();
+    await queue.topic.groups.move("g", 0, { skipsUnfinished });
+    await queue.restart(true);
+    await queue.drain();
+    assert.deepEqual(await queue.states(0, 1, 2, 3, 4), [...Array(4).fill("retrying"), "blocked"]);
+    assert.deepEqual(await dueSeconds(), before);
+    await queue.clock.advance(1.5 * HOUR_MS);
+    await queue.drain();
+    assert.deepEqual(await queue.states(0, 1, 2, 3), ["done", "retrying", "done", "retrying"]);
+    await queue.stop();
+  });
+}
+
+test("a job that fails while a move back waits keeps its delay, also after a restart", async () => {
+  const queue = await Queue.start(SETTINGS);
+  await queue.append("a");
+  const running = await queue.receive(1);
+  await queue.topic.groups.move("g", 0);
+  await queue.restart(false);
+  await settle(queue.topic, "g", running, FAILED);
+  await queue.drain();
+  assert.deepEqual(await queue.states(0), ["retrying"]);
+  await queue.clock.advance(1.5 * HOUR_MS);
+  await queue.drain();
+  assert.deepEqual(await queue.states(0), ["done"]);
+  await queue.stop();
+});

@@ -49,6 +49,8 @@ export interface GroupCounters {
   holds?: { isHeld(offset: number, deliveryId: number): boolean } | undefined;
   /** Makes the topic forget the ID of a running record that ends as canceled. It is set like `failures`. */
   ids?: { forgetAt(offset: number): void } | undefined;
+  /** See `GroupTable.deferredCount`. */
+  readonly countDeferred?: () => number;
 }
 
 export const NO_SINGLES: SinglePicks = { lanes: [], offsets: [] };
@@ -93,6 +95,8 @@ export class GroupData {
   moveTo = -1;
   /** That seek keeps the unfinished records below its target. */
   isRewind = false;
+  /** Converts the groups' clock to milliseconds since 1970. It is defined if that seek keeps the times of jobs. */
+  clockStartMs: number | undefined;
   lastRunUs: number | undefined;
   /** The waiting records and the dead letters, by offset. Records in flight are in their deliveries. */
   readonly kept = new Map<number, OpenRecord>();

@@ -38,7 +38,7 @@ export interface Delivered extends HeldRecords {
 
 export function deliver(
   data: GroupData,
-  { revision, to, recipients }: DeliverCommand,
+  { revision, to, skippedCount = 0, recipients }: DeliverCommand,
 ): Delivered[] | undefined {
   if (
     data.isMoving ||
@@ -71,7 +71,7 @@ export function deliver(
   }
   const openedCount = data.inFlight + data.waiting - openBefore;
   if (!data.lanes.hasPassed) data.passed.reset();
-  else data.passed.add(to - data.position - openedCount);
+  else data.passed.add(to - data.position - openedCount - skippedCount);
   data.position = to;
   data.revision += 1;
   return result;

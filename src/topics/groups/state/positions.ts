@@ -1,5 +1,7 @@
 /* Moves a consumer group other than by a delivery: by a seek, or because retention has removed records. */
 
+import { DUE_MS_MAX } from "../../records/append-times.ts";
+import { DEFERRED_MAX } from "../jobs/ledger.ts";
 import { IN_FLIGHT, WAITING } from "../open-record.ts";
 import type { GroupData } from "./data.ts";
 
@@ -7,6 +9,7 @@ export function moveIfIdle(data: GroupData): void {
   if (data.moveTo < 0 || data.inFlight > 0) return;
   const target = data.isRewind ? Math.min(data.moveTo, data.position) : data.moveTo;
   const to = Math.max(target, data.firstKept);
+  if (data.clockStartMs !== undefined) keepTimes(data, to, data.clockStartMs);
   if (data.isRewind) rewind(data, to);
   else skipTo(data, to);
   data.moveTo = -1;
@@ -14,6 +17,18 @@ export function moveIfIdle(data: GroupData): void {
   data.position = to;
   data.revision += 1;
   data.passed.reset();
+}
+
+/** A new record has no time, so the times of the waiting records from `to` on become deferred changes, as far as these fit. */
+function keepTimes(data: GroupData, to: number, clockStartMs: number): void {
+  const { jobs, nowMs } = data;
+  const room = Math.max(0, DEFERRED_MAX - (data.counters.countDeferred?.() ?? 0));
+  const timed = [...data.kept.values()]
+    .filter(({ status, readyMs }) => status === WAITING && readyMs > nowMs)
+    .filter(({ offset }) => offset >= to && !jobs.deferred.has(offset))
+    .sort((left, right) => right.readyMs - left.readyMs || left.offset - right.offset);
+  for (const { offset, lane, readyMs } of timed.slice(0, room))
+    jobs.defer(offset, { lane, dueMs: Math.min(clockStartMs + readyMs, DUE_MS_MAX) });
 }
 
 /** Makes the records from `to` on new again. All earlier ones keep their states, attempts and delays. */

@@ -31,13 +31,17 @@ export function save(data: GroupData): SavedState {
       jobs: data.jobs.save(),
       cancelRequests: data.cancelRequests.save(),
       suspects: data.suspects.save(),
-      lastRun:
-        data.lastRunUs === undefined ? undefined : new ByteWriter().varint(data.lastRunUs).finish(),
+      lastRun: saveNumber(data.lastRunUs),
       countedLeases: data.leases.saveCounted(),
       deadLetters: data.packed.isUnused ? undefined : data.packed.encode(),
       rewind: data.isMoving && data.isRewind ? EMPTY_BYTES : undefined,
+      clockStart: saveNumber(data.isMoving ? data.clockStartMs : undefined),
     },
   };
+}
+
+function saveNumber(value: number | undefined): Uint8Array | undefined {
+  return value === undefined ? undefined : new ByteWriter().varint(value).finish();
 }
 
 export function restore(
@@ -56,7 +60,8 @@ export function restore(
   data.moveTo = saved.moveTo;
   data.isRewind = saved.sections?.rewind !== undefined;
   const { suspects, countedLeases, deadLetters, jobs, cancelRequests } = saved.sections ?? {};
-  const lastRun = saved.sections?.lastRun;
+  const { lastRun, clockStart } = saved.sections ?? {};
+  data.clockStartMs = clockStart && new ByteReader(bytesOf(clockStart)).varint();
   data.lastRunUs = lastRun && new ByteReader(bytesOf(lastRun)).varint();
   data.jobs.load(jobs && bytesOf(jobs));
   data.suspects.restore(suspects && bytesOf(suspects), saved.records);
