@@ -2,8 +2,6 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LEVEL_FLOOR } from "../../src/base/features.ts";
-import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { connect } from "../../src/sdk/node.ts";
 import { alter, createTopic } from "../kafka/support/admin.ts";
 import { batchOf, produce } from "../kafka/support/batches.ts";
@@ -126,7 +124,7 @@ test("deletions in a new topic", async (t) => {
     },
   );
 
-  await t.test("have a setting, which Kafka's tools leave alone", async (t) => {
+  await t.test("have a setting, which Kafka's tools leave alone", async () => {
     await alter(kafka, "older", {}, { isComplete: true });
     const modes = await Promise.all(["default", "kafka", "older"].map(modeOf));
     assert.deepEqual(modes, ["auto (default)", "auto (default)", "off"]);
@@ -137,10 +135,5 @@ test("deletions in a new topic", async (t) => {
     );
     await run("topic update kafka --erase-deleted-keys on --yes");
     assert.equal(await rowsOf("kafka"), "deleted,");
-
-    t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
-    const { stderr } = await server.run("topic create early --erase-deleted-keys auto".split(" "));
-    assert.match(stderr, /Cannot set --erase-deleted-keys .* not finalized/);
-    assert.equal(await modeOf("early"), "off");
   });
 });

@@ -87,9 +87,7 @@ for (const subject of [TOPICS, GROUPS]) {
       const settings = await settingsBy("Create", subject, name);
       const reported = Object.values(definitions).map((one) => jsonNameOf(subject, one));
       // A switch in its third state is absent.
-      const present = Object.values(definitions).filter(
-        ({ unsetWord }) => unsetWord === undefined || level === LEVEL_FLOOR,
-      );
+      const present = Object.values(definitions).filter(({ unsetWord }) => unsetWord === undefined);
       assert.deepEqual(
         Object.keys(settings).sort(),
         present.map((one) => jsonNameOf(subject, one)).sort(),

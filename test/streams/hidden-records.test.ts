@@ -7,8 +7,6 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { zstdCompressSync } from "node:zlib";
-import { LEVEL_FLOOR } from "../../src/base/features.ts";
-import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { batchOf, fetchFrom, produce } from "../kafka/support/batches.ts";
 import { startKafka } from "../kafka/support/server.ts";
 import { eventually } from "../support/eventually.ts";
@@ -53,75 +51,66 @@ async function start(t: TestContext, flags = {}) {
   return { ...kafka, dir, lagOf, run, send, writeStreams };
 }
 
-for (const isFinalized of [true, false]) {
-  const when = isFinalized ? "" : ", before the finalization";
-  const setLevel = (t: TestContext) => {
-    if (!isFinalized) t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
+test("readers, lists and workers get only the data of streams", async (t) => {
+  const { call, dir, lagOf, run, send, writeStreams } = await start(t);
+  await run("queue create orders workers");
+  await writeStreams("orders");
+  const read = (line: string) => run(`${line} --format %k=%v;`);
+  assert.equal(await read("consume orders"), "a=1;b=2;a=3;");
+  assert.equal(await read("consume orders --offset -2"), "b=2;a=3;");
+  assert.equal(await read("consume orders --newest-first"), "a=3;b=2;a=1;");
+  assert.equal(await read("consume orders --key a"), "a=1;a=3;");
+  assert.equal(await read("consume orders --key a --offset -1"), "a=3;");
+  assert.equal(await read("consume orders --key-prefix b"), "b=2;");
+  assert.equal(await read("consume orders --key-prefix $"), "");
+  assert.equal(await read("latest orders --key a --key b"), "a=3;b=2;");
+  assert.equal(await read("latest orders --all-keys"), "b=2;a=3;");
+  assert.match(await read("latest orders --key $stream/a"), /"closed":true/);
+  const pages: string[] = [];
+  for (let pageToken = ""; pages.length === 0 || pageToken !== "";) {
+    const request = { topic: "orders", pageSize: 1, omitValues: true, pageToken };
+    const { body } = await call("LogService/ListKeys", request);
+    pages.push(JSON.stringify(body["records"]));
+    pageToken = `${body["nextPageToken"]}`;
+  }
+  assert.deepEqual(
+    pages
+      .join()
+      .match(/(?<="key":")[^"]+/g)
+      ?.map(atob),
+    ["b", "a"],
+  );
+
+  assert.equal(await lagOf("orders"), 3);
+  await run(`backup ${join(dir, "archive")} orders`);
+  await run(`restore ${join(dir, "archive")} orders --as copy`);
+  assert.deepEqual(await send("GET", "copy/a"), { text: "13", isClosed: true });
+  assert.equal(await read("consume copy"), "a=1;b=2;a=3;");
+  assert.equal(await lagOf("copy"), 3);
+  const jobs = await read("consume orders --group workers");
+  assert.deepEqual(jobs.split(";").sort(), ["", "a=1", "a=3", "b=2"]);
+  assert.equal(await lagOf("orders"), 0);
+});
+
+test("Kafka's consumers get only the data of streams, also from compressed segments", async (t) => {
+  const { connect, run, writeStreams } = await start(t, { "retention-interval": "1s" });
+  await run("topic create orders --compression on --max-segment-records 12");
+  await writeStreams("orders", " ".repeat(3_000));
+  const client = await connect();
+  const fetchAll = async () => {
+    const { records } = await fetchFrom(client, "orders", 0);
+    return records.map(({ key, value }) => `${key}=${value?.trim()}`).slice(0, 4);
   };
-
-  test(`readers, lists and workers get only the data of streams${when}`, async (t) => {
-    setLevel(t);
-    const { call, dir, lagOf, run, send, writeStreams } = await start(t);
-    await run("queue create orders workers");
-    await writeStreams("orders");
-    const read = (line: string) => run(`${line} --format %k=%v;`);
-    assert.equal(await read("consume orders"), "a=1;b=2;a=3;");
-    assert.equal(await read("consume orders --offset -2"), "b=2;a=3;");
-    assert.equal(await read("consume orders --newest-first"), "a=3;b=2;a=1;");
-    assert.equal(await read("consume orders --key a"), "a=1;a=3;");
-    assert.equal(await read("consume orders --key a --offset -1"), "a=3;");
-    assert.equal(await read("consume orders --key-prefix b"), "b=2;");
-    assert.equal(await read("consume orders --key-prefix $"), "");
-    assert.equal(await read("latest orders --key a --key b"), "a=3;b=2;");
-    assert.equal(await read("latest orders --all-keys"), "b=2;a=3;");
-    assert.match(await read("latest orders --key $stream/a"), /"closed":true/);
-    const pages: string[] = [];
-    for (let pageToken = ""; pages.length === 0 || pageToken !== "";) {
-      const request = { topic: "orders", pageSize: 1, omitValues: true, pageToken };
-      const { body } = await call("LogService/ListKeys", request);
-      pages.push(JSON.stringify(body["records"]));
-      pageToken = `${body["nextPageToken"]}`;
-    }
-    assert.deepEqual(
-      pages
-        .join()
-        .match(/(?<="key":")[^"]+/g)
-        ?.map(atob),
-      ["b", "a"],
-    );
-
-    if (isFinalized) assert.equal(await lagOf("orders"), 3);
-    await run(`backup ${join(dir, "archive")} orders`);
-    await run(`restore ${join(dir, "archive")} orders --as copy`);
-    assert.deepEqual(await send("GET", "copy/a"), { text: "13", isClosed: true });
-    assert.equal(await read("consume copy"), "a=1;b=2;a=3;");
-    if (isFinalized) assert.equal(await lagOf("copy"), 3);
-    const jobs = await read("consume orders --group workers");
-    assert.deepEqual(jobs.split(";").sort(), ["", "a=1", "a=3", "b=2"]);
-    assert.equal(await lagOf("orders"), 0);
+  assert.deepEqual(await fetchAll(), ["a=1", "b=2", "a=3"]);
+  // After a stored batch, earlier records are no longer read from memory.
+  const later = Array(20).fill({ key: "c", value: "4".padEnd(300) });
+  assert.equal((await produce(client, "orders", batchOf(later, WITH_ZSTD))).errorCode, 0);
+  await eventually("the compression", async () => {
+    const { status } = JSON.parse(await run("topic get orders -o json"));
+    return Number(status.diskBytes) < 4_000;
   });
-
-  test(`Kafka's consumers get only the data of streams, also from compressed segments${when}`, async (t) => {
-    setLevel(t);
-    const { connect, run, writeStreams } = await start(t, { "retention-interval": "1s" });
-    await run("topic create orders --compression on --max-segment-records 12");
-    await writeStreams("orders", " ".repeat(3_000));
-    const client = await connect();
-    const fetchAll = async () => {
-      const { records } = await fetchFrom(client, "orders", 0);
-      return records.map(({ key, value }) => `${key}=${value?.trim()}`).slice(0, 4);
-    };
-    assert.deepEqual(await fetchAll(), ["a=1", "b=2", "a=3"]);
-    // After a stored batch, earlier records are no longer read from memory.
-    const later = Array(20).fill({ key: "c", value: "4".padEnd(300) });
-    assert.equal((await produce(client, "orders", batchOf(later, WITH_ZSTD))).errorCode, 0);
-    await eventually("the compression", async () => {
-      const { status } = JSON.parse(await run("topic get orders -o json"));
-      return Number(status.diskBytes) < 4_000;
-    });
-    assert.deepEqual(await fetchAll(), ["a=1", "b=2", "a=3", "c=4"]);
-  });
-}
+  assert.deepEqual(await fetchAll(), ["a=1", "b=2", "a=3", "c=4"]);
+});
 
 test("a waiting worker gets the data that is appended together with a state", async (t) => {
   const { call, lagOf, run, send } = await start(t);

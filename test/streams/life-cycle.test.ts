@@ -5,12 +5,10 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { LEVEL_FLOOR } from "../../src/base/features.ts";
 import { ERASE_OFF } from "../../src/base/setting-definitions.ts";
 import { StreamExpiry } from "../../src/cluster/maintenance/stream-expiry.ts";
 import { callerOf } from "../../src/cluster/waiting.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
-import { CatalogueState } from "../../src/metadata/catalogue-state.ts";
 import { appendBatch } from "../../src/service/log/narrow-append.ts";
 import type { TopicSettings } from "../../src/topics/definitions/settings.ts";
 import { deletionsKeyOf } from "../../src/topics/records/stream-keys.ts";
@@ -262,10 +260,10 @@ test("a topic without expiring streams is not searched for them", async (t) => {
 
 test("neither an upgrade nor a copy deletes the streams that had expired before", async (t) => {
   const { clock, deleted, send, topic } = await start(t);
-  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
-  await send("PUT", "old", "x", ttl(0));
-  await send("PUT", "used", "x", ttl(10));
-  level.mock.restore();
+  // Up to 0.21.0, states lacked the field `timed`.
+  const older = (name: string, seconds: number) =>
+    keyed(`$stream/${name}`, `{"type":"a/b","ttl":${seconds},"topic":${topic.info.id}}`);
+  await topic.produce({ records: [older("old", 0), older("used", 10)] });
   const copied = (name: string, seconds: number) =>
     keyed(
       `$stream/${name}`,

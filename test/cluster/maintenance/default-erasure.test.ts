@@ -3,11 +3,10 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { backUpTopic } from "../../../src/archive/upload.ts";
-import { LEVEL_FLOOR } from "../../../src/base/features.ts";
 import { ERASE_AUTO, ERASE_OFF, ERASE_ON } from "../../../src/base/setting-definitions.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import type { TopicSettings } from "../../../src/topics/definitions/settings.ts";
 import { Tombstones } from "../../../src/topics/keys/tombstones.ts";
+import type { PartitionHandle } from "../../../src/topics/partition-handle.ts";
 import type { RecordSource } from "../../../src/topics/records/reads.ts";
 import type { ProduceBatch } from "../../../src/topics/topics.ts";
 import { restoreAll, sourceOf } from "../../archive/local-topics.ts";
@@ -106,11 +105,14 @@ test("a topic without a deletion is neither indexed nor searched", async (t) => 
 });
 
 test("an older topic keeps its histories, also when it is restored or gets the new default", async (t) => {
-  const level = t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
   const old = await start(t);
-  assert.equal((await old.create()).effectiveSettings.eraseDeletedKeys, ERASE_OFF);
+  await old.create();
+  // Unlike the registry, the handle removes the stored value.
+  const { effectiveSettings } = await (old.topics.topic("t") as PartitionHandle).update({}, [
+    "eraseDeletedKeys",
+  ]);
+  assert.equal(effectiveSettings.eraseDeletedKeys, ERASE_OFF);
   await old.append("ann=1 ann");
-  level.mock.restore();
   await old.append("bob=1 bob");
   const kept = "ann=1 ann=deleted bob=1 bob=deleted";
   assert.equal(await old.remaining(), kept);
@@ -138,10 +140,6 @@ for (const isErased of [false, true]) {
     const ann = copy.topics.topic("t").select({ key: Buffer.from("a"), isPrefix: true });
     assert.equal(await textsOf(ann), "ann=deleted");
     assert.equal(await copy.remaining(), "row=created row=deleted ann=deleted");
-
-    const older = await start(t);
-    t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
-    await assert.rejects(restoreAll(store, older.node), { reason: "FEATURE_LEVEL_LOW" });
   });
 }
 

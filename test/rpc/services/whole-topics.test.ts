@@ -2,30 +2,27 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LEVEL_FLOOR } from "../../../src/base/features.ts";
-import { CatalogueState } from "../../../src/metadata/catalogue-state.ts";
 import { startKafka } from "../../kafka/support/server.ts";
 
-// Goal: no request needs `include_partitions`, except GetTopic until the upgrade is finalized.
+// Goal: requests name a partitioned topic like any other, with or without the deprecated `include_partitions`.
 
 const topic = "events";
 
-for (const isFinalized of [true, false]) {
-  test(`plain requests name a partitioned topic ${isFinalized ? "after" : "before"} the finalization`, async (t) => {
-    if (!isFinalized) t.mock.getter(CatalogueState.prototype, "featureLevel", () => LEVEL_FLOOR);
+for (const fields of [{}, { includePartitions: true }]) {
+  test(`a partitioned topic is served as a whole, with the fields ${JSON.stringify(fields)}`, async (t) => {
     const { call, server } = await startKafka(t, () => ({ sync: "none" }));
     await call("TopicService/CreateTopic", { topic, settings: { partitions: 3 } });
     for (const method of ["CreateGroup", "GetGroup", "UpdateGroup", "MoveGroup", "ListAside"])
       assert.equal(
-        (await call(`GroupService/${method}`, { topic, group: "g" })).outcome,
+        (await call(`GroupService/${method}`, { topic, group: "g", ...fields })).outcome,
         "ok",
         method,
       );
-    assert.equal((await call("GroupService/ListGroups", { topic })).outcome, "ok");
+    assert.equal((await call("GroupService/ListGroups", { topic, ...fields })).outcome, "ok");
 
-    const { body, outcome } = await call("TopicService/GetTopic", { topic });
+    const { body, outcome } = await call("TopicService/GetTopic", { topic, ...fields });
     const found = [outcome, (body["partitions"] as unknown[] | undefined)?.length];
-    assert.deepEqual(found, isFinalized ? ["ok", 3] : ["PARTITION_REQUIRED", undefined]);
+    assert.deepEqual(found, ["ok", 3]);
 
     for (const args of [
       ["produce", topic, "--partition", "2", "--message", "two"],

@@ -1,5 +1,5 @@
 /* During an upgrade, an earlier release is one of the replicas. It must make the same of every entry (ADR 14). */
-import { existsSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { LocalServer } from "../../../../src/cluster/local-server.ts";
@@ -37,16 +37,11 @@ export async function loadRelease(version: string): Promise<ReleasedCode> {
   try {
     extractRevision(release.revision, dir, ["package.json", "src", "test"]);
     const load = (path: string) => import(pathToFileURL(join(dir, path)).href);
-    // Up to 0.21.0, these files were at the top of topics/.
-    const stateDir = existsSync(join(dir, "src/topics/state")) ? "src/topics/state" : "src/topics";
     return {
       ...release,
-      // Up to 0.21.0, two kinds had other names.
-      kinds: Object.keys((await load("test/system/sim/replicas/commands.ts")).GENERATORS).map(
-        (kind) => kind.replace(/-aside$/, "-dead-letters"),
-      ),
-      decodeEntry: (await load(`${stateDir}/commands.ts`)).decodeEntry,
-      PartitionState: (await load(`${stateDir}/partition-state.ts`)).PartitionState,
+      kinds: Object.keys((await load("test/system/sim/replicas/commands.ts")).GENERATORS),
+      decodeEntry: (await load("src/topics/state/commands.ts")).decodeEntry,
+      PartitionState: (await load("src/topics/state/partition-state.ts")).PartitionState,
     };
   } finally {
     rmSync(dir, { recursive: true });
@@ -145,22 +140,11 @@ export class ReleasedReplica {
     } catch (error) {
       return `it fails with ${error instanceof Error ? error.stack : error}`;
     }
-    const [own, current] = [
-      printOutcomes(withCurrentNames(outcomes)),
-      printOutcomes(currentOutcomes),
-    ];
+    const [own, current] = [printOutcomes(outcomes), printOutcomes(currentOutcomes)];
     if (own !== current) return `its outcomes are ${own}, and the current ones ${current}`;
     const isSame = Buffer.compare(state.encode(), currentState.encode()) === 0;
     return isSame ? undefined : "it has another state";
   }
-}
-
-/** Up to 0.21.0, two settings had other names in the code. */
-function withCurrentNames(outcomes: readonly CommandOutcome[]): CommandOutcome[] {
-  const text = printOutcomes(outcomes)
-    .replaceAll('"asideMax"', '"deadLettersMax"')
-    .replaceAll('"continuesPastAside"', '"continuesPastDeadLetters"');
-  return JSON.parse(text);
 }
 
 function questionOf({ high, low }: KeyHash, since: number): string {
