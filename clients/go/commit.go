@@ -47,9 +47,8 @@ func (tx *Tx) commit(ctx context.Context, settlement *pb.TransactionSettlement) 
 		}
 	}
 	appends, order := appendsOf(outputs)
-	hasID := slices.ContainsFunc(outputs, func(o output) bool { return o.options.GetId() != "" })
 	response, err := tx.sendAppends(ctx, &pb.CommitRequest{
-		Appends: appends, Settlement: settlement, RefusePartialDuplicates: hasID && len(outputs) > 1 && !tx.skipsDuplicates,
+		Appends: appends, Settlement: settlement, SkipDuplicates: tx.skipsDuplicates,
 	})
 	if err != nil {
 		return err

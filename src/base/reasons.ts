@@ -363,7 +363,7 @@ const TABLE = {
   DUPLICATE_RECORD: {
     code: "already_exists",
     when: "Some records of a transaction repeat an ID, and others do not. Nothing was committed. The metadata has the position of an earlier record with such an ID.",
-    fix: "If the IDs identify a command, it has been stored before, so treat it as done. To commit the other records, call `skipDuplicates` in the transaction, or clear `refuse_partial_duplicates`.",
+    fix: "If the IDs identify a command, it has been stored before, so treat it as done. To commit the other records, call `skipDuplicates` in the transaction, or set `skip_duplicates` in the request.",
     metadata: ["topic", "partition", "offset"],
   },
   COMMIT_UNKNOWN: {

@@ -61,7 +61,7 @@ export interface NativeTransaction {
   readonly writer: string | undefined;
   /** Of a consumer group of the coordinator. */
   readonly settlement: TransactionSettlement | undefined;
-  /** See `CommitRequest.refuse_partial_duplicates` in the API. */
+  /** The opposite of `CommitRequest.skip_duplicates` in the API. */
   readonly refusesPartialDuplicates?: boolean | undefined;
   /** True at the delegate of a transaction: see `delegation.ts`. */
   readonly isDelegated?: boolean;

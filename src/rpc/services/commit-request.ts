@@ -40,7 +40,7 @@ export function decodeCommit(body: Uint8Array, { server }: Call): CommitRequest 
     throw malformed("a field has the wrong wire type");
   const request = {
     id,
-    refusesPartialDuplicates: message.refusePartialDuplicates,
+    refusesPartialDuplicates: !message.skipDuplicates,
     firstAttemptMs: retryAge && server.clock.monotonicMs() - toMilliseconds(retryAge, "retry_age"),
     appends: appends.map(({ topic, topicId }, at) => ({
       topic,

@@ -6,7 +6,7 @@ import {
   COMMIT_REQUEST_APPENDS_TAG,
   COMMIT_REQUEST_CONDITIONS_TAG,
   COMMIT_REQUEST_ID_TAG,
-  COMMIT_REQUEST_REFUSE_PARTIAL_DUPLICATES_TAG,
+  COMMIT_REQUEST_SKIP_DUPLICATES_TAG,
   COMMIT_REQUEST_SETTLEMENT_TAG,
   COMMIT_RESPONSE_RECORDS_TAG,
   COMMITTED_RECORD_DUPLICATE_TAG,
@@ -101,8 +101,7 @@ export function encodeCommit({
 }: CommitRequest): Uint8Array {
   const request = new ByteWriter().u8(COMMIT_REQUEST_ID_TAG).text(randomId());
   if (settlement) request.u8(COMMIT_REQUEST_SETTLEMENT_TAG).sized(encodeSettlement(settlement));
-  if (!skipsDuplicates && outputs.length > 1 && outputs.some(idOf))
-    request.u8(COMMIT_REQUEST_REFUSE_PARTIAL_DUPLICATES_TAG).u8(1);
+  if (skipsDuplicates) request.u8(COMMIT_REQUEST_SKIP_DUPLICATES_TAG).u8(1);
   for (const item of itemsOf(outputs))
     request.u8(COMMIT_REQUEST_APPENDS_TAG).sized(encodeAppend(item));
   for (const item of encodeConditions(conditions))

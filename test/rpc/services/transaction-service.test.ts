@@ -247,14 +247,29 @@ test("a transaction that has read a topic before it was recreated appends nothin
   assert.deepEqual([await keysIn("left"), await keysIn("right")], [[], []]);
 });
 
-test("a record that repeats an ID is left out, in the partition in which an append has put it", async (t) => {
+test("by default, a transaction that repeats only some of its IDs appends nothing", async (t) => {
+  const { commit, keysIn } = await begin(t);
+  const appendsOf = (...keys: string[]) => {
+    const recordOptions = keys.map((_, index) => ({ id: `pay/${index}`, index }));
+    return [{ topic: "left", records: recordsOf(...keys), recordOptions }];
+  };
+  await commit({ id: "first", appends: appendsOf("ann") });
+  const appends = appendsOf("ann", "ben");
+  await failsWith(commit({ id: "second", appends }), "DUPLICATE_RECORD");
+  const asBefore = { id: "third", appends, refusePartialDuplicates: true };
+  await failsWith(commit(asBefore), "DUPLICATE_RECORD");
+  assert.deepEqual(await keysIn("left"), ["ann"]);
+  assert.deepEqual((await commit({ id: "fourth", appends: appendsOf("ann") })).ranges, []);
+});
+
+test("on request, a record that repeats an ID is left out, in the partition in which an append has put it", async (t) => {
   const { commit, log, topics } = await begin(t);
   await topics.createTopic({ topic: "wide", settings: { partitions: 8 } });
   const recordOptions = [..."abcd"].map((id, index) => ({ id, index }));
   for (const id of "acd")
     await log.produce({ topic: "wide", records: recordsOf(""), recordOptions: [{ id }] });
   const appends = [{ topic: "wide", records: recordsOf("", "", "", ""), recordOptions }];
-  const { ranges } = await commit({ id: "first", appends });
+  const { ranges } = await commit({ id: "first", appends, skipDuplicates: true });
   assert.deepEqual(
     ranges.map(({ firstOffset, lastOffset }) => lastOffset - firstOffset),
     [0n],

@@ -30,6 +30,7 @@ type CommitRequest struct {
 	Conditions              []*KeyCondition        `protobuf:"bytes,4,rep,name=conditions,proto3" json:"conditions,omitempty"`
 	Settlement              *TransactionSettlement `protobuf:"bytes,5,opt,name=settlement,proto3" json:"settlement,omitempty"`
 	RefusePartialDuplicates bool                   `protobuf:"varint,6,opt,name=refuse_partial_duplicates,json=refusePartialDuplicates,proto3" json:"refuse_partial_duplicates,omitempty"`
+	SkipDuplicates          bool                   `protobuf:"varint,7,opt,name=skip_duplicates,json=skipDuplicates,proto3" json:"skip_duplicates,omitempty"`
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
@@ -102,6 +103,13 @@ func (x *CommitRequest) GetSettlement() *TransactionSettlement {
 func (x *CommitRequest) GetRefusePartialDuplicates() bool {
 	if x != nil {
 		return x.RefusePartialDuplicates
+	}
+	return false
+}
+
+func (x *CommitRequest) GetSkipDuplicates() bool {
+	if x != nil {
+		return x.SkipDuplicates
 	}
 	return false
 }
@@ -1163,7 +1171,7 @@ var File_proglog_go_transaction_service_proto protoreflect.FileDescriptor
 const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"\n" +
 	"$proglog_go/transaction_service.proto\x12\n" +
-	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog_go/log_service.proto\x1a\x17proglog_go/record.proto\"\xc9\x02\n" +
+	"proglog_go\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cproglog_go/log_service.proto\x1a\x17proglog_go/record.proto\"\xf2\x02\n" +
 	"\rCommitRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x126\n" +
 	"\tretry_age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\bretryAge\x127\n" +
@@ -1174,7 +1182,8 @@ const file_proglog_go_transaction_service_proto_rawDesc = "" +
 	"\n" +
 	"settlement\x18\x05 \x01(\v2!.proglog_go.TransactionSettlementR\n" +
 	"settlement\x12:\n" +
-	"\x19refuse_partial_duplicates\x18\x06 \x01(\bR\x17refusePartialDuplicates\"\xb4\x01\n" +
+	"\x19refuse_partial_duplicates\x18\x06 \x01(\bR\x17refusePartialDuplicates\x12'\n" +
+	"\x0fskip_duplicates\x18\a \x01(\bR\x0eskipDuplicates\"\xb4\x01\n" +
 	"\x11TransactionAppend\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12,\n" +
 	"\arecords\x18\x02 \x03(\v2\x12.proglog_go.RecordR\arecords\x12\x19\n" +

@@ -161,11 +161,10 @@ class Staging:
             return
         self.outputs = [self._placed(one) for one in self.outputs]
         items = self._items()
-        request = pb.CommitRequest(appends=map(_encode, items), settlement=settlement)
-        request.refuse_partial_duplicates = (
-            not self.skips_duplicates
-            and len(self.outputs) > 1
-            and any(one.record.id for one in self.outputs)
+        request = pb.CommitRequest(
+            appends=map(_encode, items),
+            settlement=settlement,
+            skip_duplicates=self.skips_duplicates,
         )
         while True:
             try:

@@ -29,8 +29,8 @@ export function encodeCommit({ outputs, conditions, settlement, skipsDuplicates,
     const request = new ByteWriter().u8(/* COMMIT_REQUEST_ID_TAG */ 0x0a).text(randomId());
     if (settlement)
         request.u8(/* COMMIT_REQUEST_SETTLEMENT_TAG */ 0x2a).sized(encodeSettlement(settlement));
-    if (!skipsDuplicates && outputs.length > 1 && outputs.some(idOf))
-        request.u8(/* COMMIT_REQUEST_REFUSE_PARTIAL_DUPLICATES_TAG */ 0x30).u8(1);
+    if (skipsDuplicates)
+        request.u8(/* COMMIT_REQUEST_SKIP_DUPLICATES_TAG */ 0x38).u8(1);
     for (const item of itemsOf(outputs))
         request.u8(/* COMMIT_REQUEST_APPENDS_TAG */ 0x1a).sized(encodeAppend(item));
     for (const item of encodeConditions(conditions))

@@ -125,7 +125,6 @@ const LOG_ROWS = [
         id: "many",
         appends: [{ topic, records, recordOptions }],
         conditions: [{ topic, topicId, keys: KEYS }],
-        refusePartialDuplicates: true,
       };
     },
     { variant: "with many records", count: 6 },

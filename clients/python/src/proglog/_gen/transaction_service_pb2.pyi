@@ -12,20 +12,22 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class CommitRequest(_message.Message):
-    __slots__ = ("id", "retry_age", "appends", "conditions", "settlement", "refuse_partial_duplicates")
+    __slots__ = ("id", "retry_age", "appends", "conditions", "settlement", "refuse_partial_duplicates", "skip_duplicates")
     ID_FIELD_NUMBER: _ClassVar[int]
     RETRY_AGE_FIELD_NUMBER: _ClassVar[int]
     APPENDS_FIELD_NUMBER: _ClassVar[int]
     CONDITIONS_FIELD_NUMBER: _ClassVar[int]
     SETTLEMENT_FIELD_NUMBER: _ClassVar[int]
     REFUSE_PARTIAL_DUPLICATES_FIELD_NUMBER: _ClassVar[int]
+    SKIP_DUPLICATES_FIELD_NUMBER: _ClassVar[int]
     id: str
     retry_age: _duration_pb2.Duration
     appends: _containers.RepeatedCompositeFieldContainer[TransactionAppend]
     conditions: _containers.RepeatedCompositeFieldContainer[KeyCondition]
     settlement: TransactionSettlement
     refuse_partial_duplicates: bool
-    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ..., refuse_partial_duplicates: _Optional[bool] = ...) -> None: ...
+    skip_duplicates: bool
+    def __init__(self, id: _Optional[str] = ..., retry_age: _Optional[_Union[datetime.timedelta, _duration_pb2.Duration, _Mapping]] = ..., appends: _Optional[_Iterable[_Union[TransactionAppend, _Mapping]]] = ..., conditions: _Optional[_Iterable[_Union[KeyCondition, _Mapping]]] = ..., settlement: _Optional[_Union[TransactionSettlement, _Mapping]] = ..., refuse_partial_duplicates: _Optional[bool] = ..., skip_duplicates: _Optional[bool] = ...) -> None: ...
 
 class TransactionAppend(_message.Message):
     __slots__ = ("topic", "records", "topic_id", "record_options")
