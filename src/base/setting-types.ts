@@ -177,10 +177,10 @@ export const HOST_NAMES: SettingType<readonly string[]> = {
   holds: "list",
   parse(value) {
     const found = splitList(value);
-    const bad = found.find((item) => !/^(?:\*|[\w-]+(?:\.[\w-]+)*\.?)$/.test(item));
+    const bad = found.find((item) => !/^(?:\*|(?:\*\.)?[\w-]+(?:\.[\w-]+)*\.?)$/.test(item));
     if (bad === undefined) return found;
     throw new RangeError(
-      `"${withoutSecrets(bad)}" is not a host name; use a name without a scheme or port, such as log.example.com, or *`,
+      `"${withoutSecrets(bad)}" is not a host name; use a name without a scheme or port, such as log.example.com, *.example.com or *`,
     );
   },
   print: (value) => value.join(","),

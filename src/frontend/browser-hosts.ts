@@ -9,8 +9,11 @@ const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[.*\])$/;
 /** Names that nobody can register in the public DNS, such as those of containers and of Kubernetes's services. */
 const PRIVATE_NAME = /^[\w-]+$|\.(?:internal|local|svc)$/;
 
+/** What Docker, Podman, minikube and others call the machine of a container. They connect to its loopback address. */
+const CONTAINER_HOST = /^host\.[\w-]+\.internal$/;
+
 export interface AllowedHosts {
-  /** Accepted in addition to `localhost` and IP addresses; `*` accepts all. */
+  /** Accepted in addition to `localhost` and IP addresses. `*` accepts all names, and `*.NAME` all those below NAME. */
   readonly names: readonly string[];
   /** Whether each listener is meant for other machines too. */
   readonly isMainShared: boolean;
@@ -32,6 +35,8 @@ export interface HostRequest {
 export class BrowserHosts {
   readonly #allowed: AllowedHosts;
   readonly #names: ReadonlySet<string>;
+  /** What follows the `*` of each pattern. */
+  readonly #suffixes: readonly string[];
   readonly #allowsOrigin: (origin: string) => boolean;
   /** The last authority with a known name, which saves parsing it for every request. */
   #lastKnown: string | undefined;
@@ -40,6 +45,7 @@ export class BrowserHosts {
   constructor(allowed: AllowedHosts, allowsOrigin: (origin: string) => boolean) {
     this.#allowed = allowed;
     this.#names = new Set(allowed.names.map(normalized));
+    this.#suffixes = [...this.#names].flatMap((name) => (name[0] === "*" ? [name.slice(1)] : []));
     this.#allowsOrigin = allowsOrigin;
   }
 
@@ -75,7 +81,8 @@ export class BrowserHosts {
 
   #isKnown(name: string): boolean {
     if (name === "localhost" || name.endsWith(".localhost") || IP_ADDRESS.test(name)) return true;
-    return this.#names.has(name) || this.#names.has("*");
+    if (CONTAINER_HOST.test(name) || this.#names.has(name)) return true;
+    return this.#suffixes.some((suffix) => name.endsWith(suffix));
   }
 }
 

@@ -241,7 +241,7 @@ const SETTINGS = {
   ]),
   "allowed-hosts": setting("Security", HOST_NAMES, NONE, [
     "Further host names by which clients may reach a server that has neither access control nor TLS, such as the name of a proxy.",
-    "`*` allows all names. `localhost`, IP addresses and the server's advertised names are always allowed. Other names are refused because a web page could point its own name at this machine (DNS rebinding).",
+    "`*.NAME` allows all names below NAME, and `*` all names. `localhost`, IP addresses, a container's name for its host (such as `host.docker.internal`) and the server's advertised names are always allowed. Other names are refused because a web page could point its own name at this machine (DNS rebinding).",
   ]),
 
   "log-level": setting("Logging", choice("debug", "info", "warn", "error"), "info", [

@@ -26,7 +26,7 @@ test("an unknown host is refused, except in a call that no page can have sent", 
 
 test("requests may use localhost, IP addresses, configured names, and origins that CORS allows", () => {
   const hosts = new BrowserHosts(
-    { ...LOCAL, names: ["Log.Example.com"] },
+    { ...LOCAL, names: ["Log.Example.com", "*.Tunnel.test."] },
     (origin) => origin === "https://app.test",
   );
   const isUnknown = (host: string) => isRefused(hosts, { host });
@@ -37,6 +37,10 @@ test("requests may use localhost, IP addresses, configured names, and origins th
     "127.0.0.1:1",
     "[::1]:8400",
     "log.example.com:443",
+    "host.docker.internal:8400",
+    "host.containers.internal",
+    "a.tunnel.test",
+    "a.b.tunnel.test:443",
   ];
   assert.deepEqual(known.filter(isUnknown), []);
   const unknown = [
@@ -45,6 +49,10 @@ test("requests may use localhost, IP addresses, configured names, and origins th
     "127.0.0.1.other.test:1",
     "notlocalhost",
     "a.log.example.com",
+    "host.docker.internal.other.test",
+    "tunnel.test",
+    "othertunnel.test",
+    "a.tunnel.test.other.test",
     "[",
     "",
   ];
@@ -56,7 +64,7 @@ test("requests may use localhost, IP addresses, configured names, and origins th
 
 test("an open server on loopback refuses a rebound page at every entrance, and logs it", async (t) => {
   const { lines, port, server, token } = await startServer(t, () => ({
-    "allowed-hosts": "proxy.test",
+    "allowed-hosts": "proxy.test,*.tunnel.test",
   }));
   const json = { "content-type": "application/json" };
   const statusesFor = async (host: string, more: object = {}) => {
@@ -105,7 +113,8 @@ test("an open server on loopback refuses a rebound page at every entrance, and l
   });
   assert.equal(fromProgram.error, undefined);
 
-  assert.deepEqual(await statusesFor("proxy.test"), [204, 200, 200, 200]);
+  for (const host of ["proxy.test", "a.tunnel.test", "host.docker.internal"])
+    assert.deepEqual(await statusesFor(host), [204, 200, 200, 200], host);
   // A page has no credentials of the user, so a server that needs them accepts every name.
   assert.deepEqual(await statusesFor("other.test", await token("page")), [204, 200, 200, 200]);
 });
