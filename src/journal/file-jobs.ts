@@ -16,6 +16,16 @@ const RETRY_MS_MAX = 1000;
 
 export type FileJob = () => Promise<void>;
 
+/** ENOENT says that the directory was deleted, and with it what was acknowledged: the open files have no names any more. */
+function endsJournal(error: unknown): boolean {
+  return isFatal(error) || platformCode(error) === "ENOENT";
+}
+
+/** Whether only one file may be at fault. On Windows, a file cannot be renamed or deleted while a backup or a scanner has it open. */
+export function isHeldFile(error: unknown): boolean {
+  return !endsJournal(error) && !isNoSpace(error);
+}
+
 /**
  * Work on the journal's files, one job at a time, in order. A job that finds no room, or a file that cannot be used now, is
  * tried again after a while. After a failed write or sync no job runs any more: it could make the damage worse.
@@ -99,8 +109,7 @@ export class FileJobs {
       this.#isWarned = false;
       return true;
     } catch (error) {
-      // The directory was deleted, and with it what was acknowledged: the open files have no names any more.
-      if (isFatal(error) || platformCode(error) === "ENOENT") {
+      if (endsJournal(error)) {
         this.isStopped = true;
         throw error;
       }

@@ -1,9 +1,9 @@
-import { assertShared, ifThere, madeByNewer, ProglogError } from "../base/errors.ts";
+import { assertShared, elementAt, ifThere, madeByNewer, ProglogError } from "../base/errors.ts";
 import { KIB, type Position } from "../base/units.ts";
 import { JOURNAL_DIR } from "../storage/layout.ts";
 import { Allocator } from "./allocator.ts";
 import type { LiveCounts } from "./entry-table.ts";
-import { type FileJob, FileJobs, type FilesOwner } from "./file-jobs.ts";
+import { type FileJob, FileJobs, type FilesOwner, isHeldFile } from "./file-jobs.ts";
 import { BLOCK_BYTES, encodeFileHead, FIRST_FLUSH } from "./format.ts";
 import { DIGITS, JournalFile, journalPath, synced, walName } from "./journal-file.ts";
 import type { SyncLatency } from "./sync-latency.ts";
@@ -21,6 +21,9 @@ const FREE_FILES_KEPT = 2;
 /** Further ones are deleted when the load has not needed that many during a period of this length. */
 const PERIOD_MS = 15_000;
 
+/** The time after which a file that could not be renamed or deleted is tried again. */
+const HELD_RETRY_MS = 1_000;
+
 /**
  * The journal's files: makes the next one before it is needed, fills files with
  * zeros ahead of the flushes, and reuses files without live entries.
@@ -36,6 +39,11 @@ export class FileSet {
   #next: JournalFile | undefined;
   /** Names of free files. The oldest is used or deleted first, so that none keeps erased records for long. */
   readonly #free: string[] = [];
+  /** Names of free files that will not be used again, and are not deleted yet. */
+  readonly #unwanted = new Set<string>();
+  /** Set while the next attempt at a held file waits. */
+  #cancelHeldRetry: (() => void) | undefined;
+  #isHeldWarned = false;
   /** The lowest number of free files in this period, and its end. */
   #period = { freeCountMin: 0, endMs: 0 };
   /** The number of free files that the last period did not need, and that are not deleted yet. */
@@ -184,7 +192,8 @@ export class FileSet {
   retire(): Promise<boolean> {
     return this.#jobs.run(async () => {
       this.retiredThrough = (this.#next ?? this.current).sequence;
-      await this.#deleteRetiredFree();
+      while (this.#free.length > 0) this.#giveUpOldestFree();
+      await this.#unlessHeld(() => this.#deleteRetiredFree());
     });
   }
 
@@ -193,8 +202,8 @@ export class FileSet {
     let isGone = false;
     await this.#jobs.run(async () => {
       await this.#release();
-      await this.#deleteRetiredFree();
-      isGone = this.oldest.sequence > this.retiredThrough;
+      const isDeleted = await this.#unlessHeld(() => this.#deleteRetiredFree());
+      isGone = isDeleted && !this.#renamed && this.oldest.sequence > this.retiredThrough;
     });
     return isGone;
   }
@@ -222,6 +231,7 @@ export class FileSet {
   /** Stops retrying, waits for the work in progress, and closes all files. */
   async close(): Promise<void> {
     await this.#jobs.stop();
+    this.#cancelHeldRetry?.();
     for (const file of this.#files) await file.close();
     await this.#next?.close();
     await this.#renamed?.close();
@@ -239,7 +249,8 @@ export class FileSet {
   }
 
   #soon(): FileJob | undefined {
-    if (this.#isReleasable() || this.#hasSurplus) return this.#release;
+    const hasUnused = this.#isReleasable() || this.#hasSurplus || this.#unwanted.size > 0;
+    if ((hasUnused || this.#renamed) && !this.#cancelHeldRetry) return this.#release;
     if (this.isOutOfSpace) return undefined;
     const { allocatedBytes, endPosition } = this.current;
     const wanted = this.#options.fileBytes + this.#reserveBytes;
@@ -263,10 +274,18 @@ export class FileSet {
   }
 
   readonly #makeNext: FileJob = async () => {
-    if (this.#next !== undefined) return;
     const { fileBytes } = this.#options;
     const bytes = Math.min(this.#allocator.aheadBytes, fileBytes + this.#reserveBytes);
-    this.#next = await this.#make(this.current.sequence + 1, bytes);
+    const sequence = this.current.sequence + 1;
+    while (this.#next === undefined) {
+      try {
+        this.#next = await this.#make(sequence, bytes);
+      } catch (error) {
+        const isReused = (this.#free[0] ?? freeName(sequence)) !== freeName(sequence);
+        if (!isReused || !isHeldFile(error)) throw error;
+        this.#giveUpOldestFree();
+      }
+    }
   };
 
   /**
@@ -324,6 +343,34 @@ export class FileSet {
     this.#period.freeCountMin = Math.min(this.#period.freeCountMin, this.#free.length);
   }
 
+  #giveUpOldestFree(): void {
+    this.#unwanted.add(elementAt(this.#free, 0));
+    this.#dropOldestFree();
+  }
+
+  /**
+   * Runs work that gets rid of files. The journal needs none of them to continue, so a held file is no lack of space.
+   * @returns false if the work has met such a file. Files are then released again later
+   */
+  async #unlessHeld(work: () => Promise<void>): Promise<boolean> {
+    try {
+      await work();
+      return true;
+    } catch (error) {
+      if (!isHeldFile(error)) throw error;
+      const { clock, logger } = this.#options;
+      const message =
+        "Cannot remove an old journal file, which another program may have open; the journal grows until it can";
+      if (!this.#isHeldWarned) logger.warn(message, {}, error);
+      this.#isHeldWarned = true;
+      this.#cancelHeldRetry ??= clock.schedule(HELD_RETRY_MS, () => {
+        this.#cancelHeldRetry = undefined;
+        this.lookAhead();
+      });
+      return false;
+    }
+  }
+
   /** It lists the directory, which also has the files whose deletion has failed. */
   async #deleteRetiredFree(): Promise<void> {
     const { fs } = this.#options;
@@ -332,13 +379,30 @@ export class FileSet {
       if (parsed?.kind !== "free" || parsed.sequence > this.retiredThrough) continue;
       if (parsed.sequence === this.#renamed?.sequence) continue;
       await ifThere(fs.remove(journalPath(name)));
-      if (this.#free.includes(name)) this.#free.splice(this.#free.indexOf(name), 1);
+      this.#unwanted.delete(name);
     }
-    this.#period.freeCountMin = Math.min(this.#period.freeCountMin, this.#free.length);
     await synced(fs.syncDir(JOURNAL_DIR));
   }
 
   readonly #release: FileJob = async () => {
+    const isFreed = await this.#unlessHeld(() => this.#freeUnused());
+    while (this.#hasSurplus) this.#giveUpOldestFree();
+    await this.#deleteUnwanted();
+    if (isFreed && this.#unwanted.size === 0) this.#isHeldWarned = false;
+    // Without waiting for the next attempt: there may be room now.
+    this.#jobs.retry();
+  };
+
+  async #deleteUnwanted(): Promise<void> {
+    for (const name of this.#unwanted) {
+      await this.#unlessHeld(async () => {
+        await ifThere(this.#options.fs.remove(journalPath(name)));
+        this.#unwanted.delete(name);
+      });
+    }
+  }
+
+  async #freeUnused(): Promise<void> {
     const { fs, sync, fileBytes } = this.#options;
     while (this.#renamed !== undefined || this.#isReleasable()) {
       const file = this.#renamed ?? this.oldest;
@@ -358,15 +422,11 @@ export class FileSet {
       this.#renamed = undefined;
       await file.close();
       if (isKept) this.#free.push(name);
-      else await fs.remove(journalPath(name));
+      else this.#unwanted.add(name);
+      // On a full disk, the next rename may need this space.
+      await this.#deleteUnwanted();
     }
-    while (this.#hasSurplus) {
-      await ifThere(fs.remove(journalPath(this.#free[0] ?? "")));
-      this.#dropOldestFree();
-    }
-    // Without waiting for the next attempt: there may be room now.
-    this.#jobs.retry();
-  };
+  }
 }
 
 /**

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import type { Journal } from "../../src/journal/journal.ts";
 import { SimCrash, type SimFileSystem } from "../../src/testing/sim-file-system.ts";
 import { append, entriesOf, entry, openJournal, openWithReplicas } from "./journal-harness.ts";
-import { names, SMALL } from "./small-journal.ts";
+import { appendMany, names, SMALL } from "./small-journal.ts";
 
 // Goal: after its files are retired and deleted, the journal has no dropped entry, and still has all others.
 
@@ -16,7 +16,7 @@ const hasSecret = (fs: SimFileSystem) =>
 
 /** Replica 1 has dropped entries in old, free and reused files. Replica 2 has one that it still needs. */
 async function usedJournal(secretCount: number, sync: "always" | "none" = "always", diskSeed = 1) {
-  const { fs, journal } = await openWithReplicas(2, { ...SMALL, sync, diskSeed });
+  const { clock, fs, journal } = await openWithReplicas(2, { ...SMALL, sync, diskSeed });
   for (let count = 1; count <= secretCount; count += 1) {
     await append(journal, [entry(1, journal.lastIndex(1) + 1, SECRET)]);
     if (count % 20 === 0) journal.setCheckpoint(1, journal.lastIndex(1), 1);
@@ -25,7 +25,7 @@ async function usedJournal(secretCount: number, sync: "always" | "none" = "alway
   await journal.setCommit(2, 2);
   await journal.idle();
   journal.setCheckpoint(1, journal.lastIndex(1), 1);
-  return { fs, journal };
+  return { clock, fs, journal };
 }
 
 async function purge(journal: Journal, replicaIds = [1, 2]): Promise<boolean> {
@@ -50,6 +50,49 @@ test("a retired file stays while a replica needs it, and further attempts add no
   assert.ok(await journal.deleteRetiredFiles([1, 2]));
   assert.equal(hasSecret(fs), false);
 });
+
+/** Makes the files that exist now impossible to rename or delete, as another program does on Windows. @returns a function that ends it */
+function holdFiles(fs: SimFileSystem, suffix: string): () => void {
+  const held = new Set(names(fs, suffix));
+  assert.ok(held.size > 0);
+  const [rename, remove] = [fs.rename.bind(fs), fs.remove.bind(fs)];
+  const busy = () =>
+    Promise.reject(Object.assign(new Error("busy"), { code: "EBUSY", syscall: "rename" }));
+  fs.rename = (from, to) => (held.has(from) ? busy() : rename(from, to));
+  fs.remove = (path) => (held.has(path) ? busy() : remove(path));
+  return () => held.clear();
+}
+
+for (const suffix of [".wal", ".free"]) {
+  for (const isPurging of [true, false]) {
+    const what = isPurging ? "a purge" : "their removal";
+    test(`held ${suffix} files delay only ${what}, and no append`, async () => {
+      const { clock, fs, journal } = await usedJournal(21);
+      await journal.copyForward([2], 1);
+      await journal.freeFiles();
+      const held = names(fs, suffix);
+      const letGo = holdFiles(fs, suffix);
+      if (isPurging) assert.equal(await purge(journal), false);
+      for (let round = 0; round < 4; round += 1) {
+        await appendMany(journal, 30);
+        journal.setCheckpoint(1, journal.lastIndex(1), 1);
+        await journal.copyForward([2], Number.MAX_SAFE_INTEGER);
+        await journal.freeFiles();
+        await clock.advance(1_000);
+        assert.equal(journal.isOutOfSpace, false);
+      }
+      letGo();
+      await clock.advance(1_000);
+      await journal.idle();
+      assert.deepEqual(
+        names(fs, suffix).filter((name) => held.includes(name)),
+        [],
+      );
+      if (isPurging) assert.ok((await journal.deleteRetiredFiles([1, 2])) && !hasSecret(fs));
+      assert.match(JSON.stringify(await entriesOf(journal, 2)), /kept/);
+    });
+  }
+}
 
 for (const sync of ["always", "none"] as const) {
   test(`a power cut at any step of a purge loses no entry (sync ${sync})`, async () => {
