@@ -37,6 +37,11 @@ const customizations = [
       "fetch",
       Object.assign((...args) => real(...args), { toString: () => `${real}` }),
     ),
+  () => {
+    const observe = () => {};
+    subscribe("undici:request:create", observe);
+    return () => unsubscribe("undici:request:create", observe);
+  },
 ];
 if ("Bun" in globalThis) {
   const { mock } = await import("bun:test");
@@ -46,7 +51,6 @@ if ("Bun" in globalThis) {
   await usesHttp2();
   const agent = globalThis[key];
   const dispatch = (...args) => agent.dispatch(...args);
-  const observe = () => {};
   customizations.push(
     () => replace(key, new agent.constructor({ connect: { minVersion: "TLSv1.3" } })),
     () =>
@@ -54,10 +58,6 @@ if ("Bun" in globalThis) {
         key,
         agent.compose(() => (options, handler) => dispatch(options, handler)),
       ),
-    () => {
-      subscribe("undici:request:create", observe);
-      return () => unsubscribe("undici:request:create", observe);
-    },
   );
 }
 

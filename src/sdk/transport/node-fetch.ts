@@ -13,7 +13,7 @@ export const IS_NODE = !DENO && !IS_BUN;
 /** Where Node.js keeps the connection pool of `fetch`. */
 export const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
 
-/** Instrumentation, such as OpenTelemetry's, observes Node.js's `fetch` through these. */
+/** Instrumentation, such as OpenTelemetry's, observes the `fetch` of Node.js and Bun through these. */
 const CHANNELS = ["request:create", "request:headers", "request:trailers", "client:sendHeaders"];
 const channels = CHANNELS.map((name) => channel(`undici:${name}`));
 
@@ -72,12 +72,8 @@ const permissions: readonly ({ state: string; partial: boolean } | undefined)[] 
 
 /** Whether `fetch` would currently connect straight to the server, with default settings and without being observed. */
 export function isFetchDefault(): boolean {
-  if (!isBuiltIn(fetch)) return false;
-  if (IS_NODE)
-    return (
-      isDefaultDispatcher(Reflect.get(globalThis, DISPATCHER)) &&
-      !channels.some((one) => one.hasSubscribers)
-    );
+  if (!isBuiltIn(fetch) || channels.some((one) => one.hasSubscribers)) return false;
+  if (IS_NODE) return isDefaultDispatcher(Reflect.get(globalThis, DISPATCHER));
   return (
     permissions.every((one) => one?.state === "granted" && !one.partial) &&
     !VARIABLES.some((name) => process.env[name])
