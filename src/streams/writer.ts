@@ -406,7 +406,7 @@ export class StreamWriter {
     });
   }
 
-  /** True when `thrown` says that a producer has appended nothing, although its record may have been removed. */
+  /** True when `thrown` says that a producer has appended nothing, although its record may have been removed, or may belong to an earlier stream of this name. */
   async #mayBeForgotten(
     place: StreamPlace,
     thrown: unknown,
@@ -416,8 +416,10 @@ export class StreamWriter {
     const { expectedSequence, producerId = "" } = thrown.metadata;
     if (expectedSequence !== "0") return false;
     const { state } = await this.#log.look(place, call);
-    if (state === undefined || !mayBeEvicted(state, producerId)) return false;
+    if (state === undefined || lastOf(state, producerId) !== undefined) return false;
     if (state.unfinished?.some(({ id }) => id === producerId) === true) return false;
+    if (state.idScope !== undefined) return true;
+    if (!mayBeEvicted(state, producerId)) return false;
     if (state.keepsAll !== true) return true;
     return (await this.#log.describe(place, call)).firstOffset > state.start;
   }

@@ -6,6 +6,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import { fromBinary } from "@bufbuild/protobuf";
 import { STREAM_RECORDS_HEADER } from "../../src/base/routing-headers.ts";
 import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
+import { eventually } from "../support/eventually.ts";
 import { clientsOf, text } from "../support/in-process/api.ts";
 import { startNodeApi } from "../support/in-process/node-api.ts";
 import { recordsOf, type StoredRecord } from "../support/topic-reads.ts";
@@ -398,6 +399,36 @@ test("a producer that retention has removed is told so, and not of a gap", async
   ]);
   assert.deepEqual([forgotten.status, overtaking.status, overtaken.status], [400, 200, 200]);
   assert.match(forgotten.text, /"PRODUCER_UNKNOWN"/);
+});
+
+test("a producer of an earlier stream of the name is told that it is unknown, and not of a gap", async (t) => {
+  const { post, send } = await startStreams(t);
+  const append = (name: string, id: string, seq: number) =>
+    post(`default/${name}`, "text/plain", "x", producerFields(id, seq, 0));
+  await send("default/deleted", created("text/plain"));
+  await send("default/expired", created("text/plain", { "stream-ttl": "2" }));
+  const names = ["deleted", "expired"];
+  for (const name of names) await append(name, "old", 0);
+  await send("default/deleted", { method: "DELETE" });
+  await eventually("the expiry", async () => {
+    return (await send("default/expired", { method: "HEAD" })).status === 404;
+  });
+  const recreate = async (name: string) => {
+    await send(`default/${name}`, created("text/plain"));
+    const [old, ...others] = await Promise.all([
+      append(name, "old", 1),
+      append(name, "new", 1),
+      pause(100).then(() => append(name, "new", 0)),
+    ]);
+    assert.deepEqual(
+      [old, ...others].map(({ status }) => status),
+      [400, 200, 200],
+      name,
+    );
+    assert.match(old.text, /"PRODUCER_UNKNOWN"/);
+    assert.equal((await append(name, "new", 3)).headers.get("producer-expected-seq"), "2");
+  };
+  await Promise.all(names.map(recreate));
 });
 
 test("events have whole characters wherever appends cut them, also after a reconnect", async (t) => {
