@@ -108,11 +108,30 @@ export class BucketCredentials {
   }
 }
 
+type ProviderOptions = NonNullable<Parameters<typeof defaultProvider>[0]>;
+
+/**
+ * Refuses a role that needs a code for multi-factor authentication, before STS is called. Without `mfaCodeProvider`, the
+ * SDK refuses it too, but abandons the role's source, whose failure then ends the process as an unhandled rejection.
+ */
+const REFUSING_MFA: ProviderOptions = {
+  mfaCodeProvider: async () => "",
+  clientPlugins: [
+    {
+      applyToStack: (stack) =>
+        stack.add((next) => async (call) => {
+          if (!("SerialNumber" in call.input)) return await next(call);
+          throw Object.assign(new Error("The role needs a code"), { name: "MfaNotSupported" });
+        }),
+    },
+  ],
+};
+
 /** Uses a new provider each time, because a provider keeps refused keys. @param config gives requests to STS their region and CAs */
 async function findCredentials(config: ClientConfig): Promise<Credentials> {
   const ignoreCache = !(await readsPipe());
   const options = { ignoreCache, logger: config.logger, parentClientConfig: { ...config } };
-  return await defaultProvider(options)({ callerClientConfig: config });
+  return await defaultProvider({ ...options, ...REFUSING_MFA })({ callerClientConfig: config });
 }
 
 /** A pipe keeps secrets off the disk, but can be read only once. */

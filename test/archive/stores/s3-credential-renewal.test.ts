@@ -277,6 +277,20 @@ for (const [name, profile, variables] of FAILURES) {
   });
 }
 
+test("a role that needs MFA is refused without a call or an unhandled rejection, whatever its source does", async (t) => {
+  const world = await start(t);
+  const unhandled: unknown[] = [];
+  const onUnhandled = (error: unknown) => unhandled.push(error);
+  process.on("unhandledRejection", onUnhandled);
+  t.after(() => process.off("unhandledRejection", onUnhandled));
+  writeProfile(world, `role_arn = ${ROLE}\nsource_profile = base\nmfa_serial = hidden`);
+  world.write("credentials", "[base]\ncredential_process = echo hidden >&2; exit 1");
+  await assertRefused((await world.open()).get("a"), /no valid credentials were found/);
+  writeProgram(world, "KEY1", "base");
+  await assertRefused((await world.open()).get("a"), /\(MfaNotSupported\)/);
+  assert.deepEqual([unhandled, world.issuer.requests, world.bucket.requests], [[], [], []]);
+});
+
 test("a source may appear later, and change its kind, whatever the service's code", async (t) => {
   const world = await start(t);
   const store = await world.open();
