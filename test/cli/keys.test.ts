@@ -107,6 +107,18 @@ test("each line of a file may begin with its own key", async () => {
   assert.equal(stdout.toString(), "Müller|paid\ta|\n|no key|\na|:b|n=v\n");
 });
 
+test("the byte-order marks of concatenated files enter no key or value, unless lines are asked for as they are", async () => {
+  await server.run(["topic", "create", "joined"]);
+  const joined = "\uFEFFann:1\n\uFEFF\uFEFFann:2\n";
+  const separated = ["--key-separator", ":"];
+  await server.run(["produce", "joined", ...separated], joined);
+  await server.run(["produce", "joined", ...separated], Buffer.from(joined, "utf16le"));
+  await server.run(["produce", "joined"], joined);
+  await server.run(["produce", "joined", "--input", "lines"], joined);
+  const { stdout } = await server.run(["consume", "joined", "--format", "%k|%v "]);
+  assert.equal(`${stdout}`, "ann|1 ann|2 ann|1 ann|2 |ann:1 |ann:2 |ann:1 |\uFEFF\uFEFFann:2 ");
+});
+
 test("blank lines at the end fail no import, and are records only where lines are values", async () => {
   const formats = [
     [["--key-separator", ":"], "a:1", 1],

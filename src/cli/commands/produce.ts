@@ -122,7 +122,7 @@ export const produceCommand = serverCommand({
     ),
   ],
   details: [
-    "With --input lines, the input is treated as bytes, and only the line feed is removed from each line. A carriage return is kept, an empty line becomes an empty record, and the last line does not need a line feed. A leading byte-order mark is dropped; if it indicates UTF-16, the records are converted to UTF-8.",
+    "With --input lines, the input is treated as bytes, and only the line feed is removed from each line. A carriage return is kept, an empty line becomes an empty record, and the last line does not need a line feed. A leading byte-order mark is dropped; if it indicates UTF-16, the records are converted to UTF-8. The marks at the start of later lines, which concatenated files have, are dropped too, unless you specify --input lines without --key-separator.",
     "Compressed input (gzip, zstd, xz, bzip2, lz4, zip and others) is rejected, so decompress it first, for example with zcat. Without --input, the command also rejects JSON that spans several lines, and CSV, which it recognizes by the extension .csv or .tsv, by a header above figures, or by a quoted field that spans lines.",
     "FILE is checked completely before anything is appended, including the sizes of its records. Standard input is appended up to the first invalid line.",
     "--key-separator can read the output of `consume --format '%k\\t%v\\n'`, and tab-separated text from a spreadsheet. Blank lines are skipped. Quotes are kept as part of keys and values, so use --input csv for quoted fields.",

@@ -38,6 +38,14 @@ export async function* withoutMark(
   if (decoder !== undefined) toUtf8(decoder);
 }
 
+/** Skips the byte-order marks with which a line begins where files were concatenated. @returns where the rest begins */
+export function afterMarks(bytes: Uint8Array, start: number, end: number): number {
+  let at = start;
+  while (at + 3 <= end && bytes[at] === 0xef && bytes[at + 1] === 0xbb && bytes[at + 2] === 0xbf)
+    at += 3;
+  return at;
+}
+
 function refuseUnreadable(begin: Buffer): void {
   const packed = describePacked(begin);
   if (packed !== undefined) throw new InputEncodingError(packed);

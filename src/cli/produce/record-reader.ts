@@ -5,6 +5,7 @@ import { countRecords } from "../results.ts";
 import type { OptionFields } from "./batch-options.ts";
 import { CopiedHeaders } from "./copied-headers.ts";
 import { FormatWatch } from "./format-watch.ts";
+import { afterMarks } from "./input-encoding.ts";
 import { LineNumbers } from "./line-numbers.ts";
 import { LineError, LineSplitter } from "./line-splitter.ts";
 import type { InputParser, ParsedRecord } from "./parsed-record.ts";
@@ -55,6 +56,8 @@ export class RecordReader {
   readonly #parser: InputParser;
   readonly #watch: FormatWatch | undefined;
   readonly #copied = new CopiedHeaders();
+  /** False if the user has asked for the bytes of each line as they are. */
+  readonly #dropsMarks: boolean;
   #keylessCount = 0;
   /** Carriage returns in the first line, which explain input from other systems. */
   #carriageReturns = { isAtEnd: false, isWithin: false };
@@ -67,6 +70,8 @@ export class RecordReader {
     this.#sink = sink;
     this.#frame = encodeFrame({ key, headers, isDeletion });
     this.hasTombstone = isDeletion;
+    const isRaw = flags.hasFormat && !flags.isJson && flags.keySeparator === undefined;
+    this.#dropsMarks = !isRaw && flags.messages.length === 0;
     this.#parser =
       newParser?.({
         source,
@@ -108,8 +113,9 @@ export class RecordReader {
     ].filter((notice) => typeof notice === "string");
   }
 
-  #addLine(bytes: Uint8Array, start: number, end: number): Promise<void> | undefined {
+  #addLine(bytes: Uint8Array, lineStart: number, end: number): Promise<void> | undefined {
     const { isJson, keySeparator, headers, messages } = this.#flags;
+    const start = this.#dropsMarks ? afterMarks(bytes, lineStart, end) : lineStart;
     if (isJson) {
       const line = bytes.subarray(start, end);
       return line.every((byte) => byte <= SPACE)
