@@ -2,7 +2,13 @@ import { isIP } from "node:net";
 import { parse as parseToml, TomlError } from "smol-toml";
 import { platformCode } from "../base/errors.ts";
 import type { SettingType } from "../base/setting-types.ts";
-import { decodeTextFile, didYouMean, isWildcard, printHostPort } from "../base/text.ts";
+import {
+  decodeTextFile,
+  didYouMean,
+  invisibleHint,
+  isWildcard,
+  printHostPort,
+} from "../base/text.ts";
 import { printSize } from "../base/units.ts";
 import { COMMENT, checkPath, stateOf } from "../platform/platform-errors.ts";
 import { DEFAULT_SETTINGS_FILE, readSettingsFile } from "../platform/settings-files.ts";
@@ -134,7 +140,7 @@ function parseSetting(name: SettingName, raw: string, place: string): unknown {
 
 function hintAbout(raw: string): string {
   if (COMMENT.test(raw)) return "; remove the comment";
-  return /^\s*["'].*["']\s*$/.test(raw) ? "; remove the quotes" : "";
+  return /^\s*["'].*["']\s*$/.test(raw) ? "; remove the quotes" : (invisibleHint(raw) ?? "");
 }
 
 /** @returns a warning for a suspicious path that exists. @throws {SettingError} when it does not exist */
@@ -305,6 +311,8 @@ async function readConfigFile(named: string | undefined): Promise<SettingsFile |
   return { path, values: parseConfig(path, content) };
 }
 
+const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"|'[^']*'|#.*/g;
+
 /** Keys and values of a settings file, the values as text. */
 export function parseConfig(path: string, content: string): Record<string, string> {
   let table: Record<string, unknown>;
@@ -315,7 +323,9 @@ export function parseConfig(path: string, content: string): Record<string, strin
     const [what = ""] = cause.message.split("\n");
     const line = content.split("\n")[cause.line - 1] ?? "";
     const isUnquoted = what.endsWith("invalid value") || /^[^=#]*=\s*[^\s"'[{=]/.test(line);
-    const hint = isUnquoted ? '; put strings in straight quotes, "like this"' : "";
+    const hint =
+      invisibleHint(line.replaceAll(STRING_OR_COMMENT, "")) ??
+      (isUnquoted ? '; put strings in straight quotes, "like this"' : "");
     throw new SettingError(`Cannot read ${path}: ${what} at ${cause.line}:${cause.column}${hint}`, {
       cause,
     });

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { TOPIC_SETTINGS } from "../../src/base/setting-definitions.ts";
+import { decodeTextFile } from "../../src/base/text.ts";
 import {
   isLoopback,
   loadSettings,
@@ -377,6 +378,20 @@ test("a file with a fault says where it is", () => {
       / at 2:\d+; put strings in straight quotes, "like this"$/,
     );
   }
+});
+
+test("an invisible character in a file or a value is named, and concatenated files are read", () => {
+  const errorOf = (line: string) => failure(() => parseConfig("p.toml", `a = 1\n${line}\n`));
+  assert.match(errorOf("topics-max =\u00A050"), / at 2:13; the character U\+00A0 only looks like/);
+  assert.match(errorOf("topics\u200B-max = 50"), /; remove the invisible character U\+200B$/);
+  assert.match(errorOf("zone = a # one\u00A0two"), /straight quotes/);
+  const file = { path: "p.toml", values: { "topics-max": "50\u200E" } };
+  assert.match(
+    failure(() => resolveSettings({ ...NONE, file })),
+    /; remove the invisible character U\+200E$/,
+  );
+  const joined = decodeTextFile(Buffer.from("\uFEFFa = 1\r\n\uFEFFb = 2\r\n"));
+  assert.deepEqual(parseConfig("p.toml", joined), { a: "1", b: "2" });
 });
 
 test("a number or date of the file is never taken for another", () => {

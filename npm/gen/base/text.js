@@ -80,7 +80,8 @@ function isUnwrappedBase64(text) {
     return (rest === 2 ? "AQgw" : "AEIMQUYcgkosw048").includes(digits.charAt(digits.length - 1));
 }
 /**
- * The text of a file as editors save it: UTF-8 with or without a byte-order mark, UTF-16 with one.
+ * The text of a file as editors save it: UTF-8 with or without a byte-order mark, UTF-16 with one. Concatenated files
+ * have further marks at the start of a line, which are dropped too.
  *
  * @throws {RangeError} when it is something else; the message continues `Cannot read FILE: `
  */
@@ -95,7 +96,19 @@ export function decodeTextFile(bytes) {
     }
     if (text.includes("\0"))
         throw new RangeError(advice);
-    return text;
+    return text.replaceAll(/^\uFEFF+/gm, "");
+}
+/** Control and format characters, and white space other than a space, a tab or a line end. */
+const INVISIBLE = /(?![ \t\r\n])[\p{Cc}\p{Cf}\p{Z}]/u;
+/** Advice that continues an error about `text`, if that has a character which its author cannot see. */
+export function invisibleHint(text) {
+    const found = INVISIBLE.exec(text)?.[0];
+    if (found === undefined)
+        return undefined;
+    const code = `U+${found.codePointAt(0)?.toString(16).toUpperCase().padStart(4, "0")}`;
+    return /\p{Zs}/u.test(found)
+        ? `; the character ${code} only looks like a space, so remove or replace it`
+        : `; remove the invisible character ${code}`;
 }
 /** The encoding that the byte-order mark names; UTF-8 without one. */
 export function encodingOf(bytes) {
