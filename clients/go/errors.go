@@ -128,9 +128,6 @@ func contextError(ctx context.Context, mayBeDone bool) *Error {
 	return err
 }
 
-// serverIsOlder is the advice for a server that lacks a method or a field.
-const serverIsOlder = "The server is too old for this call. Upgrade it: clients support only their own release and the previous one."
-
 // serverError decodes an error that came over the wire.
 func serverError(wire *connect.Error) *Error {
 	err := &Error{Code: wire.Code().String(), Message: wire.Message()}
@@ -144,6 +141,10 @@ func serverError(wire *connect.Error) *Error {
 		case "google.rpc.RetryInfo":
 			err.Retryable = true
 		}
+	}
+	// A server before 0.23 takes minVersion for a part of a server ID, and does not report its own.
+	if _, hasID := err.Metadata["serverId"]; err.Reason == ReasonWrongServer && !hasID && err.Metadata["clusterId"] == "" {
+		return refusal(ReasonServerTooOld, err.Metadata, "%s", serverIsOlder)
 	}
 	if err.Reason == ReasonFieldUnknown || err.Reason == ReasonUnimplemented && err.Metadata["method"] != "" {
 		err.Message = serverIsOlder + " " + err.Message

@@ -260,7 +260,7 @@ const ReasonServerIDInUse Reason = "SERVER_ID_IN_USE"
 // ReasonServerRemoved: The server with this ID was removed from the cluster. Server IDs cannot be reused.
 const ReasonServerRemoved Reason = "SERVER_REMOVED"
 
-// ReasonServerTooOld: The server's version is too old for the cluster's feature level.
+// ReasonServerTooOld: The server's version is too old for the client, or for the cluster's feature level.
 const ReasonServerTooOld Reason = "SERVER_TOO_OLD"
 
 // ReasonServerHasReplicas: The server cannot be removed because it still holds replicas.
@@ -701,6 +701,7 @@ func (r Reason) endsDirectCalls() bool {
 		ReasonNotLeader,
 		ReasonDiskFailed,
 		ReasonWrongServer,
+		ReasonServerTooOld,
 		ReasonCredentialsMissing,
 		ReasonCredentialsInvalid,
 		ReasonAccessDenied,
@@ -767,3 +768,9 @@ func (r Reason) outdatesLayout() bool {
 func isRetryableCode(code string) bool {
 	return code == "unavailable" || code == "deadline_exceeded" || code == "canceled"
 }
+
+// minVersion is what follows the server's ID, or *, in the header proglog-server-id.
+const minVersion = ";min-version=0.23"
+
+// serverIsOlder is the message for a server of an earlier release.
+const serverIsOlder = "The server is too old for this client, which needs version 0.23 or later. Upgrade all servers first, or use a client of their version."

@@ -2,6 +2,7 @@ package proglog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -333,9 +334,7 @@ func (t *transport) exchangeWith(
 	if clusterID != "" {
 		header.Set(clusterIDHeader, clusterID)
 	}
-	if id != "" {
-		header.Set(serverIDHeader, id)
-	}
+	header.Set(serverIDHeader, cmp.Or(id, "*")+minVersion)
 	var usedToken string
 	// After a timeout during the survey, the call fails below without being sent.
 	if t.client.token != nil && limited.Err() == nil {

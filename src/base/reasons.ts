@@ -548,8 +548,8 @@ const TABLE = {
   },
   SERVER_TOO_OLD: {
     code: "failed_precondition",
-    when: "The server's version is too old for the cluster's feature level.",
-    fix: "Upgrade it to the version that the other servers run. See docs/operations/upgrades.md.",
+    when: "The server's version is too old for the client, or for the cluster's feature level.",
+    fix: "Upgrade it to the version of the client, or of the other servers. See docs/operations/upgrades.md.",
     metadata: ["serverId", "featureLevel", "featureLevelMin"],
   },
   SERVER_HAS_REPLICAS: {

@@ -4,9 +4,19 @@
 export const FORWARDED_TO_HEADER = "proglog-forwarded-to";
 
 /**
- * In the response to a health check: the ID of the server. In a request: the ID of the only server that may accept it.
+ * In the response to a health check: the ID of the server. In a request: which servers may accept it, as `ID` or `*`,
+ * optionally followed by `;min-version=MAJOR.MINOR`. The version has no header of its own, because servers before 0.23 would
+ * ignore that. They refuse this value as the ID of another server, before the request has any effect (ADR 14).
  */
 export const SERVER_ID_HEADER = "proglog-server-id";
+
+/** The version in `package.json` without its patch number, because a patch release adds nothing that a client needs. */
+export const MINOR_VERSION = "0.23";
+
+/** The value of {@link SERVER_ID_HEADER} in the requests of the libraries and the CLI. */
+export function addresseeOf(serverId = "*"): string {
+  return `${serverId};min-version=${MINOR_VERSION}`;
+}
 
 /**
  * In the response to a health check: the ID of the server's cluster. In a request: the ID of the only cluster that may

@@ -180,7 +180,7 @@ export function withFix(
   reason: Reason | undefined,
   metadata: Readonly<Record<string, string>> = {},
 ): readonly string[] {
-  if (reason === undefined) return [message];
+  if (reason === undefined || message === SERVER_IS_OLDER) return [message];
   if (isUnknownToServer(reason, metadata)) return [message, SERVER_IS_OLDER];
   const { topic = "", field } = metadata;
   if (reason === "SETTING_INVALID") return [message, settingFix(field)];

@@ -18,7 +18,7 @@ import { failover, type Place } from "./client/failover.ts";
 import { CONNECTION_LOST, failureOf } from "./client/failure.ts";
 import { healthChecks } from "./client/health-checks.ts";
 import { type LeaderAccess, leaderRouting, type WriteRoute } from "./client/leader-routing.ts";
-import type { TransportTls } from "./client/transport.ts";
+import { needingOwnVersion, type TransportTls } from "./client/transport.ts";
 import {
   type Command,
   type CommandInput,
@@ -75,7 +75,11 @@ export function serverFlagsOf(input: CommandInput): Flags {
 }
 
 /** Reads {@link SERVER_FLAGS} and their variables, for a `ServerConnection`. The first call opens the connection. */
-async function readServerFlags(input: CommandInput, context: CommandContext) {
+async function readServerFlags(
+  input: CommandInput,
+  context: CommandContext,
+  isForUpgrade: boolean,
+) {
   const tls = await readTls(input, context);
   const { names, urls, isTls } = readServers(input, context, tls);
   const token = tokenOf(input, context);
@@ -91,7 +95,8 @@ async function readServerFlags(input: CommandInput, context: CommandContext) {
   const checks = healthChecks(urls, connectForProbe, new SystemClock(), warn);
   const connect = (url: string) => {
     const source = token ?? (urls.includes(url) ? ownToken(url, tls, context, onFound) : undefined);
-    return checks.watched(url, context.connect(url, tls, source));
+    const connection = context.connect(url, tls, source);
+    return checks.watched(url, isForUpgrade ? connection : needingOwnVersion(connection));
   };
   const places = urls.map((url, at) => ({
     name: names[at] ?? url,
@@ -294,8 +299,13 @@ export async function withServer<T>(
   input: CommandInput,
   context: CommandContext,
   work: (server: ServerConnection) => Promise<T>,
+  { isForUpgrade = false }: Pick<ServerCommand, "isForUpgrade"> = {},
 ): Promise<T> {
-  const { places, checks, callOptions, lostHint, leaders } = await readServerFlags(input, context);
+  const { places, checks, callOptions, lostHint, leaders } = await readServerFlags(
+    input,
+    context,
+    isForUpgrade,
+  );
   const server = serverConnection(places, callOptions, lostHint, leaders);
   try {
     return await work(server);
@@ -335,28 +345,40 @@ interface ServerCommand extends Omit<Command, "arguments" | "flags" | "run"> {
   readonly arguments?: Command["arguments"];
   /** Without {@link SERVER_FLAGS}. */
   readonly flags?: Command["flags"];
+  /** A rolling upgrade needs the command, so it must also work with servers of the previous release. */
+  readonly isForUpgrade?: boolean;
   call(server: ServerConnection, input: CommandInput, context: CommandContext): Promise<void>;
 }
 
 /** A command that calls the server which its flags name. */
-export function serverCommand({ call, flags = [], ...command }: ServerCommand): Command {
+export function serverCommand({
+  call,
+  flags = [],
+  isForUpgrade = false,
+  ...command
+}: ServerCommand): Command {
   return {
     arguments: [],
     ...command,
     flags: [...flags, ...SERVER_FLAGS],
     run: (input, context) =>
-      withServer(input, context, async (server) => {
-        try {
-          await call(server, input, context);
-        } catch (cause) {
-          const meant = await findMeantName(server, cause);
-          if (meant === undefined) throw cause;
-          const { exitCode, lines } = endingOf(cause, command.words, input);
-          const [problem, ...advice] = lines.join("\n").split("\n");
-          const message = [problem, `Did you mean "${meant}"?`, ...advice].join("\n");
-          throw new CommandError(message, { exitCode, cause });
-        }
-      }),
+      withServer(
+        input,
+        context,
+        async (server) => {
+          try {
+            await call(server, input, context);
+          } catch (cause) {
+            const meant = await findMeantName(server, cause);
+            if (meant === undefined) throw cause;
+            const { exitCode, lines } = endingOf(cause, command.words, input);
+            const [problem, ...advice] = lines.join("\n").split("\n");
+            const message = [problem, `Did you mean "${meant}"?`, ...advice].join("\n");
+            throw new CommandError(message, { exitCode, cause });
+          }
+        },
+        { isForUpgrade },
+      ),
   };
 }
 

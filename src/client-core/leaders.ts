@@ -49,7 +49,7 @@ const LEADER_METHODS: ReadonlySet<string> = new Set([
 
 /** Reasons that concern the server that was called, or the route to it. A proxy may add credentials, for example. */
 export const OF_THE_SERVER: ReadonlySet<string> = new Set([
-  ...["STARTING", "DRAINING", "NOT_LEADER", "DISK_FAILED", "WRONG_SERVER"],
+  ...["STARTING", "DRAINING", "NOT_LEADER", "DISK_FAILED", "WRONG_SERVER", "SERVER_TOO_OLD"],
   ...["CREDENTIALS_MISSING", "CREDENTIALS_INVALID", "ACCESS_DENIED", "ACCESS_UNKNOWN"],
 ]);
 /** The same, but the call has used up its time. */

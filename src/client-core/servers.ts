@@ -1,3 +1,5 @@
+import { MINOR_VERSION } from "../base/routing-headers.ts";
+
 /** What a failed call means to a caller that wants to go on. */
 export interface CallFailure {
   /** Of the server's table of reasons; undefined when no proglog server has answered. */
@@ -98,14 +100,17 @@ export class Servers<S> {
   }
 }
 
-/**
- * The advice for a server that lacks a method or a field. Clients do not ask for a server's version: every release refuses
- * what it does not know, except in reads, whose responses say what was applied (`checkSelection`).
- */
-export const SERVER_IS_OLDER =
-  "The server is too old for this call. Upgrade it: clients support only their own release and the previous one.";
+export const SERVER_IS_OLDER = `The server is too old for this client, which needs version ${MINOR_VERSION} or later. Upgrade all servers first, or use a client of their version.`;
 
-/** Whether the server has refused a call because it does not know its method or one of its fields. */
+/** Whether a server before 0.23 has taken the client's `min-version` for a server ID. Clients report that as SERVER_TOO_OLD. */
+export function isVersionRefused(
+  reason: string | undefined,
+  metadata: Readonly<Record<string, string>>,
+): boolean {
+  return reason === "WRONG_SERVER" && !("serverId" in metadata || "clusterId" in metadata);
+}
+
+/** Whether a server does not know the method of a call or one of its fields. It may be the leader to which the call was forwarded. */
 export function isUnknownToServer(
   reason: string | undefined,
   metadata: Readonly<Record<string, string>>,

@@ -2,6 +2,7 @@ import {
   type CallFailure,
   isOutcomeOpen,
   isUnknownToServer,
+  isVersionRefused,
   SERVER_IS_OLDER,
 } from "../client-core/servers.ts";
 import { FieldCursor } from "../client-core/wire.ts";
@@ -98,6 +99,12 @@ export function decodeError(json: unknown): LogError | undefined {
   if (typeof code !== "string") return undefined;
   const info = details?.find(({ type }) => type === "google.rpc.ErrorInfo");
   const { reason, metadata } = decodeInfo(info?.value ?? "");
+  if (isVersionRefused(reason, metadata))
+    return new LogError(SERVER_IS_OLDER, {
+      code: "failed_precondition",
+      reason: "SERVER_TOO_OLD",
+      metadata,
+    });
   const isToRetry = details?.some(({ type }) => type === "google.rpc.RetryInfo") === true;
   const text = `${message ?? code}`;
   return new LogError(isUnknownToServer(reason, metadata) ? `${SERVER_IS_OLDER} ${text}` : text, {

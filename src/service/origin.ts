@@ -21,7 +21,7 @@ export interface Origin {
   readonly isForwarded: boolean;
   /** The ID of the partition that the forwarding server has selected, if the request names only its topic. */
   readonly forwardedPartitionId: number | undefined;
-  /** The ID of the only server that may accept the request; undefined if any may. */
+  /** Which servers may accept the request, as in `SERVER_ID_HEADER`; undefined if any may. */
   readonly addressee?: string | undefined;
   /** The ID of the only cluster that may accept the request. */
   readonly clusterId?: string | undefined;

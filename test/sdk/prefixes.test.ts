@@ -227,7 +227,7 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
         await assert.rejects(topic.read({ keyPrefix, partition }).next(), tooOld);
         await assert.rejects(readPage(topic, { keyPrefix, partition }), tooOld);
       }
-      await assert.rejects(listKeys(topic), { message: /too old for this call.*no method/ });
+      await assert.rejects(listKeys(topic), { message: /too old for this client.*no method/ });
     });
   });
 }

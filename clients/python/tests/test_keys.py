@@ -89,7 +89,7 @@ def test_server_without_a_method_is_older(topic: Topic, monkeypatch: pytest.Monk
         return await attempt(self, method + "OfALaterRelease", *rest, **named)
 
     monkeypatch.setattr(Transport, "attempt", renamed)
-    with pytest.raises(LogError, match="too old for this call"):
+    with pytest.raises(LogError, match="too old for this client"):
         list(topic.list_keys())
 
 

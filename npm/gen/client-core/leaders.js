@@ -43,7 +43,7 @@ const LEADER_METHODS = new Set([
 ]);
 /** Reasons that concern the server that was called, or the route to it. A proxy may add credentials, for example. */
 export const OF_THE_SERVER = new Set([
-    ...["STARTING", "DRAINING", "NOT_LEADER", "DISK_FAILED", "WRONG_SERVER"],
+    ...["STARTING", "DRAINING", "NOT_LEADER", "DISK_FAILED", "WRONG_SERVER", "SERVER_TOO_OLD"],
     ...["CREDENTIALS_MISSING", "CREDENTIALS_INVALID", "ACCESS_DENIED", "ACCESS_UNKNOWN"],
 ]);
 /** The same, but the call has used up its time. */

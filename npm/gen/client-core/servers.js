@@ -1,4 +1,5 @@
 // Generated from src/client-core/servers.ts by "npm run generate -- code". Do not edit.
+import { MINOR_VERSION } from "../base/routing-headers.js";
 /** Reasons for which a write may have been made when the error has no `outcome`. */
 export const OPEN_REASONS = ["INTERNAL", "CANCELED", "DEADLINE_EXCEEDED"];
 /** Whether a write that a server refused may have been made all the same. */
@@ -77,12 +78,12 @@ export class Servers {
         return mayMove;
     }
 }
-/**
- * The advice for a server that lacks a method or a field. Clients do not ask for a server's version: every release refuses
- * what it does not know, except in reads, whose responses say what was applied (`checkSelection`).
- */
-export const SERVER_IS_OLDER = "The server is too old for this call. Upgrade it: clients support only their own release and the previous one.";
-/** Whether the server has refused a call because it does not know its method or one of its fields. */
+export const SERVER_IS_OLDER = `The server is too old for this client, which needs version ${MINOR_VERSION} or later. Upgrade all servers first, or use a client of their version.`;
+/** Whether a server before 0.23 has taken the client's `min-version` for a server ID. Clients report that as SERVER_TOO_OLD. */
+export function isVersionRefused(reason, metadata) {
+    return reason === "WRONG_SERVER" && !("serverId" in metadata || "clusterId" in metadata);
+}
+/** Whether a server does not know the method of a call or one of its fields. It may be the leader to which the call was forwarded. */
 export function isUnknownToServer(reason, metadata) {
     return reason === "FIELD_UNKNOWN" || (reason === "UNIMPLEMENTED" && "method" in metadata);
 }

@@ -1,5 +1,5 @@
 // Generated from src/sdk/log-error.ts by "npm run generate -- code". Do not edit.
-import { isOutcomeOpen, isUnknownToServer, SERVER_IS_OLDER, } from "../client-core/servers.js";
+import { isOutcomeOpen, isUnknownToServer, isVersionRefused, SERVER_IS_OLDER, } from "../client-core/servers.js";
 import { FieldCursor } from "../client-core/wire.js";
 /** The error thrown when a request fails. Check `reason` or `code` rather than the message, which may change. */
 export class LogError extends Error {
@@ -49,6 +49,12 @@ export function decodeError(json) {
         return undefined;
     const info = details?.find(({ type }) => type === "google.rpc.ErrorInfo");
     const { reason, metadata } = decodeInfo(info?.value ?? "");
+    if (isVersionRefused(reason, metadata))
+        return new LogError(SERVER_IS_OLDER, {
+            code: "failed_precondition",
+            reason: "SERVER_TOO_OLD",
+            metadata,
+        });
     const isToRetry = details?.some(({ type }) => type === "google.rpc.RetryInfo") === true;
     const text = `${message ?? code}`;
     return new LogError(isUnknownToServer(reason, metadata) ? `${SERVER_IS_OLDER} ${text}` : text, {

@@ -1,7 +1,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { REASONS, type Reason } from "../../base/reasons.ts";
 import type { Failure } from "../../client-core/failure.ts";
-import { isOutcomeOpen } from "../../client-core/servers.ts";
+import { isOutcomeOpen, isVersionRefused, SERVER_IS_OLDER } from "../../client-core/servers.ts";
 import { ErrorInfoSchema } from "../../gen/google/rpc/error_details_pb.ts";
 
 /** The message of a connection that ended without a word. */
@@ -28,10 +28,21 @@ export function unsentError(message: string, code = Code.Unavailable): ConnectEr
   return new ConnectError(message, code, undefined, undefined, UNSENT);
 }
 
+const SERVER_TOO_OLD: Failure = {
+  code: Code.FailedPrecondition,
+  reason: "SERVER_TOO_OLD",
+  metadata: { outcome: "none" },
+  message: SERVER_IS_OLDER,
+  isRetryable: false,
+  isUnsent: false,
+  mayBeDone: false,
+};
+
 export function failureOf(thrown: unknown): Failure {
   const error = ConnectError.from(thrown);
   const info = error.findDetails(ErrorInfoSchema).find(({ domain }) => domain === "proglog");
   if (info === undefined) return transportFailure(error);
+  if (isVersionRefused(info.reason, info.metadata)) return SERVER_TOO_OLD;
   // A newer server may have reasons that are unknown here.
   const reason = info.reason in REASONS ? (info.reason as Reason) : undefined;
   return {

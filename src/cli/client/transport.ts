@@ -2,6 +2,7 @@ import type { Http2Session, SecureClientSessionOptions } from "node:http2";
 import { Code, ConnectError, type Interceptor, type Transport } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { CONNECTION_LIMIT_TEXT } from "../../base/connection-limit.ts";
+import { addresseeOf, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
 import { withBlockCalls } from "./block-calls.ts";
 import { unsentError } from "./failure.ts";
 
@@ -68,6 +69,24 @@ export function connect(
   });
   const transport = withBlockCalls(library, manager, url, interceptors);
   return { transport, close: () => manager.abort() };
+}
+
+/** Makes servers that are older than this program refuse the calls of a connection. */
+export function needingOwnVersion({ transport, close }: Connection): Connection {
+  const named = (header: ConstructorParameters<typeof Headers>[0]) => {
+    const headers = new Headers(header);
+    headers.set(SERVER_ID_HEADER, addresseeOf(headers.get(SERVER_ID_HEADER) ?? undefined));
+    return headers;
+  };
+  return {
+    transport: {
+      unary: (method, signal, timeoutMs, header, ...call) =>
+        transport.unary(method, signal, timeoutMs, named(header), ...call),
+      stream: (method, signal, timeoutMs, header, ...call) =>
+        transport.stream(method, signal, timeoutMs, named(header), ...call),
+    },
+    close,
+  };
 }
 
 type Request = Http2SessionManager["request"];

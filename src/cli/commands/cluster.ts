@@ -59,6 +59,7 @@ const SECRET_BYTES = 32;
 export const CLUSTER_COMMANDS: readonly Command[] = [
   serverCommand({
     words: ["cluster", "status"],
+    isForUpgrade: true,
     summary: "Show the status of the cluster and any problems.",
     examples: {
       "proglog cluster status": "Show the cluster, its servers and any problems.",
@@ -125,6 +126,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["cluster", "servers"],
+    isForUpgrade: true,
     summary: "List the servers of the cluster.",
     examples: {
       "proglog cluster servers": "List all servers, sorted by ID.",
@@ -161,6 +163,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["cluster", "drain"],
+    isForUpgrade: true,
     summary: "Move all replicas and leaders off a server.",
     examples: {
       "proglog cluster drain 7f3a": "Start draining the server in the background.",
@@ -186,6 +189,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["cluster", "undrain"],
+    isForUpgrade: true,
     summary: "Allow replicas on a drained server again.",
     examples: {
       "proglog cluster undrain 7f3a": "Allow new replicas on the server 7f3a.",
@@ -204,6 +208,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["cluster", "remove"],
+    isForUpgrade: true,
     summary: "Permanently remove a server from the cluster.",
     examples: {
       "proglog cluster remove 7f3a": "Remove a drained server, after confirmation.",
@@ -233,6 +238,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["cluster", "transfer"],
+    isForUpgrade: true,
     summary: "Transfer the leadership of a topic to another server.",
     examples: {
       "proglog cluster transfer orders": "Transfer leadership to the most up-to-date voter.",
@@ -307,6 +313,7 @@ export const CLUSTER_COMMANDS: readonly Command[] = [
   }),
   serverCommand({
     words: ["cluster", "upgrade"],
+    isForUpgrade: true,
     summary: "Finalize an upgrade by enabling formats that older versions cannot read.",
     examples: {
       "proglog cluster upgrade":

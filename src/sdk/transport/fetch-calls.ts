@@ -1,6 +1,7 @@
 import { onAbort } from "../../base/abortable.ts";
 import type { JitterSource } from "../../base/backoff.ts";
 import type { Clock } from "../../base/environment.ts";
+import { addresseeOf, SERVER_ID_HEADER } from "../../base/routing-headers.ts";
 import { WEB_RANDOM } from "../../client-core/random.ts";
 import type { ReadCalls } from "../../client-core/reader.ts";
 import { Servers } from "../../client-core/servers.ts";
@@ -186,7 +187,7 @@ export class FetchCalls implements ReadCalls {
     }
   }
 
-  /** @param fields further header fields @throws {LogError} */
+  /** @param serverId of the only server that may accept the request @throws {LogError} */
   protected async post(
     server: string,
     method: string,
@@ -194,11 +195,11 @@ export class FetchCalls implements ReadCalls {
     body: Uint8Array,
     signal: AbortSignal,
     timeoutMs?: number,
-    fields?: Readonly<Record<string, string>>,
+    serverId?: string,
   ): Promise<Answer> {
     const type = `application/${format}`;
     const headers: Record<string, string> = {
-      ...fields,
+      [SERVER_ID_HEADER]: addresseeOf(serverId),
       "content-type": type,
       "connect-protocol-version": "1",
     };

@@ -65,9 +65,8 @@ export class LeaderCalls extends FetchCalls {
     return this.#leaders.call(partitionOf(routed, isStream), async (attempt) => {
       const { leader } = attempt;
       const url = leader?.url ?? server;
-      const fields = leader && { [SERVER_ID_HEADER]: leader.id };
       try {
-        const answer = await super.post(url, method, format, body, signal, timeoutMs, fields);
+        const answer = await super.post(url, method, format, body, signal, timeoutMs, leader?.id);
         // The leader may fall silent after the first message of a stream.
         const whole = leader && isStream ? new Response(await answer.arrayBuffer()) : answer;
         attempt.answered(url, answer.headers.get(FORWARDED_TO_HEADER));

@@ -6,6 +6,7 @@ import { ACCESS_RULES, isAppend } from "../access/rules.ts";
 import type { Channel, RequestContext, ServerContext } from "../context.ts";
 import { CALL_BYTES, type RequestLimits } from "../limits.ts";
 import type { Connection } from "../origin.ts";
+import { checkAddressee, checkCluster } from "./addressee.ts";
 import { BodyAccounts } from "./body-account.ts";
 import { CallPool, itemBudgetsOf, tooMany } from "./call-pool.ts";
 import { ConnectionHold } from "./connection-hold.ts";
@@ -90,7 +91,7 @@ export class Admission {
     try {
       // These checks come first: a server of another cluster would otherwise report that the credentials are invalid.
       const { addressee, clusterId } = context.origin;
-      if (addressee !== undefined && addressee !== this.#server.serverId?.()) throw wrongServer();
+      if (addressee !== undefined) checkAddressee(addressee, this.#server.serverId?.());
       if (clusterId !== undefined) checkCluster(clusterId, this.#server.clusterId?.() ?? "");
       context.deadlineMs = context.origin.deadlineMs();
       const decision = this.#server.guard?.enter(context);
@@ -326,20 +327,4 @@ function tooManyUnread(answerBytesMax: number): ProglogError {
     `Cannot send the response: the memory budget of ${answerBytesMax} bytes for unread responses is full`,
     { metadata: { answerBytesMax } },
   );
-}
-
-function wrongServer(): ProglogError {
-  const message =
-    "Cannot accept the request: its proglog-server-id header names a different server";
-  return new ProglogError("WRONG_SERVER", message, { metadata: { outcome: "none" } });
-}
-
-/** The call cannot wait for a starting server, because that server may be about to create another cluster. */
-function checkCluster(expectedId: string, clusterId: string): void {
-  if (clusterId === "") {
-    throw new ProglogError("STARTING", "Cannot serve the request yet: the server is starting");
-  }
-  if (clusterId === expectedId) return;
-  const message = `Cannot accept the request: this server belongs to cluster ${clusterId}, but the client uses another cluster`;
-  throw new ProglogError("WRONG_SERVER", message, { metadata: { outcome: "none", clusterId } });
 }

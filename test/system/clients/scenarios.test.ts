@@ -1,6 +1,6 @@
 // @tiers ci release
 // @runtimes node
-// @needs go python
+// @needs git go python
 // @schedule real-timers
 
 // Goal: the TypeScript, Python and Go libraries behave alike. Method: see scenarios/README.md.

@@ -5,6 +5,7 @@ import { globSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { FEATURE_LEVEL, LEVEL_FLOOR } from "../../../src/base/features.ts";
+import { MINOR_VERSION } from "../../../src/base/routing-headers.ts";
 import { versionInfo } from "../../../src/server/version.ts";
 import { PREVIOUS_RELEASE } from "./releases.ts";
 
@@ -22,6 +23,10 @@ test("a new feature level has a new version", () => {
     `Version ${version} has feature level ${FEATURE_LEVEL}, expected ${allowed.join(" or ")}. A new level needs a ` +
       "new version: add the version of the previous level to releases.ts, and raise the one in package.json.",
   );
+});
+
+test("clients need servers of the version in package.json", () => {
+  assert.equal(MINOR_VERSION, version.split(".", 2).join("."));
 });
 
 test("the floor is the level of the previous release", () => {

@@ -8,17 +8,18 @@ from google.protobuf.message import DecodeError
 
 from ._gen.error_details_pb2 import ErrorInfo
 from ._gen.status_pb2 import Status
-from ._reasons import IS_RETRYABLE, LEAVES_OUTCOME_OPEN, RETRYABLE_CODES, TRIES_NEXT_SERVER
+from ._reasons import (
+    IS_RETRYABLE,
+    LEAVES_OUTCOME_OPEN,
+    RETRYABLE_CODES,
+    SERVER_IS_OLDER,
+    TRIES_NEXT_SERVER,
+)
 
 # The codes with which gRPC reports a connection that was lost in the middle of a call.
 _LOST_CODES = (*RETRYABLE_CODES, "aborted", "internal", "unknown")
 # How gRPC describes a call for which it never had a connection.
 _UNSENT = ("failed to connect to all addresses", "DNS resolution failed", "errors resolving")
-# The advice for a server that lacks a method or a field.
-_SERVER_IS_OLDER = (
-    "The server is too old for this call. "
-    "Upgrade it: clients support only their own release and the previous one."
-)
 
 
 class LogError(Exception):
@@ -108,8 +109,11 @@ def from_rpc(error: grpc.RpcError, url: str) -> LogError:
         )
     details, has_retry_info = info
     reason, outcome = details.reason, details.metadata.get("outcome")
+    # A server before 0.23 takes MIN_VERSION for a part of a server ID, and does not report its own.
+    if reason == "WRONG_SERVER" and {"serverId", "clusterId"}.isdisjoint(details.metadata):
+        return LogError(SERVER_IS_OLDER, "failed_precondition", "SERVER_TOO_OLD", details.metadata)
     if reason == "FIELD_UNKNOWN" or (reason == "UNIMPLEMENTED" and "method" in details.metadata):
-        message = f"{_SERVER_IS_OLDER} {message}"
+        message = f"{SERVER_IS_OLDER} {message}"
     # A newer server may have reasons that the table lacks.
     is_retryable = has_retry_info or code in RETRYABLE_CODES or reason in IS_RETRYABLE
     may_be_done = reason in LEAVES_OUTCOME_OPEN if outcome is None else outcome == "unknown"

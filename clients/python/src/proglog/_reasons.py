@@ -184,6 +184,7 @@ ENDS_DIRECT_CALLS: Final = frozenset(
         "NOT_LEADER",
         "DISK_FAILED",
         "WRONG_SERVER",
+        "SERVER_TOO_OLD",
         "CREDENTIALS_MISSING",
         "CREDENTIALS_INVALID",
         "ACCESS_DENIED",
@@ -241,4 +242,13 @@ RETRYABLE_CODES: Final = frozenset(
         "deadline_exceeded",
         "canceled",
     }
+)
+
+# This is what follows the server's ID, or *, in the header proglog-server-id.
+MIN_VERSION: Final = ";min-version=0.23"
+
+# This is the message for a server of an earlier release.
+SERVER_IS_OLDER: Final = (
+    "The server is too old for this client, which needs version 0.23 or later. "
+    "Upgrade all servers first, or use a client of their version."
 )

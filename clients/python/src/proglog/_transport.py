@@ -26,7 +26,7 @@ from ._errors import LogError, is_unavailable, timed_out, to_report, with_outcom
 from ._health import Health
 from ._leaders import SERVER_ID_HEADER, Leader, Leaders
 from ._logging import Logger, Reporter
-from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE
+from ._reasons import ENDS_DIRECT_CALLS, ENDS_DIRECT_CALLS_LATE, MIN_VERSION
 from ._tasks import Backoff, Threads
 
 type TokenSource = str | Callable[[Threads], Awaitable[object]] | None
@@ -248,8 +248,9 @@ class Transport:
         partition: str = getattr(getattr(request, "settlement", request), "topic", "")
         leaders = self._leaders if partition and method in _LEADER_METHODS else None
 
-        async def send(url: str, *more: tuple[str, str]) -> M:
-            sent = (*headers, *more, *await self._cluster.headers(url, deadline))
+        async def send(url: str, server_id: str | None = None) -> M:
+            addressee = (SERVER_ID_HEADER, (server_id or "*") + MIN_VERSION)
+            sent = (*headers, addressee, *await self._cluster.headers(url, deadline))
 
             def call() -> Awaitable[tuple[bytes, dict[str, str | bytes]]]:
                 timeout = max(0.001, deadline - monotonic())
@@ -265,7 +266,7 @@ class Transport:
                 raise
             self._cluster.heard()
             hint = fields.get("proglog-forwarded-to")
-            if leaders is not None and (hint is not None or not more):
+            if leaders is not None and (hint is not None or server_id is None):
                 leaders.learn(partition, url, hint)
             return response.FromString(encoded)
 
@@ -343,7 +344,7 @@ class Transport:
         self, leader: Leader | None, send: Callable[..., Awaitable[M]]
     ) -> M:
         if leader and leader.url:
-            call = send(leader.url, (SERVER_ID_HEADER, leader.id))
+            call = send(leader.url, leader.id)
             result = await self._direct(leader, leader.url, call)
             if result is not None:
                 return result

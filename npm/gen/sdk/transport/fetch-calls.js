@@ -1,5 +1,6 @@
 // Generated from src/sdk/transport/fetch-calls.ts by "npm run generate -- code". Do not edit.
 import { onAbort } from "../../base/abortable.js";
+import { addresseeOf, SERVER_ID_HEADER } from "../../base/routing-headers.js";
 import { WEB_RANDOM } from "../../client-core/random.js";
 import { Servers } from "../../client-core/servers.js";
 import { splitFields } from "../../client-core/wire.js";
@@ -110,11 +111,11 @@ export class FetchCalls {
             cancel();
         }
     }
-    /** @param fields further header fields @throws {LogError} */
-    async post(server, method, format, body, signal, timeoutMs, fields) {
+    /** @param serverId of the only server that may accept the request @throws {LogError} */
+    async post(server, method, format, body, signal, timeoutMs, serverId) {
         const type = `application/${format}`;
         const headers = {
-            ...fields,
+            [SERVER_ID_HEADER]: addresseeOf(serverId),
             "content-type": type,
             "connect-protocol-version": "1",
         };

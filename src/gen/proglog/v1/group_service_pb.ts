@@ -4534,6 +4534,7 @@ export const GroupService: GenService<{
    *
    * A move back keeps the unfinished jobs before the new position, with their attempts and
    * delays. A move forward from `GroupStatus.position`, or to the end of the topic, skips them.
+   * Jobs from the new position on lose their attempts, but keep a time for which they wait.
    *
    * A retry moves the group again: records completed in the meantime are redelivered, and
    * with `last_records`, new records may be skipped. To avoid skipping records, resolve the

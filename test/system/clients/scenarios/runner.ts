@@ -269,6 +269,7 @@ class Run {
     if (via === "addresses") return this.#listed?.urls ?? [];
     if (via === "tls") return [await this.#servers.tlsUrl()];
     if (via === "unarchived") return [await this.#servers.unarchivedUrl()];
+    if (via === "released") return [await this.#servers.releasedUrl()];
     if (via === "proxy-first") return [...urls, ...this.#servers.urls];
     if (via === "stale" || via === "stale-first") {
       this.#stale ??= await startStaleServer(

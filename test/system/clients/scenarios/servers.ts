@@ -16,6 +16,8 @@ import {
   ServerProcess,
 } from "../../../support/child-process/server.ts";
 import { eventually } from "../../../support/eventually.ts";
+import { releasedExecutable } from "../../e2e/released-executable.ts";
+import { PREVIOUS_RELEASE } from "../../released/releases.ts";
 import { runBuildStep } from "../support/test-client.ts";
 import { BATCH_RECORDS_MAX, PATIENCE_MS, type Shared } from "./scenario.ts";
 
@@ -35,6 +37,7 @@ export class Servers {
   readonly #first: ClusterNode;
   #tls: Promise<ServerProcess> | undefined;
   #unarchived: Promise<ServerProcess> | undefined;
+  #released: Promise<ServerProcess> | undefined;
   #other: Promise<ServerProcess> | undefined;
 
   private constructor(cluster: ClusterProcesses) {
@@ -129,6 +132,15 @@ export class Servers {
     return `http://${address}`;
   }
 
+  /** A server of the previous release, which requires no token. */
+  async releasedUrl(): Promise<string> {
+    this.#released ??= ServerProcess.start(join(this.#cluster.dir, "data-released"), {
+      executable: releasedExecutable(PREVIOUS_RELEASE.revision),
+      flags: ["--sync", "none"],
+    });
+    return `http://${(await this.#released).address}`;
+  }
+
   /** @returns the address of another cluster, which has this topic and requires no token */
   async otherCluster(topic: string): Promise<string> {
     const flags = ["--sync", "none"];
@@ -213,7 +225,7 @@ export class Servers {
 
   async close(): Promise<void> {
     await this.log.close();
-    const killed = [this.#tls, this.#other, this.#unarchived].map((one) =>
+    const killed = [this.#tls, this.#other, this.#unarchived, this.#released].map((one) =>
       one?.then((server) => server.kill()),
     );
     await Promise.all([this.#cluster.close(), ...killed]);

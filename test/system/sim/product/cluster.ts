@@ -340,7 +340,7 @@ export class Host {
       this.urls,
       options,
       (url, init) => {
-        if (new Headers(init.headers).has(SERVER_ID_HEADER)) this.directCounts.library += 1;
+        if (namesServer(new Headers(init.headers))) this.directCounts.library += 1;
         return simFetch(this.http, url, init);
       },
       this.port.clock,
@@ -363,7 +363,7 @@ export class Host {
 
   connection(url: string, token: string) {
     const onRequest = (header: Headers) => {
-      if (header.has(SERVER_ID_HEADER)) this.directCounts.command += 1;
+      if (namesServer(header)) this.directCounts.command += 1;
     };
     return { transport: grpcTransport(this.http, url, token, onRequest), close() {} };
   }
@@ -406,4 +406,8 @@ export interface PlainResponse {
   readonly status: number;
   readonly headers: Headers;
   readonly text: string;
+}
+
+function namesServer(headers: Headers): boolean {
+  return headers.get(SERVER_ID_HEADER)?.startsWith("*") === false;
 }

@@ -8,6 +8,28 @@ const REFUSED = { kind: "log", mayBeDone: false, isRetryable: false };
 
 export const CONNECTIONS: readonly Scenario[] = [
   {
+    name: "a server of the previous release is called too old",
+    // The first run builds that release, which blocks the runner.
+    isTimed: true,
+    connect: { via: "released", token: null, waitForServer: true },
+    steps: [
+      { op: "append", record: { value: "a" } },
+      { op: "appendAll", records: plain("a") },
+      { op: "read", follow: true },
+      { op: "latest", keys: ["a"] },
+      { op: "work" },
+      { op: "createTopic", ifExists: "keep", settings: {} },
+    ].map((request) => ({
+      ...request,
+      topic: "default",
+      error: {
+        ...REFUSED,
+        reason: "SERVER_TOO_OLD",
+        message: { contains: "too old for this client" },
+      },
+    })),
+  },
+  {
     name: "a client passes over a dead address",
     group: {},
     steps: [
