@@ -28,8 +28,6 @@ export interface RestoreTarget extends RestoreSteps {
 export interface RestoreOptions extends TransferOptions {
   /** Of the new topic; default: the archived one. */
   readonly name?: string | undefined;
-  /** Only records that were appended up to this time, in microseconds since 1970. */
-  readonly untilUs?: number | undefined;
   /** Only the transactions of this cut, which `CutChoice` has found for the topic. */
   readonly cut?: ArchivedCut | undefined;
   /** Called with the plans of all partitions before the target is changed. It throws to cancel the restore. */

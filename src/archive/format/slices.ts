@@ -28,6 +28,8 @@ export interface SlicedBlock {
   readonly block: RecordBlock;
   readonly first: number;
   readonly end: number;
+  /** The offsets of the records that `LaterDeletions` has left out. */
+  readonly deleted?: ReadonlySet<number>;
 }
 
 export type PartReader = Pick<PartitionArchive, "readPart">;
@@ -82,9 +84,16 @@ export async function* readSlices(
 
 /** Leaves gaps in place of the records in `ranges`. */
 export function withoutRanges(sliced: SlicedBlock, ranges: ExactRanges): SlicedBlock {
-  const { block, first, end } = sliced;
-  if (ranges.countBetween(first, end) === 0) return sliced;
-  const isKept = (_value: number, at: number) => !ranges.has(elementAt(block.offsets, at));
+  if (ranges.countBetween(sliced.first, sliced.end) === 0) return sliced;
+  return withoutRecords(sliced, (offset) => ranges.has(offset));
+}
+
+/** Leaves gaps in place of the records at the offsets that `isOmitted` selects. */
+export function withoutRecords(
+  { block, first, end }: SlicedBlock,
+  isOmitted: (offset: number) => boolean,
+): SlicedBlock {
+  const isKept = (_value: number, at: number) => !isOmitted(elementAt(block.offsets, at));
   const offsets = block.offsets.filter(isKept);
   const plain = encodeBlock({
     ...block,

@@ -1,7 +1,7 @@
 /* Sends the records of one topic or partition to the target of a restore, and has them checked (`restore-check.ts`). */
 
 import { EMPTY_BYTES } from "../../base/bytes.ts";
-import { elementAt } from "../../base/errors.ts";
+import { elementAt, type ProglogError } from "../../base/errors.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { sliceBlock } from "../../storage/record-block.ts";
 import type { SummedRange } from "../../storage/record-checksum.ts";
@@ -17,6 +17,7 @@ import {
   type SlicedBlock,
   withoutRanges,
 } from "../format/slices.ts";
+import { type DeletionLimits, LaterDeletions } from "./later-deletions.ts";
 import { type ProgressListener, type RestoreStep, SliceMeter } from "./progress.ts";
 import {
   compareAvailable,
@@ -51,6 +52,12 @@ export interface PlannedRestore {
 }
 
 export interface TransferOptions {
+  /** Only records that were appended up to this time, in microseconds since 1970. */
+  readonly untilUs?: number | undefined;
+  /** Also restores the records of the keys that were deleted after that time, or after the cut. */
+  readonly undoesDeletions?: boolean | undefined;
+  /** Replaces the default. */
+  readonly deletionLimits?: DeletionLimits | undefined;
   /** Restores what there is when the archive lacks records of that time, or is damaged. */
   readonly mayBeInexact?: boolean | undefined;
   readonly progress?: ProgressListener<RestoreStep> | undefined;
@@ -72,6 +79,9 @@ export interface RestoredPartition
   /** What this run has sent. */
   readonly restoredRecords: number;
   readonly restoredBytes: number;
+  /** What was left out because of later deletions. Both are 0 if {@link wasRestored}. */
+  readonly deletedKeys: number;
+  readonly deletedRecords: number;
   /** Undefined if the stored records could not be read back. */
   readonly check: RecordCheck | undefined;
   /** Rising; only with `mayBeInexact`. */
@@ -97,6 +107,7 @@ export class RecordTransfer {
   readonly #lost = new Map<number, LostRange>();
   readonly #notes: string[];
   readonly #meter: SliceMeter;
+  readonly #deletions: LaterDeletions | undefined;
   #nextOffset = 0;
   #wasRestored = false;
   #restoredRecords = 0;
@@ -111,6 +122,15 @@ export class RecordTransfer {
     this.#options = options;
     this.#notes = [...planned.plan.notes];
     this.#meter = new SliceMeter(planned.plan.slices);
+    if (options.undoesDeletions) return;
+    const noteDamage = ({ metadata }: ProglogError) => {
+      const note = `may have records of keys that were deleted later, because "${metadata["key"]}" is corrupt`;
+      if (!this.#notes.includes(note)) this.#notes.push(note);
+    };
+    const { untilUs, mayBeInexact, deletionLimits } = options;
+    const search = { ...planned, untilUs, onDamage: mayBeInexact ? noteDamage : undefined };
+    const read = (from: number, to: number) => this.#readPlanned(from, to);
+    this.#deletions = new LaterDeletions(search, read, deletionLimits);
   }
 
   /**
@@ -131,6 +151,7 @@ export class RecordTransfer {
     const storedStart = begun?.startOffset ?? startOffset;
     if (storedStart > startOffset)
       throw mismatch(name, `it begins at offset ${storedStart} instead of ${startOffset}`);
+    await this.#deletions?.load();
     const expected = new ExpectedRecords(startOffset, nextOffset);
     for await (const sliced of this.#read(startOffset, nextOffset)) {
       expected.add(sliced);
@@ -141,6 +162,7 @@ export class RecordTransfer {
     await this.#sendRest(expected);
     if (this.#nextOffset < endOffset) throw this.#wrongEnd();
     expected.close();
+    this.#deletions?.release();
     await this.#verifyRest(expected);
     if (this.#isChecking) this.#check = { ...expected.total, removedCount: 0 };
   }
@@ -149,7 +171,12 @@ export class RecordTransfer {
   async end(state: ArchivedState): Promise<void> {
     const { source, startOffset, endOffset } = this.#planned.plan;
     if (this.#wasRestored) return;
-    await this.#target.end(source, endOffset, state, startOffset);
+    await this.#target.end(
+      source,
+      endOffset,
+      this.#deletions?.stateAfter(state) ?? state,
+      startOffset,
+    );
   }
 
   /** Compares the available topic if {@link send} could not. @throws as {@link send} */
@@ -158,10 +185,12 @@ export class RecordTransfer {
     if (this.#nextOffset < plan.endOffset) throw this.#wrongEnd();
     const stored = this.#check === undefined ? await this.#target.open?.() : undefined;
     if (stored !== undefined) {
+      await this.#deletions?.load();
       const archived = this.#read(plan.startOffset, plan.endOffset);
       this.#check = await compareAvailable(name, stored, archived, plan.endOffset, (end, count) =>
         this.#report("compared", end, count),
       );
+      this.#deletions?.release();
     }
     return this.#result();
   }
@@ -176,6 +205,7 @@ export class RecordTransfer {
     const { name, archive, plan, newestTimeUs } = this.#planned;
     const { startOffset, savedStartOffset, flaw, isAtEnd, state } = plan;
     const isWhole = flaw === undefined && this.#lost.size === 0;
+    const deletions = this.#wasRestored ? undefined : this.#deletions;
     return {
       name,
       archivedId: archive.topicId,
@@ -190,6 +220,8 @@ export class RecordTransfer {
       wasRestored: this.#wasRestored,
       restoredRecords: this.#restoredRecords,
       restoredBytes: this.#restoredBytes,
+      deletedKeys: deletions?.keyCount ?? 0,
+      deletedRecords: deletions?.recordCount ?? 0,
       check: this.#check,
       lost: [...this.#lost.values()].sort((left, right) => left.first - right.first),
       notes: this.#notes,
@@ -198,6 +230,11 @@ export class RecordTransfer {
   }
 
   async *#read(from: number, to: number): AsyncGenerator<SlicedBlock, void, void> {
+    for await (const sliced of this.#readPlanned(from, to))
+      yield (await this.#deletions?.filter(sliced)) ?? sliced;
+  }
+
+  async *#readPlanned(from: number, to: number): AsyncGenerator<SlicedBlock, void, void> {
     const { archive, plan } = this.#planned;
     const onLost = (lost: LostRange) => {
       // A part may be read more than once, and from several offsets.

@@ -67,19 +67,19 @@ export class ExpectedRecords {
 
   /** Offsets that were added before are skipped. */
   add(sliced: SlicedBlock): void {
-    const { block, first, end } = sliced;
+    const { block, first, end, deleted } = sliced;
     if (first > this.#endOffset || end <= this.#endOffset) return;
     if (this.#bytes >= RANGE_BYTES || end - this.#firstOffset > SUMMED_OFFSETS_MAX) this.close();
     for (let at = 0; at < block.count; at += 1) {
       const offset = block.offsets[at]!;
       if (offset < this.#endOffset || offset >= end) continue;
-      this.#skipTo(offset);
+      this.#skipTo(offset, deleted);
       const checksum = checksumOfRecord(block, at);
       this.#sum.add(checksum);
       this.total.add(checksum);
       this.#endOffset = offset + 1;
     }
-    this.#skipTo(end);
+    this.#skipTo(end, deleted);
     this.#bytes += block.bytes.length;
   }
 
@@ -99,8 +99,10 @@ export class ExpectedRecords {
     return this.#closed.splice(0);
   }
 
-  #skipTo(offset: number): void {
+  /** @param deleted the target must lack these records, also if an earlier run has sent them */
+  #skipTo(offset: number, deleted: SlicedBlock["deleted"]): void {
     for (let gap = this.#endOffset; gap < Math.min(offset, this.#resumedAt); gap += 1) {
+      if (deleted?.has(gap)) continue;
       if (this.#ignored.length === 0) this.#ignored = new Uint8Array(SUMMED_OFFSETS_MAX / 8);
       const bit = gap - this.#firstOffset;
       this.#ignored[bit >>> 3] = (this.#ignored[bit >>> 3] ?? 0) | (1 << (bit & 7));

@@ -26,6 +26,8 @@ import {
 export interface RestorePlan {
   /** Names the plan, so that two restores are not mixed. */
   readonly source: string;
+  /** The life of the topic that its records are from; absent if it has none. */
+  readonly life?: number;
   readonly slices: readonly Slice[];
   readonly state: ArchivedState;
   /** Where the topic began at that time. */
@@ -188,6 +190,7 @@ export class RestorePlanner {
         ...end,
         state: { ...(sizes && { sizes }), ...end.state },
         source: sourceOf(this.#head, marksBefore, neighbours.life, untilUs, flaw),
+        life: neighbours.life,
         slices,
         savedStartOffset,
         startOffset,
@@ -580,6 +583,7 @@ export class RestorePlanner {
       const cut = isBetween ? cutBetween(known, after.state, untilUs, endOffset) : cutAt(state);
       return {
         source,
+        life,
         slices,
         state,
         savedStartOffset,

@@ -82,6 +82,7 @@ export function printRestored(
       nextOffset,
       restoredRecords,
       restoredBytes,
+      ...(one.deletedKeys > 0 && { deletedKeys: one.deletedKeys }),
       verified: check === undefined ? "offsets" : "records",
       ...(check && { verifiedRecords: check.count, checksum: printChecksum(check) }),
       ...(check && { removedRecords: check.removedCount }),

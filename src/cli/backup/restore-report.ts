@@ -5,6 +5,7 @@ import type { RestoredPartition } from "../../archive/restore.ts";
 import { findSplit } from "../../archive/restoring/transaction-cuts.ts";
 import { parsePartitionName } from "../../base/partitions.ts";
 import { printNames } from "../../base/text.ts";
+import { countRecords, plural } from "../results.ts";
 import { printTime } from "../time.ts";
 
 /**
@@ -26,6 +27,7 @@ export function describeDifferences(
   const lines = [
     flaws.length > 0 && `Topic ${topic} may differ from the original: ${flaws.join("; ")}`,
     ...restored.flatMap(describeRecords),
+    describeDeletions(topic, restored),
     describeUnchecked(topic, restored),
     untilUs !== undefined && describeTime(topic, restored, untilUs),
   ];
@@ -45,6 +47,15 @@ function describeRecords({ name, lost, notes, check }: RestoredPartition): strin
           `has been trimmed or compacted since it was restored, which removed ${removedCount} of the archived records`,
         ]),
   ].map((text) => `Topic ${name} ${text}`);
+}
+
+function describeDeletions(topic: string, restored: readonly RestoredPartition[]): string | false {
+  const keys = restored.reduce((sum, one) => sum + one.deletedKeys, 0);
+  const records = restored.reduce((sum, one) => sum + one.deletedRecords, 0);
+  return (
+    keys > 0 &&
+    `Topic ${topic} lacks ${countRecords(records)} of ${plural(keys, "key")} that the archive deletes after the restored time. To get them back, delete the topic and restore it with --undo-deletions`
+  );
 }
 
 function describeUnchecked(topic: string, restored: readonly RestoredPartition[]): string | false {

@@ -87,6 +87,10 @@ export const restoreCommand: Command = {
   flags: [
     flag("--until TIME", "Restore only the records appended up to this time."),
     flag(
+      "--undo-deletions",
+      "Also restore the records of keys that were deleted after the restored time or cut. By default, they are left out.",
+    ),
+    flag(
       "--inexact",
       "If a topic cannot be restored exactly as it was, restore what the archive has instead of failing. This also skips damaged objects, and names the lost offsets.",
     ),
@@ -129,6 +133,7 @@ export const restoreCommand: Command = {
   ],
   details: [
     "A restored topic has the same records, offsets and append times as the original, but a new ID. Consumer groups resume from their saved positions. Idempotent producers must be opened again.",
+    "If the archive has a later deletion that erases a key, the key's records and jobs are left out, and the command says how many keys that affects.",
     "Topics with transactions are restored to the latest consistent cut, or with --until to the latest one before that time. Each transaction is then either complete or absent. Restore related topics with one command. If the archive has cuts, but a transaction may be split between the restored topics, the command fails unless you pass --inexact or --ignore-cuts.",
     "Before a topic becomes available, the server reads its records back, and their offsets, count and checksum are compared with the archive. The command prints the result for each topic and partition, and fails if they differ.",
     "If the archive lacks records that a topic had at the --until time, the topic is not restored, and the error gives the nearest times that can be restored exactly.",
@@ -159,6 +164,7 @@ export const restoreCommand: Command = {
       untilUs,
       keepsRecords: input.has("keep-records"),
       isConfirmed: input.has("yes"),
+      undoesDeletions: input.has("undo-deletions"),
       mayBeInexact: input.has("inexact"),
       allowsMissing: input.has("allow-missing"),
       ignoresCuts: input.has("ignore-cuts"),
@@ -182,6 +188,7 @@ interface Request extends RestoreRequest {
   readonly isConfirmed: boolean;
   readonly addsAccess: boolean;
   readonly ignoresCuts: boolean;
+  readonly undoesDeletions: boolean;
 }
 
 async function restoreCluster(

@@ -238,6 +238,12 @@ export class RecordIdTable {
     }
   }
 
+  /** A faster {@link forgetAt} for the IDs in the table, if those of all earlier records of the key are forgotten too. */
+  forgetUnhidden(offset: number): void {
+    const at = this.#positionOf(offset);
+    if (at >= 0) this.#hashAt(at).fill(0);
+  }
+
   /** The position of the ID of the record at `offset`, or -1 if it has none or it was forgotten. */
   #positionOf(offset: number): number {
     const at = this.#entryOf(offset);

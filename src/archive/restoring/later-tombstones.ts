@@ -1,0 +1,110 @@
+/* Finds the erasing tombstones that the archive has, but that are after the time or the cut of a restore. */
+
+import { MalformedBytesError } from "../../base/bytes.ts";
+import { elementAt, hasReason, type ProglogError } from "../../base/errors.ts";
+import { ERASE_ON } from "../../base/setting-definitions.ts";
+import { markOf } from "../../topics/records/erasing-mark.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
+import { unmarkedEndOf } from "../../topics/state/erasure-point.ts";
+import { decodePartitionData } from "../../topics/state/partition-data.ts";
+import type { ArchivedState } from "../format/heads.ts";
+import type { PartitionArchive } from "../format/partition-archive.ts";
+import { readSlices, type SlicedBlock } from "../format/slices.ts";
+import type { RestorePlan } from "./restore-plan.ts";
+
+export interface LaterTombstone {
+  readonly bytes: Uint8Array;
+  readonly key: RecordKey;
+  /** It erases the records of its key below this offset. */
+  readonly endOffset: number;
+}
+
+export interface TombstoneSearch {
+  readonly archive: PartitionArchive;
+  readonly plan: RestorePlan;
+  readonly untilUs: number | undefined;
+  /** If it is given, it is told of damage, and the search continues behind that. */
+  readonly onDamage: ((damage: ProglogError) => void) | undefined;
+}
+
+/** Yields the tombstones of one block at a time, oldest first. @throws ARCHIVE_DAMAGED, and what the store throws */
+export async function* laterTombstones(search: TombstoneSearch): AsyncGenerator<LaterTombstone[]> {
+  const { archive, plan, untilUs = plan.state.timeUs } = search;
+  const { head } = archive;
+  if (head?.state === undefined) return;
+  const { unmarkedEnd, end } = erasingEndsOf(head.state);
+  const { life: ownLife = head.life, endOffset, omitted } = plan;
+  for (let life = ownLife; life <= head.life && end > 0; life += 1) {
+    // After a topic has lost its end, other records have those offsets, and only their times show that they are later.
+    const isOwn = life === ownLife;
+    const from = isOwn ? Math.min(endOffset, omitted?.nextFrom(0) ?? endOffset) : 0;
+    const to = life === head.life ? end : Number.POSITIVE_INFINITY;
+    for await (const { block, first, end: last } of readLife(search, life, from, to)) {
+      const { bytes, starts, ends, offsets, appendTimesUs, count } = block;
+      const found: LaterTombstone[] = [];
+      const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+      for (let at = 0; at < count; at += 1) {
+        const [start, stop] = [elementAt(starts, at), elementAt(ends, at)];
+        if (!findKey(bytes, start, stop, key) || !key.isDeletion) continue;
+        const offset = elementAt(offsets, at);
+        const isLater = isOwn
+          ? offset >= endOffset || omitted?.has(offset)
+          : elementAt(appendTimesUs, at) > untilUs;
+        if (!isLater || offset < first || offset >= last) continue;
+        if (offset >= unmarkedEnd && markOf(bytes, start, stop) !== true) continue;
+        found.push({ bytes, key: { ...key }, endOffset: isOwn ? offset : endOffset });
+      }
+      yield found;
+    }
+  }
+}
+
+/** All tombstones below `unmarkedEnd` erase, and the marked ones below `end`. */
+function erasingEndsOf({ bytes, nextOffset }: ArchivedState) {
+  try {
+    const data = decodePartitionData(bytes, { skipsLargeSections: true });
+    const { settings, keyErasure, deletionsEnd } = data;
+    const unmarkedEnd =
+      settings.eraseDeletedKeys === ERASE_ON ? nextOffset : unmarkedEndOf(keyErasure);
+    return { unmarkedEnd, end: Math.max(unmarkedEnd, keyErasure.endOffset, deletionsEnd) };
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    return { unmarkedEnd: 0, end: nextOffset };
+  }
+}
+
+/** Reads each offset from its oldest intact upload, because a later one may lack tombstones that were trimmed or compacted. */
+async function* readLife(
+  { archive, onDamage }: TombstoneSearch,
+  life: number,
+  first: number,
+  end: number,
+): AsyncGenerator<SlicedBlock> {
+  const { head } = archive;
+  const uploads = (head?.earlier ?? [])
+    .filter((records) => (records.life ?? 0) === life)
+    .map((records) => ({
+      nextOffset: records.nextOffset,
+      load: () => archive.partsOf(records, () => records.nextOffset),
+    }));
+  if (head?.life === life) uploads.push({ nextOffset: end, load: async () => head });
+  let from = first;
+  for (const upload of uploads) {
+    const to = Math.min(end, upload.nextOffset);
+    if (from >= to) continue;
+    const isLast = upload === uploads.at(-1);
+    const onLost =
+      isLast && onDamage ? ({ damage }: { damage: ProglogError }) => onDamage(damage) : undefined;
+    try {
+      const { parts } = await upload.load();
+      const slices = parts.map((part) => ({ part, first: part.first, end: part.end }));
+      for await (const sliced of readSlices(archive, slices, from, to, onLost)) {
+        yield sliced;
+        from = sliced.end;
+      }
+    } catch (damage) {
+      if (!hasReason(damage, "ARCHIVE_DAMAGED") || (isLast && !onLost)) throw damage;
+      onLost?.({ damage });
+    }
+  }
+}
