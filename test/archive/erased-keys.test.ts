@@ -16,6 +16,7 @@ import { restoreAll, targetOf } from "./local-topics.ts";
 import { MemoryStore } from "./memory-store.ts";
 
 // Goal: archives follow the erasure of deleted keys, and no restore returns a record that had been erased by its time.
+// The restores undo later deletions, which `restoring/later-deletions.test.ts` covers.
 
 const LAG_MS = 4_000;
 const ERASING: TopicSettings = { eraseDeletedKeys: 1, compactionMaxLagMs: LAG_MS };
@@ -59,6 +60,7 @@ async function startErasing(t: TestContext, settings = ERASING) {
       restoreTopic(store, { clusterId, topicId, name: "copy" }, targetOf(other.node), {
         untilUs,
         mayBeInexact,
+        undoesDeletions: true,
       });
     await run();
     return { ...other, run, texts: await textsOf(other.node, "copy") };

@@ -101,12 +101,11 @@ async function start(t: TestContext, settings: TopicSettings) {
   const restore = async (untilUs?: number, mayBeInexact = false) => {
     const target = new RecordingTarget();
     const [archived = assert.fail()] = await topicsIn(store);
-    const done = await restoreTopic(store, archived, target, { untilUs, mayBeInexact }).catch(
-      (error) => {
-        assert.equal(target.isBegun, false, "a restore that is refused creates no topic");
-        throw error;
-      },
-    );
+    const options = { untilUs, mayBeInexact, undoesDeletions: true };
+    const done = await restoreTopic(store, archived, target, options).catch((error) => {
+      assert.equal(target.isBegun, false, "a restore that is refused creates no topic");
+      throw error;
+    });
     const keys = keysOf(target.offsets.map((offset) => written[offset] ?? assert.fail()));
     return { ...done, keys, offsets: target.offsets, state: target.state };
   };

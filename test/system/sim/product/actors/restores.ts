@@ -106,7 +106,7 @@ export const restores = ({ replacesTopics }: { replacesTopics: boolean }): Featu
       const words = ["restore", dir, ...(name === undefined ? [] : [name])];
       if (copy !== undefined) words.push(`--as=${copy}`);
       if (Number.isFinite(untilUs)) words.push(`--until=${printTime(untilUs)}`);
-      words.push(keepsRecords ? "--keep-records" : "--yes");
+      words.push(keepsRecords ? "--keep-records" : "--yes", "--undo-deletions");
       // The topics have transactions, so only this flag leads to the rules for topics without them.
       const ignoresCuts = usesBackup || world.chance(0.4);
       if (ignoresCuts) words.push("--ignore-cuts");

@@ -49,7 +49,7 @@ export async function drill(
   const words = ["restore", holdings.dir];
   if (name === undefined) words.push("--access");
   else words.push(partition === undefined ? name : partitionName(name, partition));
-  words.push("--keep-records");
+  words.push("--keep-records", "--undo-deletions");
   if (untilUs !== LATEST) words.push(`--until=${printTime(untilUs)}`);
   if (acceptsLoss) words.push("--inexact", "--allow-missing");
   const spare = new Spare(world, site.newName("spare"));

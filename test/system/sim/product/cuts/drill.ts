@@ -49,7 +49,14 @@ export class CutDrill {
     const spare = new Spare(world, `cut-spare-${this.#count}`);
     await spare.start();
     const until = untilUs === undefined ? [] : [`--until=${printTime(untilUs)}`];
-    const words = ["restore", COPY_DIR, ...this.#topics, "--keep-records", ...until];
+    const words = [
+      "restore",
+      COPY_DIR,
+      ...this.#topics,
+      "--keep-records",
+      "--undo-deletions",
+      ...until,
+    ];
     const { exitCode, messages } = await proglog(world, spare.host, words);
     const cutUs = this.#topics.map((name) => findCutUs(messages, name)).find(Boolean);
     const report = (problem: string | undefined) => {
