@@ -5,7 +5,7 @@ import { ProglogError } from "../base/errors.ts";
 import type { CertificateVerdict } from "../platform/certificate-trust.ts";
 import { type AccessState, isPast, NO_LIMITS, readSecret, SECRET_PREFIX } from "./access-state.ts";
 import { ANONYMOUS, type Caller, isCallerName, type Policy, quoted } from "./caller.ts";
-import { EVERYTHING, type Grant, GrantSet } from "./grants.ts";
+import { EVERYTHING, forPublic, type Grant, GrantSet } from "./grants.ts";
 import type { JwtIdentity, JwtIssuers } from "./jwt.ts";
 import { type Identity, limitsOf, namedCaller, partsForKey } from "./named-callers.ts";
 import {
@@ -283,7 +283,7 @@ export class AccessControl {
     return {
       kind: "token",
       name,
-      grants: this.#grantSet(grants, cluster),
+      ...this.#permissions(grants, cluster),
       groups: [],
       limits: limitsOf(limits),
       expireTimeUs: found.secret.expireTimeUs,
@@ -316,7 +316,9 @@ export class AccessControl {
   /** A caller that is known by its name, to which grants can be made. */
   #named(identity: Identity, cluster: ClusterAccess): Caller {
     const { grants, ...named } = namedCaller(identity, cluster.state, this.#rules.policy);
-    return { ...named, grants: this.#grantSet(grants, cluster), expireTimeUs: 0 };
+    const isPublic = named.isEndUser || (named.kind === "anonymous" && this.isGuarded);
+    const permissions = this.#permissions(isPublic ? grants.map(forPublic) : grants, cluster);
+    return { ...named, ...permissions, isPublic, expireTimeUs: 0 };
   }
 
   /** What a ticket of the caller for one stream says, apart from its expiry. */
@@ -383,9 +385,13 @@ export class AccessControl {
   }
 
   /** Authenticated callers have the grants of anonymous callers too. */
-  #grantSet(grants: readonly Grant[], { state }: ClusterAccess): GrantSet {
-    if (!this.isGuarded) return ALL;
-    return new GrantSet([...grants, ...(state.grantsOf(ANONYMOUS)?.grants ?? [])]);
+  #permissions(grants: readonly Grant[], { state }: ClusterAccess) {
+    if (!this.isGuarded) return { grants: ALL };
+    const ofEveryone = state.grantsOf(ANONYMOUS)?.grants.map(forPublic) ?? [];
+    return {
+      grants: new GrantSet([...grants, ...ofEveryone]),
+      deletesAsProducer: !state.hasDelete,
+    };
   }
 
   #claimOf(connection: ClientConnection): CertificateClaim {

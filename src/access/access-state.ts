@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import type { ByteReader, ByteWriter } from "../base/bytes.ts";
+import { type ByteReader, type ByteWriter, NewerFormatError } from "../base/bytes.ts";
 import {
   bytesOf,
   type Codec,
@@ -17,7 +17,7 @@ import {
 import type { Random } from "../base/environment.ts";
 import { DAY_MS } from "../base/units.ts";
 import { crc32 } from "../platform/crc32.ts";
-import { GRANTS, type Grant, joinGrants, withoutGrants } from "./grants.ts";
+import { GRANTS, type Grant, joinGrants, withDelete, withoutGrants } from "./grants.ts";
 
 /** Prefix of every access token, by which people and secret scanners recognise one. */
 export const SECRET_PREFIX = "proglog_";
@@ -166,6 +166,10 @@ interface AccessRefusal {
   readonly metadata: Readonly<Record<string, string>>;
 }
 
+/** The flags of an encoded state. */
+const IS_GUARDED = 1;
+const HAS_DELETE = 2;
+
 const TOKENS = listOf(TOKEN);
 const NAMES = listOf(NAMED);
 const ADMINISTRATORS = listOf(ADMINISTRATOR);
@@ -181,6 +185,8 @@ export class AccessState {
   #byHash: Map<string, { readonly token: Token; readonly secret: TokenSecret }> | undefined;
   /** Whether access control is enforced: from the first token or grant on, also after the last token has expired. */
   isGuarded = false;
+  /** Whether `delete` is an action of its own. Until then, `produce` includes it. */
+  hasDelete = false;
   /** Another one after each change. */
   version = 0;
 
@@ -229,6 +235,17 @@ export class AccessState {
     for (const name of this.#forgotten(earliestUs)) this.#tokens.delete(name);
     this.#changed();
     return outcome;
+  }
+
+  /** Makes `delete` an action of its own. No stored grant changes its meaning. */
+  separateDelete(): void {
+    if (this.hasDelete) return;
+    this.hasDelete = true;
+    for (const [name, token] of this.#tokens)
+      this.#tokens.set(name, { ...token, grants: token.grants.map(withDelete) });
+    for (const [name, named] of this.#named)
+      this.#named.set(name, { ...named, grants: named.grants.map(withDelete) });
+    this.#changed();
   }
 
   /** A server that is no member any more has no administrator, and its tickets end. */
@@ -336,9 +353,10 @@ export class AccessState {
     return names;
   }
 
-  /** `[is guarded u8]`, then `[count varint]` and the tokens, the same of names with grants, and of administrators. */
+  /** `[flags u8]`, then `[count varint]` and the tokens, the same of names with grants, and of administrators. */
   write(writer: ByteWriter): void {
-    TOKENS.write(writer.u8(this.isGuarded ? 1 : 0), this.tokens());
+    writer.u8((this.isGuarded ? IS_GUARDED : 0) | (this.hasDelete ? HAS_DELETE : 0));
+    TOKENS.write(writer, this.tokens());
     NAMES.write(writer, this.named());
     const administrators = [...this.#administrators].map(([nodeId, hash]) => ({ nodeId, hash }));
     ADMINISTRATORS.write(
@@ -350,7 +368,11 @@ export class AccessState {
   /** @throws MalformedBytesError */
   static read(reader: ByteReader): AccessState {
     const state = new AccessState();
-    state.isGuarded = reader.u8() !== 0;
+    const flags = reader.u8();
+    if (flags > (IS_GUARDED | HAS_DELETE))
+      throw new NewerFormatError(`The tokens and grants have the unknown flags ${flags}`);
+    state.isGuarded = (flags & IS_GUARDED) !== 0;
+    state.hasDelete = (flags & HAS_DELETE) !== 0;
     for (const token of TOKENS.read(reader)) state.#tokens.set(token.name, token);
     for (const named of NAMES.read(reader)) state.#named.set(named.name, named);
     for (const { nodeId, hash } of ADMINISTRATORS.read(reader)) {
@@ -378,6 +400,7 @@ export class AccessState {
   /** Takes over the state of `other`, which must not be used afterwards. */
   become(other: AccessState): void {
     this.isGuarded = other.isGuarded;
+    this.hasDelete = other.hasDelete;
     this.#tokens = other.#tokens;
     this.#named = other.#named;
     this.#administrators = other.#administrators;

@@ -1,6 +1,6 @@
 import { type ErrorMetadata, ProglogError, shortened } from "../base/errors.ts";
 import type { CallerLimits } from "./access-state.ts";
-import { type GrantSet, WIDE_ACTION_NAMES, type WideAction } from "./grants.ts";
+import { type GrantSet, type NarrowAction, WIDE_ACTION_NAMES, type WideAction } from "./grants.ts";
 
 const SHOWN_CHARACTERS_MAX = 140;
 
@@ -13,11 +13,14 @@ export const GROUP_PREFIX = "group:";
 export const EVERY_JWT = "jwt:*";
 
 /**
- * Rules beside the grants of the cluster, such as a policy file. They can allow more, never less. A policy is never
- * asked about a narrow action: one that allows everything except `consume` would allow `read`.
+ * A policy that allows everything except `consume` would allow `read`, so it is not asked about such parts of an action.
+ * For the same reason, its `delete` counts only together with `produce`.
  */
+export type PolicyAction = WideAction | "delete";
+
+/** Rules beside the grants of the cluster, such as a policy file. They can allow more, never less. */
 export interface Policy {
-  allows(name: string, action: WideAction, topic: string | undefined): boolean;
+  allows(name: string, action: PolicyAction, topic: string | undefined): boolean;
   /** Whether a rule has exactly this name as one of its values. */
   mentions(name: string): boolean;
 }
@@ -30,6 +33,10 @@ export interface Caller {
   readonly issuer?: string | undefined;
   /** It has a bounded share of the server's calls and memory (`service/admission/end-users.ts`). */
   readonly isEndUser?: boolean;
+  /** It is an end user, or anonymous although access is closed. `consume` then permits only reading: see `forPublic`. */
+  readonly isPublic?: boolean;
+  /** The cluster's feature level lacks the action `delete`, so `produce` includes it. */
+  readonly deletesAsProducer?: boolean;
   /** Set if it has presented a ticket. It may then read only this stream, whatever its grants are. */
   readonly ticketFor?: { readonly topic: string; readonly key: string };
   readonly grants: GrantSet;
@@ -48,15 +55,34 @@ export interface Caller {
  * here.
  */
 export function mayDo(caller: Caller, action: WideAction, topic?: string): boolean {
-  return (
-    caller.grants.allows(action, topic) ||
-    (caller.policy?.allows(caller.name, action, topic) ?? false)
-  );
+  if (caller.grants.allows(action, topic)) return true;
+  return !(caller.isPublic && action === "consume") && isInPolicy(caller, action, topic);
+}
+
+function isInPolicy({ name, policy }: Caller, action: PolicyAction, topic?: string): boolean {
+  return policy?.allows(name, action, topic) ?? false;
+}
+
+/** Whether the caller may perform a narrow action on all keys or groups of the topic. */
+export function mayDoOnAll(caller: Caller, action: NarrowAction, topic: string): boolean {
+  if (caller.grants.allows(action, topic)) return true;
+  if (action === "read") return isInPolicy(caller, "consume", topic);
+  if (action !== "delete") return false;
+  if (caller.deletesAsProducer) return mayDo(caller, "produce", topic);
+  return isInPolicy(caller, "produce", topic) && isInPolicy(caller, "delete", topic);
+}
+
+/** The patterns of the keys or groups on which the caller may perform a narrow action, as byte strings. */
+export function patternsOf(caller: Caller, action: NarrowAction, topic: string): string[] {
+  return mayDoOnAll(caller, action, topic) ? ["*"] : caller.grants.patternsOf(action, topic);
 }
 
 /** Whether the caller may know that the topic exists: it may perform some action on it. */
 export function mayKnow(caller: Caller, topic: string): boolean {
-  return caller.grants.allowsAny(topic) || hasWideAction(caller, topic);
+  return (
+    caller.grants.allowsAny(topic) ||
+    WIDE_ACTION_NAMES.some((action) => isInPolicy(caller, action, topic))
+  );
 }
 
 /** Whether the caller may perform an action on the topic that cannot be limited to a part of it. */
@@ -82,11 +108,21 @@ const DEEDS = {
   admin: ["administer", "administer the cluster"],
 } as const satisfies Record<WideAction, readonly [string, string]>;
 
-export function denied(caller: Caller, action: WideAction, topic?: string): ProglogError {
+/** @param least the action to ask for, if a part of `action` would be enough */
+export function denied(
+  caller: Caller,
+  action: WideAction,
+  topic?: string,
+  least: WideAction | NarrowAction = action,
+): ProglogError {
   const [ofTopic, ofAll] = DEEDS[action];
   const deed = topic === undefined ? ofAll : `${ofTopic} topic ${quoted(topic)}`;
-  const why = `does not have the "${action}" permission${topic === undefined ? "" : " on it"}`;
-  return refusal(caller, deed, why, { action, ...(topic !== undefined && { topic }) });
+  const lack = `does not have the "${least}" permission${topic === undefined ? "" : " on it"}`;
+  const why =
+    least === "consume" && caller.isEndUser
+      ? `${lack}: it is an end user, whom a grant of "consume" permits only to read`
+      : lack;
+  return refusal(caller, deed, why, { action: least, ...(topic !== undefined && { topic }) });
 }
 
 /** The error for a caller that may not know the topic, or any topic. */

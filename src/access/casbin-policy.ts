@@ -1,7 +1,7 @@
 import { type Enforcer, Helper, type Model, newEnforcer, newModelFromString } from "casbin";
 import { messageOf, shortened } from "../base/errors.ts";
-import type { Policy } from "./caller.ts";
-import { isTopicPattern, WIDE_ACTION_NAMES, type WideAction } from "./grants.ts";
+import type { Policy, PolicyAction } from "./caller.ts";
+import { isTopicPattern, WIDE_ACTION_NAMES } from "./grants.ts";
 
 /** Stands for all topics, as in the book *Distributed Services with Go*. */
 const ALL_TOPICS = "*";
@@ -20,6 +20,8 @@ const BUILT_IN_COLUMNS = ["p_eft", "p_priority"];
 /** The effect that ignores rules with `deny`, and the effect that allows whatever no rule denies. */
 const ALLOW_OVERRIDE = PLAIN_MODEL.e;
 const DENY_OVERRIDE = "!some(where(p.eft==deny))";
+
+const POLICY_ACTIONS: readonly PolicyAction[] = [...WIDE_ACTION_NAMES, "delete"];
 
 const DECISIONS_MAX = 100_000;
 const SHOWN_CHARACTERS_MAX = 120;
@@ -56,12 +58,12 @@ export async function readCasbinPolicy(modelText: string, policyText: string): P
   const unknown = rules.find(([, , action = ""]) => !isPolicyAction(action));
   if (unknown === undefined) return { mentions, ...plainPolicy(rules) };
   throw new RangeError(
-    `the policy has the unknown action "${shortened(unknown[2] ?? "", SHOWN_CHARACTERS_MAX)}"; expected one of ${WIDE_ACTION_NAMES.join(", ")}`,
+    `the policy has the unknown action "${shortened(unknown[2] ?? "", SHOWN_CHARACTERS_MAX)}"; expected one of ${POLICY_ACTIONS.join(", ")}`,
   );
 }
 
 function isPolicyAction(name: string): boolean {
-  return WIDE_ACTION_NAMES.some((action) => action === name);
+  return POLICY_ACTIONS.some((action) => action === name);
 }
 
 /** Loads the policy line by line, since Casbin silently skips lines that it does not know. */
@@ -106,7 +108,7 @@ function problemOf(model: Model, kind: string, rule: readonly string[]): string 
   const [, topicField, actionField] = assertionOf(model, "r")?.tokens ?? [];
   const action = rule[literalColumnOf(model, actionField)];
   if (action !== undefined && !isPolicyAction(action)) {
-    return `it denies an unknown action; expected one of ${WIDE_ACTION_NAMES.join(", ")}`;
+    return `it denies an unknown action; expected one of ${POLICY_ACTIONS.join(", ")}`;
   }
   const topic = rule[literalColumnOf(model, topicField)] ?? ALL_TOPICS;
   if (topic === ALL_TOPICS || (isTopicPattern(topic) && !topic.endsWith("*"))) return undefined;
@@ -207,7 +209,7 @@ function plainPolicy(rules: readonly (readonly string[])[]): Pick<Policy, "allow
  */
 function cachedPolicy(enforcer: Enforcer, allowsByDefault: boolean): Pick<Policy, "allows"> {
   const decisions = new Map<string, boolean>();
-  const decide = (name: string, action: WideAction, topic: string) => {
+  const decide = (name: string, action: PolicyAction, topic: string) => {
     // The rule that decided; empty when none has.
     const [isAllowed, rule] = enforcer.enforceExSync(name, topic, action);
     const isDecided = rule.length > 0 || isAllowed !== allowsByDefault;

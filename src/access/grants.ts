@@ -13,20 +13,21 @@ export const ACTIONS = {
   read: 32,
   append: 64,
   work: 128,
+  delete: 256,
 } as const;
 
 export type Action = keyof typeof ACTIONS;
 
 export const ACTION_NAMES = Object.keys(ACTIONS) as readonly Action[];
 
-/** The parts of `consume` and `produce`. Only they can be limited to keys or groups. */
-export type NarrowAction = "read" | "append" | "work";
+/** The parts of `consume` and `produce`, and `delete`. Only they can be limited to keys or groups. */
+export type NarrowAction = "read" | "append" | "work" | "delete";
 
 export type WideAction = Exclude<Action, NarrowAction>;
 
 const WIDE_ACTIONS = 31;
-const KEY_ACTIONS = ACTIONS.read | ACTIONS.append;
-const ALL_ACTIONS = 255;
+const KEY_ACTIONS = ACTIONS.read | ACTIONS.append | ACTIONS.delete;
+const ALL_ACTIONS = 511;
 
 export const WIDE_ACTION_NAMES = namesOf(WIDE_ACTIONS) as readonly WideAction[];
 
@@ -72,7 +73,7 @@ export function grantProblem({ actions, topic, key, group }: Grant): GrantProble
     const why =
       other === undefined
         ? keyPatternProblem(key)
-        : `only read and append can be limited to keys, not ${other}`;
+        : `only read, append and delete can be limited to keys, not ${other}`;
     if (why !== undefined) return { field: "key", why };
   }
   const why = groupProblem(actions, group);
@@ -91,6 +92,23 @@ function groupProblem(actions: number, group: string | undefined): string | unde
 
 export function isOnlyNarrow({ actions }: Grant): boolean {
   return (actions & WIDE_ACTIONS) === 0;
+}
+
+export function hasAction({ actions }: Grant, action: Action): boolean {
+  return (actions & ACTIONS[action]) !== 0;
+}
+
+/** A grant from the time when `produce` included `delete`, with the same meaning. */
+export function withDelete(grant: Grant): Grant {
+  return hasAction(grant, "produce")
+    ? { ...grant, actions: grant.actions | ACTIONS.delete }
+    : grant;
+}
+
+/** What a grant permits to anonymous callers and end users, who must not control the consumer groups that others rely on. */
+export function forPublic(grant: Grant): Grant {
+  if (!hasAction(grant, "consume")) return grant;
+  return { ...grant, actions: (grant.actions & ~ACTIONS.consume) | ACTIONS.read };
 }
 
 /** Such as `read, append on chats, key user-17/*`. */
@@ -209,11 +227,20 @@ export function joinGrants(grants: readonly Grant[]): Grant[] {
   return [...joined.values()];
 }
 
-/** What is left of `grants` without the actions of `removed` on the same targets. */
+/**
+ * What is left of `grants` without the actions of `removed` on the same targets. A grant that loses `produce` also loses
+ * `delete`, which it may have gained in an upgrade without anybody asking for it.
+ */
 export function withoutGrants(grants: readonly Grant[], removed: readonly Grant[]): Grant[] {
   const gone = new Map(joinGrants(removed).map((grant) => [targetOf(grant), grant.actions]));
   return grants
-    .map((grant) => ({ ...grant, actions: grant.actions & ~(gone.get(targetOf(grant)) ?? 0) }))
+    .map((grant) => {
+      const lost = withDelete({
+        ...grant,
+        actions: grant.actions & (gone.get(targetOf(grant)) ?? 0),
+      });
+      return { ...grant, actions: grant.actions & ~lost.actions };
+    })
     .filter(({ actions }) => actions !== 0);
 }
 
@@ -221,18 +248,30 @@ export function withoutGrants(grants: readonly Grant[], removed: readonly Grant[
 const WHOLE_TOPIC = 0;
 const KEYS = 1;
 const GROUPS = 2;
+/** Is added to the part if the grant has `delete`. Versions without that action refuse it as an unknown part. */
+const MAY_DELETE = 128;
 
-/** `[count varint]`, and for each `[actions u8][part u8: 0 the whole topic, 1 keys, 2 groups][topic][key or group]?`. */
+/** `[count varint]`, and for each `[actions u8][part u8: 0 the whole topic, 1 keys, 2 groups; see MAY_DELETE][topic][key or group]?`. */
 export const GRANTS: Codec<readonly Grant[]> = listOf<Grant>({
   write: (writer, { actions, topic, key, group }) => {
-    writer.u8(actions);
-    if (key !== undefined) writer.u8(KEYS).text(topic).text(key);
-    else if (group !== undefined) writer.u8(GROUPS).text(topic).text(group);
-    else writer.u8(WHOLE_TOPIC).text(topic);
+    writer.u8(actions & ~ACTIONS.delete);
+    const added = actions & ACTIONS.delete ? MAY_DELETE : 0;
+    if (key !== undefined)
+      writer
+        .u8(KEYS + added)
+        .text(topic)
+        .text(key);
+    else if (group !== undefined)
+      writer
+        .u8(GROUPS + added)
+        .text(topic)
+        .text(group);
+    else writer.u8(WHOLE_TOPIC + added).text(topic);
   },
   read: (reader) => {
-    const actions = reader.u8();
-    const part = reader.u8();
+    const [first, second] = [reader.u8(), reader.u8()];
+    const actions = first | (second & MAY_DELETE ? ACTIONS.delete : 0);
+    const part = second & ~MAY_DELETE;
     if (part > GROUPS) throw new NewerFormatError(`A grant covers the unknown part ${part}`);
     const topic = reader.text();
     if (!isTopicPattern(topic))

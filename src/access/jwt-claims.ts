@@ -40,7 +40,7 @@ export function readGrants(claims: JsonObject, claim: string): readonly Grant[] 
   return toList(findClaim(claims, claim)).map((item) => {
     const invalid = (why: string) =>
       new RangeError(
-        `${shown(item)} in its claim "${claim}" is not a valid grant: ${why}; a grant looks like {"may": ["consume"], "topic": "orders-*"}`,
+        `${shown(item)} in its claim "${claim}" is not a valid grant: ${why}; a grant looks like {"may": ["read"], "topic": "orders-*"}`,
       );
     if (!isObject(item)) throw invalid("it is not an object");
     const { may, topic, key, group, ...others } = item;

@@ -1,7 +1,14 @@
 import { isSubjectName } from "../platform/certificate-subject.ts";
 import { type AccessState, type CallerLimits, NO_LIMITS } from "./access-state.ts";
 import { ANONYMOUS, type Caller, GROUP_PREFIX, type Policy } from "./caller.ts";
-import { type Grant, GrantSet, isOnlyNarrow, matches, WIDE_ACTION_NAMES } from "./grants.ts";
+import {
+  ACTIONS,
+  type Grant,
+  GrantSet,
+  isOnlyNarrow,
+  matches,
+  WIDE_ACTION_NAMES,
+} from "./grants.ts";
 import { everyoneOf, isPlainSubject, qualified } from "./issuer-names.ts";
 import { findClaim, type JsonObject } from "./jwt-claims.ts";
 import { fillPlaceholders, hasPlaceholder, placeholdersIn, toByteString } from "./key-patterns.ts";
@@ -101,7 +108,11 @@ export function partsForKey(identity: Identity, state: AccessState, topic: strin
           at === 0 || grants.some((one) => hasPlaceholder(one.key) || covers(one)),
       )
       .map(({ name }) => name),
-    grants: (identity.grants ?? []).filter(covers).slice(0, 1),
+    // A server of the previous release could not decode a grant with `delete`.
+    grants: (identity.grants ?? [])
+      .filter(covers)
+      .slice(0, 1)
+      .map((grant) => ({ ...grant, actions: ACTIONS.read })),
     claims: [...new Set(paths)].map((path) => ({ path, value: String(claimAt(path)) })),
   };
 }

@@ -8,8 +8,9 @@ export const ACTIONS: readonly (readonly [action: Action, name: string, help: st
   [Action.READ, "read", "Read records"],
   [Action.APPEND, "append", "Append records"],
   [Action.WORK, "work", "Be a member of consumer groups"],
+  [Action.DELETE, "delete", "Delete keys, which erases their records"],
   [Action.CONSUME, "consume", "Read, and create, move or join groups"],
-  [Action.PRODUCE, "produce", "Append, delete keys, and fence producers"],
+  [Action.PRODUCE, "produce", "Append, use transactions, and fence producers"],
   [Action.MANAGE, "manage", "Create, change and delete topics"],
   [Action.MONITOR, "monitor", "See the cluster and its metrics"],
   [Action.ADMIN, "admin", "Do everything"],
@@ -24,7 +25,7 @@ function isOfServer(action: Action): boolean {
 }
 
 export function takesKey(action: Action): boolean {
-  return action === Action.READ || action === Action.APPEND;
+  return action === Action.READ || action === Action.APPEND || action === Action.DELETE;
 }
 
 export function actionName(action: Action): string {
@@ -68,10 +69,12 @@ export function grantsOf(entered: GrantFields): GrantFields[] {
     throw new RangeError("Enter a topic for each grant, or * for all topics.");
   }
   if (entered.key === "" && ofTopic.some(takesKey)) {
-    throw new RangeError("Enter a key for read and append, or * for all keys.");
+    throw new RangeError("Enter a key for read, append and delete, or * for all keys.");
   }
   if (key !== "" && ofTopic.some((action) => !takesKey(action))) {
-    throw new RangeError("A key limits only read and append. Add a grant for the other actions.");
+    throw new RangeError(
+      "A key limits only read, append and delete. Add a grant for the other actions.",
+    );
   }
   const work = ofTopic.filter((action) => action === Action.WORK);
   if ((group === "") !== (work.length === 0)) {

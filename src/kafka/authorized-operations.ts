@@ -1,5 +1,5 @@
 /** What a caller may do, as the bit sets in which Kafka reports its ACL operations (KIP-430). */
-import { type Caller, mayDo } from "../access/caller.ts";
+import { type Caller, mayDo, mayDoOnAll } from "../access/caller.ts";
 import type { WideAction } from "../access/grants.ts";
 import type { GroupPermissions } from "../service/kafka/groups/permissions.ts";
 
@@ -27,7 +27,7 @@ export function groupOperations(permissions: GroupPermissions): number {
  */
 export function topicOperations(caller: Caller | undefined, topic: string): number {
   const may = (action: WideAction) => caller === undefined || mayDo(caller, action, topic);
-  const mayRead = may("consume") || caller?.grants.allows("read", topic);
+  const mayRead = caller === undefined || mayDoOnAll(caller, "read", topic);
   const mayWrite = may("produce") || caller?.grants.allows("append", topic);
   const management = may("manage") ? CREATE | DELETE | ALTER | ALTER_CONFIGS : 0;
   return DESCRIBE | DESCRIBE_CONFIGS | (mayRead ? READ : 0) | (mayWrite ? WRITE : 0) | management;

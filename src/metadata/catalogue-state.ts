@@ -373,7 +373,7 @@ export class CatalogueState {
     this.#data.cluster = newPartition([place], () => CATALOGUE_REPLICA_ID);
     const member = newMember(server, CATALOGUE_REPLICA_ID);
     this.#setMember(member);
-    this.#data.featureLevel = Math.max(this.#data.featureLevel, server.featureLevel);
+    this.#reachLevel(server.featureLevel);
     return { kind: "founded", member };
   }
 
@@ -535,8 +535,13 @@ export class CatalogueState {
   #raise({ featureLevel }: CommandOf<"raise">): CatalogueOutcome {
     const refusal = this.refusalOfLevel(featureLevel);
     if (refusal !== undefined) return refusal;
-    this.#data.featureLevel = Math.max(this.#data.featureLevel, featureLevel);
+    this.#reachLevel(featureLevel);
     return { kind: "raised", featureLevel: this.#data.featureLevel };
+  }
+
+  #reachLevel(featureLevel: number): void {
+    this.#data.featureLevel = Math.max(this.#data.featureLevel, featureLevel);
+    if (featureLevel >= STORED_LEVELS.deleteAction) this.access.separateDelete();
   }
 
   #changeAccess(change: AccessCommand, clockUs: number, earliestUs = clockUs): CatalogueOutcome {

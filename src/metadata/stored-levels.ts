@@ -1,5 +1,5 @@
 /**
- * The feature levels below the floor that are still needed to read stored data. The catalogue's snapshot and the outcomes of its
+ * The feature levels that remain needed below the floor, to read stored data. The catalogue's snapshot and the outcomes of its
  * commands depend on the level that was in force, and both are replayed before the level is raised.
  */
 export const STORED_LEVELS = {
@@ -16,4 +16,5 @@ export const STORED_LEVELS = {
   pinnedPlacement: 17,
   externalAddress: 19,
   repeatedReplacement: 22,
+  deleteAction: 26,
 } as const;

@@ -171,20 +171,17 @@ export class Appender {
 
   #describe(error: ConnectError): string {
     const named = this.#server.naming(error);
-    return named === error ? withLeastPermission(error.rawMessage) : named.message;
+    return named === error ? shortenRefusal(error.rawMessage) : named.message;
   }
 }
 
-/** The server names `produce` to a caller that may not write to a topic at all, but a relay needs only `append`. */
-function withLeastPermission(message: string): string {
-  return message.replace(
-    /^Cannot produce .*?: (.*)"produce" permission.*$/,
-    '$1"append" permission on the topic',
-  );
+/** Leaves only the cause of a refusal, because the relay's own message names the topic. */
+function shortenRefusal(message: string): string {
+  return message.replace(/^Cannot produce .*?: (.*"append" permission).*$/, "$1 on the topic");
 }
 
 function refusalOf(server: RelayServer, { message: original, reason, metadata }: Failure): string {
-  const message = withLeastPermission(original).replace("record 0", "the row");
+  const message = shortenRefusal(original).replace("record 0", "the row");
   // The advice for these reasons is about command lines and versions.
   if (reason?.endsWith("_INVALID")) return message;
   return server.withFix(message, reason, metadata).join(". ");

@@ -183,13 +183,13 @@ export class MethodServer {
     const request = method.decode(requests, topic, call, uncounted);
     const onSent = (message: Uint8Array) => countRecords(message, call, method.countRelayed);
     const outcome = await this.service.run(method.operation, request, call, async (attempt) => {
-      if (call.access.narrowUse !== undefined) {
+      // Even a caller that may do everything can lose `delete` while its stream is open.
+      if (method.screenFor !== undefined) requests.screenWith(method.screenFor(call));
+      else
         assert(
-          method.screenFor !== undefined,
+          call.access.narrowUse === undefined,
           "A stream cannot be authorized before it is forwarded",
         );
-        requests.screenWith(method.screenFor(call));
-      }
       // The leader may append them although the client cancels before any response, so they count before they are sent.
       for (const message of uncounted.splice(0)) onSent(message);
       const responses = await this.forwarding.bidiStream(attempt, call.method, requests, onSent);

@@ -188,7 +188,7 @@ const SETTINGS = {
     "Use dots for a nested claim, such as `realm_access.roles`. A top-level claim with that exact name takes precedence.",
   ]),
   "jwt-grants-claim": setting("Security", word("NAME"), "proglog", [
-    'JWT claim that contains grants, such as `[{"may": ["consume"], "topic": "orders-*"}]`.',
+    'JWT claim that contains grants, such as `[{"may": ["read"], "topic": "orders-*"}]`.',
     "Use dots for a nested claim, as with `--jwt-groups-claim`.",
   ]),
   "jwt-lifetime-max": setting(
@@ -201,8 +201,8 @@ const SETTINGS = {
     ],
   ),
   "jwt-end-users": setting("Security", choice("auto", "all", "none"), "auto", [
-    "Which JWT callers are end users, each with a limited share of the server's streams, calls and memory.",
-    "With `auto`, a caller is exempt if its JWT, its name or one of its groups has a permission other than `read`, `append` and `work`.",
+    "Which JWT callers are end users, each with a limited share of the server's streams, calls and memory. For them, `consume` permits only reading.",
+    "With `auto`, a caller is exempt if its JWT, its name or one of its groups has a permission other than `read`, `append`, `work` and `delete`.",
   ]),
   "jwt-streams-max": setting("Security", integer({ min: 1, max: 1_000_000 }), 100, [
     "Maximum number of concurrent streams of one end user.",

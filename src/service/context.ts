@@ -7,9 +7,10 @@ import { KIB } from "../base/units.ts";
 import type { PartitionAddress } from "../cluster/cluster-view.ts";
 import type { ReadWaiter } from "../topics/records/read-waiter.ts";
 import type { CallerMeter } from "./access/caller-meter.ts";
+import type { DeletionAudit } from "./access/deletion-audit.ts";
 import type { FairTurns } from "./access/fair-turns.ts";
 import { UNDECIDED } from "./access/request-access.ts";
-import type { Resource } from "./access/rules.ts";
+import type { DeletedKeys, Resource } from "./access/rules.ts";
 import type { TopicUse } from "./access/topic-use.ts";
 import type { BodyAccount } from "./admission/body-account.ts";
 import type { CallAccount } from "./admission/call-account.ts";
@@ -156,11 +157,14 @@ export interface Guard {
   allow(context: RequestContext, resource: Resource, change?: Change): void;
   /** Authorizes a later message of a stream that has a `narrowUse`. @throws CREDENTIALS_MISSING, ACCESS_DENIED */
   allowPart(context: RequestContext, use: TopicUse): void;
+  /** Authorizes the deletions of a request that `allow` has accepted. @throws CREDENTIALS_MISSING, ACCESS_DENIED */
+  allowDeletion(context: RequestContext, topic: string, deleted: DeletedKeys): void;
   /** False if servers prove their membership, and this connection has not. */
   mayBeServer(connection: Connection): boolean;
   /** Logs a refusal that was decided elsewhere. */
   refused(context: RequestContext, error: ProglogError): void;
   readonly turns: FairTurns;
+  readonly deletions: DeletionAudit;
 }
 
 /** A response of this size is covered by the limit on the number of calls. */

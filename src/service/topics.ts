@@ -2,7 +2,7 @@ import { mayKnow } from "../access/caller.ts";
 import type { TopicNeed } from "../cluster/cluster-view.ts";
 import type { StoredSettingName, TopicSettings } from "../topics/definitions/settings.ts";
 import type { Growth } from "../topics/topics.ts";
-import { ANY_PART } from "./access/topic-use.ts";
+import { ANY_PART, WHOLE_TOPIC } from "./access/topic-use.ts";
 import { type Margin, marginOf } from "./admission/deadlines.ts";
 import type { RequestContext } from "./context.ts";
 import { requirePosition } from "./log/positions.ts";
@@ -168,16 +168,19 @@ const ERASURE_WAIT_MS = 60_000;
 /** A call gets ERASURE_PENDING so long before its deadline. */
 const ERASURE_MARGIN: Margin = { msMax: 1_000, part: 0.25 };
 
-export const ERASE_DELETED_KEYS = operation(TO_LEADER, (node, request: TopicRequest, caller) => {
-  const { name: topic, id: topicId } = node.topicOf(request).info;
-  const { deadlineMs, giveUpMs, server } = caller;
-  const nowMs = server.clock.monotonicMs();
-  const endMs =
-    deadlineMs === undefined
-      ? nowMs + ERASURE_WAIT_MS
-      : giveUpMs - marginOf(giveUpMs - nowMs, ERASURE_MARGIN);
-  return node.view.eraseDeletedKeys({ topic, topicId, caller, endMs });
-});
+export const ERASE_DELETED_KEYS = operation(
+  withUse(TO_LEADER, () => WHOLE_TOPIC),
+  (node, request: TopicRequest, caller) => {
+    const { name: topic, id: topicId } = node.topicOf(request).info;
+    const { deadlineMs, giveUpMs, server } = caller;
+    const nowMs = server.clock.monotonicMs();
+    const endMs =
+      deadlineMs === undefined
+        ? nowMs + ERASURE_WAIT_MS
+        : giveUpMs - marginOf(giveUpMs - nowMs, ERASURE_MARGIN);
+    return node.view.eraseDeletedKeys({ topic, topicId, caller, endMs });
+  },
+);
 
 export const FIND_OFFSET = operation(
   withUse(OF_END, () => ANY_PART),

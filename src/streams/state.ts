@@ -65,6 +65,8 @@ export interface StreamPlace {
   readonly key: string;
   /** With an empty key: the ID of the request, which selects the partition of its records. */
   readonly requestId?: string | undefined;
+  /** The request deletes the stream, so all of its steps need `delete` instead of `append`. */
+  readonly isToDelete?: boolean;
 }
 
 /** The state and the last record of a stream at one moment. */

@@ -2,7 +2,7 @@ import { EMPTY_BYTES, encodeText } from "../base/bytes.ts";
 import { elementAt, hasReason } from "../base/errors.ts";
 import { partitionOfId } from "../base/partitions.ts";
 import type { TopicResource } from "../service/access/rules.ts";
-import { asksForDelay, useOfKeys, wideUse } from "../service/access/topic-use.ts";
+import { asksForDelay, useOfKeys } from "../service/access/topic-use.ts";
 import type { RequestContext } from "../service/context.ts";
 import { CONSUME_BYTES_MAX } from "../service/limits.ts";
 import { APPEND } from "../service/log/append.ts";
@@ -74,13 +74,16 @@ const JSON_HEADER = encodeText(JSON_LABEL);
 const SIZES: ResponseSizes = { measure: measureStored, answerBytesMax: CONSUME_BYTES_MAX };
 
 /** A grant on the key of a stream covers the stream, including the records that hold its state. */
-export function streamResource({ topic, key }: StreamPlace, isDelayed = false): TopicResource {
+export function streamResource(place: StreamPlace, isDelayed = false): TopicResource {
+  if (place.isToDelete === true) return deletionResource(place);
+  const { topic, key } = place;
   return { kind: "topic", topic, use: () => ({ ...useOfKeys([encodeText(key)]), isDelayed }) };
 }
 
 /** The resource of a request that deletes a stream, now or later. */
-export function deletionResource({ topic }: StreamPlace, deed: string): TopicResource {
-  return { kind: "topic", topic, use: () => wideUse(deed) };
+export function deletionResource({ topic, key }: StreamPlace): TopicResource {
+  const { names: deleted } = useOfKeys([encodeText(key)]);
+  return { kind: "topic", topic, use: () => ({ names: [], deleted }), deleted: () => deleted };
 }
 
 /** The operation, authorized and routed by the key of the stream instead of the keys in its request. */

@@ -112,14 +112,10 @@ export class StreamServer {
       await call.admitted();
       await this.#admission.delay(call, turn);
       checkPage(call);
-      const place = readPlace(path);
+      const place = { ...readPlace(path), isToDelete: call.stream.method === "DELETE" };
       checkTicket(call, place);
       // The service authorizes every operation. This refuses the request before its body is read.
-      const isDeletion = call.stream.method === "DELETE";
-      call.server.guard?.allow(
-        call,
-        isDeletion ? deletionResource(place, "delete streams") : streamResource(place),
-      );
+      call.server.guard?.allow(call, streamResource(place));
       await this.#answer(call, place, query);
     } catch (thrown) {
       const error = call.toError(thrown);
@@ -160,9 +156,12 @@ export class StreamServer {
   async #create(call: HttpCall, place: StreamPlace): Promise<void> {
     const wanted = readNewStream(call.headers);
     // An expiry deletes the key, including what other callers append to it.
-    if ((wanted.ttl ?? wanted.expires) !== undefined)
-      call.server.guard?.allow(call, deletionResource(place, "make streams expire"));
-    const written = await this.#writer.create(place, wanted, await call.readBody(), call);
+    const expires = (wanted.ttl ?? wanted.expires) !== undefined;
+    const { guard } = call.server;
+    if (expires) guard?.allow(call, deletionResource(place));
+    const creating = this.#writer.create(place, wanted, await call.readBody(), call);
+    if (expires) guard?.deletions.note("Made streams expire", place.topic, 1, creating, call);
+    const written = await creating;
     const fields = {
       "content-type": written.known.state?.type ?? wanted.type,
       location: addressOf(call),

@@ -148,7 +148,10 @@ async function identityOf(claims: object, more: Partial<JwtRules> = {}) {
 test("a grant with an unknown field or without a valid topic invalidates the JWT", async () => {
   const may = ["consume"];
   const refused: readonly (readonly [unknown, RegExp])[] = [
-    [{ may, topic: "orders", key: "user-17" }, /only read and append can be limited to keys/],
+    [
+      { may, topic: "orders", key: "user-17" },
+      /only read, append and delete can be limited to keys/,
+    ],
     [{ may, topic: "orders", key: null }, /"key" must be a string/],
     [JSON.parse('{"may":"consume","topic":"*","__proto__":1}'), /the field "__proto__" is unknown/],
     [{ may, topics: ["orders"] }, /the field "topics" is unknown/],

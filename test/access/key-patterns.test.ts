@@ -71,7 +71,7 @@ test("a stored grant on a key has a part that older servers refuse, and is revok
   const bytes = writer.finish();
   assert.deepEqual([...bytes], [1, 32, 1, 1, 0x74, 1, 0x61]);
   bytes[1] = ACTIONS.consume;
-  assert.throws(() => GRANTS.read(new ByteReader(bytes)), /only read and append/);
+  assert.throws(() => GRANTS.read(new ByteReader(bytes)), /only read, append and delete/);
   const removed = [...grants.slice(0, 1), { actions: ACTIONS.read, topic: "t" }];
   assert.deepEqual(withoutGrants(grants, removed), grants.slice(1));
 });

@@ -43,7 +43,9 @@ before(async () => {
   secrets.bob = await cluster.createToken("bob", [ownKeys("bob")]);
   secrets.endUser = await cluster.issuer.jwt("eve", [{ may: ["append"], topic: "*" }]);
   secrets.appender = await cluster.createToken("appender", [{ may: ["append"], topic: "*" }]);
-  secrets.producer = await cluster.createToken("producer", [{ may: ["produce"], topic: "*" }]);
+  secrets.producer = await cluster.createToken("producer", [
+    { may: ["produce", "delete"], topic: "*" },
+  ]);
 });
 after(async () => {
   sender.close();

@@ -81,7 +81,7 @@ test("the first token keeps others out, and never the one who has the data direc
     );
     const denied = await server.run(["produce", "default", ...shown.args], "x\n", shown.env);
     assert.equal(denied.code, NOT_ALLOWED);
-    assert.match(denied.stderr, /token "billing" does not have the "produce" permission/);
+    assert.match(denied.stderr, /token "billing" does not have the "append" permission/);
   }
 
   assert.equal((await stat(join(dataDir, "admin-token"))).mode & 0o777, 0o600);

@@ -109,7 +109,7 @@ test("a script with a token", async (t) => {
   const refused = "proglog consume events --token-file ci.token 2>&1 || echo $?\n";
   assert.match(
     await shell.run(t, { language: "sh", code: refused }),
-    /does not have the "consume" permission[\s\S]*\n6\n$/,
+    /does not have the "read" permission[\s\S]*\n6\n$/,
   );
 });
 

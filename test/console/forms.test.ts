@@ -74,7 +74,7 @@ test("a form never grants more than it shows", () => {
   refuses({ actions: [Action.READ], topic: " " }, /Enter a topic/);
   refuses({ actions: [Action.READ, Action.ADMIN] }, /Cannot limit admin/);
   refuses({ actions: [Action.MONITOR] }, /Cannot limit monitor/);
-  refuses({ actions: [Action.READ, Action.PRODUCE], key: "a/*" }, /only read and append/);
+  refuses({ actions: [Action.READ, Action.PRODUCE], key: "a/*" }, /only read, append and delete/);
   refuses({ actions: [Action.READ, Action.APPEND] }, /Enter a key/);
   refuses({ actions: [Action.READ], key: "*", group: "billing" }, /no other action/);
   refuses({ actions: [Action.WORK, Action.CONSUME], group: "billing" }, /Cannot limit consume/);

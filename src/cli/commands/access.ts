@@ -36,10 +36,11 @@ const ACTIONS = {
   read: Action.READ,
   append: Action.APPEND,
   work: Action.WORK,
+  delete: Action.DELETE,
 } as const;
 
 const SERVER_ACTIONS: readonly Action[] = [Action.MONITOR, Action.ADMIN];
-const KEY_ACTIONS: readonly Action[] = [Action.READ, Action.APPEND];
+const KEY_ACTIONS: readonly Action[] = [Action.READ, Action.APPEND, Action.DELETE];
 /** These can be combined with `--group`, because they give no access to other groups. */
 const WORKER_ACTIONS: readonly Action[] = [...KEY_ACTIONS, Action.WORK, Action.PRODUCE];
 
@@ -48,7 +49,7 @@ type GrantFields = Pick<Grant, "actions" | "topic"> & Partial<Pick<Grant, "key" 
 const GRANT_FLAGS = [
   flag(
     "--may ACTION,...",
-    "Permissions: `produce`, `consume`, `manage` (topics), `monitor` (cluster status and metrics), or `admin` (everything). Narrower ones: `read` (no consumer groups), `append` (no deleting or fencing), and `work` (in the groups of `--group`). `ACTION:TOPIC` applies to that topic instead of those of `--topic`.",
+    "Permissions: `read`, `append`, `work` (in the groups of `--group`) and `delete` (keys and their records). Wider ones: `produce` (`append`, transactions and fencing), `consume` (`read`, and creating, joining and moving any consumer group), `manage` (topics), `monitor` (cluster status and metrics), and `admin` (everything). `ACTION:TOPIC` applies to that topic instead of those of `--topic`.",
     { isRepeatable: true },
   ),
   flag(
@@ -58,7 +59,7 @@ const GRANT_FLAGS = [
   ),
   flag(
     "--key KEY",
-    "Limit `read` and `append` to a key, or to a prefix followed by `*`. In a grant to JWT callers, `{sub}` stands for that claim, as in `{sub}/*`.",
+    "Limit `read`, `append` and `delete` to a key, or to a prefix followed by `*`. In a grant to JWT callers, `{sub}` stands for that claim, as in `{sub}/*`.",
     { fallback: "all", isRepeatable: true },
   ),
   flag(
@@ -91,9 +92,9 @@ export const ACCESS_COMMANDS: readonly Command[] = [
     words: ["token", "create"],
     summary: "Create an access token and print it.",
     examples: {
-      "proglog token create billing --may consume --topic 'orders*' --expires 30d":
+      "proglog token create billing --may read --topic 'orders*' --expires 30d":
         "Create a 30-day token that can read the topics whose names start with orders.",
-      "proglog token create ci --may produce,consume --topic events > token":
+      "proglog token create ci --may read,append --topic events > token":
         "Save the token to a file, for use with --token-file or PROGLOG_TOKEN.",
       "proglog token create u17 --may read,append --topic chats --key 'user-17/*'":
         "Create a token that can read and append only the keys that start with user-17/.",
@@ -382,7 +383,7 @@ function readKeys(input: CommandInput, actions: readonly Action[]): readonly str
   const other = actions.find((action) => !KEY_ACTIONS.includes(action));
   if (other === undefined) return keys;
   throw new UsageError(
-    `Cannot limit ${nameOf(other)} to --key: only read and append can be limited to keys`,
+    `Cannot limit ${nameOf(other)} to --key: only read, append and delete can be limited to keys`,
   );
 }
 

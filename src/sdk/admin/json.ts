@@ -132,7 +132,8 @@ export const LIMIT_FIELDS: Fields<Limits> = {
 };
 
 const ACTIONS: readonly Action[] = [
-  ...(["read", "append", "work", "consume", "produce", "manage", "monitor", "admin"] as const),
+  ...(["read", "append", "work", "delete"] as const),
+  ...(["consume", "produce", "manage", "monitor", "admin"] as const),
 ];
 
 const LIMITS: Json = {

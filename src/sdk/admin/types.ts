@@ -251,13 +251,13 @@ export interface ListOptions {
 
 /** docs/operations/security.md describes what each action permits. */
 export type Action =
-  "read" | "append" | "work" | "consume" | "produce" | "manage" | "monitor" | "admin";
+  "read" | "append" | "work" | "delete" | "consume" | "produce" | "manage" | "monitor" | "admin";
 
 export interface Grant {
   readonly actions: readonly Action[];
   /** A topic's name, a prefix followed by `*`, or `*` for all topics. */
   readonly topic: string;
-  /** For `read` and `append`: a key, or a prefix followed by `*`. For JWT callers it may name a claim, as in `{sub}/*`. */
+  /** For `read`, `append` and `delete`: a key, or a prefix followed by `*`. For JWT callers it may name a claim, as in `{sub}/*`. */
   readonly key?: string;
   /** Required with `work`: a consumer group's name, a prefix followed by `*`, or `*`. */
   readonly group?: string;

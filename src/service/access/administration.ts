@@ -8,13 +8,14 @@ import type {
 import { AccessState, isPast, newSecret } from "../../access/access-state.ts";
 import { ANONYMOUS, quoted } from "../../access/caller.ts";
 import type { Grant } from "../../access/grants.ts";
-import { describeGrant, grantProblem } from "../../access/grants.ts";
+import { describeGrant, grantProblem, hasAction } from "../../access/grants.ts";
 import { findSharedKeys, issuerIn } from "../../access/issuer-names.ts";
 import { hasPlaceholder } from "../../access/key-patterns.ts";
 import type { Abortable } from "../../base/abortable.ts";
 import { ByteReader, ByteWriter, MalformedBytesError } from "../../base/bytes.ts";
 import type { Clock, Random } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
+import { LEVELS, needLevel } from "../../base/features.ts";
 import { Serial } from "../../base/serial.ts";
 import { refusalError } from "../../topics/definitions/errors.ts";
 import { CLUSTER_TOPIC_NAME } from "../../topics/definitions/names.ts";
@@ -75,6 +76,8 @@ export function accessOperations(
         "Cannot change permissions: the servers of this cluster do not authenticate each other, so any client could pose as a server and gain full access; set --cluster-secret-file on all servers first",
       );
     }
+    if ("grants" in command && command.grants.some((one) => hasAction(one, "delete")))
+      await needDelete(node, caller, 'name the action "delete", which "produce" still includes');
     const outcome = await view.changeAccess(command, { caller });
     if (outcome.kind === kind) return outcome as Extract<AccessOutcome, { readonly kind: K }>;
     throw new ProglogError(
@@ -206,6 +209,10 @@ export function accessOperations(
       async (node, { state }: { readonly state: Uint8Array }, caller) => {
         const archived = readArchived(state);
         const present = await stateOf(node, caller);
+        // Otherwise the upgrade would add `delete` to grants that were made without it.
+        if (archived.hasDelete) await needDelete(node, caller, "restore these tokens and grants");
+        else await node.view.confirmCatalogue({ caller });
+        if (present.hasDelete) archived.separateDelete();
         const tokens = archived.tokens().filter(({ name }) => present.token(name) === undefined);
         const names = archived.named().filter(({ name }) => present.grantsOf(name) === undefined);
         for (const token of tokens) {
@@ -225,6 +232,13 @@ export function accessOperations(
       },
     ),
   };
+}
+
+/** @param what continues "Cannot" @throws FEATURE_LEVEL_LOW */
+async function needDelete({ view }: NodeSource, caller: Abortable, what: string): Promise<void> {
+  // A new leader may not have applied the command that raised the level yet.
+  if (!view.access.state.hasDelete) await view.confirmCatalogue({ caller });
+  needLevel(view.access.featureLevel, LEVELS.deleteAction, what);
 }
 
 function pageByName<Item extends NamedRequest>(

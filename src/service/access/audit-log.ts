@@ -88,7 +88,7 @@ export class AuditLog {
   }
 }
 
-function fieldsOf({ method, origin }: AuditedRequest) {
+export function fieldsOf({ method, origin }: AuditedRequest) {
   return { method, from: origin.connection.remoteAddress, requestId: shown(origin.requestId) };
 }
 

@@ -10,7 +10,9 @@ import {
   deniedSight,
   hasWideAction,
   mayDo,
+  mayDoOnAll,
   mayKnow,
+  patternsOf,
   refusalOf,
   writerOf,
 } from "../../access/caller.ts";
@@ -28,12 +30,14 @@ import type { Connection, Origin } from "../origin.ts";
 import { type AuditedRequest, AuditLog } from "./audit-log.ts";
 import { AuthenticatedConnections } from "./authenticated-connections.ts";
 import { type CallerMeter, CallerMeters } from "./caller-meter.ts";
+import { DeletionAudit } from "./deletion-audit.ts";
 import { FairTurns } from "./fair-turns.ts";
 import { OpenRequests } from "./open-requests.ts";
 import { type RequestAccess, UNDECIDED } from "./request-access.ts";
 import {
   ACCESS_RULES,
   type AccessRule,
+  type DeletedKeys,
   isAboutTopic,
   isAppend,
   isAudited,
@@ -87,7 +91,8 @@ interface AccessGuardOptions {
  * method that needs a topic names none.
  *
  * A caller that lacks the method's action may have its narrow action. Only then does the guard ask which keys or groups
- * the request uses (`topic-use.ts`), so other callers do not pay for that.
+ * the request uses (`topic-use.ts`), so other callers do not pay for that. Likewise, it asks which keys a request deletes only
+ * if the caller may not delete all of them.
  */
 export class AccessGuard implements Guard {
   readonly #control: AccessControl;
@@ -101,6 +106,7 @@ export class AccessGuard implements Guard {
   /** A Kafka consumer whose heartbeats and commits waited for its records' quota would expire, and read them again. */
   readonly #sessionMeters: CallerMeters;
   readonly turns: FairTurns;
+  readonly deletions: DeletionAudit;
   readonly #authenticated: AuthenticatedConnections;
   /** Connections that have carried a call between servers. */
   readonly #ofPeers = new WeakSet<Connection>();
@@ -116,6 +122,7 @@ export class AccessGuard implements Guard {
     this.#publicMeters = new CallerMeters(clock);
     this.#sessionMeters = new CallerMeters(clock);
     this.turns = new FairTurns(clock);
+    this.deletions = new DeletionAudit(logger, clock);
   }
 
   enter(context: RequestContext): Promise<void> | undefined {
@@ -178,6 +185,7 @@ export class AccessGuard implements Guard {
       const use = narrow && resource.use?.(context.server.limits);
       const refusal = refusalFor(caller, needs, resource, use);
       if (refusal !== undefined) this.#refuse(context, refusal);
+      if (use === undefined && named.deleted) this.allowDeletion(context, topic, named.deleted);
       const producerOwner = narrow === "append" ? ownerFor(writerOf(caller)) : undefined;
       context.access = { ...context.access, resource, narrowUse: use, producerOwner };
     }
@@ -195,6 +203,18 @@ export class AccessGuard implements Guard {
     const ofGroup = group === undefined ? undefined : { names: [group] };
     const use = isRead ? WHOLE_TOPIC : ofGroup;
     const refusal = refusalFor(caller, needs, { kind: "topic", topic }, use);
+    if (refusal !== undefined) this.#refuse(context, refusal);
+    if (claim.deleted !== undefined) this.allowDeletion(context, topic, claim.deleted);
+  }
+
+  allowDeletion(context: RequestContext, topic: string, deleted: DeletedKeys): void {
+    const { caller, needs } = context.access;
+    if (needs?.needs === "peer") return;
+    if (caller === undefined) this.#refuse(context, undecided(context.method));
+    if (mayDoOnAll(caller, "delete", topic)) return;
+    const names = deleted(context);
+    if (names.length === 0) return;
+    const refusal = refusalOfUse(caller, "delete", topic, { names });
     if (refusal !== undefined) this.#refuse(context, refusal);
   }
 
@@ -383,9 +403,14 @@ function neededNarrowAction(
   if (needs.narrow === undefined) return undefined;
   const isWide =
     needs.needs === "topic" ? mayDo(caller, needs.action, topic) : hasWideAction(caller, topic);
-  return isWide || caller.grants.patternsOf(needs.narrow, topic).length === 0
-    ? undefined
-    : needs.narrow;
+  if (isWide) return undefined;
+  const isGranted = (action: NarrowAction) => patternsOf(caller, action, topic).length > 0;
+  return actionsFor(needs.narrow).some(isGranted) ? needs.narrow : undefined;
+}
+
+/** The narrow actions that admit a caller to a method. One that may only delete does so by appending tombstones. */
+function actionsFor(narrow: NarrowAction): readonly NarrowAction[] {
+  return narrow === "append" ? [narrow, "delete"] : [narrow];
 }
 
 /**
@@ -413,27 +438,34 @@ function refusalFor(
       return refusalOf(caller, needs.action);
     case "topic":
     case "some topic": {
-      const { action } = needs;
+      const { action, narrow } = needs;
       if (resource !== undefined) {
         const { orAction, topic } = resource;
         if (orAction !== undefined && mayDo(caller, orAction, topic)) return undefined;
-        return refusalOf(caller, action, topic);
+        if (mayDo(caller, action, topic)) return undefined;
+        // The error names the least action that is missing.
+        const isNarrowMissing =
+          narrow !== undefined &&
+          (use ?? resource.use) !== undefined &&
+          patternsOf(caller, narrow, topic).length === 0;
+        return denied(caller, action, topic, isNarrowMissing ? narrow : action);
       }
       const { grants, policy } = caller;
-      const { narrow = action, orAction = action } = needs;
+      const { orAction = action } = needs;
       const mayBe =
         policy !== undefined ||
-        grants.allowsSomewhere(narrow) ||
         grants.allowsSomewhere(action) ||
-        grants.allowsSomewhere(orAction);
-      return mayBe ? undefined : denied(caller, action);
+        grants.allowsSomewhere(orAction) ||
+        (narrow !== undefined && actionsFor(narrow).some((one) => grants.allowsSomewhere(one)));
+      const isPart = narrow !== undefined && needs.orAction === undefined;
+      return mayBe ? undefined : denied(caller, action, undefined, isPart ? narrow : action);
     }
     case "sight":
     case "some sight": {
       if (resource !== undefined && "narrow" in needs) {
         const { topic } = resource;
         if (hasWideAction(caller, topic)) return undefined;
-        if (mayKnow(caller, topic)) return denied(caller, "consume", topic);
+        if (mayKnow(caller, topic)) return denied(caller, "consume", topic, needs.narrow);
       }
       const isSeen =
         resource === undefined

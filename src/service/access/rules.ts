@@ -1,4 +1,5 @@
 import type { NarrowAction, WideAction } from "../../access/grants.ts";
+import type { RequestContext } from "../context.ts";
 import type { RequestLimits } from "../limits.ts";
 import type { TopicUse } from "./topic-use.ts";
 
@@ -11,8 +12,15 @@ interface TopicsResource {
   readonly claims: readonly TopicClaim[];
 }
 
+/**
+ * Returns the keys that a request deletes, as in `TopicUse.deleted`. It is called only if the caller may not delete all keys.
+ * @throws why the request is invalid
+ */
+export type DeletedKeys = (context: RequestContext) => readonly string[];
+
 export interface TopicClaim {
   readonly topic: string;
+  readonly deleted?: DeletedKeys;
   readonly action: WideAction;
   /** Another action that is enough. */
   readonly orAction?: WideAction;
@@ -32,6 +40,8 @@ export interface TopicResource {
    * @throws why the request is invalid
    */
   readonly use?: ((limits: RequestLimits) => TopicUse) | undefined;
+  /** For a caller with the wide action of the method, which does not include `delete`. */
+  readonly deleted?: DeletedKeys | undefined;
 }
 
 /** The resource of a request that is about no single topic. A method that needs a topic is refused with it. */
@@ -161,7 +171,7 @@ export const ACCESS_RULES: Readonly<Record<string, AccessRule>> = {
   "proglog.v1.TopicService/AddPartitions": MANAGE,
   "proglog.v1.TopicService/DeleteTopic": MANAGE,
   "proglog.v1.TopicService/TrimTopic": MANAGE,
-  "proglog.v1.TopicService/EraseDeletedKeys": MANAGE,
+  "proglog.v1.TopicService/EraseDeletedKeys": { ...MANAGE, narrow: "delete" },
   "proglog.v1.TopicService/FindOffset": READ,
   "proglog.v1.TopicService/GetSchema": CONSUME,
 

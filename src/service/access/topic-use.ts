@@ -1,4 +1,4 @@
-import { type Caller, quoted, refusal } from "../../access/caller.ts";
+import { type Caller, patternsOf, quoted, refusal } from "../../access/caller.ts";
 import { matches, type NarrowAction, type WideAction } from "../../access/grants.ts";
 import { PATTERN_BYTES_MAX } from "../../access/key-patterns.ts";
 import type { ProglogError } from "../../base/errors.ts";
@@ -15,7 +15,9 @@ export interface TopicUse {
   readonly prefix?: string | undefined;
   /** The keys of a condition. The caller must be allowed to read or to append each of them. */
   readonly watched?: readonly string[] | undefined;
-  /** Set if the request does something that no narrow action allows, such as `delete keys`. */
+  /** The keys that the request deletes, now or later. The empty name stands for all of them. They need `delete` instead of `append`. */
+  readonly deleted?: readonly string[] | undefined;
+  /** Set if the request does something that no narrow action allows, such as `use a fencing token`. */
   readonly wideDeed?: string;
   /** The request asks for a delay, or for a time of delivery. */
   readonly isDelayed?: boolean;
@@ -59,31 +61,37 @@ const DEEDS = {
   read: ["read key", "read all records"],
   append: ["append to key", "append a record without a key"],
   work: ["use consumer group", "list the consumer groups"],
+  delete: ["delete key", "delete all keys"],
 } as const satisfies Record<NarrowAction, readonly [string, string]>;
 
-const WIDER = { read: "consume", append: "produce", work: "consume" } as const satisfies Record<
-  NarrowAction,
-  WideAction
->;
+const WIDER = {
+  read: "consume",
+  append: "produce",
+  work: "consume",
+  delete: "manage",
+} as const satisfies Record<NarrowAction, WideAction>;
 
 /**
- * Why the caller's grants of `action` in the topic, of which it must have one, do not cover `use`; undefined when they
+ * Why the caller's grants of `action` in the topic do not cover `use`; undefined when they
  * do. The error depends only on the request and the grants, so it reveals nothing about the topic.
  */
 export function refusalOfUse(
   caller: Caller,
   action: NarrowAction,
   topic: string,
-  { names, prefix, watched = [], wideDeed, isDelayed }: TopicUse,
+  { names, prefix, watched = [], deleted, wideDeed, isDelayed }: TopicUse,
 ): ProglogError | undefined {
   const refuse = (deed: string, why: string, needed: string) =>
     refusal(caller, `${deed} in topic ${quoted(topic)}`, why, { action: needed, topic });
   const lacks = (needed: string) => `does not have the "${needed}" permission on it`;
   if (wideDeed !== undefined) return refuse(wideDeed, lacks(WIDER[action]), WIDER[action]);
-  const patterns = caller.grants.patternsOf(action, topic);
+  const ofDeletion = deleted && refusalOfUse(caller, "delete", topic, { names: deleted });
+  if (ofDeletion !== undefined) return ofDeletion;
+  const patterns = patternsOf(caller, action, topic);
   const [ofOne, ofAll] = DEEDS[action];
   const foreign = firstUnmatched(names, patterns);
   if (foreign === "") {
+    if (patterns.length === 0) return refuse(ofAll, lacks(action), action);
     const parts = action === "work" ? "consumer groups" : "keys";
     return refuse(ofAll, `has the "${action}" permission only on some ${parts}`, action);
   }
@@ -93,12 +101,10 @@ export function refusalOfUse(
     return refuse(`read prefix ${shown(prefix)}`, why, action);
   }
   // A topic has limited room for waiting records, and one of them holds back the retention of all later records.
-  const isTrusted = patterns.includes("*") && !caller.isEndUser && caller.kind !== "anonymous";
+  const isTrusted = patterns.includes("*") && !caller.isPublic;
   if (isDelayed && !isTrusted) return refuse("delay records", lacks("produce"), "produce");
   if (watched.length === 0) return undefined;
-  // A policy can allow `consume`, which includes reading every key.
-  if (caller.policy?.allows(caller.name, "consume", topic) === true) return undefined;
-  const hidden = firstUnmatched(watched, [...patterns, ...caller.grants.patternsOf("read", topic)]);
+  const hidden = firstUnmatched(watched, [...patterns, ...patternsOf(caller, "read", topic)]);
   if (hidden === undefined) return undefined;
   return refuse(`make an append conditional on key ${shown(hidden)}`, lacks("read"), "read");
 }

@@ -1,4 +1,6 @@
 import { hasReason } from "../../base/errors.ts";
+import { topicOfName } from "../../base/partitions.ts";
+import { ERASE_ON } from "../../base/setting-definitions.ts";
 import type { Claim } from "../../cluster/transactions/messages.ts";
 import { refusalError, refuse } from "../../topics/definitions/errors.ts";
 import { showsAppendTime } from "../../topics/definitions/kafka-configs.ts";
@@ -6,7 +8,8 @@ import { ownedId } from "../../topics/producers/producer-owners.ts";
 import type { Acknowledgement, Partition } from "../../topics/topics.ts";
 import { ANY_PART, wideUse } from "../access/topic-use.ts";
 import type { RequestLimits } from "../limits.ts";
-import { type AppendRequest, checkAppend, meterAppend, useOfBatch } from "../log/append.ts";
+import { type AppendRequest, checkOnce, meterAppend, useOfBatch } from "../log/append.ts";
+import { auditDeletions, deletedKeysOf } from "../log/deleted-keys.ts";
 import { AT_LEADER_ONLY, type Operation, operation, withUse } from "../operation.ts";
 import { NullKeysError } from "./null-keys.ts";
 import { ownerOf } from "./transactions/id-access.ts";
@@ -60,12 +63,18 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
   ),
 
   async serve(node, request, context) {
-    checkAppend(request, kafkaLimits(context.server.limits));
+    checkOnce(request, kafkaLimits(context.server.limits));
     const { claim } = request;
     if (claim !== undefined) checkProducer(claim.producer);
     const topic = node.topicOf(request);
     if (request.hasNullKey && topic.info.effectiveSettings.compaction === 1)
       throw new NullKeysError(request.topic, request.records);
+    // In the other modes, a null value erases nothing.
+    const erases = request.mayHaveTombstones && topic.info.settings.eraseDeletedKeys === ERASE_ON;
+    if (erases)
+      context.server.guard?.allowDeletion(context, topicOfName(request.topic), () =>
+        deletedKeysOf(request).filter((key) => key !== ""),
+      );
     // After the append, the status could fail although the batch has been committed.
     const { firstOffset: logStartOffset } = topic.status();
     const { span } = context;
@@ -80,17 +89,20 @@ export const KAFKA_APPEND: Operation<KafkaAppendRequest, KafkaAcknowledgement> =
             { ...claim, owner: ownerOf(context) },
             (transaction) => appendEnlisted(topic, { ...batch, transaction }, options),
           );
-    const { appendTimeUs, firstOffset } = await (request.kafkaProducer === undefined
-      ? append()
-      : node.view.kafka.admitProducer(
-          topic.info.id,
-          {
-            id: ownedId(owner, request.kafkaProducer.id),
-            caller: ownerOf(context),
-            clientId: request.clientId,
-          },
-          append,
-        ));
+    const appending =
+      request.kafkaProducer === undefined
+        ? append()
+        : node.view.kafka.admitProducer(
+            topic.info.id,
+            {
+              id: ownedId(owner, request.kafkaProducer.id),
+              caller: ownerOf(context),
+              clientId: request.clientId,
+            },
+            append,
+          );
+    if (erases) auditDeletions(request.topic, request, appending, context);
+    const { appendTimeUs, firstOffset } = await appending;
     const appendTimeMs = showsAppendTime(topic.info.settings)
       ? Math.floor(appendTimeUs / 1_000)
       : undefined;

@@ -12,8 +12,9 @@ import type { Rule, TopicRequest } from "../operation.ts";
 import { operation, TO_LEADER, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import type { AppendRequest } from "./append.ts";
-import { checkAppend, itemBytesOf, meterAppend, useOfBatch } from "./append.ts";
+import { checkOnce, deletedByBatch, itemBytesOf, meterAppend, useOfBatch } from "./append.ts";
 import { partitionOfBatch } from "./append-partition.ts";
+import { auditDeletions } from "./deleted-keys.ts";
 import { appendBatch } from "./narrow-append.ts";
 
 /** What one stream may have in flight while another caller appends. It is about as much work as single requests may be. */
@@ -51,9 +52,10 @@ export const APPEND_STREAM = operation(
 
 /** Authorizes one batch of a stream, with the grants that its caller has now. @throws as `Guard.allowPart` and `checkAppend` */
 export function allowBatch(batch: AppendRequest, context: RequestContext): void {
-  if (context.access.narrowUse === undefined) return;
   const { guard, limits } = context.server;
-  guard?.allowPart(context, useOfBatch(batch, limits));
+  const { narrowUse, resource } = context.access;
+  if (narrowUse !== undefined) guard?.allowPart(context, useOfBatch(batch, limits));
+  else guard?.allowDeletion(context, resource?.topic ?? "", () => deletedByBatch(batch, context));
 }
 
 /** A batch whose acknowledgement has not been returned yet. */
@@ -246,13 +248,14 @@ export class AppendPipeline {
     };
     try {
       allowBatch(batch, this.#context);
-      entry.byteCount = checkAppend(batch, server.limits);
+      entry.byteCount = checkOnce(batch, server.limits);
       this.#bytes += entry.byteCount;
       // A stream may last for days, and its trace must end somewhere.
       const span = number < TRACED_BATCHES_MAX ? this.#context.span : undefined;
       const sender = this.#context;
       const owner = sender.access.producerOwner;
       const answering = appendBatch(this.#topicOf(batch), batch, { span, sender, owner });
+      auditDeletions(this.#topicName, batch, answering, sender);
       const holds = owner !== undefined && batch.unchanged !== undefined;
       this.#isHeld = holds;
       const { buffer } = batch;

@@ -15,10 +15,12 @@ import {
 import type { Acknowledgement, ProduceBatch } from "../../topics/topics.ts";
 import type { CallerMeter } from "../access/caller-meter.ts";
 import { ANY_PART, type TopicUse } from "../access/topic-use.ts";
+import type { RequestContext } from "../context.ts";
 import { NUMBER_BYTES, OBJECT_BYTES, type RequestLimits, UNCHANGED_KEYS_MAX } from "../limits.ts";
 import { type Operation, operation, TO_LEADER, type TopicRequest, withUse } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { partitionOfBatch } from "./append-partition.ts";
+import { auditDeletions, keysToAuthorize } from "./deleted-keys.ts";
 import { appendBatch, useOfCheckedBatch } from "./narrow-append.ts";
 import { delayConflict } from "./stable-offset.ts";
 
@@ -27,6 +29,8 @@ export interface AppendRequest extends TopicRequest, ProduceBatch {
   records: RecordSpans;
   /** {@link checkAppend} sets it. */
   mayHaveTombstones?: boolean;
+  /** The bytes of the records, once {@link checkOnce} has accepted them. */
+  checkedBytes?: number;
   /** The pooled buffer of a stream's records. The batch holds it, and releases it when it has been acknowledged. */
   readonly buffer?: PooledBuffer | undefined;
   /**
@@ -53,18 +57,25 @@ export function itemBytesOf({ options, records, unchanged }: AppendRequest): num
 
 /** Appends one batch, all of it or nothing. */
 export const APPEND: Operation<AppendRequest, Acknowledgement> = {
-  ...withUse(TO_LEADER, useOfBatch),
+  ...TO_LEADER,
+  resourceOf: (request) => ({
+    kind: "topic",
+    topic: request.topic,
+    use: (limits) => useOfBatch(request, limits),
+    deleted: (context) => deletedByBatch(request, context),
+  }),
   partitionOf: partitionOfBatch,
   informsProducers: true,
 
   serve(node, request, context) {
-    checkAppend(request, context.server.limits);
+    checkOnce(request, context.server.limits);
     // Without a deadline, only a lost connection could end the wait, and then nobody needs the result.
     const caller = context.deadlineMs === undefined ? undefined : context;
     const { span } = context;
     const owner = context.access.producerOwner;
     const topic = node.topicOf(request);
     const appending = appendBatch(topic, request, { caller, span, sender: context, owner });
+    auditDeletions(request.topic, request, appending, context);
     if (request.unchanged === undefined) return appending;
     return appending.catch((thrown: unknown) => delayConflict(topic, thrown, context));
   },
@@ -74,8 +85,20 @@ export const APPEND: Operation<AppendRequest, Acknowledgement> = {
 
 /** A batch that this server cannot read in full is refused here, since the leader does not authorize it again. */
 export function useOfBatch(request: AppendRequest, limits: RequestLimits): TopicUse {
-  checkAppend(request, limits);
+  checkOnce(request, limits);
   return useOfCheckedBatch(request);
+}
+
+/** See `DeletedKeys`. It refuses the same batches as {@link useOfBatch}. */
+export function deletedByBatch(request: AppendRequest, context: RequestContext): readonly string[] {
+  checkOnce(request, context.server.limits);
+  return keysToAuthorize(request, context);
+}
+
+/** As {@link checkAppend}, but it does not repeat the work for a batch that was checked when it was authorized. */
+export function checkOnce(request: AppendRequest, limits: RequestLimits): number {
+  request.checkedBytes ??= checkAppend(request, limits);
+  return request.checkedBytes;
 }
 
 export function meterAppend({ oversize, records }: AppendRequest, meter: CallerMeter): void {

@@ -8,7 +8,7 @@ import { isTombstone } from "../../topics/records/record.ts";
 import type { Acknowledgement, Appending, Partition, ProduceBatch } from "../../topics/topics.ts";
 import { asksForDelay, nameOfKey, type TopicUse, wideUse } from "../access/topic-use.ts";
 
-/* The appends of callers that have `append` but not `produce`. */
+/* The appends of callers that have `append` or `delete`, but not `produce`. */
 
 /** How often a batch is proposed while records of other keys have the hashes of its keys. */
 const ATTEMPTS_MAX = 10;
@@ -23,18 +23,18 @@ export function useOfCheckedBatch({
   if (fencingToken !== undefined) return wideUse("use a fencing token");
   const { bytes, starts, ends, count } = records;
   const key: RecordKey = { start: 0, end: 0, isDeletion: false };
-  const names = new Set<string>();
+  const [names, deleted] = [new Set<string>(), new Set<string>()];
   for (let at = 0; at < count; at += 1) {
     const record = bytes.subarray(starts[at], ends[at]);
-    if (isTombstone(record)) return wideUse("delete keys");
     const hasKey = findKey(record, 0, record.length, key);
     const name = hasKey ? nameOfKey(record.subarray(key.start, key.end)) : "";
     // Such a record could delete a stream, or fence its producers.
     if (name.startsWith(STREAM_STATE_PREFIX)) return wideUse("write the state of a stream");
-    names.add(name);
+    (isTombstone(record) ? deleted : names).add(name);
   }
   const watched = unchanged?.keys.map(nameOfKey);
-  return { names: [...names], watched, isDelayed: options.some(asksForDelay) };
+  const isDelayed = options.some(asksForDelay);
+  return { names: [...names], deleted: [...deleted], watched, isDelayed };
 }
 
 /**

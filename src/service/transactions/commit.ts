@@ -10,7 +10,8 @@ import type { TransactionSettlement } from "../../topics/groups/commands.ts";
 import type { TopicClaim } from "../access/rules.ts";
 import { TO_SETTLE } from "../groups.ts";
 import { type RequestLimits, SETTLED_OFFSETS_MAX, UNCHANGED_KEYS_MAX } from "../limits.ts";
-import { type AppendRequest, checkAppend, checkBatchSize } from "../log/append.ts";
+import { type AppendRequest, checkBatchSize, checkOnce, deletedByBatch } from "../log/append.ts";
+import { auditDeletions } from "../log/deleted-keys.ts";
 import { type Operation, TO_LEADER, type TopicRequest } from "../operation.ts";
 import { fieldError } from "../request-errors.ts";
 import { CommitPlan, type CommittedRecord, type PlannedRequest } from "./commit-plan.ts";
@@ -56,7 +57,13 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
 
   resourceOf({ appends, conditions, settlement }) {
     const claims: TopicClaim[] = [
-      ...appends.map(({ topic }) => ({ topic, action: "produce" }) as const),
+      ...appends.map(
+        (append): TopicClaim => ({
+          topic: append.topic,
+          action: "produce",
+          deleted: (context) => deletedByBatch(append, context),
+        }),
+      ),
       ...conditions.map(
         ({ topic }) => ({ topic, action: "consume", orAction: "produce", isRead: true }) as const,
       ),
@@ -90,7 +97,9 @@ export const COMMIT: Operation<CommitRequest, CommitResult> = {
     };
     const { topicId = 0 } = request.settlement ?? request;
     const { id } = node.topicOf({ ...request, topicId }).info;
-    const committed = await node.view.transactions.commit(id, transaction, context);
+    const committing = node.view.transactions.commit(id, transaction, context);
+    for (const append of request.appends) auditDeletions(append.topic, append, committing, context);
+    const committed = await committing;
     if (committed === undefined) return undefined;
     const written = [...committed].filter(([, part]) => hasRecords(part));
     const ranges = written.map(([partitionId, { firstOffset, lastOffset }]) => {
@@ -133,7 +142,7 @@ function storedIdOf({ appends, id, settlement }: CommitRequest): string {
 function checkRecords({ appends }: CommitRequest, limits: RequestLimits): void {
   const size = { byteCount: 0, recordCount: 0 };
   for (const append of appends) {
-    size.byteCount += checkAppend(append, limits);
+    size.byteCount += checkOnce(append, limits);
     size.recordCount += append.records.count;
     checkBatchSize(size, limits);
   }

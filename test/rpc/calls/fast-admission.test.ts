@@ -72,7 +72,9 @@ const refuse = () => {
 
 const guardOf = (enter: Guard["enter"]): Guard => {
   const turns = new FairTurns(new SimClock());
-  return { enter, allow() {}, allowPart() {}, mayBeServer: () => true, refused() {}, turns };
+  const deletions = {} as Guard["deletions"];
+  const allowances = { allow() {}, allowPart() {}, allowDeletion() {}, mayBeServer: () => true };
+  return { ...allowances, enter, refused() {}, turns, deletions };
 };
 
 for (const { name, fast } of WAYS) {

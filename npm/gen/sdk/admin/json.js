@@ -83,7 +83,8 @@ export const LIMIT_FIELDS = {
     streams: [QUOTA],
 };
 const ACTIONS = [
-    ...["read", "append", "work", "consume", "produce", "manage", "monitor", "admin"],
+    ...["read", "append", "work", "delete"],
+    ...["consume", "produce", "manage", "monitor", "admin"],
 ];
 const LIMITS = {
     "open-records": "maxOpenRecords",

@@ -1,0 +1,54 @@
+/* The keys that a batch deletes, for access control and the audit log. The batch must have passed `checkAppend`. */
+
+import type { RecordSpans } from "../../base/bytes.ts";
+import { STREAM_STATE_PREFIX, topicOfName } from "../../base/partitions.ts";
+import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
+import { isTombstone } from "../../topics/records/record.ts";
+import { findStreamRecords } from "../../topics/records/stream-records.ts";
+import { nameOfKey, WHOLE_TOPIC } from "../access/topic-use.ts";
+import type { RequestContext } from "../context.ts";
+
+interface CheckedBatch {
+  readonly records: RecordSpans;
+  readonly mayHaveTombstones?: boolean;
+}
+
+/** The key of each tombstone, as a byte string. It is empty if the tombstone has none. */
+export function deletedKeysOf({ mayHaveTombstones, records }: CheckedBatch): string[] {
+  if (mayHaveTombstones === false) return [];
+  const { bytes, starts, ends, count } = records;
+  const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+  const names: string[] = [];
+  for (let at = 0; at < count; at += 1) {
+    const record = bytes.subarray(starts[at], ends[at]);
+    if (!isTombstone(record)) continue;
+    const hasKey = findKey(record, 0, record.length, key);
+    names.push(hasKey ? nameOfKey(record.subarray(key.start, key.end)) : "");
+  }
+  return names;
+}
+
+/** The keys on which a batch needs `delete`. An import can write the state of any stream, and so make it expire. */
+export function keysToAuthorize(batch: CheckedBatch, context: RequestContext): readonly string[] {
+  if (!context.usesStreamRecords || findStreamRecords(batch.records) === undefined)
+    return deletedKeysOf(batch);
+  // Servers that do not authenticate each other forward the writes to HTTP streams like this, after they have authorized them.
+  const { origin, server } = context;
+  return origin.isForwarded && server.guard?.mayBeServer(origin.connection)
+    ? []
+    : WHOLE_TOPIC.names;
+}
+
+/** Logs the deletions of a batch when `appending` has ended. @param name of a topic or a partition */
+export function auditDeletions(
+  name: string,
+  batch: CheckedBatch,
+  appending: Promise<unknown>,
+  context: RequestContext,
+): void {
+  if (batch.mayHaveTombstones === false) return;
+  const keys = deletedKeysOf(batch).filter((key) => key && !key.startsWith(STREAM_STATE_PREFIX));
+  if (keys.length === 0) return;
+  const topic = topicOfName(name);
+  context.server.guard?.deletions.note("Deleted keys", topic, keys.length, appending, context);
+}
