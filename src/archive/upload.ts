@@ -10,6 +10,7 @@ import {
   hasRemovedRecords,
   type RecordBlock,
 } from "../storage/record-block.ts";
+import { coveredCountOf } from "../topics/state/erasure-point.ts";
 import { firstRemoved, orderOf, supersededTo, withRange } from "./format/compacted-ranges.ts";
 import { damagedObject } from "./format/damaged-objects.ts";
 import {
@@ -351,7 +352,7 @@ export class Upload {
         timeUs,
         cleanOffset: compactedTo,
         ...(erasureId !== undefined && { erasureId }),
-        ...(keyErasure.endOffset > 0 && { keysErasedOffset: keyErasure.endOffset }),
+        ...(keyErasure.endOffset > 0 && { keysErasedOffset: coveredCountOf(keyErasure) }),
       };
     }
     let end = first;

@@ -12,11 +12,12 @@ export type ErasedOffsets = {
   readonly endOffset: number;
   readonly recordsEnd: number;
   readonly markedFrom?: number | undefined;
+  readonly postponed?: readonly number[] | undefined;
   /** The end of the topic's compaction; 0 if it was never compacted. */
   readonly compactedTo: number;
 };
 
-const FIELDS = ["endOffset", "recordsEnd", "markedFrom", "compactedTo"] as const;
+const FIELDS = ["endOffset", "recordsEnd", "markedFrom", "postponed", "compactedTo"] as const;
 
 /** Call it before the checkpoint with these offsets is written. @throws DISK_FULL, DISK_FAILED */
 export async function saveErased(
@@ -25,7 +26,9 @@ export async function saveErased(
   offsets: ErasedOffsets,
 ): Promise<void> {
   const saved = await readErased(fs, dir);
-  if (typeof saved === "object" && FIELDS.every((name) => saved[name] === offsets[name])) return;
+  const isSaved =
+    typeof saved === "object" && FIELDS.every((name) => `${saved[name]}` === `${offsets[name]}`);
+  if (isSaved) return;
   await writeJson(fs, ERASED_NAME, offsets, 2, dir);
 }
 
@@ -36,10 +39,18 @@ export async function readErased(
 ): Promise<ErasedOffsets | undefined | "invalid"> {
   const file = await readJson(fs, joinPath(dir, ERASED_NAME));
   if (typeof file !== "object") return file;
-  const { endOffset, recordsEnd, markedFrom, compactedTo } = file;
+  const { endOffset, recordsEnd, markedFrom, postponed, compactedTo } = file;
   const isValid = isOffset(endOffset) && isOffset(recordsEnd) && isOffset(compactedTo);
   if (!isValid || !(markedFrom === undefined || isOffset(markedFrom))) return "invalid";
-  return { endOffset, recordsEnd, ...(markedFrom !== undefined && { markedFrom }), compactedTo };
+  if (postponed !== undefined && !(Array.isArray(postponed) && postponed.every(isOffset)))
+    return "invalid";
+  return {
+    endOffset,
+    recordsEnd,
+    ...(markedFrom !== undefined && { markedFrom }),
+    ...(postponed !== undefined && { postponed }),
+    compactedTo,
+  };
 }
 
 function isOffset(value: unknown): value is number {

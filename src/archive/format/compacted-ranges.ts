@@ -99,7 +99,7 @@ export function orderOf(state: Uint8Array, nextOffset: number): RecordOrder {
       marksBefore,
       keyErasure,
       copiesEnd: delays.copies.end,
-      isErasingKeys: erasesKeys({ settings, deletionsEnd }),
+      isErasingKeys: erasesKeys({ settings, deletionsEnd, keyErasure }),
       timeResets,
       isRestored,
       lastAppendTimeUs,

@@ -108,7 +108,7 @@ interface RecordsRead {
   readonly cleanOffset: number;
   /** The last erasure of copies of delayed records before that capture; absent if there was none. */
   readonly erasureId?: number | undefined;
-  /** No part has a record that a tombstone below this offset erases. Absent if the topic had erased no key. */
+  /** No part has a record of an erasure with this `coveredCountOf`. Absent if the topic had erased no key. */
   readonly keysErasedOffset?: number;
 }
 

@@ -4,7 +4,7 @@
  * the restored topic hides and erases these records as it does for any other restore (`topics/state/erasure-point.ts`).
  */
 
-import { widens } from "../../topics/state/erasure-point.ts";
+import { repeatedFrom } from "../../topics/state/erasure-point.ts";
 import { decodePartitionData, encodePartitionData } from "../../topics/state/partition-data.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
 import type { ArchivedState } from "../format/heads.ts";
@@ -19,6 +19,6 @@ export function withLaterErasure(
   if (keyErasure.endOffset === 0) return state;
   const data = decodePartitionData(state.bytes);
   const isFurther = Math.min(keyErasure.endOffset, endOffset) > data.keyErasure.endOffset;
-  if (!isFurther && !widens(data.keyErasure, keyErasure)) return state;
+  if (!isFurther && repeatedFrom(data.keyErasure, keyErasure) >= endOffset) return state;
   return { ...state, bytes: encodePartitionData({ ...data, keyErasure }, "backup") };
 }

@@ -6,6 +6,7 @@ import {
   decodeBlock,
   sliceBlock,
 } from "../../storage/record-block.ts";
+import { coveredCountOf } from "../../topics/state/erasure-point.ts";
 import { orderOf } from "../format/compacted-ranges.ts";
 import type { ArchivedPart, ArchiveHead } from "../format/heads.ts";
 import type { PartitionArchive } from "../format/partition-archive.ts";
@@ -88,7 +89,7 @@ function needsRereading({ state, parts, marksBefore, read }: ArchiveHead): boole
   // Trimmed records count too: a later renewal would keep them for a whole retention from then on.
   const isTrimmed = first.first < state.startOffset;
   const { endOffset: erasedOffset, isRepeated } = order.keyErasure;
-  if (isRepeated || erasedOffset > (read?.keysErasedOffset ?? 0)) return true;
+  if (isRepeated || coveredCountOf(order.keyErasure) > (read?.keysErasedOffset ?? 0)) return true;
   if (erasedOffset > 0 && order.isErasingKeys && isTrimmed) return true;
   // A state of a newer release does not show whether the topic is compacted at all.
   if (order.compactedTo === 0 || order.marksBefore === undefined) return false;
@@ -108,7 +109,7 @@ function mayReviveCopies({ state, read }: ArchiveHead): boolean {
   const { keyErasure, copiesEnd } = orderOf(state.bytes, state.nextOffset);
   // The outline of a large state omits the copies.
   const end = Math.min(keyErasure.recordsEnd, state.large === undefined ? copiesEnd : Infinity);
-  return keyErasure.endOffset > readOffset && end > state.startOffset;
+  return coveredCountOf(keyErasure) > readOffset && end > state.startOffset;
 }
 
 /** True when all records should be read again, so that those which were compacted or erased can expire. */

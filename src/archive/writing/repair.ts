@@ -22,6 +22,7 @@ import {
   hasRemovedRecords,
   isCompressedBlock,
 } from "../../storage/record-block.ts";
+import { coveredCountOf } from "../../topics/state/erasure-point.ts";
 import {
   type CompactedRange,
   firstRemoved,
@@ -168,7 +169,7 @@ class Rebuilding {
     patch.isLossy ||=
       !isSuperseded ||
       compactedTo > cleanOffset ||
-      keyErasure.endOffset > keysErasedOffset ||
+      coveredCountOf(keyErasure) > keysErasedOffset ||
       keyErasure.isRepeated === true;
     return patch;
   }

@@ -11,14 +11,11 @@ import { LatestOffsets } from "../../topics/cleanup/latest-offsets.ts";
 import { supersededEndOf } from "../../topics/erasure/superseded-records.ts";
 import { markOf } from "../../topics/records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
+import { isPostponed, type TombstoneRange } from "../../topics/state/erasure-point.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
 
 /** The tombstones in [from, before) erase the earlier records of their keys. */
-interface PendingErasure {
-  readonly from: number;
-  readonly before: number;
-  /** See `KeyErasure.markedFrom`. */
-  readonly markedFrom?: number | undefined;
+interface PendingErasure extends TombstoneRange {
   /** So do all records below this offset: see `SupersededRecords`. */
   readonly supersededEnd: number;
 }
@@ -31,18 +28,19 @@ export async function pendingErasureOf(
 ): Promise<PendingErasure> {
   const from = done?.keysErasedOffset ?? 0;
   if (state !== undefined) {
-    const { endOffset: before, markedFrom } = state.keyErasure;
+    const { endOffset: before, markedFrom, postponed } = state.keyErasure;
     return {
       from,
       before,
       markedFrom,
+      postponed,
       supersededEnd: before > 0 ? supersededEndOf(state, done) : 0,
     };
   }
   const saved = await readErased(fs, "");
   if (typeof saved !== "object") return { from, before: 0, supersededEnd: 0 };
-  const { endOffset: before, markedFrom, compactedTo } = saved;
-  return { from, before, markedFrom, supersededEnd: compactedTo };
+  const { endOffset: before, markedFrom, postponed, compactedTo } = saved;
+  return { from, before, markedFrom, postponed, supersededEnd: compactedTo };
 }
 
 interface ErasingRange extends PendingErasure {
@@ -84,7 +82,8 @@ export class ErasedKeys {
     const { before, markedFrom = before, supersededEnd } = erasure;
     const key = this.#key;
     if (!findKey(body, 0, body.length, key)) return;
-    if (key.isDeletion && offset < before && (offset < markedFrom || markOf(body)))
+    const isCovered = offset < before && !isPostponed(erasure, offset);
+    if (key.isDeletion && isCovered && (offset < markedFrom || markOf(body)))
       this.#tombstones.set(body, key, offset);
     if (offset < supersededEnd) this.#superseding.set(body, key, offset);
   }

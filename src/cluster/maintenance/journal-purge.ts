@@ -9,7 +9,7 @@
  */
 
 import { ProglogError } from "../../base/errors.ts";
-import { mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
+import { coveredCountOf, mayHaveTrimmedTombstones } from "../../topics/state/erasure-point.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
 import type { NodeContext } from "../context.ts";
 import type { LocalReplica, Reconciler } from "../replicas/reconciler.ts";
@@ -78,9 +78,10 @@ export class JournalPurge {
     this.#parts = parts;
   }
 
-  /** No file of this server has what the replica's tombstones below this offset erase. It is 0 while that is unknown. */
+  /** No file of this server has the records of an erasure with this `coveredCountOf`. It is 0 while that is unknown. */
   erasedOffsetOf(replica: LocalReplica): number {
-    return this.#hasErased(replica) ? 0 : replica.machine.savedKeysErasedOffset;
+    const { savedKeysErasedOffset, state } = replica.machine;
+    return this.#hasErased(replica) ? 0 : coveredCountOf(state.keyErasure, savedKeysErasedOffset);
   }
 
   /** Whether the replica has rewritten its own files, and waits for a purge. */

@@ -1,5 +1,4 @@
 import { elementAt } from "../../base/errors.ts";
-import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { recordsOfPrefix } from "../../topics/keys/key-format.ts";
 import { ALWAYS_WAIT, UNKNOWN } from "../../topics/keys/key-query.ts";
@@ -13,7 +12,7 @@ import {
 } from "../../topics/keys/stream-search.ts";
 import { PRODUCERS_PREFIX, STREAM_NAME_BYTES_MAX } from "../../topics/records/stream-keys.ts";
 import { namesStates } from "../../topics/records/stream-records.ts";
-import { erasesKeys, waitingRangeOf } from "../../topics/state/erasure-point.ts";
+import { erasesKeys, erasingRangeOf, waitingRangeOf } from "../../topics/state/erasure-point.ts";
 import type { LocalReplica } from "../replicas/reconciler.ts";
 import { deleteKeys } from "./own-tombstones.ts";
 
@@ -42,16 +41,16 @@ export class StreamRemnants {
     const { machine } = this.#replica;
     const { state, tombstones } = machine;
     if (!erasesKeys(state)) return true;
-    const erasesAll = state.settings.eraseDeletedKeys === ERASE_ON;
+    const { before: end, markedFrom } = erasingRangeOf(state);
+    const erasesAll = markedFrom === undefined;
     if (this.#done?.erasesAll !== erasesAll)
       this.#done = { erasesAll, offset: waitingRangeOf(state)?.from ?? state.stableOffset };
     const done = this.#done;
-    const before = Math.min(state.stableOffset, erasesAll ? Infinity : state.deletionsEnd);
+    const before = Math.min(state.stableOffset, end);
     if (done.offset >= before) return true;
     // The other topics of a round would wait for it.
     if (machine.keys.isBehind) return false;
     if ((await this.#streamsEnd.find()) <= state.startOffset) done.offset = before;
-    const markedFrom = erasesAll ? undefined : 0;
     let hasProducers: boolean | undefined;
     for (let at = done.offset; at < before; done.offset = at) {
       const offsets = await tombstones.list(

@@ -1,12 +1,11 @@
 /* A waiting delayed record never runs if its key is deleted. Its cancellation is appended only when it is erased or due. */
 
-import { ERASE_ON } from "../../base/setting-definitions.ts";
 import { KIB } from "../../base/units.ts";
 import { ifSound } from "../../storage/errors.ts";
 import { ALWAYS_WAIT } from "../keys/key-query.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import type { PartitionMachine } from "../replica/partition-machine.ts";
-import { erasesKeys, unmarkedEndOf } from "../state/erasure-point.ts";
+import { erasesKeys, erasingRangeOf } from "../state/erasure-point.ts";
 
 /** Returns a copy of the record's key, if it has one. */
 export function keyOf(record: Uint8Array): Uint8Array | undefined {
@@ -23,9 +22,7 @@ export async function isKeyDeleted(
   wait = ALWAYS_WAIT,
 ): Promise<boolean> {
   if (key === undefined) return false;
-  const isAll = state.settings.eraseDeletedKeys === ERASE_ON;
-  const markedFrom = isAll ? undefined : unmarkedEndOf(state.keyErasure);
-  const range = { from: offset + 1, before: state.nextOffset, markedFrom };
+  const range = { ...erasingRangeOf(state), from: offset + 1 };
   return (await tombstones.lastOf(key, range, wait)) !== undefined;
 }
 

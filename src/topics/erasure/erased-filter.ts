@@ -8,7 +8,12 @@ import type { ErasedRecords } from "../reading/reader.ts";
 import type { RecordKey } from "../records/key-hash.ts";
 import type { ReadLimits, RecordRun } from "../records/reads.ts";
 import { emptyRun, HIDDEN, packed, select } from "../records/runs.ts";
-import { findErasable, NOT_ERASABLE } from "../state/erasure-point.ts";
+import {
+  findErasable,
+  type KeyErasure,
+  NOT_ERASABLE,
+  repeatedFrom,
+} from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import type { SupersededRecords } from "./superseded-records.ts";
 
@@ -21,8 +26,8 @@ export interface DeletedKeys {
   readonly deleted: LatestOffsets;
   readonly firstOffset: number;
   readonly endOffset: number;
-  /** See `KeyErasure.markedFrom`. */
-  readonly markedFrom: number | undefined;
+  /** The erasure that has selected the tombstones. */
+  readonly point: KeyErasure;
 }
 
 /** Where a replica finds its tombstones. */
@@ -101,13 +106,16 @@ export class ErasedFilter implements ErasedRecords {
 
   async #apply(run: RecordRun, from: number): Promise<RecordRun> {
     const { bytes, starts, ends, offsets, count } = run;
-    const { endOffset: before, recordsEnd, markedFrom } = this.#state.keyErasure;
+    const point = this.#state.keyErasure;
+    const { endOffset: before, recordsEnd, markedFrom, postponed } = point;
     const key: RecordKey = { start: 0, end: 0, isDeletion: false };
     const keys = { bytes, starts: [] as number[], ends: [] as number[], count: 0 };
     const [afters, places] = [[] as number[], [] as number[]];
     const { deletedKeys } = this.#sources.keyEraser;
     const isUsable =
-      deletedKeys && deletedKeys.firstOffset <= from && deletedKeys.markedFrom === markedFrom;
+      deletedKeys &&
+      deletedKeys.firstOffset <= from &&
+      repeatedFrom(deletedKeys.point, point) >= deletedKeys.endOffset;
     const known = isUsable ? deletedKeys : undefined;
     const unknownFrom = Math.max(from, known?.endOffset ?? 0);
     const isErased = new Uint8Array(count);
@@ -124,7 +132,7 @@ export class ErasedFilter implements ErasedRecords {
         lowest = Math.min(lowest, after);
       }
     }
-    const range = { from: Math.max(unknownFrom, lowest + 1), before, markedFrom };
+    const range = { from: Math.max(unknownFrom, lowest + 1), before, markedFrom, postponed };
     const follows = await this.#sources.tombstones.follow(keys, afters, range);
     for (let at = 0; at < follows.length; at += 1) if (follows[at]) isErased[places[at]!] = 1;
     if (!isErased.includes(1)) return run;

@@ -13,7 +13,7 @@ import { ALWAYS_WAIT, UNKNOWN } from "../keys/key-query.ts";
 import type { Tombstones } from "../keys/tombstones.ts";
 import type { StoredPartition } from "../reading/reader.ts";
 import type { RecordKey } from "../records/key-hash.ts";
-import { findErasable, type KeyErasure, widens } from "../state/erasure-point.ts";
+import { findErasable, type KeyErasure, repeatedFrom } from "../state/erasure-point.ts";
 import { ExactRanges } from "../transactions/ranges.ts";
 import type { DeletedKeys } from "./erased-filter.ts";
 import type { SupersededRecords } from "./superseded-records.ts";
@@ -69,11 +69,19 @@ export class KeyEraser {
     return this.#doneOffset < this.#topic.state.keyErasure.endOffset && this.#options.mayReplace();
   }
 
-  /** Must be called when the state `widens` the erasure. The replica then starts again from its first tombstone. */
   forgetProgress(): void {
     const { log } = this.#topic;
     if (this.#doneOffset > 0)
       log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset: 0 };
+  }
+
+  /** Must be called when the state has replaced the erasure `last`. @returns whether some work must be repeated */
+  followErasure(last: KeyErasure): boolean {
+    const { log, state } = this.#topic;
+    const keysErasedOffset = repeatedFrom(last, state.keyErasure);
+    if (keysErasedOffset < this.#doneOffset)
+      log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
+    return keysErasedOffset < Number.POSITIVE_INFINITY;
   }
 
   /**
@@ -104,7 +112,9 @@ export class KeyEraser {
         this.deletedKeys = undefined;
       }
       const isRepaired = log.repairedFrom !== Number.POSITIVE_INFINITY;
-      const keysErasedOffset = isRepaired || widens(point, state.keyErasure) ? 0 : pass.endOffset;
+      const keysErasedOffset = isRepaired
+        ? 0
+        : Math.min(pass.endOffset, repeatedFrom(point, state.keyErasure));
       log.compacted = { ...(log.compacted ?? NOT_COMPACTED), keysErasedOffset };
       await host.save();
       mayUseIndex &&= !isRepaired && pass.endOffset === endOffset;
@@ -113,14 +123,14 @@ export class KeyEraser {
 
   /** Reads as many of the next tombstones as fit into memory. */
   async #collect(point: KeyErasure, mayUseIndex: boolean, host: CompactionHost): Promise<Pass> {
-    const { endOffset: end, markedFrom } = point;
+    const { endOffset: end, markedFrom, postponed } = point;
     const { tombstones } = this.#options;
     const deleted = new LatestOffsets(host.keyBytesMax, host.seed);
     const firstOffset = this.#doneOffset;
     let [from, count] = [firstOffset, 0];
     while (from < end && !deleted.isFull) {
       let offsets = await tombstones.list(
-        { from, before: end, markedFrom },
+        { from, before: end, markedFrom, postponed },
         LISTED_MAX,
         ALWAYS_WAIT,
       );
@@ -145,7 +155,7 @@ export class KeyEraser {
     if (supersededEnd === 0 && count === 0) candidates = new Float64Array(0);
     else if (supersededEnd === 0 && mayUseIndex && isFew)
       candidates = await this.#findCandidates(deleted);
-    return { deleted, firstOffset, endOffset: from, markedFrom, candidates, supersededEnd };
+    return { deleted, firstOffset, endOffset: from, point, candidates, supersededEnd };
   }
 
   /** @returns undefined if a scan costs less, or the key index is incomplete */

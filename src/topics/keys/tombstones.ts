@@ -6,7 +6,7 @@ import { NONE } from "../../storage/sorted-runs/selection.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
-import type { TombstoneRange } from "../state/erasure-point.ts";
+import { isPostponed, type TombstoneRange } from "../state/erasure-point.ts";
 import type { PartitionState } from "../state/partition-state.ts";
 import {
   EVERY_TOMBSTONE,
@@ -34,12 +34,13 @@ interface ListedRange extends TombstoneRange {
 }
 
 /** Ascending, and without empty ranges. */
-function byListing({ from, before, markedFrom = before }: TombstoneRange): ListedRange[] {
+function byListing(range: TombstoneRange): ListedRange[] {
+  const { from, before, markedFrom = before, postponed } = range;
   const ranges = [
-    { from, before: Math.min(before, markedFrom), listing: EVERY_TOMBSTONE },
-    { from: Math.max(from, markedFrom), before, markedFrom, listing: MARKED_TOMBSTONE },
+    { from, before: Math.min(before, markedFrom), postponed, listing: EVERY_TOMBSTONE },
+    { from: Math.max(from, markedFrom), before, markedFrom, postponed, listing: MARKED_TOMBSTONE },
   ];
-  return ranges.filter((range) => range.from < range.before);
+  return ranges.filter((one) => one.from < one.before);
 }
 
 /** Finds the committed tombstones of one replica through its key index. They may follow an open transaction. */
@@ -100,8 +101,7 @@ export class Tombstones {
     const isComplete = this.#isCertain(NONE, range);
     for (let at = 0; at < keys.count; at += 1) {
       const [last, offset] = [found[at] as number, offsets[at] as number];
-      if (isComplete && (last <= offset || last >= this.#state.compaction.endOffset))
-        results.push(last > offset);
+      if (isComplete && (last <= offset || this.#isSure(last, range))) results.push(last > offset);
       else {
         const key = keys.bytes.subarray(keys.starts[at], keys.ends[at]);
         const rest = { ...range, from: Math.max(range.from, offset + 1) };
@@ -111,10 +111,15 @@ export class Tombstones {
     return results;
   }
 
-  /** The index may still list a tombstone that compaction has removed, and lacks those that were corrupt. */
-  #isCertain(last: number, { from, before }: OffsetRange): boolean {
-    if (last !== NONE && last < this.#state.compaction.endOffset) return false;
-    return !this.#index.unindexed.hasAnyBetween(Math.max(from, last), before);
+  /** The index lacks the tombstones that were corrupt. */
+  #isCertain(last: number, range: TombstoneRange): boolean {
+    if (last !== NONE && !this.#isSure(last, range)) return false;
+    return !this.#index.unindexed.hasAnyBetween(Math.max(range.from, last), range.before);
+  }
+
+  /** Whether a listed tombstone counts. The index may still list one that compaction has removed. */
+  #isSure(offset: number, range: TombstoneRange): boolean {
+    return offset >= this.#state.compaction.endOffset && !isPostponed(range, offset);
   }
 
   async #verifiedLastOf(key: Uint8Array, range: ListedRange, wait = ALWAYS_WAIT) {
@@ -126,7 +131,7 @@ export class Tombstones {
         query,
       );
       for (const offset of offsets) {
-        if (!this.#isCommitted(offset)) continue;
+        if (!this.#isCommitted(offset) || isPostponed(range, offset)) continue;
         const [deleted] = (await ifSound(this.firstKeysAt([offset], markedFrom))) ?? [];
         if (deleted && bytesEqual(deleted, key)) return offset;
       }
@@ -149,11 +154,13 @@ export class Tombstones {
   ): Promise<number[] | typeof UNKNOWN> {
     const state = this.#state;
     const found: number[] = [];
+    const counts = (offset: number) =>
+      !state.transactions.aborted.has(offset) && !isPostponed(range, offset);
     for (const { from, before, listing } of byListing(range))
       for (let at = Math.max(from, state.startOffset); at < before && found.length < max;) {
         const query = { from: at, before, newestFirst: false, max };
         const { offsets, resumeOffset, indexing } = await this.#index.find(listing.all, query);
-        found.push(...offsets.filter((offset) => !state.transactions.aborted.has(offset)));
+        found.push(...offsets.filter(counts));
         if (indexing !== undefined && found.length < max && !(await wait(indexing))) return UNKNOWN;
         at = Math.max(resumeOffset, state.startOffset);
       }

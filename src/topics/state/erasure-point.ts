@@ -4,15 +4,24 @@
  * | step | file | what happens |
  * | --- | --- | --- |
  * | 1 | `../keys/keyed-records.ts` | From the moment that a tombstone is committed, reads by key or prefix omit the earlier records of its key. |
- * | 2 | `cluster/maintenance/key-erasure.ts` | When the oldest tombstone is due, the leader proposes `erase-keys` for all of them. |
+ * | 2 | `cluster/maintenance/key-erasure.ts` | When the oldest tombstone is due, the leader proposes `erase-keys` for all of them, except those of keys with unfinished jobs (`jobs/postponed-erasure.ts`). |
  * | 3 | this file | When the entry is applied, its offset becomes a part of the topic's state on every replica. |
  * | 4 | `erasure/erased-filter.ts` | From then on, no reader gets the records that the tombstones below that offset erase. |
  * | 5 | `erasure/key-eraser.ts` | Every replica rewrites the segments that have such records. That ends step 4. |
- * | 6 | `jobs/erased-jobs.ts` | Meanwhile, the leader cancels the dead letters and the retrying jobs that are erased. |
+ * | 6 | `jobs/erased-jobs.ts` | Meanwhile, the leader cancels the dead letters and the retrying jobs that are erased, in the groups that do not hold retention. |
  * | 7 | `cluster/maintenance/journal-purge.ts` | Every server deletes the files of its journal that have the records. |
  */
 
-import { type Codec, FLAG, INTEGER, optional, struct } from "../../base/codec.ts";
+import {
+  type Codec,
+  type Decoded,
+  FLAG,
+  INTEGER,
+  listOf,
+  optional,
+  struct,
+} from "../../base/codec.ts";
+import { firstNotBefore } from "../../base/search.ts";
 import { ERASE_AUTO, ERASE_ON } from "../../base/setting-definitions.ts";
 import type { TopicSettings } from "../definitions/settings.ts";
 import { type FoundCopy, findCopy } from "../delays/copies.ts";
@@ -28,25 +37,57 @@ export interface KeyErasure {
   readonly markedFrom?: number | undefined;
   /** The last erasure has added unmarked tombstones without raising `endOffset`, so that offset does not identify it. */
   readonly isRepeated?: boolean | undefined;
+  /** The tombstones below `endOffset` that erase nothing yet, because their keys had unfinished jobs. It rises, and is not empty. */
+  readonly postponed?: readonly number[] | undefined;
+  /** It is set when the setting is weakened, and is cleared when these tombstones have erased. */
+  readonly promised?: PromisedErasure | undefined;
 }
+
+/** The deletions that were acknowledged under an earlier setting. They erase whatever the present one is. */
+export const PROMISED_ERASURE = struct({
+  /** The marked tombstones below this offset erase. */
+  endOffset: INTEGER,
+  /** All tombstones below this offset do. It is at most `endOffset`. */
+  unmarkedEnd: INTEGER,
+});
+export type PromisedErasure = Decoded<typeof PROMISED_ERASURE>;
+
+/** The fields of the command `erase-keys-except`. */
+export const ERASURE_STEP = struct({
+  endOffset: INTEGER,
+  /** Unmarked tombstones erase too. */
+  isAll: FLAG,
+  /** The changes of `KeyErasure.postponed`. */
+  postponed: listOf(INTEGER),
+  released: listOf(INTEGER),
+});
+export type ErasureStep = Decoded<typeof ERASURE_STEP>;
 
 const OFFSETS = struct({ endOffset: INTEGER, recordsEnd: INTEGER });
 const MARKING = struct({ markedFrom: optional(INTEGER), isRepeated: FLAG });
 
-/** Whether the point needs the fields that exist from feature level 25 on. */
-function hasMarking({ markedFrom, isRepeated }: KeyErasure): boolean {
-  return markedFrom !== undefined || isRepeated === true;
+const EXCEPTIONS = struct({
+  postponed: optional(listOf(INTEGER)),
+  promised: optional(PROMISED_ERASURE),
+});
+
+/** Whether the point needs the fields that exist from feature level 26 on. */
+export function hasExceptions({ postponed, promised }: KeyErasure): boolean {
+  return postponed !== undefined || promised !== undefined;
 }
 
 export const KEY_ERASURE: Codec<KeyErasure> = {
   write(writer, point) {
     OFFSETS.write(writer, point);
-    const { markedFrom, isRepeated = false } = point;
-    if (hasMarking(point)) MARKING.write(writer, { markedFrom, isRepeated });
+    const { markedFrom, isRepeated = false, postponed, promised } = point;
+    if (markedFrom !== undefined || isRepeated || hasExceptions(point))
+      MARKING.write(writer, { markedFrom, isRepeated });
+    if (hasExceptions(point)) EXCEPTIONS.write(writer, { postponed, promised });
   },
   read: (reader) => ({
     ...OFFSETS.read(reader),
     ...(reader.remaining > 0 && MARKING.read(reader)),
+    ...(reader.remaining > 0 && EXCEPTIONS.read(reader)),
   }),
 };
 
@@ -58,6 +99,8 @@ export interface TombstoneRange {
   readonly before: number;
   /** From this offset on, only those count that are marked as erasing. If it is absent, all count. */
   readonly markedFrom?: number | undefined;
+  /** These do not count. They rise. */
+  readonly postponed?: readonly number[] | undefined;
 }
 
 /** What the rules of this file need of a topic's state. */
@@ -74,20 +117,59 @@ export interface ErasingState {
 export function erasesKeys({
   settings,
   deletionsEnd,
-}: Pick<ErasingState, "settings" | "deletionsEnd">): boolean {
+  keyErasure = NO_KEY_ERASURE,
+}: Pick<ErasingState, "settings" | "deletionsEnd"> & Partial<ErasingState>): boolean {
   const mode = settings.eraseDeletedKeys;
-  return mode === ERASE_ON || (mode === ERASE_AUTO && deletionsEnd > 0);
+  if (mode === ERASE_ON || (mode === ERASE_AUTO && deletionsEnd > 0)) return true;
+  return hasExceptions(keyErasure);
 }
 
-/** The tombstones that the next erasure covers. @returns undefined if there are none, as far as the state shows */
-export function waitingRangeOf(state: ErasingState): TombstoneRange | undefined {
-  if (!erasesKeys(state)) return undefined;
+/** All tombstones that have erased their keys, or are going to. */
+export function erasingRangeOf(state: ErasingState): TombstoneRange {
   const { settings, keyErasure } = state;
-  const range =
-    settings.eraseDeletedKeys === ERASE_ON
-      ? { from: unmarkedEndOf(keyErasure), before: state.nextOffset }
-      : { from: keyErasure.endOffset, before: state.deletionsEnd, markedFrom: 0 };
-  return Math.max(range.from, state.startOffset) < range.before ? range : undefined;
+  if (settings.eraseDeletedKeys === ERASE_ON) return { from: 0, before: state.nextOffset };
+  const { endOffset = 0, unmarkedEnd = 0 } = keyErasure.promised ?? {};
+  const markedEnd = settings.eraseDeletedKeys === ERASE_AUTO ? state.deletionsEnd : 0;
+  return {
+    from: 0,
+    before: Math.max(keyErasure.endOffset, endOffset, markedEnd),
+    markedFrom: Math.max(unmarkedEndOf(keyErasure), unmarkedEnd),
+  };
+}
+
+/** The tombstones that no erasure has covered or postponed. @returns undefined if there are none, as far as the state shows */
+export function uncoveredRangeOf(state: ErasingState): TombstoneRange | undefined {
+  if (!erasesKeys(state)) return undefined;
+  const range = erasingRangeOf(state);
+  const unmarkedEnd = unmarkedEndOf(state.keyErasure);
+  const hasUnmarked = (range.markedFrom ?? range.before) > unmarkedEnd;
+  const from = hasUnmarked ? unmarkedEnd : state.keyErasure.endOffset;
+  return Math.max(from, state.startOffset) < range.before ? { ...range, from } : undefined;
+}
+
+/** A range with all tombstones that have yet to erase. If some are postponed, it also has some that have erased. */
+export function waitingRangeOf(state: ErasingState): TombstoneRange | undefined {
+  const uncovered = uncoveredRangeOf(state);
+  const first = state.keyErasure.postponed?.[0];
+  if (first === undefined) return uncovered;
+  return { ...erasingRangeOf(state), from: Math.min(first, uncovered?.from ?? first) };
+}
+
+/** The number of postponed tombstones below the offset. */
+function countPostponed({ postponed = [] }: Pick<KeyErasure, "postponed">, offset: number): number {
+  return firstNotBefore(0, postponed.length, (at) => (postponed[at] as number) < offset);
+}
+
+export function isPostponed(point: Pick<KeyErasure, "postponed">, offset: number): boolean {
+  return point.postponed?.[countPostponed(point, offset)] === offset;
+}
+
+/**
+ * The number of offsets below `offset` that are not postponed. At `endOffset`, it rises with each erasure that covers or
+ * releases a tombstone, so it tells whether a replica or an archive has reached that erasure.
+ */
+export function coveredCountOf(point: KeyErasure, offset = point.endOffset): number {
+  return offset - countPostponed(point, offset);
 }
 
 /** Whether the trims since `startOffset` may have removed tombstones that were waiting. No erasure then follows for them. */
@@ -112,35 +194,83 @@ export function widens(last: KeyErasure, next: KeyErasure): boolean {
   return last.markedFrom !== undefined && unmarkedEndOf(next) > last.markedFrom;
 }
 
+/** The offset from which the work that was done for `last` must be repeated for `next`. It is infinite if none must. */
+export function repeatedFrom(last: KeyErasure, next: KeyErasure): number {
+  if (widens(last, next)) return 0;
+  if (last.postponed === next.postponed) return Number.POSITIVE_INFINITY;
+  return last.postponed?.find((offset) => !isPostponed(next, offset)) ?? Number.POSITIVE_INFINITY;
+}
+
+/** The commands that postpone and release nothing. */
+interface PlainErasure {
+  readonly kind: "erase-keys" | "erase-marked-keys";
+  readonly endOffset: number;
+}
+
+function stepOf({ kind, endOffset }: PlainErasure): ErasureStep {
+  return { endOffset, isAll: kind === "erase-keys", postponed: [], released: [] };
+}
+
 /** Applies an erasure. @param copiesEnd the offset after the last copy of a delayed record */
 export function keyErasureAfter(
   last: KeyErasure,
-  {
-    kind,
-    endOffset: wanted,
-  }: { readonly kind: "erase-keys" | "erase-marked-keys"; readonly endOffset: number },
+  command: ErasureStep | PlainErasure,
   copiesEnd: number,
 ): KeyErasure {
-  const endOffset = Math.max(last.endOffset, wanted);
-  const unmarkedEnd = Math.max(unmarkedEndOf(last), kind === "erase-keys" ? wanted : 0);
+  const step = "isAll" in command ? command : stepOf(command);
+  const endOffset = Math.max(last.endOffset, step.endOffset);
+  const unmarkedEnd = Math.max(unmarkedEndOf(last), step.isAll ? step.endOffset : 0);
+  const isWidened = unmarkedEnd > unmarkedEndOf(last);
+  const released = new Set(step.released);
+  const kept = last.postponed?.filter((offset) => !released.has(offset)) ?? [];
   const isRepeated = endOffset === last.endOffset;
-  if (isRepeated && unmarkedEnd === unmarkedEndOf(last)) return last;
+  if (isRepeated && !isWidened && kept.length === (last.postponed?.length ?? 0)) return last;
+  // A step that another one has overtaken must not take back what that has erased.
+  const newFrom = isWidened ? unmarkedEndOf(last) : last.endOffset;
+  const added = step.postponed.filter((offset) => offset >= newFrom && offset < endOffset);
+  const postponed = [...new Set([...kept, ...added])].sort((left, right) => left - right);
   return {
     endOffset,
     recordsEnd: Math.max(last.recordsEnd, endOffset, copiesEnd),
     ...(unmarkedEnd < endOffset && { markedFrom: unmarkedEnd }),
-    ...(isRepeated && { isRepeated }),
+    ...(isRepeated && (isWidened || last.isRepeated) && { isRepeated }),
+    ...(postponed.length > 0 && { postponed }),
+    ...(last.promised && { promised: last.promised }),
   };
+}
+
+/** Keeps what the present setting has promised. It precedes a change that weakens the setting. */
+export function withPromise(state: ErasingState): KeyErasure {
+  if (uncoveredRangeOf(state) === undefined) return state.keyErasure;
+  const { before: endOffset, markedFrom: unmarkedEnd = endOffset } = erasingRangeOf(state);
+  return { ...state.keyErasure, promised: { endOffset, unmarkedEnd } };
+}
+
+/** Applies `end-promise`. It has no effect if the promise has been extended since the leader has checked it. */
+export function withoutPromise(point: KeyErasure, checked: PromisedErasure): KeyErasure {
+  const { promised, ...rest } = point;
+  const isChecked =
+    promised?.endOffset === checked.endOffset && promised.unmarkedEnd === checked.unmarkedEnd;
+  return isChecked ? rest : point;
 }
 
 /** The point of a restored topic. Its replicas erase again, since the archive may have records that the original had erased. */
 export function restoredKeyErasure(archived: KeyErasure, nextOffset: number): KeyErasure {
-  const endOffset = Math.min(archived.endOffset, nextOffset);
-  const { markedFrom = endOffset } = archived;
+  const within = (offset: number) => Math.min(offset, nextOffset);
+  const endOffset = within(archived.endOffset);
+  const { markedFrom = endOffset, promised } = archived;
+  const postponed = archived.postponed?.filter((offset) => offset < endOffset) ?? [];
   return {
     endOffset,
-    recordsEnd: Math.min(archived.recordsEnd, nextOffset),
+    recordsEnd: within(archived.recordsEnd),
     ...(markedFrom < endOffset && { markedFrom }),
+    ...(postponed.length > 0 && { postponed }),
+    ...(promised && {
+      promised: {
+        endOffset: within(promised.endOffset),
+        unmarkedEnd: within(promised.unmarkedEnd),
+      },
+    }),
   };
 }
 
