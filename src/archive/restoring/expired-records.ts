@@ -1,6 +1,7 @@
 /* Predicts what retention would remove from a restored partition at once, by the rules of `cluster/maintenance/trimmer.ts`. */
 
 import { trimBySize } from "../../topics/cleanup/retention.ts";
+import { runnableFrom } from "../../topics/groups/dead-letters/retention.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
 import { decodeSizes, sizesWithin } from "../../topics/state/record-sizes.ts";
 import { RecordTimes } from "./record-times.ts";
@@ -26,7 +27,7 @@ export async function countExpired(
 ): Promise<number | undefined> {
   const { slices, startOffset, endOffset } = plan;
   const { oldestOffset: waitingFrom } = state.delays.waiting;
-  const heldFrom = state.groups.retainedFrom(nowUs);
+  const heldFrom = state.groups.heldFrom(runnableFrom);
   const limit = heldFrom === undefined ? endOffset : Math.min(endOffset, heldFrom, waitingFrom);
   if (limit <= startOffset) return 0;
   const ageMs = state.settings.retentionAgeMs ?? defaults.retentionAgeMs;

@@ -13,7 +13,7 @@ import { checkFrame, decodeRecord } from "../../storage/frame.ts";
 import { CHECKPOINT_FINAL_NAME, parseDivergedDirName, TOPICS_DIR } from "../../storage/layout.ts";
 import { Log } from "../../storage/log.ts";
 import type { LogRecord } from "../../storage/log-types.ts";
-import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
+import { type FoundCopy, findAnyCopy } from "../../topics/delays/copies.ts";
 import { partitionOf } from "../../topics/records/partitioning.ts";
 import { erasesKeys } from "../../topics/state/erasure-point.ts";
 import type { PartitionState } from "../../topics/state/partition-state.ts";
@@ -296,7 +296,7 @@ async function openTopicLog(
       if (state?.transactions.aborted.has(offset)) return undefined;
       const record = decodeRecord(data, offset);
       if (record.kind === "removed" || erased.erases(record.body, offset)) return undefined;
-      if (!findCopy(record.body, 0, record.body.length, found)) return record;
+      if (!findAnyCopy(record.body, 0, record.body.length, found)) return record;
       // The target makes its own copies of delayed records.
       if (found.start === record.body.length) this.canceled.push(found.originalOffset);
       else if (found.originalOffset < this.start) this.orphanCount += 1;

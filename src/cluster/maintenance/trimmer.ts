@@ -1,6 +1,8 @@
 /* The leader's decision which records retention removes. It must not depend on which replica leads (ADR 76). */
 import { longestRetention, type RetentionLimits } from "../../metadata/retention-defaults.ts";
 import { trimByAge, trimBySize } from "../../topics/cleanup/retention.ts";
+import { neededFrom } from "../../topics/groups/dead-letters/retention.ts";
+import type { GroupState } from "../../topics/groups/state.ts";
 import type { TrimCause } from "../../topics/partition-handle.ts";
 import {
   differsMuch,
@@ -56,8 +58,8 @@ export class Trimmer {
   /** Logs when consumer groups begin to keep records below `wanted`, which retention would otherwise remove. */
   #reportHold({ entry, machine: { state } }: LocalReplica, wanted: number): void {
     const { clock, logger } = this.#node;
-    const groups =
-      wanted > state.startOffset ? state.groups.holdersBelow(wanted, clock.wallUs()) : [];
+    const heldFrom = (group: GroupState) => neededFrom(group, clock.wallUs());
+    const groups = wanted > state.startOffset ? state.groups.holdersBelow(wanted, heldFrom) : [];
     if (groups.length === 0) {
       this.#held.delete(entry.id);
     } else if (!this.#held.has(entry.id)) {

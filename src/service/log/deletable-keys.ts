@@ -9,7 +9,7 @@
 import { concat, EMPTY_BYTES } from "../../base/bytes.ts";
 import { elementAt } from "../../base/errors.ts";
 import { ERASE_AUTO } from "../../base/setting-definitions.ts";
-import { type FoundCopy, findCopy } from "../../topics/delays/copies.ts";
+import { type FoundCopy, findAnyCopy } from "../../topics/delays/copies.ts";
 import { hasKey } from "../../topics/keys/keyed-run.ts";
 import { markOf } from "../../topics/records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../../topics/records/key-hash.ts";
@@ -107,7 +107,7 @@ function copiesIn(run: RecordRun, { key: wanted, isPrefix = false }: KeySelector
   const byKey = new Map<string, Found>();
   for (const found of recordsOf(run)) {
     const { body } = found;
-    if (!findCopy(body, 0, body.length, copy)) continue;
+    if (!findAnyCopy(body, 0, body.length, copy)) continue;
     if (!hasKey(body, copy.start, body.length, wanted, isPrefix)) continue;
     const key = keyOf(body.subarray(copy.start));
     if (!byKey.has(key.join())) byKey.set(key.join(), { ...found, key });

@@ -20,6 +20,13 @@
  *
  *     name   proglog-time
  *     value  [offset of the original: varint][due time in milliseconds since 1970: varint]
+ *
+ * A *kept copy* is hidden too, and stands for a job that retention has passed (`../kept/table.ts`). That job may itself be
+ * a copy. It exists from feature level 26:
+ *
+ *     name   proglog-kept
+ *     value  [offset of the job: varint][distance from the previous job of its run, or 0: varint]
+ *            [append time of the job: varint][the job's stored record]
  */
 import {
   ByteWriter,
@@ -33,6 +40,7 @@ import {
 import { ORIGINAL_TIME_TAG } from "../../base/job-identity.ts";
 import { HEADER_NAME_TAG, HEADER_VALUE_TAG, RECORD_HEADERS_TAG } from "../../gen/fields.ts";
 import { DUE_MS_MAX } from "../records/append-times.ts";
+import type { StoredRecord } from "../records/reads.ts";
 import { headerOf } from "../records/record.ts";
 import { COPY_OVERHEAD_BYTES, NOT_BEFORE_HEADER } from "../records/server-headers.ts";
 
@@ -42,8 +50,12 @@ const ORIGINAL_OFFSET_NAME = "proglog-original-offset";
 
 /** The bytes of a copy's header up to the length of its value. */
 const COPY_PREFIX = prefixOf(COPY_NAME);
-/** It has the same length. */
+/** These have the same length. */
 const TIME_PREFIX = prefixOf("proglog-time");
+const KEPT_PREFIX = prefixOf("proglog-kept");
+
+/** A kept copy is at most so much larger than its job's record. */
+export const KEPT_OVERHEAD_BYTES = 1 + KEPT_PREFIX.length + 5 * VARINT_BYTES_MAX;
 
 function prefixOf(name: string): Uint8Array {
   return new ByteWriter().u8(HEADER_NAME_TAG).text(name).u8(HEADER_VALUE_TAG).finish();
@@ -79,19 +91,32 @@ export interface FoundCopy {
   dueMs?: number | undefined;
 }
 
-/** @returns false if the record in [start, end) is not a copy */
-export function findCopy(bytes: Uint8Array, start: number, end: number, found: FoundCopy): boolean {
-  if (bytes[start] !== RECORD_HEADERS_TAG) return false;
+/** Returns where the header begins if the record in [start, end) has nothing else, and otherwise -1. */
+function soleHeaderOf(bytes: Uint8Array, start: number, end: number): number {
+  if (bytes[start] !== RECORD_HEADERS_TAG) return -1;
   readVarint(bytes, start + 1, varint);
-  const header = varint.next;
-  if (header < 0 || header + varint.value !== end || varint.value < COPY_PREFIX.length)
-    return false;
+  const isSole = varint.next + varint.value === end && varint.value >= COPY_PREFIX.length;
+  return isSole ? varint.next : -1;
+}
+
+/** Reads the number with which the header's value begins into `varint`. @returns false if the value is malformed */
+function readFirstNumber(bytes: Uint8Array, header: number, end: number): boolean {
+  readVarint(bytes, header + COPY_PREFIX.length, varint);
+  return varint.next >= 0 && varint.next + varint.value === end && readNextNumber(bytes, end);
+}
+
+function readNextNumber(bytes: Uint8Array, end: number): boolean {
+  readVarint(bytes, varint.next, varint);
+  return varint.next >= 0 && varint.next <= end;
+}
+
+/** @returns false if the record in [start, end) is not a copy, or is a kept one */
+export function findCopy(bytes: Uint8Array, start: number, end: number, found: FoundCopy): boolean {
+  const header = soleHeaderOf(bytes, start, end);
+  if (header < 0) return false;
   const isTime = !hasPrefix(bytes, header, COPY_PREFIX);
   if (isTime && !hasPrefix(bytes, header, TIME_PREFIX)) return false;
-  readVarint(bytes, header + COPY_PREFIX.length, varint);
-  if (varint.next < 0 || varint.next + varint.value !== end) return false;
-  readVarint(bytes, varint.next, varint);
-  if (varint.next < 0 || varint.next > end) return false;
+  if (!readFirstNumber(bytes, header, end)) return false;
   found.originalOffset = varint.value;
   if (isTime) readVarint(bytes, varint.next, varint);
   found.dueMs = isTime ? Math.min(varint.value, DUE_MS_MAX) : undefined;
@@ -99,10 +124,55 @@ export function findCopy(bytes: Uint8Array, start: number, end: number, found: F
   return !isTime || varint.next === end;
 }
 
-const lastFound: FoundCopy = { originalOffset: 0, start: 0 };
+/** What {@link findKept} has found. The caller keeps and reuses it. */
+export interface FoundKept {
+  jobOffset: number;
+  /** See the format. */
+  distance: number;
+  appendTimeUs: number;
+  /** The job's record begins here, and ends with the copy. */
+  start: number;
+}
 
+/** @returns false if the record in [start, end) is not a kept copy */
+export function findKept(bytes: Uint8Array, start: number, end: number, found: FoundKept): boolean {
+  const header = soleHeaderOf(bytes, start, end);
+  if (header < 0 || !hasPrefix(bytes, header, KEPT_PREFIX)) return false;
+  if (!readFirstNumber(bytes, header, end)) return false;
+  found.jobOffset = varint.value;
+  if (!readNextNumber(bytes, end)) return false;
+  found.distance = varint.value;
+  if (!readNextNumber(bytes, end)) return false;
+  found.appendTimeUs = varint.value;
+  found.start = varint.next;
+  return true;
+}
+
+const lastFound: FoundCopy = { originalOffset: 0, start: 0 };
+const lastKept: FoundKept = { jobOffset: 0, distance: 0, appendTimeUs: 0, start: 0 };
+
+export function isKeptCopy(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
+  return findKept(bytes, start, end, lastKept);
+}
+
+/** As {@link findCopy}, for kept copies too. Their original is the record that the job's producer has appended. */
+export function findAnyCopy(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  found: FoundCopy,
+): boolean {
+  if (!findKept(bytes, start, end, lastKept)) return findCopy(bytes, start, end, found);
+  if (findCopy(bytes, lastKept.start, end, found)) return true;
+  found.originalOffset = lastKept.jobOffset;
+  found.start = lastKept.start;
+  found.dueMs = undefined;
+  return true;
+}
+
+/** Whether the record in [start, end) is a copy of any kind, which readers skip. */
 export function isCopy(bytes: Uint8Array, start = 0, end = bytes.length): boolean {
-  return findCopy(bytes, start, end, lastFound);
+  return findAnyCopy(bytes, start, end, lastFound);
 }
 
 /** Whether the record in [start, end) is an original or a copy. */
@@ -139,6 +209,13 @@ export function newTimeOf(offset: number, dueMs: number): Uint8Array {
 /** Returns the cancellation of the original at `offset`. */
 export function cancellationOf(offset: number): Uint8Array {
   return markOf(COPY_PREFIX, new ByteWriter().varint(offset));
+}
+
+/** Returns the kept copy of a job. */
+export function keptCopyOf(job: StoredRecord, distance: number): Uint8Array {
+  const value = new ByteWriter(job.bytes.length + KEPT_OVERHEAD_BYTES);
+  value.varint(job.offset).varint(distance).varint(job.appendTimeUs).raw(job.bytes);
+  return markOf(KEPT_PREFIX, value);
 }
 
 function markOf(prefix: Uint8Array, value: ByteWriter): Uint8Array {

@@ -1,6 +1,6 @@
 import type { ByteReader, ByteWriter } from "../../base/bytes.ts";
 import { refuse } from "../definitions/errors.ts";
-import { type FoundCopy, findCopy, notBeforeOf } from "./copies.ts";
+import { type FoundCopy, findCopy, isKeptCopy, notBeforeOf } from "./copies.ts";
 import { OffsetRanges } from "./offset-ranges.ts";
 import { Schedule } from "./schedule.ts";
 
@@ -24,7 +24,7 @@ export class DelayTable {
   waiting: Schedule;
   /**
    * The offsets of all originals and of all copies. They let reads skip them, and keep the originals out of the lag. A
-   * cancellation or a new time is in both.
+   * cancellation, a new time or a kept copy is in both.
    */
   readonly originals: OffsetRanges;
   readonly copies: OffsetRanges;
@@ -68,6 +68,11 @@ export class DelayTable {
       this.hasNewTimes ||= found.dueMs !== undefined;
       this.copies.add(offset);
       if (found.start === end) this.originals.add(offset);
+      return;
+    }
+    if (isKeptCopy(bytes, start, end)) {
+      this.copies.add(offset);
+      this.originals.add(offset);
       return;
     }
     const notBeforeUs = notBeforeOf(bytes, start, end);

@@ -4,7 +4,7 @@
 import type { ReadLimits, RecordRun, ScatteredLimits, ScatteredRecords } from "../records/reads.ts";
 import { HIDDEN, packed, type Select, select } from "../records/runs.ts";
 import { withoutStreamRecords } from "../records/stream-records.ts";
-import { type FoundCopy, findCopy, isCopy, notBeforeOf } from "./copies.ts";
+import { type FoundCopy, findCopy, isCopy, isKeptCopy, notBeforeOf } from "./copies.ts";
 import type { DelayTable } from "./table.ts";
 
 /** Shared by all calls, which are synchronous. */
@@ -14,8 +14,14 @@ const forReaders: Select = (bytes, start, end) => (isCopy(bytes, start, end) ? H
 
 const forGroups: Select = (bytes, start, end) => {
   if (findCopy(bytes, start, end, found)) return found.start < end ? found.start : HIDDEN;
-  return notBeforeOf(bytes, start, end) === undefined ? start : HIDDEN;
+  const isJob = !isKeptCopy(bytes, start, end) && notBeforeOf(bytes, start, end) === undefined;
+  return isJob ? start : HIDDEN;
 };
+
+/** Returns stored records as consumer groups see them. */
+export function jobsOf(stored: RecordRun): RecordRun {
+  return select(withoutStreamRecords(stored), forGroups);
+}
 
 /** Readers at the same offset share a run from memory, and must share its view too: see `RecordRun`. */
 const sharedViews = new WeakMap<RecordRun, RecordRun>();
@@ -33,7 +39,7 @@ export function withoutCopies(run: RecordRun, delays: DelayTable, endOffset?: nu
 /** A replica of a topic, whose reader returns both originals and copies. */
 interface StoredLog {
   readonly reader: Pick<GroupReader, "readEntry" | "readTail" | "readRun" | "readScattered">;
-  readonly state: { readonly delays: DelayTable };
+  readonly state: { readonly delays: DelayTable; readonly startOffset: number };
 }
 
 /** Reads a topic as its consumer groups see it: without originals and the states of streams, and with the record of each copy at the copy's offset. */
@@ -71,9 +77,12 @@ export class GroupReader {
 
   #view(stored: RecordRun, endOffset?: number): RecordRun {
     const run = withoutStreamRecords(stored);
-    const { originals, copies } = this.#topic.state.delays;
+    const { delays, startOffset } = this.#topic.state;
+    const { originals, copies } = delays;
     const [first, end] = [run.offsets[0] ?? 0, run.resumeOffset];
-    if (!originals.mayHaveBetween(first, end) && !copies.mayHaveBetween(first, end)) return run;
+    // These ranges say nothing about the kept jobs below the first offset.
+    const isPlain = !originals.mayHaveBetween(first, end) && !copies.mayHaveBetween(first, end);
+    if (isPlain && first >= startOffset) return run;
     const view = select(run, forGroups);
     // A delivery keeps its runs in memory, and must not keep the originals between its records.
     const kept = 2 * view.count < run.count ? packed(view) : view;

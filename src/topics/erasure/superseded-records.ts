@@ -3,6 +3,7 @@
 import type { Log } from "../../storage/log.ts";
 import { type CompactedExtent, NOT_COMPACTED } from "../../storage/log-types.ts";
 import { wantsCompaction } from "../cleanup/compactor.ts";
+import { isKeptCopy } from "../delays/copies.ts";
 import { recordsOfKey } from "../keys/key-format.ts";
 import type { KeyIndex } from "../keys/key-index.ts";
 import { ALWAYS_WAIT } from "../keys/key-query.ts";
@@ -52,6 +53,8 @@ export class SupersededRecords {
       const offset = offsets[at]!;
       const after = findErasable(bytes, starts[at]!, ends[at]!, offset, key);
       if (after === NOT_ERASABLE || (after === offset && key.isDeletion)) continue;
+      // Compaction never removes a kept copy.
+      if (isKeptCopy(bytes, starts[at], ends[at])) continue;
       keyed.push(offset);
       keys.push(recordsOfKey(bytes.subarray(key.start, key.end)));
     }

@@ -149,15 +149,20 @@ export class GroupTable {
 
   /** The offset from which records must be kept, or undefined if no consumer group blocks retention. */
   retainedFrom(nowUs: number): number | undefined {
+    return this.heldFrom((state) => neededFrom(state, nowUs));
+  }
+
+  /** The lowest offset that `offsetOf` returns for a consumer group that holds retention, if there is one. */
+  heldFrom(offsetOf: (state: GroupState) => number): number | undefined {
     return this.#finishedBy((state) =>
-      state.settings.holdsRetention === 1 ? neededFrom(state, nowUs) : undefined,
+      state.settings.holdsRetention === 1 ? offsetOf(state) : undefined,
     );
   }
 
-  /** The names of the consumer groups that keep retention from removing the records below an offset. */
-  holdersBelow(offset: number, nowUs: number): string[] {
+  /** The names of the consumer groups that hold retention, and for which `heldFrom` is below an offset. */
+  holdersBelow(offset: number, heldFrom: (state: GroupState) => number): string[] {
     return [...this.#groups].flatMap(([name, { state }]) =>
-      state.settings.holdsRetention === 1 && neededFrom(state, nowUs) < offset ? name : [],
+      state.settings.holdsRetention === 1 && heldFrom(state) < offset ? name : [],
     );
   }
 
@@ -346,10 +351,20 @@ export class GroupTable {
     this.limits.reset(this.#groups);
   }
 
-  /** Notes that a command of the topic has removed the records below `before`. @param totals by name: see `GroupState.trim` */
-  trim(before: number, totals?: ReadonlyMap<string, number>): void {
+  /**
+   * Notes that a command of the topic has removed the records below `before`.
+   * @param totals by name: see `GroupState.trim`
+   * @param keptFrom by name: the offset from which a group's unfinished jobs have kept copies
+   */
+  trim(
+    before: number,
+    totals?: ReadonlyMap<string, number>,
+    keptFrom?: ReadonlyMap<string, number>,
+  ): void {
     for (const group of this.#groups.values()) {
-      group.state.trim(before, totals?.get(group.name));
+      const from = keptFrom?.get(group.name);
+      if (from === undefined) group.state.trim(before, totals?.get(group.name));
+      else group.state.trim(Math.min(from, before));
       group.state.moveIfIdle();
       this.#changed(group);
     }

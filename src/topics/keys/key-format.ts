@@ -3,7 +3,7 @@
  * A key file is a sorted run (`storage/sorted-runs/run-format.ts`) whose values are offsets. The first byte of each of its keys says
  * what is listed:
  *
- *     [0][offset f64]  the copies and cancellations of the delayed record at that offset
+ *     [0][offset f64]  the copies, cancellations and kept copies of the record that was appended at that offset
  *     [1][key]         the records of a key. Tombstones are marked
  *     [2][key]         the tombstones of a key
  *     [3]              all tombstones
@@ -19,7 +19,7 @@ import { DamagedRunError, KeyRange } from "../../storage/sorted-runs/run-format.
 import { RunWriter } from "../../storage/sorted-runs/run-writer.ts";
 import type { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
 import type { SortedRun } from "../../storage/sorted-runs/sorted-run.ts";
-import { type FoundCopy, findCopy } from "../delays/copies.ts";
+import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
 import { markOf } from "../records/erasing-mark.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 import { valueOfRecord } from "../records/record.ts";
@@ -110,7 +110,7 @@ export function addRecord(
     if (markOf(bytes, start, end) !== true) return;
     buffer.add(MARKED_TOMBSTONE.ofKey, key, keyStart, keyEnd, offset);
     buffer.add(MARKED_TOMBSTONES, key, 0, 0, offset);
-  } else if (findCopy(bytes, start, end, copy)) {
+  } else if (findAnyCopy(bytes, start, end, copy)) {
     offsetView.setFloat64(0, copy.originalOffset);
     buffer.add(COPIES, offsetBytes, 0, offsetBytes.length, offset);
   }

@@ -24,7 +24,7 @@ import {
 import { firstNotBefore } from "../../base/search.ts";
 import { ERASE_AUTO, ERASE_ON } from "../../base/setting-definitions.ts";
 import type { TopicSettings } from "../definitions/settings.ts";
-import { type FoundCopy, findCopy } from "../delays/copies.ts";
+import { type FoundCopy, findAnyCopy } from "../delays/copies.ts";
 import { findKey, type RecordKey } from "../records/key-hash.ts";
 
 /** How far the deleted keys of a topic are erased. This point and the records alone determine which records are removed. */
@@ -280,7 +280,7 @@ export const NOT_ERASABLE = Number.POSITIVE_INFINITY;
 const copy: FoundCopy = { originalOffset: 0, start: 0 };
 
 /**
- * Finds the key of the record in [start, end), or of the delayed record whose copy it is.
+ * Finds the key of the record in [start, end), or of the job whose copy it is.
  * @returns the offset after which a tombstone of that key erases it, or {@link NOT_ERASABLE}
  */
 export function findErasable(
@@ -291,6 +291,6 @@ export function findErasable(
   key: RecordKey,
 ): number {
   if (findKey(bytes, start, end, key)) return offset;
-  const isCopy = findCopy(bytes, start, end, copy) && findKey(bytes, copy.start, end, key);
+  const isCopy = findAnyCopy(bytes, start, end, copy) && findKey(bytes, copy.start, end, key);
   return isCopy ? copy.originalOffset : NOT_ERASABLE;
 }

@@ -24,6 +24,7 @@ import { DelayTable } from "../delays/table.ts";
 import { RecentRequests } from "../groups/jobs/commands.ts";
 import { KafkaOffsetTable } from "../groups/kafka-offsets.ts";
 import { GroupTable } from "../groups/table.ts";
+import { KeptJobs } from "../kept/table.ts";
 import { ScopedTokens } from "../producers/fencing.ts";
 import { KafkaProducerTable } from "../producers/kafka-producers.ts";
 import { ProducerTable } from "../producers/producers.ts";
@@ -123,6 +124,7 @@ interface SectionData {
   deletionsEnd: number;
   /** The offsets of the states and closing marks of HTTP streams that were appended since feature level 25. */
   streamRecords: OffsetRanges;
+  kept: KeptJobs;
 }
 
 /** The fields outside {@link SectionData} precede the sections in the encoding, and their list is final. */
@@ -164,6 +166,7 @@ export function newPartitionData(extent: PartitionExtent): PartitionData {
     keyErasure: NO_KEY_ERASURE,
     deletionsEnd: 0,
     streamRecords: new OffsetRanges(STREAM_RANGES_MAX),
+    kept: new KeptJobs(),
   };
 }
 
@@ -334,6 +337,13 @@ const SECTIONS: { readonly [Name in SectionName]: Section<SectionData[Name]> } =
     tag: 30,
     codec: INTEGER,
     isUsed: (end) => end > 0,
+  },
+  // A restore takes the runs from the records.
+  kept: {
+    tag: 35,
+    codec: codecOf(KeptJobs),
+    writeBackup: (writer, table) => table.encode(writer, true),
+    isUsed: ({ isUsed }) => isUsed,
   },
 };
 

@@ -75,7 +75,8 @@ function restoredDeletionsEnd({ own, archived }: RestoreEnd): number {
 function noteServerHeaders(data: PartitionData, block: RecordBlock): void {
   const { bytes, starts, ends, offsets, appendTimesUs, count } = block;
   for (let at = 0; at < count; at += 1) {
-    data.delays.note(bytes, elementAt(starts, at), elementAt(ends, at), elementAt(offsets, at));
+    for (const table of [data.delays, data.kept])
+      table.note(bytes, elementAt(starts, at), elementAt(ends, at), elementAt(offsets, at));
   }
   // The archived state may be older than the last of these records.
   for (const { index, hash } of storedIdsOf(block)) {
@@ -148,7 +149,7 @@ function merged(end: RestoreEnd): PartitionData {
   }
   const compaction = restoredCompaction(end, isNewer, delays.waiting.oldestOffset);
   archived.groups.restored(topicsBefore, nextOffset, idBase, clockUs);
-  archived.groups.trim(startOffset);
+  trimRestored(end, startOffset);
   archived.streamRecords.truncate(Math.min(archived.nextOffset, nextOffset));
 
   return {
@@ -176,6 +177,7 @@ function merged(end: RestoreEnd): PartitionData {
     keyErasure: restoredKeyErasure(archived.keyErasure, nextOffset),
     deletionsEnd: restoredDeletionsEnd(end),
     streamRecords: archived.streamRecords,
+    kept: own.kept,
     archived: own.archived,
     sizes: own.sizes,
     jobRequests: own.jobRequests,
@@ -187,6 +189,21 @@ function merged(end: RestoreEnd): PartitionData {
       ? own.erasure
       : restoredErasure(archived.erasure, startOffset, compaction.endOffset),
   };
+}
+
+/** Takes the jobs below the first offset from the consumer groups, except for those whose kept copies were restored. */
+function trimRestored({ own, archived }: RestoreEnd, startOffset: number): void {
+  const { groups, kept } = archived;
+  // If the archive lacks the first records, it may also lack copies.
+  if (kept.firstOffset < startOffset && startOffset <= archived.startOffset) {
+    const holders = [...groups.all()].filter(({ state }) => state.position >= startOffset);
+    const keptFrom = new Map(holders.map(({ name }) => [name, kept.firstOffset]));
+    groups.trim(startOffset, undefined, keptFrom);
+    own.kept.trimKeeping(startOffset, kept.firstOffset);
+    return;
+  }
+  groups.trim(startOffset);
+  own.kept.trim(startOffset);
 }
 
 /** @param idBase see `definitions/id-base.ts`; undefined below feature level 8 */

@@ -54,9 +54,11 @@ export class LetterList {
     return Number.POSITIVE_INFINITY;
   }
 
-  /** Yields all rows. */
-  *rows(): Generator<LetterRow, void, void> {
-    for (const { rows } of this.#chunks) yield* readRows(rows);
+  /** Yields the rows from the offset `from` on. */
+  *rows(from = 0): Generator<LetterRow, void, void> {
+    for (let at = this.#indexOf(from); at < this.#chunks.length; at += 1)
+      for (const row of readRows(elementAt(this.#chunks, at).rows))
+        if (row.offset >= from) yield row;
   }
 
   /** Returns the first `limit` letters of one kind from the offset `from` on. */
