@@ -54,6 +54,8 @@ type QueueOptions struct {
 	MaxConcurrency, MaxRate int
 	// RatePeriod is from one second, which is the default, to one day.
 	RatePeriod time.Duration
+	// SkipTombstones is true by default. Set it to new(false) if the workers keep a copy of the data, such as an index.
+	SkipTombstones *bool
 }
 
 func (o QueueOptions) check() *Error {
@@ -79,6 +81,7 @@ func (o QueueOptions) groupSettings() GroupSettings {
 		MaxAttempts: new(attemptsFor(o.RetryFor)), Lease: unlessZero(o.Lease), DecodeGrace: o.DecodeGrace,
 		HoldsRetention: unlessZero(o.Retention > 0), DeadLetterHold: unlessZero(o.Retention),
 		MaxConcurrency: unlessZero(o.MaxConcurrency), MaxRate: unlessZero(o.MaxRate), RatePeriod: unlessZero(o.RatePeriod),
+		SkipTombstones: o.SkipTombstones,
 	}
 	if o.AfterDeadLetter != "" {
 		settings.ContinuePastDeadLetters = new(o.AfterDeadLetter == ContinueKey)
@@ -136,6 +139,7 @@ func (g *Group) createQueue(ctx context.Context, options QueueOptions, lacksTopi
 			return err
 		}
 	}
+	options.SkipTombstones = cmp.Or(options.SkipTombstones, new(true))
 	return g.Ensure(ctx, FromStart(), options.groupSettings())
 }
 
@@ -165,6 +169,7 @@ func (g *Group) compareQueue(found *pb.GroupSettings, options QueueOptions) {
 	compare("max-concurrency", flagValue(asked.MaxConcurrency), fmt.Sprint(found.GetMaxConcurrency()))
 	compare("max-rate", flagValue(asked.MaxRate), fmt.Sprint(found.GetMaxRate()))
 	compare("rate-period", flagValue(asked.RatePeriod), flagValue(new(found.GetRatePeriod().AsDuration())))
+	compare("skip-tombstones", flagValue(asked.SkipTombstones), flagValue(new(found.GetSkipTombstones())))
 	if len(flags) > 0 {
 		g.topic.client.logger.Warn("proglog: the consumer group already exists and keeps its settings",
 			"topic", g.topic.name, "group", g.name, "kept", strings.Join(facts, ", "),

@@ -184,6 +184,8 @@ type GroupSettings struct {
 	MaxRate *int
 	// RatePeriod is from one second, which is the default, to one day.
 	RatePeriod *time.Duration
+	// SkipTombstones delivers no tombstones. It is off by default, but [Client.CreateQueue] turns it on.
+	SkipTombstones *bool
 	// Order is OrderPerKey by default. It cannot be changed later.
 	Order Order
 }
@@ -206,6 +208,7 @@ func (s GroupSettings) encode() (*pb.GroupSettings, *Error) {
 		MaxConcurrency:    unsigned[uint32](s.MaxConcurrency, "MaxConcurrency", &err),
 		MaxRate:           unsigned[uint32](s.MaxRate, "MaxRate", &err),
 		RatePeriod:        duration(s.RatePeriod, "RatePeriod", &err),
+		SkipTombstones:    s.SkipTombstones,
 	}
 	encoded.Order = pb.GroupOrder(s.Order)
 	return encoded, err
@@ -231,6 +234,7 @@ func decodeGroupSettings(s *pb.GroupSettings) GroupSettings {
 		MaxConcurrency:          signed[int](s.MaxConcurrency),
 		MaxRate:                 signed[int](s.MaxRate),
 		RatePeriod:              durationOf(s.RatePeriod),
+		SkipTombstones:          s.SkipTombstones,
 		Order:                   Order(s.Order),
 	}
 }

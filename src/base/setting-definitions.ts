@@ -483,4 +483,12 @@ export const GROUP_SETTINGS = {
     help: "Period to which --max-rate applies, up to a day. The jobs are spread evenly over it.",
     hint: "Period to which the maximum rate applies.",
   },
+  skipsTombstones: {
+    tag: 17,
+    field: "skip_tombstones",
+    ...SWITCH,
+    fallback: 0,
+    help: "Deliver no tombstones, and do not count them as jobs. A new queue has this on. A read model needs it off, to learn of deletions.",
+    hint: "Deliver no tombstones. A read model needs them, but a worker of a queue does not.",
+  },
 } as const satisfies SettingDefinitions;

@@ -16,6 +16,7 @@ interface Choices {
   readonly concurrencyMax: number | undefined;
   readonly rateMax: number | undefined;
   readonly ratePeriodMs: number | undefined;
+  readonly skipsTombstones: boolean | undefined;
 }
 
 /** Returns a warning if an existing group differs from the request. Longer retries are no difference. */
@@ -44,6 +45,7 @@ export function groupWarning(
     ["concurrencyMax", "max-concurrency"],
     ["rateMax", "max-rate"],
     ["ratePeriodMs", "rate-period"],
+    ["skipsTombstones", "skip-tombstones"],
   ] as const) {
     const [asked, kept = 0] = [wanted[choice], found[choice]];
     if (asked === undefined || asked === kept) continue;

@@ -36,6 +36,15 @@ export function printRecordCount(
   return `${isUpperBound ? "up to " : ""}${print(count)} ${count === 1n ? "record" : "records"}`;
 }
 
+/** @param count undefined if it is unknown */
+export function printJobCount(
+  count: bigint | undefined,
+  print: (count: bigint) => string = String,
+): string {
+  if (count === undefined) return "an unknown number of unfinished jobs";
+  return `${print(count)} unfinished ${count === 1n ? "job" : "jobs"}`;
+}
+
 /** The number of offsets that a partition retains, including those behind an open transaction. */
 export function recordCountOf({ firstOffset, nextOffset, openTransactions }: TopicStatus): bigint {
   return nextOffset - firstOffset + (openTransactions?.heldBackRecords ?? 0n);

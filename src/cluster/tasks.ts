@@ -92,6 +92,9 @@ export function nodeTasks(node: Parts, signal: AbortSignal): NodeTasks {
       task("compare replicas with their leaders", CONTROL, () => health.histories.run(signal)),
       task("compare the outcomes of replicas", comparison, () => health.outcomes.run(signal)),
       task("compare the cluster metadata", CONTROL, () => health.catalogue.run(signal)),
+      task("skip the tombstones of queues", every(5_000), () => {
+        for (const { handle } of node.replicaIndex.using("groups")) handle.groups.passTombstones();
+      }),
       task("delete expired streams", cleanup, () => streams.deleteExpired()),
       task("announce reads by key", INDEXING, () => indexer.announce()),
       task("index keys", INDEXING, () => indexer.catchUp()),

@@ -29,6 +29,7 @@ export function NewGroupDialog(props: {
     const settings = {
       order: Number(fields.get("order")) as GroupOrder,
       ...(fields.get("dead") === "continue" && { continuePastAside: true }),
+      ...(fields.get("tombstones") === "skip" && { skipTombstones: true }),
       ...RETRY_CHOICES.get(`${fields.get("retries")}`),
     };
     await groups.createGroup({ topic, group, start, settings, includePartitions: true });
@@ -70,6 +71,13 @@ export function NewGroupDialog(props: {
           <select name="dead">
             <option value="block">Block its key, to keep the order</option>
             <option value="continue">Continue with its key (recommended for jobs)</option>
+          </select>
+        </label>
+        <label>
+          Tombstones
+          <select name="tombstones">
+            <option value="deliver">Deliver them, so that a read model learns of deletions</option>
+            <option value="skip">Skip them (recommended for jobs)</option>
           </select>
         </label>
       </Form>

@@ -2,10 +2,12 @@ import { useState } from "preact/hooks";
 import { allPartitions, namePartitions, partitionName } from "../base/partitions.ts";
 import {
   mayHaveGaps,
+  printJobCount,
   printRecordCount,
   type RecordCount,
   recordCountOf,
   statusesIn,
+  sumOf,
 } from "../client-core/removals.ts";
 import { ReadConsistency } from "../gen/proglog/v1/record_pb.ts";
 import { askEach } from "./ask-each.ts";
@@ -21,11 +23,15 @@ const EFFECT = "Trimming permanently removes the records before a position.";
 interface Cut {
   readonly partition: number;
   readonly beforeOffset: bigint;
+  /** The partition has records before that offset. */
+  readonly removesAny: boolean;
 }
 
 interface Plan extends RecordCount {
   readonly place: Place;
   readonly cuts: readonly Cut[];
+  /** The unfinished jobs among the records, if their number is known. */
+  readonly jobCount: bigint | undefined;
 }
 
 /** Trims a topic, or one of its partitions, after it has shown the number of records and the topic's name was entered. */
@@ -92,6 +98,9 @@ export function Trimming(props: { readonly layout: Layout; readonly onChange: ()
           {typeof plan.place === "object" && "timeUs" in plan.place && (
             <p>They were appended before {clockTime(plan.place.timeUs)}.</p>
           )}
+          {plan.jobCount !== 0n && (
+            <p>This drops {printJobCount(plan.jobCount, count)}, which will never run.</p>
+          )}
           <label>
             Enter the topic name to confirm
             <input name="name" required autocomplete="off" />
@@ -111,6 +120,7 @@ async function planTrim(layout: Layout, only: number | undefined, place: Place):
   const partitions = only === undefined ? allPartitions(layout.partitionCount) : [only];
   const described = await readTopic(topics, layout.name);
   let removed = 0n;
+  const jobCounts: (bigint | undefined)[] = [];
   const cuts = await askEach(partitions, async (partition) => {
     const start = startOf(placeInPartition(place, partition));
     const topic = addressOf(layout, partition);
@@ -128,12 +138,18 @@ async function planTrim(layout: Layout, only: number | undefined, place: Place):
         `Cannot trim before offset ${beforeOffset}, because the next offset is ${nextOffset}.`,
       );
     }
-    if (beforeOffset > found.firstOffset) removed += beforeOffset - found.firstOffset;
-    return { partition, beforeOffset };
+    const removesAny = beforeOffset > found.firstOffset;
+    if (removesAny) {
+      removed += beforeOffset - found.firstOffset;
+      const preview = { topic, topicId: layout.id, previewBeforeOffset: beforeOffset };
+      jobCounts.push((await topics.trimTopic(preview)).droppedJobs);
+    }
+    return { partition, beforeOffset, removesAny };
   });
   return {
     place,
     cuts,
+    jobCount: sumOf(jobCounts),
     count: removed,
     isUpperBound: mayHaveGaps(described),
   };
@@ -142,12 +158,21 @@ async function planTrim(layout: Layout, only: number | undefined, place: Place):
 /** @returns a sentence that says what was done @throws {RangeError} naming the partitions that have failed */
 async function trim(layout: Layout, cuts: readonly Cut[]): Promise<string> {
   const { name, id: topicId, partitionCount } = layout;
-  const send = ({ partition, beforeOffset }: Cut) =>
-    topics.trimTopic({ topic: addressOf(layout, partition), topicId, beforeOffset });
+  const jobCounts: (bigint | undefined)[] = [];
+  const send = async ({ partition, beforeOffset, removesAny }: Cut) => {
+    const topic = addressOf(layout, partition);
+    const response = await topics.trimTopic({ topic, topicId, beforeOffset });
+    if (removesAny) jobCounts.push(response.droppedJobs);
+    return response;
+  };
+  const dropped = () => {
+    const jobCount = sumOf(jobCounts);
+    return jobCount === 0n ? "" : ` The trim dropped ${printJobCount(jobCount, count)}.`;
+  };
   const [only] = cuts;
   if (only !== undefined && cuts.length === 1) {
     const subject = partitionCount === 1 ? "The topic" : `Partition ${only.partition}`;
-    return `${subject} now begins at offset ${(await send(only)).firstOffset}.`;
+    return `${subject} now begins at offset ${(await send(only)).firstOffset}.${dropped()}`;
   }
   const outcomes = await askEach(cuts, (cut) =>
     send(cut).then(
@@ -156,8 +181,8 @@ async function trim(layout: Layout, cuts: readonly Cut[]): Promise<string> {
     ),
   );
   const failed = outcomes.flat();
-  if (failed[0] === undefined) return `All partitions of ${name} were trimmed.`;
+  if (failed[0] === undefined) return `All partitions of ${name} were trimmed.${dropped()}`;
   const which = namePartitions(failed.map(({ partition }) => partition));
   const others = failed.length < partitionCount ? " The other partitions were trimmed." : "";
-  throw new RangeError(`Cannot trim ${which}: ${asSentence(failed[0].error)}${others}`);
+  throw new RangeError(`Cannot trim ${which}: ${asSentence(failed[0].error)}${others}${dropped()}`);
 }

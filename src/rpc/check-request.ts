@@ -175,7 +175,7 @@ export const FIELD_LIMITS: Readonly<Record<string, Readonly<Record<string, Field
   "proglog.v1.UpdateTopicRequest": { topic: TOPIC },
   "proglog.v1.AddPartitionsRequest": { topic: TOPIC },
   "proglog.v1.DeleteTopicRequest": { topic: TOPIC },
-  "proglog.v1.TrimTopicRequest": { topic: TOPIC, before_offset: ANY },
+  "proglog.v1.TrimTopicRequest": { topic: TOPIC, before_offset: ANY, preview_before_offset: ANY },
   "proglog.v1.EraseDeletedKeysRequest": { topic: TOPIC },
   "proglog.v1.GetSchemaRequest": { topic: TOPIC },
   "proglog.v1.FindOffsetRequest": { topic: TOPIC, last_records: ANY, append_time_unix_us: ANY },

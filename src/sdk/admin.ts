@@ -138,7 +138,14 @@ function topicMethods(calls: AdminCalls, log: Session): Methods<"Topic" | "Topic
       try {
         const { offset: beforeOffset, topicId } = await resolve(calls, topic, before);
         const request = { ...topicOf(topic), beforeOffset, topicId };
-        return countOf((await calls.repeatable("TopicService/TrimTopic", request))["firstOffset"]);
+        const { firstOffset, droppedJobs } = await calls.repeatable(
+          "TopicService/TrimTopic",
+          request,
+        );
+        return {
+          firstOffset: countOf(firstOffset),
+          droppedJobs: droppedJobs === undefined ? undefined : countOf(droppedJobs),
+        };
       } catch (thrown) {
         const { reason, metadata } = thrown as LogError;
         if (reason !== "PARTITION_REQUIRED") throw thrown;

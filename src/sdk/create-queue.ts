@@ -23,6 +23,7 @@ const OPTIONS = {
   maxConcurrency: 1,
   maxRate: 1,
   ratePeriod: 1,
+  skipTombstones: 1,
   schema: 1,
 } as const;
 
@@ -39,7 +40,7 @@ export async function createQueue(
   const wanted = readOptions(options);
   const { partitions, retentionMs } = wanted;
   const admin = createAdmin(log);
-  const createGroup = () =>
+  const createGroup = (skipsTombstones = wanted.skipsTombstones ?? true) =>
     admin.createGroup(topic, group, {
       maxAttempts: wanted.attemptsMax,
       ifExists: "keep",
@@ -51,12 +52,15 @@ export async function createQueue(
         maxRate: wanted.rateMax,
         ratePeriod: wanted.ratePeriodMs,
         decodeGrace: wanted.decodeGraceMs,
+        skipTombstones: skipsTombstones || undefined,
         deadLetterHold: wanted.deadLetterHoldMs,
       }),
     });
   const found = await admin.getGroup(topic, group).then(
     (existing) =>
-      existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup() : existing,
+      existing.partitions?.some(({ isMissing }) => isMissing)
+        ? createGroup(existing.settings.skipTombstones)
+        : existing,
     async (error: LogError) => {
       if (error.reason === "TOPIC_NOT_FOUND")
         await log.createTopic(topic, defined({ partitions, retentionAge: retentionMs }));
@@ -78,6 +82,7 @@ export async function createQueue(
       concurrencyMax: settings.maxConcurrency,
       rateMax: settings.maxRate,
       ratePeriodMs: settings.ratePeriod,
+      skipsTombstones: settings.skipTombstones,
     }),
   );
   if (retentionMs !== undefined) {
@@ -96,7 +101,9 @@ export async function createQueue(
 
 /** @throws {TypeError} */
 function readOptions(options: QueueOptions) {
-  const { afterDeadLetter } = options;
+  const { afterDeadLetter, skipTombstones } = options;
+  if (skipTombstones !== undefined && typeof skipTombstones !== "boolean")
+    throw invalid(skipTombstones, "skipTombstones", "true or false");
   const partitions =
     options.partitions === undefined ? undefined : toCount(options.partitions, "partitions");
   const limitOf = (name: "maxConcurrency" | "maxRate") => {
@@ -127,6 +134,7 @@ function readOptions(options: QueueOptions) {
     concurrencyMax: limitOf("maxConcurrency"),
     rateMax: limitOf("maxRate"),
     ratePeriodMs: msOf("ratePeriod"),
+    skipsTombstones: skipTombstones,
     continues:
       afterDeadLetter === undefined
         ? undefined

@@ -20,6 +20,7 @@ import {
   TOPIC_TO_CATALOGUE,
   withUse,
 } from "./operation.ts";
+import { fieldError } from "./request-errors.ts";
 import { unlessGrowing } from "./routing/partition-router.ts";
 
 export interface CreateRequest extends TopicRequest {
@@ -153,11 +154,20 @@ function uploadMsMaxOf({ giveUpMs, server }: RequestContext): number {
 
 interface TrimRequest extends TopicRequest {
   readonly beforeOffset: number | bigint;
+  /** It is not a flag, because a leader that does not know it would then remove the records. */
+  readonly previewBeforeOffset?: number | bigint;
+  /** Keeps a preview out of the audit log. */
+  readonly validateOnly?: boolean;
 }
 
 export const TRIM_TOPIC = operation(TO_LEADER, async (node, request: TrimRequest, caller) => {
   const topic = node.topicOf(request);
   const beforeOffset = toOffset(topic, request.beforeOffset);
+  if (request.previewBeforeOffset !== undefined) {
+    if (beforeOffset !== 0)
+      throw fieldError("before_offset", "it must be 0 if preview_before_offset is set");
+    return await topic.previewTrim(toOffset(topic, request.previewBeforeOffset), { caller });
+  }
   await node.present.beforeTrim(request.topic, beforeOffset, uploadMsMaxOf(caller));
   return await topic.trim(beforeOffset, { caller });
 });

@@ -35,7 +35,7 @@ import {
   LedGroups,
   type OtherPartitions,
 } from "./delivery/led-groups.ts";
-import { countSkipped, keepsJobs } from "./delivery/moves.ts";
+import { countSkipped, keepsJobs, readTombstones } from "./delivery/moves.ts";
 import { PassedCounter } from "./delivery/passed-counter.ts";
 import { SETTLE_MS_MAX } from "./delivery/poll-queue.ts";
 import { checkDivisible, type QuotaLimit } from "./delivery/quota.ts";
@@ -54,13 +54,14 @@ import {
 import { countBlocking, type DeadLetter, listDeadLetters } from "./groups/dead-letters/listing.ts";
 import { parseFailure } from "./groups/failures.ts";
 import type { JobChange } from "./groups/jobs/commands.ts";
-import { blockingOffsetOf, keysBehindOf, lagOf, oldestOpenOf } from "./groups/lag.ts";
+import { blockingOffsetOf, keysBehindOf, lagOf, oldestJobOf } from "./groups/lag.ts";
 import { MEMBERS_MAX } from "./groups/members.ts";
 import { awaitsRetry, type OpenRecord } from "./groups/open-record.ts";
 import { POSTPONED_MS_MIN } from "./groups/retry-rules.ts";
 import type { GroupState, Halt, HeldRecords, Settled } from "./groups/state.ts";
 import type { Group } from "./groups/table.ts";
 import { countBlocked, countJobs } from "./jobs/blocking.ts";
+import { findTombstones, passTombstones } from "./jobs/skipped-tombstones.ts";
 import { rescheduledJobs } from "./jobs/status.ts";
 import { waitMsOf } from "./jobs/waiting.ts";
 import type { StoredRecord } from "./records/reads.ts";
@@ -209,9 +210,16 @@ export class GroupsHandle implements PartitionGroups {
 
   /** @throws SETTING_INVALID */
   #checked(settings: GroupSettings): GroupSettings {
-    const checked = GROUP_SETTING_TABLE.check(settings);
+    const isUnknown = settings.skipsTombstones === 0 && !this.#isKnown("skipsTombstones");
+    const known = GROUP_SETTING_TABLE.change(settings, {}, isUnknown ? ["skipsTombstones"] : []);
+    const checked = GROUP_SETTING_TABLE.check(known);
     checkDivisible(checked, this.#led.layout().partitionCount);
     return checked;
+  }
+
+  /** Whether all replicas know the setting. The others behave as if it were off. */
+  #isKnown(name: GroupSettingName): boolean {
+    return name !== "skipsTombstones" || this.#led.hasLevel(LEVELS.groupTombstones);
   }
 
   /** Reports that an append of these records was just proposed. */
@@ -229,8 +237,24 @@ export class GroupsHandle implements PartitionGroups {
   /** Leaves out the figures for which the backlog must be read: the counts of jobs, and the limit that holds them back. */
   async progressOf(name: string): Promise<Progress> {
     const group = this.#led.group(name);
-    await this.#counterOf(name, group.state).refresh();
+    await this.#refreshCounts(group);
     return await this.#progress(group);
+  }
+
+  async #refreshCounts(group: Group): Promise<void> {
+    await this.#counterOf(group.name, group.state).refresh();
+    if (group.state.tombstones !== undefined) await findTombstones(this.#led, group);
+  }
+
+  /** Begins to move the consumer groups without a waiting member past the tombstones that they skip. */
+  passTombstones(): void {
+    if (!this.#led.isLed) return;
+    for (const group of this.#led.table.all()) {
+      const { name, state } = group;
+      if (state.tombstones === undefined || this.#dispatchers.get(name)?.polls.size) continue;
+      if (state.position >= this.#led.replica.state.stableOffset) continue;
+      passTombstones(this.#led, group).catch((error) => this.attemptFailed(error));
+    }
   }
 
   /** Whether this leader has stopped delivering to the consumer group because an invariant is broken. */
@@ -257,7 +281,7 @@ export class GroupsHandle implements PartitionGroups {
     if (given.order !== undefined || reset.includes("order"))
       refuseOtherOrder(this.#led.group(group), reset.includes("order") ? undefined : given.order);
     const changes = this.#checked(GROUP_SETTING_TABLE.change(given, {}, ["order"]));
-    const cleared = reset.filter((name) => name !== "order");
+    const cleared = reset.filter((name) => name !== "order" && this.#isKnown(name));
     const command = {
       kind: "update-group",
       group,
@@ -542,9 +566,11 @@ export class GroupsHandle implements PartitionGroups {
 
   async move(group: string, offset: number, options: MoveOptions = {}): Promise<MoveResult> {
     const led = this.#led;
+    const found = led.group(group);
+    const isCounted = !found.state.tombstones || (await readTombstones(led, found, offset));
     const { state } = led.group(group);
     const keeps = keepsJobs(led, state, offset, options);
-    const counting = keeps ? 0 : countSkipped(led, state, offset);
+    const counting = keeps ? 0 : isCounted ? countSkipped(led, state, offset) : undefined;
     if (!options.validateOnly) {
       const kind = keeps ? "rewind-group" : "move-group";
       const keepsTimes = led.hasLevel(LEVELS.keptTimes);
@@ -778,7 +804,7 @@ export class GroupsHandle implements PartitionGroups {
 
   async #describe(group: Group): Promise<GroupInfo> {
     const { name, createTimeUs, settings, state } = group;
-    await this.#counterOf(name, state).refresh();
+    await this.#refreshCounts(group);
     const jobCounts = await countJobs(this.#led, group);
     const [progress, reachedQuota] = await Promise.all([
       this.#progress(group),
@@ -800,7 +826,7 @@ export class GroupsHandle implements PartitionGroups {
   async #progress(group: Group): Promise<Progress> {
     const { name, state } = group;
     const topic = this.#led.replica.state;
-    const oldest = topic.skipHidden(oldestOpenOf(state), "originals");
+    const oldest = oldestJobOf(state, topic);
     const halt = this.haltOf(group);
     const progress = {
       position: state.position,

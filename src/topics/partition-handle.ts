@@ -75,7 +75,14 @@ import type { CommandOf, ProposedAppend, ProposedCommand } from "./state/command
 import { waitingRangeOf } from "./state/erasure-point.ts";
 import type { CommandOutcome } from "./state/partition-state.ts";
 import { hasArchivedName } from "./state/restore-point.ts";
-import type { Acknowledgement, Appending, Partition, ProduceBatch, TopicInfo } from "./topics.ts";
+import type {
+  Acknowledgement,
+  Appending,
+  Partition,
+  ProduceBatch,
+  TopicInfo,
+  TrimResult,
+} from "./topics.ts";
 
 /** These limits exceed what any server can be configured to accept. */
 const BATCH_BYTES_MAX = 1024 * MIB;
@@ -570,24 +577,35 @@ export class PartitionHandle implements Partition {
     { caller }: Waiting = {},
     cause: TrimCause = { reason: "request" },
     isDue = () => true,
-  ) {
+  ): Promise<TrimResult> {
     const lossCount = new LossCount(this.groups.led, beforeOffset);
     if (lossCount.needsRead) await lossCount.read(caller);
+    const isCounted = this.#raft.isLeaderReady && !lossCount.needsRead;
     const losses = lossCount.end();
+    const lostBefore = Array.from(
+      this.#replica.state.groups.all(),
+      ({ state }) => [state, state.overtaken] as const,
+    );
     const fromOffset = this.#replica.state.startOffset;
-    if (!isDue()) return { firstOffset: fromOffset };
+    if (!isDue()) return { firstOffset: fromOffset, droppedJobs: 0 };
     const options = { caller, makesRoom: true };
     const command: ProposedCommand =
       losses.length > 0
         ? { kind: "trim-counted", beforeOffset, losses }
         : { kind: "trim", beforeOffset };
     const { firstOffset, delayedCount = 0 } = await this.#propose(command, "trimmed", options);
+    const lostCount = lostBefore.reduce((sum, [state, was]) => sum + state.overtaken - was, 0);
+    // An earlier attempt of the same call may have dropped jobs.
+    const mayRepeat =
+      beforeOffset > 0 && beforeOffset <= fromOffset && lostBefore.some(([, was]) => was > 0);
+    const droppedJobs = isCounted && !mayRepeat ? lostCount : undefined;
     if (beforeOffset > fromOffset)
       this.#logger.info("Trimmed a topic", {
         topic: this.#entry.name,
         fromOffset,
         beforeOffset,
         ...cause,
+        ...(lostCount > 0 && { droppedJobs: lostCount }),
         ...(losses.length > 0 && {
           undeliveredRecords: printNames(
             losses.map(({ group, count }) => ({ name: `${group}: ${count}` })),
@@ -595,7 +613,17 @@ export class PartitionHandle implements Partition {
         }),
       });
     if (delayedCount > 0) this.#delayHost.removed(delayedCount, "trimmed");
-    return { firstOffset };
+    return { firstOffset, droppedJobs };
+  }
+
+  async previewTrim(beforeOffset: number, { caller }: Waiting = {}): Promise<TrimResult> {
+    await this.confirm({ caller });
+    const lossCount = new LossCount(this.groups.led, beforeOffset);
+    if (lossCount.needsRead) await lossCount.read(caller);
+    lossCount.end();
+    const isCounted = this.#raft.isLeaderReady && !lossCount.needsRead;
+    const droppedJobs = isCounted ? lossCount.countJobs() : undefined;
+    return { firstOffset: this.#replica.state.startOffset, droppedJobs };
   }
 
   /** Sets the append time back to the leader's clock, if it is ahead. */

@@ -439,9 +439,17 @@ export interface Partition extends PartitionView {
     readonly producerId?: string;
   }>;
   /** Removes the records below an offset. @throws OFFSET_OUT_OF_RANGE when it is above the next one */
-  trim(beforeOffset: number, options?: Waiting): Promise<{ readonly firstOffset: number }>;
+  trim(beforeOffset: number, options?: Waiting): Promise<TrimResult>;
+  /** Counts the jobs that {@link trim} would drop, and changes nothing. */
+  previewTrim(beforeOffset: number, options?: Waiting): Promise<TrimResult>;
   /** As {@link RecordSource.readRun}, but with the copies of delayed records and the states of streams: for backups. */
   readStored(offset: number, limits: ReadLimits): Promise<RecordRun>;
+}
+
+/** See `TrimTopicResponse` in topic_service.proto. */
+export interface TrimResult {
+  readonly firstOffset: number;
+  readonly droppedJobs: number | undefined;
 }
 
 /** A group and how far it is. */

@@ -46,8 +46,8 @@ test("reads begin where they are told, end where they must, and say where to go 
   assert.equal(await topic.resolve({ at: "time", timeUs: 2 ** 52 }), 20);
   assert.equal(await topic.resolve({ at: "first" }), topic.status().firstOffset);
   await refused(topic.trim(21), "OFFSET_OUT_OF_RANGE");
-  assert.deepEqual(await topic.trim(1), { firstOffset: 3 });
-  assert.deepEqual(await topic.trim(20), { firstOffset: 20 });
+  assert.deepEqual(await topic.trim(1), { firstOffset: 3, droppedJobs: 0 });
+  assert.deepEqual(await topic.trim(20), { firstOffset: 20, droppedJobs: 0 });
   assert.equal(await topic.resolve({ at: "first" }), 20);
   await stop(life);
 });
@@ -112,7 +112,7 @@ test("a slow reader keeps its files until it has read them, and the trim does no
   const letGo = life.fs.hold({ op: "read", path: /^topics\/1\/0+\.log$/ });
   const reading = topic.readRun(0, LIMITS);
   await settle();
-  assert.deepEqual(await topic.trim(25), { firstOffset: 25 });
+  assert.deepEqual(await topic.trim(25), { firstOffset: 25, droppedJobs: 0 });
   await settle();
   assert.ok(life.fs.dump().has("topics/1/00000000000000000000.log"));
   letGo();

@@ -60,8 +60,8 @@ test("topics are created, listed, trimmed and deleted", async () => {
   assert.deepEqual((await again("update")).ownSettings, { maxDelay: 2_000 });
 
   await log.topic("life.a").appendAll(["a", "b", "c", "d"]);
-  assert.equal(await admin.trimTopic("life.a", 1), 1);
-  assert.equal(await admin.trimTopic("life.a", -2), 2);
+  assert.equal((await admin.trimTopic("life.a", 1)).firstOffset, 1);
+  assert.equal((await admin.trimTopic("life.a", -2)).firstOffset, 2);
   assert.deepEqual(await textsOf(log.topic("life.a").read()), ["c", "d"]);
   const { firstOffset, nextOffset, lastAppendTime } = await admin.getTopic("life.a");
   assert.deepEqual([firstOffset, nextOffset, lastAppendTime instanceof Date], [2, 4, true]);
@@ -98,6 +98,7 @@ test("a consumer group takes every setting, shows its lag, and can be moved", as
     maxConcurrency: 9,
     maxRate: 10,
     ratePeriod: 11_000,
+    skipTombstones: true,
   };
   assert.equal(Object.keys(settings).length, GroupSettingsSchema.fields.length);
   await (await log.createTopic("lag")).appendAll(["a", "b", "c"]);

@@ -279,7 +279,7 @@ test("a topic with one partition is its partition 0", async () => {
   await assert.rejects(topic.append("x", { partition: 1 }), /only partition 0/);
   assert.deepEqual(await topic.appendAll(["a", "b"]), { count: 2, firstOffset: 1, lastOffset: 2 });
   assert.equal((await topic.transact(["k"], () => ["c"], { partition: 0 })).firstOffset, 3);
-  assert.equal(await admin.trimTopic("one", 1, { partition: 0 }), 1);
+  assert.equal((await admin.trimTopic("one", 1, { partition: 0 })).firstOffset, 1);
 });
 
 test("if clients choose the partitions, latest and streams find a key in any of them", async () => {
@@ -329,7 +329,7 @@ test("admin describes and trims each partition", async () => {
   const topic = await create("managed", 2, "client");
   await topic.appendAll(["a", "b", "c"], { partition: 1 });
   await assert.rejects(admin.trimTopic("managed", "end"), /pass the option partition/);
-  assert.equal(await admin.trimTopic("managed", -1, { partition: 1 }), 2);
+  assert.equal((await admin.trimTopic("managed", -1, { partition: 1 })).firstOffset, 2);
   const { nextOffset, partitions = [], settings } = await admin.getTopic("managed");
   assert.deepEqual(
     [nextOffset, settings.partitions, settings.partitioning],

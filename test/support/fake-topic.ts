@@ -204,10 +204,14 @@ export class FakeTopic implements Partition {
     await this.onConfirm?.();
   }
 
-  async trim(beforeOffset: number): Promise<{ firstOffset: number }> {
+  async trim(beforeOffset: number) {
     if (beforeOffset > this.nextOffset) throw this.#outOfRange(beforeOffset);
     this.#firstOffset = Math.max(this.#firstOffset, beforeOffset);
-    return { firstOffset: this.#firstOffset };
+    return await this.previewTrim();
+  }
+
+  async previewTrim() {
+    return { firstOffset: this.#firstOffset, droppedJobs: 0 };
   }
 
   async resolve(start: StartPlace): Promise<number> {

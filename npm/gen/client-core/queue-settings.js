@@ -27,6 +27,7 @@ export function groupWarning(topic, group, wanted, found) {
         ["concurrencyMax", "max-concurrency"],
         ["rateMax", "max-rate"],
         ["ratePeriodMs", "rate-period"],
+        ["skipsTombstones", "skip-tombstones"],
     ]) {
         const [asked, kept = 0] = [wanted[choice], found[choice]];
         if (asked === undefined || asked === kept)

@@ -106,7 +106,11 @@ function topicMethods(calls, log) {
             try {
                 const { offset: beforeOffset, topicId } = await resolve(calls, topic, before);
                 const request = { ...topicOf(topic), beforeOffset, topicId };
-                return countOf((await calls.repeatable("TopicService/TrimTopic", request))["firstOffset"]);
+                const { firstOffset, droppedJobs } = await calls.repeatable("TopicService/TrimTopic", request);
+                return {
+                    firstOffset: countOf(firstOffset),
+                    droppedJobs: droppedJobs === undefined ? undefined : countOf(droppedJobs),
+                };
             }
             catch (thrown) {
                 const { reason, metadata } = thrown;

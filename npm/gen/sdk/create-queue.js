@@ -15,6 +15,7 @@ const OPTIONS = {
     maxConcurrency: 1,
     maxRate: 1,
     ratePeriod: 1,
+    skipTombstones: 1,
     schema: 1,
 };
 /** `Log.createQueue`. It looks first, so that it needs no permission to create what exists. */
@@ -25,7 +26,7 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
     const wanted = readOptions(options);
     const { partitions, retentionMs } = wanted;
     const admin = createAdmin(log);
-    const createGroup = () => admin.createGroup(topic, group, {
+    const createGroup = (skipsTombstones = wanted.skipsTombstones ?? true) => admin.createGroup(topic, group, {
         maxAttempts: wanted.attemptsMax,
         ifExists: "keep",
         ...defined({
@@ -36,10 +37,11 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
             maxRate: wanted.rateMax,
             ratePeriod: wanted.ratePeriodMs,
             decodeGrace: wanted.decodeGraceMs,
+            skipTombstones: skipsTombstones || undefined,
             deadLetterHold: wanted.deadLetterHoldMs,
         }),
     });
-    const found = await admin.getGroup(topic, group).then((existing) => existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup() : existing, async (error) => {
+    const found = await admin.getGroup(topic, group).then((existing) => existing.partitions?.some(({ isMissing }) => isMissing) ? createGroup(existing.settings.skipTombstones) : existing, async (error) => {
         if (error.reason === "TOPIC_NOT_FOUND")
             await log.createTopic(topic, defined({ partitions, retentionAge: retentionMs }));
         else if (error.reason !== "GROUP_NOT_FOUND")
@@ -59,6 +61,7 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
         concurrencyMax: settings.maxConcurrency,
         rateMax: settings.maxRate,
         ratePeriodMs: settings.ratePeriod,
+        skipsTombstones: settings.skipTombstones,
     }));
     if (retentionMs !== undefined) {
         const info = await admin.getTopic(topic).catch((error) => {
@@ -77,7 +80,9 @@ export async function createQueue(log, ...[topic, group, options = {}]) {
 }
 /** @throws {TypeError} */
 function readOptions(options) {
-    const { afterDeadLetter } = options;
+    const { afterDeadLetter, skipTombstones } = options;
+    if (skipTombstones !== undefined && typeof skipTombstones !== "boolean")
+        throw invalid(skipTombstones, "skipTombstones", "true or false");
     const partitions = options.partitions === undefined ? undefined : toCount(options.partitions, "partitions");
     const limitOf = (name) => {
         const limit = options[name] === undefined ? undefined : toCount(options[name], name);
@@ -106,6 +111,7 @@ function readOptions(options) {
         concurrencyMax: limitOf("maxConcurrency"),
         rateMax: limitOf("maxRate"),
         ratePeriodMs: msOf("ratePeriod"),
+        skipsTombstones: skipTombstones,
         continues: afterDeadLetter === undefined
             ? undefined
             : toChoice(afterDeadLetter, "afterDeadLetter", AFTER_DEAD_LETTER) === "continue",

@@ -722,6 +722,8 @@ export interface QueueOptions {
     readonly maxRate?: number;
     /** From one second, which is the default, to one day. */
     readonly ratePeriod?: Duration;
+    /** Whether workers get no tombstones. Defaults to true. Turn it off if they keep a copy of the data, such as an index. */
+    readonly skipTombstones?: boolean;
     /** The number of partitions of a new topic. Defaults to 1. */
     readonly partitions?: number;
 }

@@ -56,6 +56,9 @@ export const QUEUE_CREATE: Command = serverCommand({
     ),
     { ...RETRY_FOR_FLAG, fallback: printDuration(RETRY_FOR_MS) },
     ...GROUP_SETTINGS.flags.filter(({ name }) => SETTING_FLAGS.includes(name)),
+    ...GROUP_SETTINGS.flags
+      .filter(({ name }) => name === "skip-tombstones")
+      .map((one) => ({ ...one, fallback: "on" })),
     flag(
       "--retention DURATION",
       "Remove finished jobs that are older than this. An unfinished job is kept, and with it the later jobs of its partition. So is a dead letter: for this long after its failure, or while it blocks its key. By default, all jobs are kept.",
@@ -84,7 +87,10 @@ export const QUEUE_CREATE: Command = serverCommand({
       const creation = server.groups.createGroup({
         topic,
         group: name,
-        settings: found?.settings ?? settings,
+        settings: found?.settings ?? {
+          ...settings,
+          skipTombstones: settings.skipTombstones ?? true,
+        },
         includePartitions: true,
       });
       isCreated = (await creation.catch(ignoring(Code.AlreadyExists))) !== undefined;
@@ -143,6 +149,7 @@ function compared(settings: GroupSettings) {
     concurrencyMax: settings.maxConcurrency,
     rateMax: settings.maxRate,
     ratePeriodMs: settings.ratePeriod && durationMs(settings.ratePeriod),
+    skipsTombstones: settings.skipTombstones,
   };
 }
 

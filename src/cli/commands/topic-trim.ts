@@ -1,6 +1,8 @@
 import { CommandError, UsageError } from "../../base/command-errors.ts";
+import { forEachOf } from "../../base/for-each.ts";
 import { namePartitions, partitionName } from "../../base/partitions.ts";
-import { mayHaveGaps, printRecordCount } from "../../client-core/removals.ts";
+import { CALLS_AT_ONCE } from "../../client-core/partition-layout.ts";
+import { mayHaveGaps, printJobCount, printRecordCount, sumOf } from "../../client-core/removals.ts";
 import { failureOf } from "../client/failure.ts";
 import { flag, YES_FLAG } from "../command.ts";
 import { findExactPlace, parseStartPlace, type StartPlace } from "../consume/selection.ts";
@@ -36,6 +38,7 @@ export const trimCommand = serverCommand({
   ],
   details: [
     "Disk space is freed later, one whole segment at a time. TIME cannot be in the future; for its formats, see `proglog consume --help`.",
+    "A trim also drops the jobs that consumer groups have not finished, including delayed jobs and dead letters. The command says how many, before it asks and afterwards.",
     "In a partitioned topic, @TIME and end apply to all partitions, while N and -N need --partition.",
   ],
   async call(server, input, context) {
@@ -44,23 +47,46 @@ export const trimCommand = serverCommand({
     const topic = await addressOf(server, named.topic, named.partition);
     const found = await findExactPlace(server, topic, place).catch(layoutIn);
     const time = place.at === "time" ? `, appended before ${printTime(place.timeUs)}` : "";
-    const confirm = async (count: number, where: string) => {
+    const confirm = async (count: number, where: string, trims: readonly Trim[]) => {
       if (count <= 0 || input.has("yes")) return;
       const isUpperBound = mayHaveGaps(await getTopic(server, { topic }).catch(() => undefined));
       const records = printRecordCount({ count: BigInt(count), isUpperBound });
-      await context.confirm(`Remove ${records} ${where}${time}`, false);
+      const jobCount = await countDropped(server, trims);
+      const jobs = jobCount === 0n ? "" : `, and drop ${printJobCount(jobCount)}`;
+      await context.confirm(`Remove ${records} ${where}${time}${jobs}`, false);
     };
     if ("partitionCount" in found) {
-      return await trimPartitions(server, context, found, place, (count) =>
-        confirm(count, `from all ${found.partitionCount} partitions of topic ${topic}`),
+      return await trimPartitions(server, context, found, place, (count, trims) =>
+        confirm(count, `from all ${found.partitionCount} partitions of topic ${topic}`, trims),
       );
     }
     const { offset, firstOffset, topicId } = found;
-    await confirm(offset - firstOffset, `of topic ${topic}, below offset ${offset}`);
-    const answer = await server.topics.trimTopic({ topic, topicId, beforeOffset: BigInt(offset) });
-    context.say(`Trimmed topic ${topic}: its first offset is ${answer.firstOffset}`);
+    const trim = { topic, topicId, beforeOffset: BigInt(offset) };
+    await confirm(offset - firstOffset, `of topic ${topic}, below offset ${offset}`, [trim]);
+    const answer = await server.topics.trimTopic(trim);
+    const dropped = describeDropped(offset > firstOffset ? answer.droppedJobs : 0n);
+    context.say(`Trimmed topic ${topic}: its first offset is ${answer.firstOffset}${dropped}`);
   },
 });
+
+interface Trim {
+  readonly topic: string;
+  readonly topicId: bigint;
+  readonly beforeOffset: bigint;
+}
+
+async function countDropped(server: ServerConnection, trims: readonly Trim[]) {
+  const counts: (bigint | undefined)[] = [];
+  await forEachOf(trims, CALLS_AT_ONCE, async ({ beforeOffset, ...address }) => {
+    const preview = { ...address, previewBeforeOffset: beforeOffset };
+    counts.push((await server.topics.trimTopic(preview)).droppedJobs);
+  });
+  return sumOf(counts);
+}
+
+function describeDropped(jobCount: bigint | undefined): string {
+  return jobCount === 0n ? "" : `. Dropped ${printJobCount(jobCount)}`;
+}
 
 function readPlace(before: string | undefined): StartPlace {
   if (before === undefined) {
@@ -85,7 +111,7 @@ async function trimPartitions(
   context: CommandContext,
   { topic, topicId, partitionCount }: Layout,
   place: StartPlace,
-  confirm: (recordCount: number) => Promise<void>,
+  confirm: (recordCount: number, trims: readonly Trim[]) => Promise<void>,
 ): Promise<void> {
   if (place.at === "offset" || (place.at === "last" && place.count > 0)) {
     throw new UsageError(
@@ -98,7 +124,8 @@ async function trimPartitions(
     const message = [...withFix(what, failure.reason), outcome].join("\n");
     return new CommandError(message, { exitCode: exitCodeOf(failure), cause });
   };
-  const offsets: number[] = [];
+  const trims = new Map<number, Trim>();
+  const shrinking = new Set<number>();
   let removed = 0;
   await forEachPartition(partitionCount, async (partition) => {
     const { offset, firstOffset } = await findExactPlace(
@@ -108,21 +135,29 @@ async function trimPartitions(
     ).catch((cause: unknown) => {
       throw fail(cause, partition, "Nothing was removed");
     });
-    offsets[partition] = offset;
+    const address = { topic: partitionName(topic, partition), topicId: BigInt(topicId) };
+    trims.set(partition, { ...address, beforeOffset: BigInt(offset) });
+    if (offset > firstOffset) shrinking.add(partition);
     removed += Math.max(0, offset - firstOffset);
   });
-  await confirm(removed);
+  await confirm(removed, [...trims.values()]);
+  const jobCounts: (bigint | undefined)[] = [];
   const failed: { readonly partition: number; readonly cause: unknown }[] = [];
-  await forEachPartition(partitionCount, async (partition) => {
-    const beforeOffset = BigInt(offsets[partition] ?? 0);
-    await server.topics
-      .trimTopic({ topic: partitionName(topic, partition), topicId: BigInt(topicId), beforeOffset })
-      .catch((cause: unknown) => failed.push({ partition, cause }));
+  await forEachOf([...trims], CALLS_AT_ONCE, async ([partition, trim]) => {
+    await server.topics.trimTopic(trim).then(
+      ({ droppedJobs }) => jobCounts.push(shrinking.has(partition) ? droppedJobs : 0n),
+      (cause: unknown) => failed.push({ partition, cause }),
+    );
   });
+  const dropped = describeDropped(sumOf(jobCounts));
   const [first] = failed.sort((one, other) => one.partition - other.partition);
   if (first !== undefined) {
     const which = namePartitions(failed.map(({ partition }) => partition));
-    throw fail(first.cause, first.partition, `The trim may be missing only in ${which}`);
+    throw fail(
+      first.cause,
+      first.partition,
+      `The trim may be missing only in ${which}${dropped && `${dropped} in the others`}`,
+    );
   }
-  context.say(`Trimmed all ${partitionCount} partitions of topic ${topic}`);
+  context.say(`Trimmed all ${partitionCount} partitions of topic ${topic}${dropped}`);
 }

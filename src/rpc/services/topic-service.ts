@@ -172,8 +172,15 @@ export function topicService(self: () => ServerSelf | undefined): Readonly<Recor
       (message) => ({
         ...toTopicRequest(message),
         beforeOffset: toOffsetValue(message.beforeOffset),
+        ...(message.previewBeforeOffset !== undefined && {
+          previewBeforeOffset: toOffsetValue(message.previewBeforeOffset),
+          validateOnly: true,
+        }),
       }),
-      ({ firstOffset }) => ({ firstOffset: BigInt(firstOffset) }),
+      ({ firstOffset, droppedJobs }) => ({
+        firstOffset: BigInt(firstOffset),
+        ...(droppedJobs !== undefined && { droppedJobs: BigInt(droppedJobs) }),
+      }),
     ),
 
     eraseDeletedKeys: spanning(

@@ -122,6 +122,7 @@ export const GROUP_FIELDS: Fields<GroupSettings> = {
   maxConcurrency: [COUNT],
   maxRate: [COUNT],
   ratePeriod: [DURATION],
+  skipTombstones: [FLAG],
 };
 
 export const LIMIT_FIELDS: Fields<Limits> = {

@@ -45,7 +45,7 @@ import { assertLanesFree, assertPassedLanes, assertPicks } from "./invariants.ts
 import { Isolation } from "./isolation.ts";
 import { KeyTurns } from "./key-turns.ts";
 import { LaneIndex } from "./lane-index.ts";
-import { laneReader } from "./lane-reader.ts";
+import { jobLanes, laneReader } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { PendingSettlements } from "./pending-settlements.ts";
 import { type KeyTurn, type PickedDelivery, Picker, type WaitingMember } from "./picker.ts";
@@ -337,7 +337,7 @@ export class Dispatcher implements WaitingReader {
     const picker = this.#newPicker(state, this.#groups.nowMs);
     // The index must not learn predicted offsets from picks that are dropped.
     this.#index.stage();
-    picker.scan(toRun(records, from), laneReader(state.settings.order));
+    picker.scan(toRun(records, from), jobLanes(state.settings));
     const picked = picker.finish(this.#name);
     const isWhole = picked !== undefined && picker.to === from + records.count;
     this.#index.endStage(isWhole);
@@ -401,7 +401,7 @@ export class Dispatcher implements WaitingReader {
       : undefined;
     const picker = this.#newPicker(state, this.#roundMs, keyTurn);
     const runs: RecordRun[] = [];
-    const laneAt = laneReader(state.settings.order);
+    const laneAt = jobLanes(state.settings);
     const hasWork = state.inFlight > 0 || state.lanes.hasFree;
     const mayDefer = hasWork && picker.waiting.every(({ triesOnce }) => triesOnce);
     // Records in memory are scanned without a wait, so that the delivery can still share the entry of an append.
@@ -570,7 +570,7 @@ export class Dispatcher implements WaitingReader {
   ): Promise<void> {
     const { command, recipients, recordCount } = picked;
     const { order } = state.settings;
-    const passedLanes = assertPicks(command, state, runs, laneReader(order));
+    const passedLanes = assertPicks(command, state, runs, jobLanes(state.settings));
     keepPicked(runs, command);
     this.polls.settleAll();
     // The recipients leave the queue, so that they get their records even if they expire meanwhile.

@@ -8,7 +8,8 @@
  *   2. A delivery gives a lane to at most one member.                     assertPicks        before the proposal
  *   3. The offsets of a lane rise, and lie below the new position.        assertPicks        before the proposal
  *   4. Each record that the position moves past is delivered in its own   assertPicks        before the proposal
- *      lane, or that lane is left behind at or before the record.
+ *      lane, or that lane is left behind at or before the record, or it
+ *      is a tombstone that the consumer group skips.
  *   5. No member gets a lane of which another record is in flight or      assertLanesFree    before the proposal
  *      is a dead letter.
  *   6. The open records of a lane are delivered first, without a gap.     assertLanesFree    before the proposal
@@ -25,7 +26,7 @@ import { type OpenRecord, WAITING } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
 import type { RecordRun } from "../records/reads.ts";
 import type { RunPart } from "./calls.ts";
-import type { LaneReader } from "./lane-reader.ts";
+import { type LaneReader, SKIPPED } from "./lane-reader.ts";
 import type { PendingSettlements } from "./pending-settlements.ts";
 import { placeOf } from "./received.ts";
 
@@ -131,6 +132,7 @@ function countPicked(
       const offset = run.offsets[at] ?? to;
       if (offset >= to) break;
       const lane = laneAt(run, at);
+      if (lane === SKIPPED) continue;
       if (lane === 0) {
         while (member < unordered.length && !includes(unordered[member] ?? [], offset)) member += 1;
         if (member === unordered.length) broken(`Offset ${offset} is skipped`);

@@ -51,6 +51,7 @@ interface Found {
   /** It is set for copies, cancellations and new times. */
   readonly copy: (FoundCopy & { readonly isEmpty: boolean }) | undefined;
   readonly isOriginal: boolean;
+  readonly isTombstone: boolean;
 }
 
 /** @throws OFFSET_OUT_OF_RANGE, TOPIC_REPLACED, STORE_CORRUPT, FIELD_INVALID, and the errors of `LedGroups.group` */
@@ -74,6 +75,9 @@ export async function locate(
   // Some clients know times only in milliseconds.
   if (latestUs && (appendTimeUs ?? 0) >= latestUs + 1_000) throw otherRecord(groups, offset);
   if (found?.copy?.isEmpty) throw notAJob(groups, offset, found.copy.originalOffset);
+  const isSkipped = found?.isTombstone && state.settings.skipsTombstones === 1;
+  if (isSkipped && !delays.waiting.has(offset) && state.recordAt(offset) === undefined)
+    throw skippedTombstone(groups, group, offset);
   if (found?.isOriginal === false) return await placeOf(replica, found, caller);
   const original = { offset, originalOffset: offset, appendTimeUs };
   const isDeleted = await isDeletedOriginal(replica, offset, (indexing) =>
@@ -158,6 +162,7 @@ function describe(run: RecordRun, order: number) {
     appendTimeUs: run.appendTimesUs[0],
     keyRange: hasKey ? recordsOfKey(run.bytes.subarray(key.start, key.end)) : undefined,
     lane: laneReader(order, 1)(run, 0),
+    isTombstone: hasKey && key.isDeletion,
   };
 }
 
@@ -246,6 +251,14 @@ function otherRecord({ topic, layout }: LedGroups, offset: number): ProglogError
     "TOPIC_REPLACED",
     `Cannot find job ${printJobId(layout().index, offset)} of topic "${topic}": the record at its offset was appended later, so the topic was probably deleted and created again`,
     { metadata: { topic } },
+  );
+}
+
+function skippedTombstone({ topic }: LedGroups, group: string, offset: number): ProglogError {
+  return new ProglogError(
+    "FIELD_INVALID",
+    `Cannot use offset ${offset} of topic "${topic}": it is not a job, but a tombstone, which consumer group "${group}" skips`,
+    { metadata: { field: "offset" } },
   );
 }
 

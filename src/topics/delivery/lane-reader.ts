@@ -1,12 +1,39 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
-import { ORDER_PER_KEY, ORDER_TOTAL } from "../definitions/settings.ts";
+import {
+  type EffectiveGroupSettings,
+  ORDER_PER_KEY,
+  ORDER_TOTAL,
+} from "../definitions/settings.ts";
 import { type Lane, TOTAL_LANE } from "../groups/lane.ts";
-import { HASHED_RECORDS, hashRecordKeys, KEYLESS } from "../records/key-hash.ts";
+import {
+  findKey,
+  HASHED_RECORDS,
+  hashRecordKeys,
+  KEYLESS,
+  type RecordKey,
+} from "../records/key-hash.ts";
 import type { RecordRun } from "../records/reads.ts";
 
 /** Returns the lane of the record at index `at` of a run. */
 export type LaneReader = (run: RecordRun, at: number) => Lane;
+
+/** Stands for the lane of a tombstone in a consumer group that skips them. */
+export const SKIPPED: Lane = -1;
+
+/** Shared by all calls, which are synchronous. */
+const key: RecordKey = { start: 0, end: 0, isDeletion: false };
+
+export function isTombstoneAt({ bytes, starts, ends }: RecordRun, at: number): boolean {
+  return findKey(bytes, starts[at]!, ends[at]!, key) && key.isDeletion;
+}
+
+/** As {@link laneReader}, for the records that a consumer group has not delivered yet. It can return {@link SKIPPED}. */
+export function jobLanes({ order, skipsTombstones }: EffectiveGroupSettings): LaneReader {
+  const laneAt = laneReader(order);
+  if (skipsTombstones !== 1) return laneAt;
+  return (run, at) => (isTombstoneAt(run, at) ? SKIPPED : laneAt(run, at));
+}
 
 const noLane: LaneReader = () => 0;
 const totalLane: LaneReader = () => TOTAL_LANE;

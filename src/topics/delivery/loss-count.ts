@@ -11,9 +11,12 @@ import { waitFor } from "../../base/wait.ts";
 import type { DeliverCommand } from "../groups/commands.ts";
 import { isUndelivered } from "../groups/jobs/progress.ts";
 import { keysBehindOf } from "../groups/lag.ts";
+import { IN_FLIGHT } from "../groups/open-record.ts";
 import type { PassedRange } from "../groups/passed-tally.ts";
 import type { GroupState } from "../groups/state.ts";
+import { findTombstonesBelow } from "../jobs/skipped-tombstones.ts";
 import type { LedGroups } from "./led-groups.ts";
+import { countLetters } from "./moves.ts";
 import { countPassed } from "./passed-counter.ts";
 
 /** A trim frees the disk and removes corrupt records, so it waits no longer than this for the log. */
@@ -35,7 +38,7 @@ interface Tally extends Pick<GroupState, "overtaken" | "seekCount"> {
   readonly passedMin: number;
   passedCount: number;
   isRead: boolean;
-  /** It is undefined without a delivery. */
+  /** It includes skipped tombstones, and is undefined without a delivery. */
   deliveredCount?: number;
 }
 
@@ -73,7 +76,14 @@ export class LossCount {
   }
 
   get needsRead(): boolean {
-    return [...this.#tallies.values()].some(({ isRead }) => !isRead);
+    return [...this.#tallies.values()].some(
+      ({ isRead, state }) =>
+        !isRead || state.tombstones?.covers(state.position, this.#endOffset) === false,
+    );
+  }
+
+  get #endOffset(): number {
+    return Math.min(this.#beforeOffset, this.#groups.replica.state.stableOffset);
   }
 
   /** Never rejects. */
@@ -89,22 +99,51 @@ export class LossCount {
     return [...this.#tallies].flatMap(([group, tally]) => {
       const { state, deliveredCount, isRead } = tally;
       if (!this.#groups.isCurrent(group, state) || state.seekCount !== tally.seekCount) return [];
-      if (!state.lanes.hasPassed && deliveredCount === undefined) return [];
+      const isExact = deliveredCount === undefined && this.#countSkipped(state) === 0;
+      if (!state.lanes.hasPassed && isExact) return [];
       const passedCount = Math.max(tally.passedCount, isRead ? 0 : tally.passedMin);
       if (!isRead && passedCount < keysBehindOf(state)) return [];
-      const count = Math.max(0, passedCount + tally.newCount - (deliveredCount ?? 0));
+      const count = this.#countUndelivered(tally, passedCount);
       return { group, count, total: tally.overtaken + count };
     });
   }
 
+  /** Counts all jobs that a trim would take from the consumer groups now. Running jobs can still finish. */
+  countJobs(): number {
+    const before = this.#beforeOffset;
+    let delayedCount = 0;
+    for (const { offset } of this.#groups.replica.state.delays.waiting) {
+      if (offset >= before) break;
+      delayedCount += 1;
+    }
+    let count = 0;
+    for (const tally of this.#tallies.values())
+      count += this.#countUndelivered(tally, tally.passedCount);
+    for (const { state } of this.#groups.table.all()) {
+      count += delayedCount + countLetters(state, "dead", before);
+      count += countLetters(state, "retried", before);
+      for (const { offset, status } of state.keptRecords())
+        if (offset < before && status !== IN_FLIGHT) count += 1;
+    }
+    return count;
+  }
+
+  #countUndelivered({ state, newCount, deliveredCount = 0 }: Tally, passedCount: number): number {
+    return Math.max(0, passedCount + newCount - deliveredCount - this.#countSkipped(state));
+  }
+
+  #countSkipped({ tombstones, position }: GroupState): number {
+    return tombstones?.offsets.countBetween(position, this.#beforeOffset) ?? 0;
+  }
+
   async #readAll(): Promise<void> {
-    for (const tally of this.#tallies.values()) {
+    for (const [name, tally] of this.#tallies) {
       if (this.#hasEnded) return;
-      await this.#read(tally).catch((error) => this.#groups.attemptFailed(error));
+      await this.#read(name, tally).catch((error) => this.#groups.attemptFailed(error));
     }
   }
 
-  async #read(tally: Tally): Promise<void> {
+  async #read(name: string, tally: Tally): Promise<void> {
     const { clock, reader } = this.#groups;
     for await (const { count, shouldPause } of countPassed(reader, tally.state, tally.range)) {
       tally.passedCount += count;
@@ -112,13 +151,16 @@ export class LossCount {
       if (this.#hasEnded) return;
     }
     tally.isRead = true;
+    const group = this.#groups.table.get(name);
+    if (group !== undefined)
+      await findTombstonesBelow(this.#groups, group, this.#beforeOffset, () => this.#hasEnded);
   }
 
-  #subtract({ group, recipients }: DeliverCommand): void {
+  #subtract({ group, recipients, skippedCount = 0 }: DeliverCommand): void {
     const tally = this.#tallies.get(group);
     if (tally === undefined) return;
     const isBelow = (offset: number) => offset < this.#beforeOffset;
-    let count = tally.deliveredCount ?? 0;
+    let count = (tally.deliveredCount ?? 0) + skippedCount;
     for (const { picks, singles } of recipients) {
       count += singles?.offsets.filter(isBelow).length ?? 0;
       for (const { lane, run } of picks)

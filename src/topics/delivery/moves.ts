@@ -1,8 +1,11 @@
 /* Decides on the leader what a move of a consumer group does with the unfinished jobs before its target, and counts them. */
 import { pause } from "../../base/pause.ts";
 import { isCanceled, isUndelivered } from "../groups/jobs/progress.ts";
+import { countNew } from "../groups/lag.ts";
 import { DEAD_LETTER } from "../groups/open-record.ts";
 import type { GroupState } from "../groups/state.ts";
+import type { Group } from "../groups/table.ts";
+import { findTombstonesBelow } from "../jobs/skipped-tombstones.ts";
 import type { MoveOptions } from "./calls.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { countPassed } from "./passed-counter.ts";
@@ -26,6 +29,14 @@ export function keepsJobs(
   return to < position || isToTime || to < replica.state.stableOffset;
 }
 
+/** Prepares {@link countSkipped} for a consumer group that skips tombstones. @returns false if they cannot be read in time */
+export function readTombstones(groups: LedGroups, group: Group, to: number): Promise<boolean> {
+  const endMs = groups.clock.monotonicMs() + COUNT_MS_MAX;
+  return findTombstonesBelow(groups, group, to, () => groups.clock.monotonicMs() >= endMs).catch(
+    (error: unknown) => groups.attemptFailed(error) ?? false,
+  );
+}
+
 /**
  * Counts the unfinished jobs below `to`, except dead letters, as of the start of the call. It never rejects.
  * @returns undefined if the log cannot be read in time. A move is the way past a corrupt record, so it must not fail then.
@@ -35,12 +46,11 @@ export async function countSkipped(
   state: GroupState,
   to: number,
 ): Promise<number | undefined> {
-  const topic = groups.replica.state;
   const { position, passed } = state;
-  let count = Math.max(0, topic.countDeliverable(position) - topic.countDeliverable(to));
+  let count = countNew(state, groups.replica.state, to);
   for (const { offset, status } of state.openRecords())
     if (offset < to && status !== DEAD_LETTER && !isCanceled(state, offset)) count += 1;
-  count += countRetriedLetters(state, to);
+  count += countLetters(state, "retried", to);
   for (const [offset, { lane, dueMs }] of state.jobs.deferred) {
     if (offset >= to || dueMs !== undefined) continue;
     if (isUndelivered(state, offset, lane) || state.packed.letters.find(offset)?.isRetried)
@@ -52,10 +62,15 @@ export async function countSkipped(
   return passedCount === undefined ? undefined : Math.max(0, count + passedCount);
 }
 
-function countRetriedLetters({ packed, position }: GroupState, to: number): number {
-  if (to >= position) return packed.retriedCount;
+/** Counts the packed dead letters below `to`. */
+export function countLetters(
+  { packed, position }: GroupState,
+  kind: "dead" | "retried",
+  to: number,
+): number {
+  if (to >= position) return kind === "dead" ? packed.deadCount : packed.retriedCount;
   for (let [from, count] = [0, 0]; ;) {
-    const letters = packed.letters.list("retried", from, LETTERS_AT_ONCE);
+    const letters = packed.letters.list(kind, from, LETTERS_AT_ONCE);
     const below = letters.filter(({ offset }) => offset < to);
     count += below.length;
     if (below.length < LETTERS_AT_ONCE) return count;

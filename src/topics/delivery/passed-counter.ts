@@ -2,7 +2,7 @@ import { pause } from "../../base/pause.ts";
 import { oldestOpenOf } from "../groups/lag.ts";
 import type { PassedRange } from "../groups/passed-tally.ts";
 import type { GroupState } from "../groups/state.ts";
-import { laneReader } from "./lane-reader.ts";
+import { jobLanes, SKIPPED } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
 
 const READ_LIMITS = { recordsMax: 10_000, bytesMax: 1_000_000 };
@@ -95,7 +95,7 @@ export async function* countPassed(
   { settings }: GroupState,
   { firstOffsets, startOffset, endOffset }: PassedRange,
 ): AsyncGenerator<{ count: number; shouldPause: boolean }, void, void> {
-  const laneAt = laneReader(settings.order);
+  const laneAt = jobLanes(settings);
   let bytes = 0;
   for (let from = startOffset; from < endOffset;) {
     const run = await reader.readRun(from, { ...READ_LIMITS, endOffset });
@@ -103,6 +103,7 @@ export async function* countPassed(
     for (let at = 0; at < run.count; at += 1) {
       const offset = run.offsets[at] ?? endOffset;
       const lane = laneAt(run, at);
+      if (lane === SKIPPED) continue;
       if (offset >= (firstOffsets.get(lane) ?? endOffset) && offset < endOffset) count += 1;
     }
     from = run.resumeOffset;

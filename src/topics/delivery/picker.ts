@@ -17,6 +17,7 @@ import type { RecordRun } from "../records/reads.ts";
 import type { ResponseMemory } from "./calls.ts";
 import type { SuspectSelector } from "./isolation.ts";
 import type { LaneIndex } from "./lane-index.ts";
+import { SKIPPED } from "./lane-reader.ts";
 import { findOldestLanes } from "./oldest-lanes.ts";
 import type { PendingSettlements } from "./pending-settlements.ts";
 import { placeOf } from "./received.ts";
@@ -184,6 +185,8 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   /** The number and the size of the new records that were passed. */
   #passedCount = 0;
   #passedBytes = 0;
+  /** See `DeliverCommand.skippedCount`. */
+  #skippedCount = 0;
   /** One of them waits for a dead letter or a retry. It counts as blocked only once the position has moved past it. */
   #hasPassedBlocked = false;
   /** A pick delivers nothing, but corrects where its lane continues. */
@@ -263,6 +266,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
   get wantsMore(): boolean {
     if (this.#room <= 0 || this.#keysRoom <= 0 || this.#isFull) return false;
     if (this.#bytes >= BYTES_MAX || this.hasPassedEnough) return false;
+    if (this.#skippedCount >= PASSED_MAX) return false;
     return this.#count > 0 || this.to - this.#state.position < PASSED_MAX;
   }
 
@@ -537,6 +541,12 @@ export class Picker<M extends WaitingMember = WaitingMember> {
     let portion = this.#portion;
     for (; at < count && this.#room > 0 && this.#keysRoom > 0; at += 1) {
       const offset = offsets[at]!;
+      const lane = laneAt(run, at);
+      if (lane === SKIPPED) {
+        this.#skippedCount += 1;
+        this.to = offset + 1;
+        continue;
+      }
       const bytes = ends[at]! - starts[at]!;
       while (portion !== undefined && !(portion.fits(bytes) && this.#reserve(portion, bytes))) {
         portion.isClosed = true;
@@ -544,7 +554,7 @@ export class Picker<M extends WaitingMember = WaitingMember> {
       }
       this.to = offset;
       if (portion === undefined) return;
-      this.#offer(offset, bytes, laneAt(run, at), portion);
+      this.#offer(offset, bytes, lane, portion);
       this.to = offset + 1;
     }
     if (at === count) this.to = Math.max(this.to, run.resumeOffset);
@@ -656,7 +666,9 @@ export class Picker<M extends WaitingMember = WaitingMember> {
       mayWait && hasPassed && this.to < endOffset && this.#room > 0 && !this.#isFull;
     if (keyTurn !== undefined) this.#pickAfterScan(keyTurn, waitsForScan);
     const isOptional = this.#count === 0 && !this.#isTidying && !hasPassed;
-    const changesCounts = this.#hasPassedBlocked || (this.#state.isQuiet && this.to > position);
+    const skippedCount = this.#skippedCount;
+    const changesCounts =
+      this.#hasPassedBlocked || skippedCount > 0 || (this.#state.isQuiet && this.to > position);
     if (isOptional && !changesCounts) return undefined;
     const used = this.#portions.filter(
       ({ picks, lanes, unordered }) => picks.length + lanes.length + unordered.length > 0,
@@ -671,7 +683,14 @@ export class Picker<M extends WaitingMember = WaitingMember> {
       return { member, sequence, picks: all, singles, countsExpiry };
     });
     return {
-      command: { kind: "deliver", group, revision: this.#revision, to: this.to, recipients },
+      command: {
+        kind: "deliver",
+        group,
+        revision: this.#revision,
+        to: this.to,
+        ...(skippedCount > 0 && { skippedCount }),
+        recipients,
+      },
       recipients: used.map(({ waiting }) => waiting as M),
       turn: this.turn,
       recordCount: this.#count,

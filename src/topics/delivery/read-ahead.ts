@@ -7,7 +7,7 @@ import type { GroupState } from "../groups/state.ts";
 import type { RecordRun, StoredRecord } from "../records/reads.ts";
 import type { BacklogMemory } from "../replica/backlog-memory.ts";
 import type { LaneIndex } from "./lane-index.ts";
-import { laneReader } from "./lane-reader.ts";
+import { jobLanes, SKIPPED } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
 import { placeOf } from "./received.ts";
 
@@ -63,13 +63,14 @@ export class ReadAhead {
     this.#dropIfCompacted();
     const bytesMax = this.#memory.shareOf(this);
     if (2 * this.bytes < bytesMax) this.#depth = Math.min(2 * this.#depth + 1, DEPTH_MAX);
-    const laneAt = laneReader(state.settings.order);
+    const laneAt = jobLanes(state.settings);
     const { appendTimesUs, count, ends, offsets, starts } = run;
     for (let at = placeOf(run, from); at < count && offsets[at]! < end; at += 1) {
       const offset = offsets[at]!;
       const size = ends[at]! - starts[at]!;
       if (size + ENTRY_BYTES > (1 - KEPT_PART) * bytesMax || this.#entries.has(offset)) continue;
       const lane = laneAt(run, at);
+      if (lane === SKIPPED) continue;
       if ((this.#rankOf(state, lane, offset) ?? DEPTH_MAX) >= this.#depth) continue;
       const bytes = new Uint8Array(size);
       copyBytes(run.bytes, starts[at]!, ends[at]!, bytes, 0);

@@ -14,6 +14,7 @@ import type { ReadWaiter } from "../records/read-waiter.ts";
 import type { ReadLimits, RecordRun, StoredRecord } from "../records/reads.ts";
 import { narrowed } from "../records/runs.ts";
 import type { ReceiveCall, Received, ReceivedRecords, RunPart } from "./calls.ts";
+import { isTombstoneAt } from "./lane-reader.ts";
 
 /** What is read at once. */
 const READ_BYTES_MAX = 256_000;
@@ -38,7 +39,10 @@ export interface ReadRecords {
 }
 
 /** What limits one response. */
-type ResponseLimits = Pick<ReceiveCall, "bytesMax" | "memory">;
+interface ResponseLimits extends Pick<ReceiveCall, "bytesMax" | "memory"> {
+  /** A tombstone is then in a delivery only if it was open when the setting was turned on. */
+  readonly skipsTombstones?: boolean;
+}
 
 /** The records of one delivery, as they are found. */
 export class TakenRecords implements ReadWaiter {
@@ -77,7 +81,7 @@ export class TakenRecords implements ReadWaiter {
   /** Takes the next records, as long as they are known. Hot. @returns the offset of one that is not */
   take(): number | undefined {
     const { offsets } = this.#delivered;
-    const { bytesMax, memory } = this.#limits;
+    const { bytesMax, memory, skipsTombstones = false } = this.#limits;
     let part = this.#parts.at(-1);
     for (; this.#at < offsets.length; this.#at += 1) {
       const offset = offsets[this.#at]!;
@@ -91,6 +95,15 @@ export class TakenRecords implements ReadWaiter {
         if (found === undefined) return offset;
         run = found.run;
         place = found.place;
+      }
+      if (skipsTombstones && isTombstoneAt(run, place)) {
+        // It cannot be finished before the earlier records of its key.
+        if (part !== undefined) {
+          this.releaseRest();
+          return undefined;
+        }
+        this.#leaveOut("removed");
+        continue;
       }
       this.#bytes += run.ends[place]! - run.starts[place]!;
       if (
@@ -144,9 +157,13 @@ export class TakenRecords implements ReadWaiter {
 
   /** Leaves out the next record. */
   leave(why: "removed" | "damaged"): void {
+    this.#leaveOut(why);
+    this.#at += 1;
+  }
+
+  #leaveOut(why: "removed" | "damaged"): void {
     this.#left[why].push(elementAt(this.#delivered.offsets, this.#at));
     this.#leftOut.add(this.#at);
-    this.#at += 1;
   }
 
   /** The next record and all after it go back to the group. */

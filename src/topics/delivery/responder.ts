@@ -46,7 +46,7 @@ export class Responder {
   ): Promise<Received> {
     this.#respondedFromId = Math.min(this.#respondedFromId, delivered.deliveryId);
     const cached = this.#ahead.take(delivered.offsets, waiting.bytesMax);
-    const taken = new TakenRecords(delivered, waiting, runs, cached);
+    const taken = new TakenRecords(delivered, this.#limitsOf(waiting), runs, cached);
     for (let lost = await this.#fill(taken); lost !== undefined; lost = await this.#fill(taken)) {
       taken.leave(lost);
       if (lost === "removed") continue;
@@ -69,7 +69,7 @@ export class Responder {
     const delivered = state.lastDelivery(member);
     if (delivered === undefined || delivered.offsets.length === 0) return NOTHING_RECEIVED;
     const hasResponded = delivered.deliveryId >= this.#respondedFromId;
-    const taken = new TakenRecords(delivered, { bytesMax });
+    const taken = new TakenRecords(delivered, this.#limitsOf({ bytesMax }));
     await this.#fill(taken);
     const read = taken.finish();
     return await this.#settleOmitted(
@@ -84,6 +84,11 @@ export class Responder {
     const taken = new TakenRecords(delivered, waiting);
     taken.releaseRest();
     return await this.#settleOmitted(waiting.member, delivered, taken.finish());
+  }
+
+  #limitsOf({ bytesMax, memory }: Pick<WaitingMember, "bytesMax" | "memory">) {
+    const skipsTombstones = this.#groups.table.get(this.#name)?.settings.skipsTombstones === 1;
+    return { bytesMax, memory, skipsTombstones };
   }
 
   /** Notes that a delivery may have been applied without a response. */

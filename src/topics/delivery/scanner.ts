@@ -4,7 +4,7 @@ import type { ReadWaiter } from "../records/read-waiter.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { narrowed } from "../records/runs.ts";
 import type { LaneIndex } from "./lane-index.ts";
-import { type LaneReader, laneReader } from "./lane-reader.ts";
+import { jobLanes, type LaneReader } from "./lane-reader.ts";
 import type { LedGroups } from "./led-groups.ts";
 import type { Picker } from "./picker.ts";
 import type { ReadAhead } from "./read-ahead.ts";
@@ -98,7 +98,7 @@ export class Scanner {
         waiter: this.#waiter,
       };
       const run = from < endOffset ? await reader.readRun(from, limits) : undefined;
-      index.learn(run, endOffset, laneReader(state.settings.order));
+      index.learn(run, endOffset, jobLanes(state.settings));
       if (run !== undefined) this.#ahead.offer(run);
     });
   }

@@ -13,15 +13,24 @@ export interface Lag {
   readonly blockedRecords: number | undefined;
 }
 
-/** @param topic the topic's state */
-export function lagOf(state: GroupState, topic: { countDeliverable(offset: number): number }): Lag {
+/** See `PartitionState`. */
+interface CountedTopic {
+  countDeliverable(offset: number): number;
+}
+
+/** Counts the records from the position up to `end`, without the tombstones that are known to be skipped. */
+export function countNew(state: GroupState, topic: CountedTopic, end?: number): number {
+  const { position, tombstones } = state;
+  const laterCount = end === undefined ? 0 : topic.countDeliverable(end);
+  const skippedCount = tombstones?.offsets.countBetween(position, end ?? tombstones.end) ?? 0;
+  return Math.max(0, topic.countDeliverable(position) - laterCount - skippedCount);
+}
+
+export function lagOf(state: GroupState, topic: CountedTopic): Lag {
   const { count } = state.passed;
   const canceled = countCanceled(state);
   const counted =
-    topic.countDeliverable(state.position) +
-    state.inFlight +
-    state.waiting +
-    state.packed.retriedCount;
+    countNew(state, topic) + state.inFlight + state.waiting + state.packed.retriedCount;
   const others = Math.max(0, counted - (canceled.all - canceled.passed));
   if (count === undefined) {
     return { lagRecords: others + keysBehindOf(state), blockedRecords: undefined };
@@ -43,6 +52,19 @@ export function keysBehindOf({ behind, packed }: GroupState): number {
 /** Returns the offset below which all records are finished. It is at most the position. */
 export function oldestOpenOf(state: GroupState): number {
   return Math.min(oldestOf(state, state.openRecords()), state.packed.letters.firstOffset);
+}
+
+/** As {@link oldestOpenOf}, but it passes the records that are known not to be jobs. */
+export function oldestJobOf(
+  state: GroupState,
+  topic: { skipHidden(offset: number, hidden: "originals"): number },
+): number {
+  for (let oldest = oldestOpenOf(state); ;) {
+    const visible = topic.skipHidden(oldest, "originals");
+    oldest =
+      visible < state.position ? visible : (state.tombstones?.offsets.skip(visible) ?? visible);
+    if (oldest === visible) return oldest;
+  }
 }
 
 /** Returns the first offset that counts in the lag. It is at most the position. */

@@ -28,6 +28,7 @@ import { leaveBehind, strandedRuns } from "./state/stranded.ts";
 import { truncated } from "./state/truncation.ts";
 import type { SavedState } from "./state-format.ts";
 import type { Suspects } from "./suspects.ts";
+import { TombstoneTally } from "./tombstone-tally.ts";
 
 export type { Delivered, GroupCounters, HeldRecords, Settled };
 
@@ -73,7 +74,20 @@ export class GroupState {
   }
 
   set settings(settings: EffectiveGroupSettings) {
-    this.#data.settings = settings;
+    const data = this.#data;
+    // The picks in flight and the passed records are those of the old setting.
+    if (settings.skipsTombstones !== data.settings.skipsTombstones) {
+      data.revision += 1;
+      data.passed.reset();
+    }
+    data.settings = settings;
+  }
+
+  /** It is undefined unless the consumer group skips tombstones. */
+  get tombstones(): TombstoneTally | undefined {
+    if (this.settings.skipsTombstones !== 1) return undefined;
+    this.#data.tombstones ??= new TombstoneTally();
+    return this.#data.tombstones;
   }
 
   get members(): Members {

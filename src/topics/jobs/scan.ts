@@ -3,7 +3,7 @@ import { elementAt, hasReason } from "../../base/errors.ts";
 import { pause } from "../../base/pause.ts";
 import { Serial } from "../../base/serial.ts";
 import { MIB } from "../../base/units.ts";
-import { laneReader } from "../delivery/lane-reader.ts";
+import { jobLanes, SKIPPED } from "../delivery/lane-reader.ts";
 import type { LedGroups } from "../delivery/led-groups.ts";
 import type { Lane } from "../groups/lane.ts";
 import type { GroupState } from "../groups/state.ts";
@@ -19,6 +19,7 @@ const ALLOWANCE_MS = 2_000;
 
 /**
  * Visits the jobs in [from, end) until `visit` returns true, a limit is reached or a record is corrupt.
+ * @param noteSkipped gets the tombstones that the consumer group skips
  * @returns the offset of the first job that was not visited, or for which `visit` returned true
  */
 export async function scan(
@@ -26,8 +27,9 @@ export async function scan(
   state: GroupState,
   [from, endOffset]: readonly [from: number, end: number],
   visit: (offset: number, lane: Lane, appendTimeUs: number) => boolean,
+  noteSkipped?: (offset: number) => void,
 ): Promise<number> {
-  const laneAt = laneReader(state.settings.order);
+  const laneAt = jobLanes(state.settings);
   let next = from;
   // The first job usually ends the scan.
   for (let count = 0, bytes = 0, recordsMax = 1; ; recordsMax = RECORDS_MAX - count) {
@@ -42,7 +44,9 @@ export async function scan(
     for (let at = 0; at < run.count; at += 1) {
       const offset = elementAt(run.offsets, at);
       if (offset >= endOffset) break;
-      if (visit(offset, laneAt(run, at), elementAt(run.appendTimesUs, at))) return offset;
+      const lane = laneAt(run, at);
+      if (lane === SKIPPED) noteSkipped?.(offset);
+      else if (visit(offset, lane, elementAt(run.appendTimesUs, at))) return offset;
       bytes += elementAt(run.ends, at) - elementAt(run.starts, at);
     }
     count += Math.max(run.count, 1);

@@ -6,6 +6,8 @@ import type { GroupCommand } from "../groups/commands.ts";
 import type { ProposedCommand } from "./commands.ts";
 import type { PartitionState } from "./partition-state.ts";
 
+const SKIPPING = "make a consumer group skip tombstones, as a new queue does";
+
 /** See `StateMachine.levelRefusal`. */
 export function refusalOfCommand(
   hasLevel: HasLevel,
@@ -19,6 +21,15 @@ function refusalOfGroupCommand(
   command: GroupCommand,
 ): ProglogError | undefined {
   switch (command.kind) {
+    case "create-group":
+    case "update-group": {
+      const isNamed =
+        command.kind === "create-group"
+          ? command.settings.skipsTombstones !== undefined
+          : command.changes.skipsTombstones !== undefined ||
+            command.cleared.includes("skipsTombstones");
+      return isNamed ? levelRefusal(hasLevel, LEVELS.groupTombstones, SKIPPING) : undefined;
+    }
     case "move-group":
     case "rewind-group":
       return command.keepsTimes
@@ -31,7 +42,9 @@ function refusalOfGroupCommand(
 
 /** Refuses an archived state that a server of the previous release could not read. @throws FEATURE_LEVEL_LOW */
 export function needLevelOfState(hasLevel: HasLevel, archived: PartitionState): void {
-  for (const { state } of archived.groups.all()) {
+  for (const { settings, state } of archived.groups.all()) {
+    if (settings.skipsTombstones !== undefined)
+      needLevel(hasLevel, LEVELS.groupTombstones, "restore a queue that skips tombstones");
     if (state.isMoving && state.save().sections?.clockStart !== undefined)
       needLevel(hasLevel, LEVELS.keptTimes, "restore a consumer group that is being moved");
   }

@@ -787,8 +787,10 @@ export class PartitionState {
     const { delays, groups, transactions } = this.#data;
     const totals = new Map(losses.map(({ group, total }) => [group, total]));
     for (const { name, state } of groups.all()) {
-      // The group's own count is exact then, whereas a seek may have outdated the leader's.
-      if (!state.lanes.hasPassed) totals.delete(name);
+      // The group's own count is exact then, whereas a seek may have outdated the leader's. Only that one omits tombstones.
+      const mayLoseTombstones =
+        state.settings.skipsTombstones === 1 && state.position < beforeOffset;
+      if (!state.lanes.hasPassed && !mayLoseTombstones) totals.delete(name);
       if (totals.has(name)) continue;
       state.discountHidden(this.#countUndeliverable(state.position, beforeOffset));
       state.discountHidden(transactions.aborted.countBetween(state.position, beforeOffset));

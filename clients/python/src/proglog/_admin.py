@@ -76,6 +76,7 @@ class GroupSettings(TypedDict, total=False):
     max_concurrency: int | None
     max_rate: int | None
     rate_period: Duration | None
+    skip_tombstones: bool | None
 
 
 @dataclass(frozen=True)

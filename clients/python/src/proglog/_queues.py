@@ -24,6 +24,7 @@ _FLAGS = {
     "max_concurrency": "max-concurrency",
     "max_rate": "max-rate",
     "rate_period": "rate-period",
+    "skip_tombstones": "skip-tombstones",
 }
 
 type AfterDeadLetter = Literal["continue", "block"]
@@ -98,6 +99,12 @@ class QueuePlan:
         if period is not None:
             self._chosen["rate_period"] = to_seconds(period, "rate_period")
 
+    def skip_tombstones(self, skips: bool | None) -> None:
+        if skips not in (True, False, None):
+            raise TypeError(f"skip_tombstones must be True or False, not {skips!r}")
+        if skips is not None:
+            self._chosen["skip_tombstones"] = skips
+
     async def create(self, transport: Transport, name: str, group_name: str) -> None:
         topic, group = TopicAdmin(transport, name), GroupAdmin(transport, name, group_name)
         info: GroupInfo | None = None
@@ -115,7 +122,8 @@ class QueuePlan:
             await topic.warn_of_differences(self._layout)
 
         if info is None:
-            await group.create("start", "keep", {"max_attempts": self._attempts, **self._chosen})
+            defaults = {"max_attempts": self._attempts, "skip_tombstones": True}
+            await group.create("start", "keep", {**defaults, **self._chosen})
             # Another process may have been first, with other settings.
             info = await group.info()
         elif info.is_incomplete:

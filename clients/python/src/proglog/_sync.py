@@ -121,6 +121,7 @@ class Log(Handle):
         max_concurrency: int | None = None,
         max_rate: int | None = None,
         rate_period: Duration | None = None,
+        skip_tombstones: bool | None = None,
     ) -> Topic[B]:
         """Create what is missing of a topic and a group that retries a job for `retry_for`.
 
@@ -140,10 +141,13 @@ class Log(Handle):
                 `max_rate`, it is divided among the partitions. By default, there is no limit.
             max_rate: How many jobs may start in any `rate_period`, in all workers together.
             rate_period: From one second, which is the default, to one day.
+            skip_tombstones: Whether workers get no tombstones, which is the default. Pass False if
+                they keep a copy of the data, such as an index.
         """
         queue: Topic[B] = Topic(self._root, topic, value_type)
         plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)
         plan.limit(max_concurrency, max_rate, rate_period)
+        plan.skip_tombstones(skip_tombstones)
         work = plan.create(self._client.transport, queue.name, group)
         self._client.call(work).result()
         return queue

@@ -139,11 +139,13 @@ class Log(Handle):
         max_concurrency: int | None = None,
         max_rate: int | None = None,
         rate_period: Duration | None = None,
+        skip_tombstones: bool | None = None,
     ) -> Topic[B]:
         """Create what is missing of a topic and a group that retries a job for `retry_for`."""
         queue: Topic[B] = Topic(self._root, topic, value_type)
         plan = QueuePlan(after_dead_letter, retry_for, lease, retention, decode_grace, partitions)
         plan.limit(max_concurrency, max_rate, rate_period)
+        plan.skip_tombstones(skip_tombstones)
         work = plan.create(self._client.transport, queue.name, group)
         await self._client.call_async(work)
         return queue

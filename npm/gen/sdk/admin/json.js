@@ -75,6 +75,7 @@ export const GROUP_FIELDS = {
     maxConcurrency: [COUNT],
     maxRate: [COUNT],
     ratePeriod: [DURATION],
+    skipTombstones: [FLAG],
 };
 export const LIMIT_FIELDS = {
     callsPerSecond: [QUOTA],

@@ -36,6 +36,8 @@ export interface GroupSettings {
     readonly maxRate?: number;
     /** From 1 second, which is the default, to 1 day. */
     readonly ratePeriod?: Duration;
+    /** Delivers no tombstones. Defaults to false, but `createQueue` turns it on. */
+    readonly skipTombstones?: boolean;
 }
 /** Settings as the server reports them, with durations in milliseconds and sizes in bytes. */
 export type Reported<Settings> = {
@@ -292,11 +294,15 @@ export interface Admin {
     /**
      * Permanently removes the records before a position.
      * @param options a partitioned topic needs `partition`, and is trimmed only there
-     * @returns the new first offset of the topic or the partition
+     * @returns the new first offset of the topic or the partition, and how many unfinished jobs its consumer groups have lost,
+     * including delayed jobs and dead letters. That number is undefined if it is unknown.
      */
     trimTopic(name: string, before: Position, options?: {
         readonly partition?: number;
-    }): Promise<number>;
+    }): Promise<{
+        readonly firstOffset: number;
+        readonly droppedJobs: number | undefined;
+    }>;
     /**
      * Creates a consumer group. Use it only to choose `from` or `order`. Otherwise use `log.createQueue`.
      * @param options `from` defaults to `"start"`

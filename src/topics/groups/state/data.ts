@@ -23,6 +23,7 @@ import {
 import { PassedTally } from "../passed-tally.ts";
 import { RetryTimers } from "../retry-timers.ts";
 import { Suspects } from "../suspects.ts";
+import type { TombstoneTally } from "../tombstone-tally.ts";
 
 /** Postponed records are exempt from the limit on open records, up to this multiple of it and up to this number. */
 const POSTPONED_FACTOR = 10;
@@ -86,6 +87,8 @@ export class GroupData {
   readonly reasons = new Reasons();
   /** It is not replicated, so no command may depend on it. */
   readonly passed = new PassedTally(this.lanes);
+  /** It is created on first use. */
+  tombstones: TombstoneTally | undefined;
   readonly outcomes = new Outcomes();
   /** Retention has removed the records below this offset. */
   firstKept = 0;

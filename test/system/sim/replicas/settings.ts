@@ -42,6 +42,7 @@ export function drawGroupSettings(draw: Draw, isNew: boolean): GroupSettings {
     continuesPastDeadLetters: draw.integer(0, 1),
     holdsRetention: draw.integer(0, 1),
     concurrencyMax: draw.scaled(2, 100),
+    skipsTombstones: draw.integer(0, 1),
     paused: Number(draw.chance(0.1)),
   };
   const drawn = Object.fromEntries(draw.some(Object.entries(settings)));

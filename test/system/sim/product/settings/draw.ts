@@ -83,6 +83,7 @@ const GROUP_CHOICES: Choices<GroupSettingName> = {
   concurrencyMax: [0, 0, 2, 20],
   rateMax: [0, 0, 50],
   ratePeriodMs: [1_000, 2_000, DAY_MS],
+  skipsTombstones: [0, 1],
 };
 
 /** The other configs are only stored, or take effect through a setting above. */

@@ -54,6 +54,8 @@ export class Workload {
   }
 
   #recordOf({ id, key, isDeletion }: Sent, paddingBytes = 0) {
+    // The group's settings change only while the topic is at rest.
+    if (isDeletion && this.recentGroups.at(-1)?.skipsTombstones === 1) this.#handled.add(id);
     if (isDeletion) return { key, isDeletion, headers: { [ID_HEADER]: id } };
     this.#paddings.set(id, paddingBytes);
     const padding = Uint8Array.from({ length: paddingBytes }, () => this.#world.integer(0, 255));
@@ -117,6 +119,8 @@ export class Workload {
     const group = this.#log.topic(TOPIC).group(GROUP);
     const quota = new QuotaCheck(world, settings, HANDLERS);
     const handle = async (record: LogRecord, job: { readonly signal: AbortSignal }) => {
+      if (record.isDeletion && settings.skipsTombstones === 1)
+        world.report(`The group skips tombstones, but got ${describe(fromClient(record))}`);
       this.#checkOrder(record);
       await quota.run(job);
       if (world.chance(0.005)) throw new Error("The handler fails");
