@@ -81,16 +81,27 @@ export function parseSegmentFileName(name: string): SegmentFileName | undefined 
 /** What an index lists: the keys of records, or their IDs. */
 export type IndexKind = "keys" | "ids";
 
-/** Name of the key file that begins at `first`. The level says how many records it covers. */
-export function keyFileName(first: number, level: number, kind: IndexKind = "keys"): string {
-  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${level}.${kind}`;
+/**
+ * Name of the key file that begins at `first`. The level says how many records it covers.
+ * @param count set for a partial file, which covers only so many
+ */
+export function keyFileName(
+  first: number,
+  level: number,
+  kind: IndexKind = "keys",
+  count?: number,
+): string {
+  const size = count === undefined ? level : `0.part-${count}`;
+  return `${`${first}`.padStart(BASE_DIGITS, "0")}-${size}.${kind}`;
 }
 
 export function parseKeyFileName(
   name: string,
-): { readonly first: number; readonly level: number } | undefined {
-  const found = /^(\d{20})-(\d)\.(?:keys|ids)$/.exec(name);
-  return found === null ? undefined : { first: Number(found[1]), level: Number(found[2]) };
+): { readonly first: number; readonly level: number; readonly count?: number } | undefined {
+  const found = /^(\d{20})-(?:(\d)|0\.part-([1-9]\d{0,9}))\.(?:keys|ids)$/.exec(name);
+  if (found === null) return undefined;
+  const [first, level] = [Number(found[1]), Number(found[2] ?? 0)];
+  return found[3] === undefined ? { first, level } : { first, level, count: Number(found[3]) };
 }
 
 /** Also true for unfinished key files, and for the further indexes of 0.21.0. */

@@ -45,6 +45,11 @@ export class SortedBuffer implements SortedKeys {
     return this.#keys.length + 8 * this.#values.length + this.#order.byteLength;
   }
 
+  /** What its entries take when they are sorted, without the room for further ones. */
+  get usedBytes(): number {
+    return this.#starts[this.count]! + 12 * this.count;
+  }
+
   /**
    * Hot. Adds a value, which must not be below the previous one.
    * @param head the first byte of the key, which the bytes in [start, end) follow

@@ -31,6 +31,12 @@ const FILE_RECORDS = 2 ** 15;
  */
 const LEVEL_SIZES = [1, 16, 64, 256, 1_024, 4_096, 16_384, 65_536];
 
+/** The level of a *partial* file, which covers any part of the range of one file of level 0. */
+const PARTIAL = -1;
+
+/** A partial file is merged with those that follow it when they cover so many times as many records. */
+const PARTIAL_GROWTH = 3;
+
 const TEMPORARY_SUFFIX = ".tmp";
 
 /** A large file is synced in parts of this size, so that the journal's syncs do not wait for all of it. */
@@ -38,6 +44,17 @@ const SYNC_BYTES = 16 * MIB;
 
 /** The content of a file, in pieces. */
 type Content = Iterable<readonly Uint8Array[]> | AsyncIterable<readonly Uint8Array[]>;
+
+/** The offsets in [first, end). */
+export interface Extent {
+  readonly first: number;
+  readonly end: number;
+}
+
+/** Files that are written as one. */
+interface Join extends Extent {
+  readonly parts: readonly StoredKeyFile[];
+}
 
 export interface KeyFilesOptions {
   readonly fs: FileSystem;
@@ -88,11 +105,15 @@ export class StoredKeyFile implements Evictable {
   /** See {@link whileClosed}. */
   #keptClosed: Promise<unknown> | undefined;
 
-  constructor(files: KeyFiles, first: number, level: number) {
+  constructor(files: KeyFiles, { first, end }: Extent) {
     this.#files = files;
     this.first = first;
-    this.end = first + files.recordsOf(level);
-    this.level = level;
+    this.end = end;
+    this.level = files.levelOf(end - first);
+  }
+
+  get isPartial(): boolean {
+    return this.level === PARTIAL;
   }
 
   /**
@@ -168,15 +189,20 @@ export class StoredKeyFile implements Evictable {
   }
 }
 
-/** The transactions of a merged file have ended, so it lists no record that is aborted later. */
-function isMergeable({ facts, isWhole, isOutdated }: StoredKeyFile, removals: Removals): boolean {
+/** The transactions of a large merged file have ended, so it lists no record that is aborted later. */
+function isMergeable(file: StoredKeyFile, removals: Removals): boolean {
+  const { facts, isWhole, isOutdated, isPartial } = file;
   if (facts === undefined || !isWhole || isOutdated) return false;
-  return facts.end <= removals.stableOffset && !removals.listsForgotten(facts);
+  return (isPartial || facts.end <= removals.stableOffset) && !removals.listsForgotten(facts);
 }
+
+const overlaps = (one: Extent, other: Extent) => one.first < other.end && other.first < one.end;
 
 /**
  * The key files of one topic. Their ranges are aligned: a file begins at a multiple of the number of records that it covers.
  * So there is no list of the files, and they need not be complete.
+ *
+ * Keys that must leave the memory before they fill a file of level 0 go to partial files, whose names have both of their ends.
  */
 export class KeyFiles {
   readonly memory: KeyMemory;
@@ -187,8 +213,10 @@ export class KeyFiles {
   readonly #fileRecords: number;
   /** By level, and then by first offset. Most topics have none. */
   readonly #levels: Map<number, StoredKeyFile>[] = [];
+  /** In order. They do not overlap. */
+  #partials: readonly StoredKeyFile[] = [];
   #loading: Promise<void> | undefined;
-  /** Merges that run or wait for their turn, by the name of their result. */
+  /** Merges that run or wait for their turn, by their kind and place. */
   readonly #merges = new Map<string, Promise<void>>();
   /** Files that are being written, by name. */
   readonly #writes = new Map<string, Promise<unknown>>();
@@ -209,8 +237,8 @@ export class KeyFiles {
     return new KeyFiles(this.#options, kind);
   }
 
-  #nameOf(first: number, level: number): string {
-    return keyFileName(first, level, this.#kind);
+  #nameOf({ first, end, level }: StoredKeyFile): string {
+    return keyFileName(first, level, this.#kind, level === PARTIAL ? end - first : undefined);
   }
 
   get topicId(): number {
@@ -220,6 +248,11 @@ export class KeyFiles {
   /** How many records a file covers. */
   recordsOf(level: number): number {
     return this.#fileRecords * elementAt(LEVEL_SIZES, level);
+  }
+
+  /** The level of a file that covers so many records. */
+  levelOf(count: number): number {
+    return count < this.#fileRecords ? PARTIAL : LEVEL_SIZES.indexOf(count / this.#fileRecords);
   }
 
   /** Where the file of a level begins that covers `offset`. */
@@ -234,11 +267,15 @@ export class KeyFiles {
       const file = this.#levels[level]?.get(this.firstOf(offset, level));
       if (file !== undefined && !(outdated && file.isOutdated)) return file;
     }
-    return undefined;
+    return this.#partials.find(({ first, end }) => offset >= first && offset < end);
+  }
+
+  get partials(): readonly StoredKeyFile[] {
+    return this.#partials;
   }
 
   all(): StoredKeyFile[] {
-    return this.#levels.flatMap((files) => [...files.values()]);
+    return [...this.#levels.flatMap((files) => [...files.values()]), ...this.#partials];
   }
 
   /** The files that readers use: those that no larger one covers. */
@@ -257,25 +294,42 @@ export class KeyFiles {
 
   async #load(): Promise<void> {
     const { fs, dir } = this.#options;
+    const found: StoredKeyFile[] = [];
     for (const name of await fs.list(dir)) {
       if (!isOfKeyIndex(name, this.#kind)) continue;
-      const { first = 0, level = this.levelCount } = parseKeyFileName(name) ?? {};
-      if (level < this.levelCount && first === this.firstOf(first, level))
-        this.#filesOf(level).set(first, new StoredKeyFile(this, first, level));
-      else await this.#remove(name);
+      const extent = this.#extentOf(name);
+      if (extent === undefined) await this.#remove(name);
+      else found.push(new StoredKeyFile(this, extent));
     }
     // A crash may have left the parts of a merged file.
-    for (const file of this.all()) if (this.at(file.first) !== file) await this.#drop(file);
+    for (const file of found.sort(
+      (one, other) => other.end - other.first - (one.end - one.first),
+    )) {
+      const isCovered = this.at(file.first) ?? this.#partials.find((one) => overlaps(one, file));
+      if (isCovered) await this.#remove(this.#nameOf(file));
+      else this.#list(file);
+    }
     this.isLoaded = true;
+  }
+
+  /** Undefined unless this version writes a file of that name. */
+  #extentOf(name: string): Extent | undefined {
+    const { first = 0, level = this.levelCount, count } = parseKeyFileName(name) ?? {};
+    if (level >= this.levelCount) return undefined;
+    const end = this.firstOf(first, level) + this.recordsOf(level);
+    if (count === undefined)
+      return first === this.firstOf(first, level) ? { first, end } : undefined;
+    const fits = count < this.#fileRecords && first + count <= end;
+    return fits ? { first, end: first + count } : undefined;
   }
 
   /** @throws DamagedRunError */
   async open(file: StoredKeyFile): Promise<SortedRun> {
-    const { first, end, level, unsaved } = file;
+    const { first, end, unsaved } = file;
     const { fs, dir } = this.#options;
     if (this.#isClosed) throw new ProglogError("DRAINING", "Cannot read a key file: it was closed");
     if (!this.#has(file)) throw new DamagedRunError("it was removed");
-    const path = joinPath(dir, this.#nameOf(first, level));
+    const path = joinPath(dir, this.#nameOf(file));
     try {
       const isSaved = unsaved === undefined;
       const bytes = isSaved ? await fs.open(path, { mode: "read" }) : bytesInMemory(unsaved);
@@ -299,19 +353,15 @@ export class KeyFiles {
    * @param isWhole see `StoredKeyFile`
    * @returns false if there was no place for it, or the disk has refused it
    */
-  async add(
-    facts: KeyFileFacts,
-    level: number,
-    parts: readonly Uint8Array[],
-    isWhole: boolean,
-  ): Promise<boolean> {
-    const [generation, { first }] = [this.#generation, facts];
-    const file = new StoredKeyFile(this, first, level);
+  async add(facts: KeyFileFacts, parts: readonly Uint8Array[], isWhole: boolean): Promise<boolean> {
+    const generation = this.#generation;
+    const file = new StoredKeyFile(this, facts);
     file.facts = facts;
     file.isWhole = isWhole;
     const sizeBytes = parts.reduce((sum, part) => sum + part.length, 0);
     if (isWhole && (await this.#save(file, sizeBytes, [parts]))) return true;
-    if (generation !== this.#generation || (this.at(first)?.level ?? -1) >= level) return false;
+    const known = this.at(file.first);
+    if (generation !== this.#generation || (known && known.level >= file.level)) return false;
     file.unsaved = concat(parts);
     const installing = this.#install(file);
     this.memory.used(file, sizeBytes);
@@ -323,31 +373,32 @@ export class KeyFiles {
   merge(removals: Removals): void {
     for (const last of this.all()) {
       const level = last.level + 1;
-      if (level === this.levelCount || last.end !== this.firstOf(last.end, level)) continue;
+      if (level === this.levelCount) continue;
       const first = this.firstOf(last.first, level);
-      this.#startJoin(first, level, removals, () => this.#partsOf(first, level, removals));
+      const name = `${first}-${level}`;
+      if (last.isPartial)
+        this.#startJoin(name, level, removals, () => this.#partialsOf(first, removals));
+      else if (last.end === this.firstOf(last.end, level))
+        this.#startJoin(name, level, removals, () => this.#partsOf(first, level, removals));
     }
   }
 
   /** Starts to write a file again, without the records that were trimmed. */
   renew(file: StoredKeyFile, removals: Removals): void {
+    const { first, end, level } = file;
     const isFit = () => this.#has(file) && isMergeable(file, removals);
-    this.#startJoin(file.first, file.level, removals, () => (isFit() ? [file] : undefined));
+    this.#startJoin(`${first}-${level}`, Math.max(0, level), removals, () =>
+      isFit() ? { first, end, parts: [file] } : undefined,
+    );
   }
 
-  /** @param partsOf called again when the turn has come */
-  #startJoin(
-    first: number,
-    level: number,
-    removals: Removals,
-    partsOf: () => StoredKeyFile[] | undefined,
-  ): void {
-    const name = this.#nameOf(first, level);
-    if (this.#isClosed || this.#merges.has(name) || partsOf() === undefined) return;
+  /** @param plan called again when the turn has come */
+  #startJoin(name: string, level: number, removals: Removals, plan: () => Join | undefined): void {
+    if (this.#isClosed || this.#merges.has(name) || plan() === undefined) return;
     const merging = this.memory
       .merge(level, async () => {
-        const parts = this.#isClosed ? undefined : partsOf();
-        return parts !== undefined && (await this.#join(parts, first, level, removals));
+        const join = this.#isClosed ? undefined : plan();
+        return join !== undefined && (await this.#join(join, removals));
       })
       .catch((error: unknown) => {
         if (!this.#isClosed) this.#options.logger.warn("Failed to merge key files", {}, error);
@@ -360,7 +411,7 @@ export class KeyFiles {
   }
 
   /** The files to be merged into one of that level. Undefined if one of them is missing or not fit. */
-  #partsOf(first: number, level: number, removals: Removals): StoredKeyFile[] | undefined {
+  #partsOf(first: number, level: number, removals: Removals): Join | undefined {
     const [end, step] = [first + this.recordsOf(level), this.recordsOf(level - 1)];
     const parts: StoredKeyFile[] = [];
     const start = Math.max(first, this.firstOf(removals.startOffset, level - 1));
@@ -369,22 +420,37 @@ export class KeyFiles {
       if (part === undefined || !isMergeable(part, removals)) return undefined;
       parts.push(part);
     }
-    return parts.length === 0 ? undefined : parts;
+    return parts.length === 0 ? undefined : { first, end, parts };
+  }
+
+  /** The partial files to be merged next, in the range of level 0 that begins at `first`. */
+  #partialsOf(first: number, removals: Removals): Join | undefined {
+    const range = { first, end: first + this.#fileRecords };
+    const chains: StoredKeyFile[][] = [];
+    for (const file of this.#partials) {
+      if (!overlaps(file, range) || !isMergeable(file, removals)) continue;
+      const chain = chains.at(-1);
+      if (chain?.at(-1)?.end === file.first) chain.push(file);
+      else chains.push([file]);
+    }
+    for (const chain of chains) {
+      const [start, { end }] = [elementAt(chain, 0).first, elementAt(chain, chain.length - 1)];
+      if (start <= Math.max(first, removals.startOffset) && end === range.end)
+        return { ...range, parts: chain };
+      const at = chain.findIndex((one) => end - one.end >= PARTIAL_GROWTH * (one.end - one.first));
+      if (at >= 0) return { first: elementAt(chain, at).first, end, parts: chain.slice(at) };
+    }
+    return undefined;
   }
 
   /** Writes the entries of `parts` to one file, which replaces them. @returns false when that has failed */
-  async #join(
-    parts: readonly StoredKeyFile[],
-    first: number,
-    level: number,
-    removals: Removals,
-  ): Promise<boolean> {
+  async #join({ parts, first, end }: Join, removals: Removals): Promise<boolean> {
     const generation = this.#generation;
-    const merged = new StoredKeyFile(this, first, level);
+    const merged = new StoredKeyFile(this, { first, end });
     const all = parts.flatMap(({ facts }) => facts ?? []);
     const { keeps, basis } = removals.filterOf(all);
     const lastTimeUs = all.findLast((facts) => facts.lastTimeUs > 0)?.lastTimeUs ?? 0;
-    const label = { topicId: this.topicId, first, end: merged.end, lastTimeUs, ...basis };
+    const label = { topicId: this.topicId, first, end, lastTimeUs, ...basis };
     const runs: SortedRun[] = [];
     const release = async () => {
       for (const run of runs.splice(0)) await run.release();
@@ -467,10 +533,7 @@ export class KeyFiles {
     const { dir, logger, topic } = this.#options;
     // A file that was merged or trimmed meanwhile, or is obsolete, is not damaged.
     if (this.#has(file) && !(damage instanceof ObsoleteRunError)) {
-      const fields = {
-        topic: topic.name,
-        file: joinPath(dir, this.#nameOf(file.first, file.level)),
-      };
+      const fields = { topic: topic.name, file: joinPath(dir, this.#nameOf(file)) };
       logger.warn("Dropped an unusable key file; it will be rebuilt", fields, damage);
     }
     await this.#drop(file);
@@ -481,12 +544,12 @@ export class KeyFiles {
     // Otherwise its name may belong to a newer file.
     const isListed = this.#has(file);
     this.forget(file);
-    const name = this.#nameOf(file.first, file.level);
-    await Promise.all([file.close(), isListed && this.#remove(name)]);
+    await Promise.all([file.close(), isListed && this.#remove(this.#nameOf(file))]);
   }
 
   forget(file: StoredKeyFile): void {
-    if (this.#has(file)) this.#filesOf(file.level).delete(file.first);
+    if (file.isPartial) this.#partials = this.#partials.filter((one) => one !== file);
+    else if (this.#has(file)) this.#filesOf(file.level).delete(file.first);
   }
 
   /** Removes the files of which all records are below `offset`. */
@@ -526,7 +589,18 @@ export class KeyFiles {
   }
 
   #has(file: StoredKeyFile): boolean {
-    return this.#levels[file.level]?.get(file.first) === file;
+    return this.#namesakeOf(file) === file;
+  }
+
+  /** The listed file that has the same name. */
+  #namesakeOf({ first, end, level }: StoredKeyFile): StoredKeyFile | undefined {
+    if (level !== PARTIAL) return this.#levels[level]?.get(first);
+    return this.#partials.find((one) => one.first === first && one.end === end);
+  }
+
+  #list(file: StoredKeyFile): void {
+    if (!file.isPartial) this.#filesOf(file.level).set(file.first, file);
+    else this.#partials = [...this.#partials, file].sort((one, other) => one.first - other.first);
   }
 
   async #dropAll(files: readonly StoredKeyFile[]): Promise<void> {
@@ -535,12 +609,12 @@ export class KeyFiles {
 
   /** Lists a new file at once, and removes those that are no longer needed. */
   async #install(file: StoredKeyFile): Promise<void> {
-    const { first, end, level } = file;
-    const replaced = this.#filesOf(level).get(first);
-    this.#filesOf(level).set(first, file);
-    const isCovered = (one: StoredKeyFile) =>
-      one.level < level && one.first >= first && one.end <= end;
-    const needless = this.at(first, "skip") === file ? this.all().filter(isCovered) : [file];
+    const replaced = this.#namesakeOf(file);
+    if (replaced !== undefined) this.forget(replaced);
+    const covered = this.all().filter((one) => one.level <= file.level && overlaps(one, file));
+    const isCovered = (this.at(file.first, "skip")?.level ?? PARTIAL) > file.level;
+    this.#list(file);
+    const needless = isCovered ? [file] : covered;
     await this.#dropAll(replaced === undefined ? needless : [replaced, ...needless]);
   }
 
@@ -550,7 +624,7 @@ export class KeyFiles {
    * @returns false when that failed. The topic does not need the file, so the server continues
    */
   async #save(file: StoredKeyFile, sizeBytes: number, content: Content): Promise<boolean> {
-    const name = this.#nameOf(file.first, file.level);
+    const name = this.#nameOf(file);
     if (this.#isClosed || this.#writes.has(name)) return false;
     const generation = this.#generation;
     const save = async () => {
@@ -578,11 +652,11 @@ export class KeyFiles {
     logger.warn("Failed to write a key file; reads by key will be slower", { name }, error);
   }
 
-  async #write({ first, level }: StoredKeyFile, sizeBytes: number, content: Content) {
+  async #write(stored: StoredKeyFile, sizeBytes: number, content: Content) {
     const { fs, dir, spareBytes = 0 } = this.#options;
-    const name = this.#nameOf(first, level);
-    // The parts of a merged file are removed. Others can be made again, and checksums find what a power cut leaves.
-    const isSynced = level > 0;
+    const name = this.#nameOf(stored);
+    // The parts of a merged file are removed. Small files are soon made again, and checksums find what a power cut leaves.
+    const isSynced = stored.level > 0;
     const generation = this.#generation;
     const freeBytes = (await fs.space())?.freeBytes ?? Number.POSITIVE_INFINITY;
     if (freeBytes < sizeBytes + spareBytes) {
@@ -608,7 +682,7 @@ export class KeyFiles {
       await file.close();
     }
     const rename = () => fs.rename(temporary, joinPath(dir, name));
-    const outdated = this.#levels[level]?.get(first);
+    const outdated = this.#namesakeOf(stored);
     await (outdated === undefined ? rename() : outdated.whileClosed(rename));
     if (isSynced) await fs.syncDir(dir);
   }

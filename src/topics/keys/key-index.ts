@@ -1,4 +1,4 @@
-// biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
+// biome-ignore-all lint/style/noNonNullAssertion: a file has its facts once it has been checked
 
 import type { RecordSpans } from "../../base/bytes.ts";
 import type { Clock } from "../../base/environment.ts";
@@ -12,34 +12,29 @@ import {
   ObsoleteRunError,
 } from "../../storage/sorted-runs/run-format.ts";
 import { Selection, type SortedKeys } from "../../storage/sorted-runs/selection.ts";
-import { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
 import { KEY_INDEX_OFF } from "../definitions/settings.ts";
 import { KeyWaiters } from "../reading/key-waiters.ts";
 import type { PartitionReader } from "../reading/reader.ts";
 import type { RecordRun } from "../records/reads.ts";
 import { emptyRun } from "../records/runs.ts";
 import { erasesKeys } from "../state/erasure-point.ts";
-
-import { factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
+import { KeyBuffer } from "./key-buffer.ts";
+import { type Extent, factsOf, type KeyFiles, type StoredKeyFile } from "./key-files.ts";
 import { type AddRecord, labelOf, writerOf } from "./key-format.ts";
 import type { KeyMatches, KeyQuery, OffsetRange, UNKNOWN, WaitForIndex } from "./key-query.ts";
 import { KeySearch, type Part, type Parts } from "./key-search.ts";
 import { fitsLog, type IndexedState, lastTimeIn, type Source } from "./last-record.ts";
-import type { Evictable } from "./memory.ts";
-import { KeyBuffer, NewestKeys } from "./newest-keys.ts";
+import { NewestKeys } from "./newest-keys.ts";
 import { Removals } from "./removals.ts";
 import { UnindexedOffsets } from "./unindexed-offsets.ts";
 import type { Coverage } from "./wide-prefixes.ts";
 
-/** The limits of one read while a key file is built. */
+/** One read for a key file has at most so many bytes, and this part of a buffer. What does not fit there is read again. */
 const READ_BYTES = MIB;
+const READ_PART = 1 / 4;
 
 /** See {@link KeyIndex.isFarBehind}. */
 const FAR_FILES = 8;
-
-/** If files are written more slowly than records arrive, the keys in memory are dropped at one of these sizes. */
-const RECENT_RECORDS_MAX = 2 ** 19;
-const RECENT_BYTES_MAX = 24 * MIB;
 
 /** The typical memory of a record's key. */
 const RECENT_RECORD_BYTES = 40;
@@ -65,17 +60,25 @@ export interface KeyIndexOptions extends Source {
 /** Called after each read of records in the background. It may pause, or end the work by throwing. */
 export type Pace = () => Promise<void>;
 
+/** The result of one step of indexing. */
+interface Built {
+  /** Where the next step begins. */
+  readonly end: number;
+  /** False if the disk has refused the file. */
+  readonly isSaved: boolean;
+}
+
 /**
  * Finds the records of a key or prefix in one topic, and its tombstones. It may name records that are gone, open, aborted or
  * corrupt, so readers compare the keys in the records. It misses none but aborted ones.
  *
- * The keys of the newest records are in memory, and become a key file when there are enough. Other files are made of the
- * log: by {@link catchUp}, or by a reader that needs one earlier. A topic that is not read by key has neither.
+ * The keys of the newest records are in memory, and become a key file when they are many or evicted. Other files are made of
+ * the log: by {@link catchUp}, or by a reader that needs one earlier. A topic that is not read by key has neither.
  *
  * If the topic has turned its index off, searches work in the same way. But what they collect is only a cache in memory: it
  * is never saved, and no files are made of new records.
  */
-export class KeyIndex implements Evictable, Parts {
+export class KeyIndex implements Parts {
   readonly waiters = new KeyWaiters();
   readonly removals: Removals;
   readonly unindexed = new UnindexedOffsets();
@@ -84,17 +87,15 @@ export class KeyIndex implements Evictable, Parts {
   readonly #files: KeyFiles;
   readonly #reader: PartitionReader;
   readonly #state: IndexedState;
-  /** All records from its first offset to the end of the topic; undefined until it is needed, and after an eviction. */
-  #recent: NewestKeys | undefined;
-  #loadingRecent: Promise<void> | undefined;
-  /** Files that are being made, or will be when other topics' are done, by first offset. False: it was not saved. */
-  readonly #builds = new Map<number, Promise<boolean>>();
-  /** Those that are being made. */
-  readonly #running = new Set<Promise<boolean>>();
+  readonly #newest: NewestKeys;
+  /** Buffers that are being filled from the log, or will be when other topics' are done, by first offset. */
+  readonly #builds = new Map<number, Promise<Built>>();
+  /** Buffers of appended records that are being written, or will be. */
+  readonly #writes = new Set<Promise<unknown>>();
+  /** The builds and writes whose turn has come. */
+  readonly #running = new Set<Promise<unknown>>();
   /** Readers that wait for records to be indexed. Work in the background does not pause meanwhile. */
   #waitingCount = 0;
-  /** Where the file begins that is made next of the records in memory. */
-  #nextFirst = 0;
   /** What was read at a lower value may be of other records. */
   #generation = 0;
   #hasCaughtUp = false;
@@ -115,6 +116,10 @@ export class KeyIndex implements Evictable, Parts {
     this.#state = options.state;
     this.removals = new Removals(options.state, options.log);
     this.#search = new KeySearch(this, options.state, options.files.memory, options.clock);
+    this.#newest = new NewestKeys(options.files.memory, {
+      begin: (first) => this.#bufferOf(first, this.#rangeEndOf(first)),
+      save: (bufferOf) => (this.#isOff ? undefined : this.#saveInTurn(bufferOf)),
+    });
     // A crash may have left files of an index that is off.
     this.followState();
   }
@@ -158,13 +163,15 @@ export class KeyIndex implements Evictable, Parts {
    * undefined while the files are not known.
    */
   get missingCount(): number | undefined {
-    const [start, end] = [this.#state.startOffset, this.#filesEnd];
+    const files = this.#files;
+    const [start, end] = [this.#state.startOffset, files.firstOf(this.#state.nextOffset)];
     if (start >= end) return 0;
-    if (!this.#files.isLoaded) return undefined;
+    if (!files.isLoaded) return undefined;
+    const unwritten = this.#newest.buffers().filter(({ first }) => files.at(first) === undefined);
     let count = end - start;
-    for (const file of this.#files.visible())
-      count -= Math.max(0, Math.min(end, file.end) - Math.max(start, file.first));
-    return count;
+    for (const part of [...files.visible(), ...unwritten])
+      count -= Math.max(0, Math.min(end, part.end) - Math.max(start, part.first));
+    return Math.max(0, count);
   }
 
   /** Whether the index has not been complete since the replica was opened or copied, or lost a file. Others serve readers better. */
@@ -178,47 +185,30 @@ export class KeyIndex implements Evictable, Parts {
     return this.isBehind && (this.missingCount ?? 0) > FAR_FILES * this.#files.recordsOf(0);
   }
 
-  /** Below this offset, only files can have the keys. */
-  get #filesEnd(): number {
-    return this.#recent?.firstOffset ?? this.#files.firstOf(this.#state.nextOffset);
+  /** Where the records begin that the open buffer has, or would have. */
+  get #newestFirst(): number {
+    return this.#newest.open?.first ?? this.#gapAt(this.#state.nextOffset).first;
+  }
+
+  #rangeEndOf(offset: number): number {
+    return this.#files.firstOf(offset) + this.#files.recordsOf(0);
+  }
+
+  /** The offsets around this one that no partial file or buffer has, within the range of its file of level 0. */
+  #gapAt(offset: number): Extent {
+    let [first, end] = [this.#files.firstOf(offset), this.#rangeEndOf(offset)];
+    for (const part of [...this.#files.partials, ...this.#newest.buffers()]) {
+      if (part.end <= offset) first = Math.max(first, part.end);
+      else if (part.first > offset) end = Math.min(end, part.first);
+    }
+    return { first, end };
   }
 
   /** Hot: called for the records of every applied entry, when they are in the log. */
   appended(records: RecordSpans, firstOffset: number): void {
     this.appendedFrom = firstOffset;
-    const recent = this.#recent;
-    if (recent !== undefined) {
-      const isTooFar = firstOffset + records.count - recent.firstOffset > RECENT_RECORDS_MAX;
-      if (recent.nextOffset !== firstOffset || isTooFar || recent.bytes > RECENT_BYTES_MAX)
-        this.evict();
-      else {
-        recent.add(records);
-        this.#files.memory.resized(this, recent.bytes);
-        this.#saveRecent(recent);
-      }
-    }
+    this.#newest.add(records, firstOffset);
     this.waiters.appended(records);
-  }
-
-  /** Makes files of the keys in memory, as far as they fill one. */
-  #saveRecent(recent: NewestKeys): void {
-    const records = this.#files.recordsOf(0);
-    while (this.#recent === recent && this.#nextFirst + records <= recent.nextOffset) {
-      if (this.#isOff) {
-        this.evict();
-        return;
-      }
-      const first = this.#nextFirst;
-      this.#nextFirst += records;
-      void this.#make(first)
-        .catch(() => undefined) // `catchUp` meets the reason
-        .then(() => {
-          if (this.#recent !== recent) return;
-          const unsaved = [...this.#builds.keys()].filter((one) => one >= recent.firstOffset);
-          recent.dropBefore(unsaved.reduce((low, one) => Math.min(low, one), this.#nextFirst));
-          this.#files.memory.resized(this, recent.bytes);
-        });
-    }
   }
 
   /**
@@ -234,27 +224,35 @@ export class KeyIndex implements Evictable, Parts {
       await this.#check(unchecked);
       return "advanced";
     }
-    const recentBytes = (state.nextOffset - this.#filesEnd + 1) * RECENT_RECORD_BYTES;
-    if (this.#recent === undefined && files.memory.canSpare(recentBytes))
-      await this.#loadRecent(pace);
-    this.#followRemovals();
+    const newestFirst = this.#newestFirst;
+    const newest = this.#mayReadNewest ? await this.#make(newestFirst, pace) : undefined;
+    await this.#followRemovals();
     const first = this.#firstMissing();
     this.#hasCaughtUp ||= first === undefined || this.missingCount === 0;
-    if (first === undefined) return await this.#saveRefused();
-    return (await this.#make(first, pace)) ? "advanced" : "stuck";
+    if (first !== undefined) return (await this.#make(first, pace)).isSaved ? "advanced" : "stuck";
+    if (newest?.isSaved === false) return "stuck";
+    const hasMoved = newest !== undefined && this.#newestFirst > newestFirst;
+    return hasMoved ? "advanced" : await this.#saveRefused();
+  }
+
+  /** The newest records are read ahead of a reader if their keys displace no others, or are worth a file. */
+  get #mayReadNewest(): boolean {
+    const { memory } = this.#files;
+    const { open, unreadBytes } = this.#newest;
+    if (open !== undefined) return false;
+    const bytes = (this.#state.nextOffset - this.#newestFirst + 1) * RECENT_RECORD_BYTES;
+    return unreadBytes >= memory.bufferBytesMax || memory.canSpare(bytes);
   }
 
   /** Writes a file that is only in memory because the disk has refused it. */
   async #saveRefused(): Promise<"current" | "advanced" | "stuck"> {
     const file = this.#files.visible().find(({ unsaved, isWhole }) => unsaved && isWhole);
     if (file?.unsaved === undefined || file.facts === undefined) return "current";
-    return (await this.#files.add(file.facts, file.level, [file.unsaved], true))
-      ? "advanced"
-      : "stuck";
+    return (await this.#files.add(file.facts, [file.unsaved], true)) ? "advanced" : "stuck";
   }
 
   /** Has the files replaced that list removed records, and starts the merges that have waited for transactions. */
-  #followRemovals(): void {
+  async #followRemovals(): Promise<void> {
     const [files, { removals }] = [this.#files, this];
     const nowMs = this.#options.clock.monotonicMs();
     files.merge(removals);
@@ -270,6 +268,11 @@ export class KeyIndex implements Evictable, Parts {
       file.seenMs = nowMs;
       files.renew(file, removals);
     }
+    // Their successors may have other ranges, and are soon made.
+    for (const file of files.partials.filter(({ isOutdated }) => isOutdated)) {
+      this.#newest.unreadBytes = Number.POSITIVE_INFINITY;
+      await files.dropDamaged(file, new ObsoleteRunError("it lists removed records"));
+    }
   }
 
   /** A reader has found none of these records. A file is made again when such searches have cost as much as that does. */
@@ -284,27 +287,28 @@ export class KeyIndex implements Evictable, Parts {
 
   /** The oldest range whose file is missing or outdated. One with corrupt records could not be saved, and is left to readers. */
   #firstMissing(): number | undefined {
-    const files = this.#files;
-    const filesEnd = files.firstOf(this.#state.nextOffset);
-    for (let first = files.firstOf(this.#state.startOffset); first < filesEnd;) {
-      const end = first + files.recordsOf(0);
-      const file = files.at(first, "skip");
-      const isPassed = end <= this.#state.startOffset || this.unindexed.hasAnyBetween(first, end);
-      if (file === undefined && !isPassed) return first;
-      first = file?.end ?? end;
+    for (let at = this.#state.startOffset, end = this.#newestFirst; at < end;) {
+      const part = this.#currentAt(at);
+      const gap = part ?? this.#gapAt(at);
+      if (part === undefined && !this.unindexed.hasAnyBetween(gap.first, gap.end)) return gap.first;
+      at = gap.end;
     }
     return undefined;
   }
 
+  /** The part that has this offset, unless it is to be made again. */
+  #currentAt(offset: number): Part | undefined {
+    return this.#files.at(offset, "skip") ?? this.#newest.at(offset);
+  }
+
   /** False when no record at or after `offset` is in the range. True also when that is not known at once. */
   mayHaveFrom(range: KeyRange, offset: number): boolean {
-    const [recent, { nextOffset }] = [this.#recent, this.#state];
+    const [{ open }, { nextOffset }] = [this.#newest, this.#state];
     if (offset >= nextOffset) return false;
-    if (recent === undefined || offset < recent.firstOffset) return true;
+    if (open === undefined || offset < open.first) return true;
     if (this.unindexed.hasAnyBetween(offset, nextOffset)) return true;
     const selection = new Selection(offset, nextOffset, 1, false);
-    for (let at = offset; at < selection.before; at = recent.at(at).end)
-      recent.at(at).keys.select(range, selection);
+    open.keys.select(range, selection);
     return selection.finish().length > 0;
   }
 
@@ -350,17 +354,22 @@ export class KeyIndex implements Evictable, Parts {
 
   partAt(offset: number): Part | undefined {
     this.#refuseClosed();
-    const recent = this.#recent;
-    if (recent === undefined || offset < recent.firstOffset) return this.#files.at(offset);
-    this.#files.memory.used(this, recent.bytes);
-    return recent.at(offset);
+    const buffer = this.#newest.at(offset);
+    if (buffer === undefined) return this.#files.at(offset);
+    this.#newest.used(buffer);
+    return buffer;
   }
 
-  index(offset: number): Promise<void> {
-    const first = this.#files.firstOf(offset);
-    const isRecent = first + this.#files.recordsOf(0) > this.#state.nextOffset;
-    if (!isRecent) this.#files.memory.scanWaitCount += 1;
-    return this.#waitFor(isRecent ? this.#loadRecent() : this.#make(first));
+  async index(offset: number): Promise<void> {
+    if (this.#rangeEndOf(offset) <= this.#state.nextOffset) this.#files.memory.scanWaitCount += 1;
+    this.#waitingCount += 1;
+    try {
+      // It goes no further, because files that the disk refuses displace each other.
+      for (let { first } = this.#gapAt(offset); first <= offset;)
+        first = (await this.#make(first)).end;
+    } finally {
+      this.#waitingCount -= 1;
+    }
   }
 
   async use(part: Part, isExact: boolean, work: (keys: SortedKeys) => unknown): Promise<boolean> {
@@ -368,12 +377,12 @@ export class KeyIndex implements Evictable, Parts {
     if (part instanceof KeyBuffer) {
       await work(part.keys);
       if (!isExact || !removals.listsForgotten(part.facts)) return true;
-      this.evict();
+      this.#newest.clear();
       return false;
     }
     if (!((part.facts || (await this.#check(part))) && (await files.inspect(part, work)))) {
       // A file that a merge has replaced meanwhile is no loss.
-      if (files.at(part.first) === undefined) this.#hasCaughtUp = false;
+      if (!part.isPartial && files.at(part.first) === undefined) this.#hasCaughtUp = false;
       return false;
     }
     if (!isExact || !removals.listsForgotten(part.facts!)) return true;
@@ -388,15 +397,6 @@ export class KeyIndex implements Evictable, Parts {
     for (const file of this.#files.all()) if (!file.isWhole) file.evict();
   }
 
-  async #waitFor(work: Promise<unknown>): Promise<void> {
-    this.#waitingCount += 1;
-    try {
-      await work;
-    } finally {
-      this.#waitingCount -= 1;
-    }
-  }
-
   /** Another server's snapshot has replaced the state. */
   reset(): void {
     this.#forget();
@@ -408,13 +408,12 @@ export class KeyIndex implements Evictable, Parts {
   #forget(): void {
     this.#generation += 1;
     this.#search.prefixes.clear();
-    this.evict();
+    this.#newest.clear();
   }
 
-  /** The records in memory are read again when they are needed. */
+  /** Frees the memory of the newest keys, as the needs of other topics do. */
   evict(): void {
-    this.#recent = undefined;
-    this.#files.memory.forget(this);
+    this.#newest.evict();
   }
 
   /** Forgets all keys, also those in files. They are read again when they are needed. */
@@ -436,7 +435,7 @@ export class KeyIndex implements Evictable, Parts {
 
   /** Resolves when no file is being made or merged. */
   async idle(): Promise<void> {
-    await Promise.allSettled([this.#freeing, this.#loadingRecent, ...this.#builds.values()]);
+    await Promise.allSettled([this.#freeing, ...this.#builds.values(), ...this.#writes]);
     await this.#files.idle();
   }
 
@@ -444,8 +443,8 @@ export class KeyIndex implements Evictable, Parts {
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#search.prefixes.clear();
-    this.evict();
-    await Promise.allSettled([this.#freeing, this.#loadingRecent, ...this.#running]);
+    this.#newest.clear();
+    await Promise.allSettled([this.#freeing, ...this.#running]);
     await this.#files.close();
   }
 
@@ -458,6 +457,8 @@ export class KeyIndex implements Evictable, Parts {
   #check(file: StoredKeyFile): Promise<boolean> {
     return this.#files.inspect(file, async (run) => {
       const label = labelOf(run, this.#files.topicId);
+      if (file.isPartial && file.end > this.#state.nextOffset)
+        throw new ObsoleteRunError("its records have not been applied again");
       if (!(await ifSound(fitsLog(this.#options, label))))
         throw new DamagedRunError("it indexes different records");
       file.facts = factsOf(run, label);
@@ -465,77 +466,134 @@ export class KeyIndex implements Evictable, Parts {
     });
   }
 
-  /** Reads the records that no complete file can cover yet, and keeps up with appends from then on. */
-  #loadRecent(pace?: Pace): Promise<void> {
-    this.#loadingRecent ??= this.#readRecent(pace).finally(() => {
-      this.#loadingRecent = undefined;
-    });
-    return this.#loadingRecent;
-  }
-
-  /** Loads nothing if some of the records are trimmed or replaced meanwhile. */
-  async #readRecent(pace: Pace | undefined): Promise<void> {
-    const [files, state, generation] = [this.#files, this.#state, this.#generation];
-    const recent = new NewestKeys(
-      files.firstOf(state.nextOffset),
-      files.recordsOf(0),
-      this.removals,
-      this.#options.addRecord,
-    );
-    recent.nextOffset = Math.max(recent.firstOffset, state.startOffset);
-    // With pauses, it might never catch up with appends.
-    const pacedEnd = state.nextOffset;
-    while (recent.nextOffset < state.nextOffset) {
-      const run = await this.#read(recent.nextOffset, state.nextOffset);
-      if (run !== undefined) recent.addRun(run);
-      run?.giveBack?.();
-      await this.#pace(recent.nextOffset < pacedEnd ? pace : undefined);
-      if (run === undefined || generation !== this.#generation) return;
-    }
-    this.#refuseClosed();
-    // In the same turn, so that no record is appended in between.
-    this.#recent = recent;
-    this.#nextFirst = recent.firstOffset;
-    files.memory.used(this, recent.bytes);
-    this.#saveRecent(recent);
-  }
-
   async #pace(pace: Pace | undefined): Promise<void> {
     if (this.#waitingCount === 0) await pace?.();
     this.#refuseClosed();
   }
 
-  /** Makes a key file that begins at `first`, unless there is one. @returns false if it could not be saved */
-  #make(first: number, pace?: Pace): Promise<boolean> {
+  #bufferOf(first: number, end: number): KeyBuffer {
+    const range = { first, end, ...this.removals.basis };
+    return new KeyBuffer(range, this.#files.memory.bufferBytesMax, this.#options.addRecord);
+  }
+
+  /** Does work whose turn has come. {@link close} waits for it. */
+  #run<T>(work: Promise<T>): Promise<T> {
+    const running = work.finally(() => this.#running.delete(running));
+    this.#running.add(running);
+    return running;
+  }
+
+  /** See `BufferOwner.save`. */
+  #saveInTurn(bufferOf: () => KeyBuffer | undefined): Promise<unknown> {
+    const write = async () => {
+      const buffer = bufferOf();
+      if (buffer !== undefined) await this.#run(this.#save(buffer, this.#generation));
+    };
+    const writing: Promise<unknown> = this.#files.memory
+      .write(write)
+      .catch(() => undefined) // `catchUp` meets the reason
+      .then(() => this.#writes.delete(writing));
+    this.#writes.add(writing);
+    return writing;
+  }
+
+  /** Indexes as many records from `first` on as fill a buffer, unless they are indexed. */
+  #make(first: number, pace?: Pace): Promise<Built> {
     const known = this.#builds.get(first);
     if (known !== undefined) return known;
     const build = this.#files.memory
-      .build(() => {
-        const running = this.#build(first, pace).finally(() => this.#running.delete(running));
-        this.#running.add(running);
-        return running;
-      })
+      .build((hold) => this.#run(this.#build(first, hold, pace)))
       .finally(() => this.#builds.delete(first));
     this.#builds.set(first, build);
     return build;
   }
 
-  async #build(first: number, pace: Pace | undefined): Promise<boolean> {
-    const [files, state, generation] = [this.#files, this.#state, this.#generation];
+  /** The buffer becomes a file. If it reaches the end of the topic, it may instead stay in memory and follow the appends. */
+  async #build(
+    first: number,
+    hold: (bytes: number) => void,
+    pace: Pace | undefined,
+  ): Promise<Built> {
+    const [{ memory }, state, generation] = [this.#files, this.#state, this.#generation];
     this.#refuseClosed();
-    if (files.at(first, "skip") !== undefined) return true;
-    const { removals } = this;
-    const recent = this.#recent;
-    const buffer = recent && first >= recent.firstOffset ? recent.at(first) : undefined;
-    const known = buffer && !removals.listsForgotten(buffer.facts) ? buffer : undefined;
-    const [keys, source] = [known?.keys ?? new SortedBuffer(first), known?.facts ?? removals.basis];
-    const level = known ? 0 : await this.#gather(keys, first, pace);
-    const end = first + files.recordsOf(level);
+    const start = Math.max(first, Math.min(state.startOffset, this.#rangeEndOf(first) - 1));
+    const known = this.#currentAt(start);
+    if (known !== undefined) return { end: known.end, isSaved: true };
+    const buffer = this.#bufferOf(first, this.#gapAt(start).end);
+    // With pauses, it might never catch up with appends.
+    const pacedEnd = state.nextOffset;
+    const afterRead = async () => {
+      hold(buffer.bytes);
+      await this.#pace(buffer.nextOffset < pacedEnd || buffer.isComplete ? pace : undefined);
+    };
+    let recordCount = 0;
+    while (buffer.nextOffset < Math.min(buffer.end, state.nextOffset)) {
+      recordCount += await this.#readInto(buffer);
+      await afterRead();
+      if (generation !== this.#generation) return { end: Number.POSITIVE_INFINITY, isSaved: true };
+    }
+    if (buffer.nextOffset >= state.nextOffset) this.#newest.unreadBytes = 0;
+    if (buffer.isComplete) await this.#extend(buffer, recordCount, afterRead);
+    else if (buffer.isWorthAFile && !memory.canSpare(buffer.bytes)) buffer.complete();
+    else {
+      hold(0);
+      // In the same turn, so that no record is appended in between.
+      if (this.#newest.open === undefined) this.#newest.follow(buffer);
+      return { end: buffer.end, isSaved: true };
+    }
+    return { end: buffer.end, isSaved: await this.#save(buffer, generation) };
+  }
+
+  /**
+   * Where compaction has left few records, it continues to the end of a higher level, so that the work depends on the number of
+   * records and not of offsets.
+   * @param count the records that the buffer has
+   */
+  async #extend(buffer: KeyBuffer, count: number, afterRead: () => Promise<void>): Promise<void> {
+    const [files, { first, keys }] = [this.#files, buffer];
+    const capacity = files.recordsOf(0);
+    if (buffer.end - first < capacity) return;
+    for (let [level, recordCount] = [1, count]; level < files.levelCount; level += 1) {
+      const [records, { end }, entryCount] = [files.recordsOf(level), buffer, keys.count];
+      const load = Math.max(recordCount / capacity, keys.usedBytes / files.memory.bufferBytesMax);
+      const mayFit = !buffer.isFull && (load * records) / (end - first) <= 1;
+      const isAligned = first % records === 0 && first + records <= this.#state.gapEnd;
+      if (!mayFit || !isAligned || this.unindexed.hasAnyBetween(first, end)) return;
+      buffer.end = first + records;
+      while (!buffer.isComplete && recordCount <= capacity) {
+        recordCount += await this.#readInto(buffer);
+        await afterRead();
+      }
+      if (buffer.nextOffset === first + records && recordCount <= capacity) continue;
+      keys.truncate(entryCount);
+      buffer.nextOffset = end;
+      buffer.complete();
+      return;
+    }
+  }
+
+  /** Adds the next records of the log. @returns their number */
+  async #readInto(buffer: KeyBuffer): Promise<number> {
+    const state = this.#state;
+    const endOffset = Math.min(buffer.end, state.nextOffset);
+    const run = await this.#read(buffer.nextOffset, endOffset);
+    buffer.addRun(run ?? emptyRun(Math.max(buffer.nextOffset, state.startOffset)));
+    run?.giveBack?.();
+    return run?.count ?? 0;
+  }
+
+  /**
+   * Makes a file of a complete buffer, unless there is one.
+   * @param generation when the buffer was begun
+   * @returns false if it could not be saved
+   */
+  async #save({ keys, facts: range }: KeyBuffer, generation: number): Promise<boolean> {
+    const [files, { removals }, { first, end }] = [this.#files, this, range];
     const lastTimeUs = await ifSound(lastTimeIn(this.#options, first, end));
     this.#refuseClosed();
-    const range = { ...source, first, end };
     const isOvertaken = generation !== this.#generation || removals.listsForgotten(range);
-    if (isOvertaken || end <= state.startOffset) return true;
+    if (isOvertaken || end <= this.#state.startOffset) return true;
+    if ((files.at(first, "skip")?.end ?? 0) >= end) return true;
     // Only a whole file is saved.
     const isWhole =
       !this.#isOff && lastTimeUs !== undefined && !this.unindexed.hasAnyBetween(first, end);
@@ -545,49 +603,16 @@ export class KeyIndex implements Evictable, Parts {
     keys.writeTo(writer, keeps);
     const parts = writer.finish();
     const facts = { ...label, listedCount: writer.valueCount, lowestOffset: writer.lowest };
-    const isSaved = await files.add(facts, level, parts, isWhole);
+    const isSaved = await files.add(facts, parts, isWhole);
     if (isSaved) files.merge(removals);
     return isSaved;
-  }
-
-  /**
-   * Adds the keys of the records from `first` on. Where compaction has left few records, it continues to the end of a
-   * higher level, so that the work depends on the number of records and not of offsets.
-   * @returns the level of the file that they make
-   */
-  async #gather(entries: SortedBuffer, first: number, pace: Pace | undefined): Promise<number> {
-    const [files, state] = [this.#files, this.#state];
-    const { addRecord } = this.#options;
-    const capacity = files.recordsOf(0);
-    let [next, recordCount] = [first, 0];
-    for (let level = 0; ; level += 1) {
-      const end = first + files.recordsOf(level);
-      const countBefore = entries.count;
-      while (next < end) {
-        const run = await this.#read(next, end);
-        next = run?.resumeOffset ?? Math.min(end, state.startOffset);
-        recordCount += run?.count ?? 0;
-        for (let at = 0; run !== undefined && at < run.count && recordCount <= capacity; at += 1)
-          addRecord(entries, run.bytes, run.starts[at]!, run.ends[at]!, run.offsets[at]!);
-        run?.giveBack?.();
-        if (recordCount > capacity) {
-          entries.truncate(countBefore);
-          return level - 1;
-        }
-        await this.#pace(pace);
-      }
-      if (level + 1 === files.levelCount) return level;
-      const records = files.recordsOf(level + 1);
-      const mayFit = (recordCount * records) / (end - first) <= capacity;
-      const isAligned = first % records === 0 && first + records <= state.gapEnd;
-      if (!mayFit || !isAligned || this.unindexed.hasAnyBetween(first, end)) return level;
-    }
   }
 
   /** As `PartitionReader.readKept`. A damaged frame is noted, and left out. */
   async #read(offset: number, endOffset: number): Promise<RecordRun | undefined> {
     const recordsMax = Math.min(endOffset - offset, this.#files.recordsOf(0));
-    const limits = { recordsMax, bytesMax: READ_BYTES, endOffset };
+    const bytesMax = Math.min(READ_BYTES, Math.ceil(READ_PART * this.#files.memory.bufferBytesMax));
+    const limits = { recordsMax, bytesMax, endOffset };
     try {
       return await this.#reader.readKept(offset, { ...limits, givesBack: true });
     } catch (error) {

@@ -1,13 +1,15 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { Clock } from "../../base/environment.ts";
-import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
+import { MIB } from "../../base/units.ts";
+import { KeyRange } from "../../storage/sorted-runs/run-format.ts";
 import {
   type Last,
   NONE,
   Selection,
   type SortedKeys,
 } from "../../storage/sorted-runs/selection.ts";
+import type { KeyBuffer } from "./key-buffer.ts";
 import type { StoredKeyFile } from "./key-files.ts";
 import {
   type KeyMatches,
@@ -18,7 +20,6 @@ import {
 } from "./key-query.ts";
 import type { IndexedState } from "./last-record.ts";
 import type { KeyMemory } from "./memory.ts";
-import type { KeyBuffer } from "./newest-keys.ts";
 import { matchesOf, PrefixSearches } from "./prefix-searches.ts";
 import type { Removals } from "./removals.ts";
 import type { UnindexedOffsets } from "./unindexed-offsets.ts";
@@ -26,6 +27,10 @@ import type { UnindexedOffsets } from "./unindexed-offsets.ts";
 /** A list looks up this many keys together in the newer parts. It begins with few, which narrow its selection early. */
 const CHECKED_KEYS_MIN = 128;
 const CHECKED_KEYS_MAX = 4_096;
+
+/** Those keys take at most so much memory, with this much for each beside its bytes. */
+const CHECKED_BYTES_MAX = MIB;
+const KEY_OBJECT_BYTES = 192;
 
 /** A list remembers this many keys. It need not look those up again when it finds them in older parts. */
 const REMEMBERED_KEYS_MAX = 256;
@@ -65,11 +70,13 @@ export class KeySearch {
   readonly prefixes: PrefixSearches;
   readonly #parts: Parts;
   readonly #state: IndexedState;
+  readonly #memory: KeyMemory;
 
   constructor(parts: Parts, state: IndexedState, memory: KeyMemory, clock: Clock) {
     this.prefixes = new PrefixSearches(memory, clock);
     this.#parts = parts;
     this.#state = state;
+    this.#memory = memory;
   }
 
   /** See `KeyIndex.find`. */
@@ -102,7 +109,7 @@ export class KeySearch {
         if (!part.rulesOut(range)) {
           const left = max - offsets.length;
           const rest = { ...query, from: low, before: high, max: left };
-          const found = await this.#findIn(part, range, rest, remembered);
+          const found = await this.#findIn(next, range, rest, remembered);
           if (found === undefined) continue;
           for (const offset of found.offsets) offsets.push(offset);
           ({ resumeOffset, indexing, work } = found);
@@ -116,25 +123,26 @@ export class KeySearch {
     return latestBefore === undefined ? parts.unindexed.addTo(matches, query) : matches;
   }
 
-  /** @returns undefined if a part was dropped */
+  /** Searches the part that has `offset`. @returns undefined if it was dropped */
   async #findIn(
-    part: Part,
+    offset: number,
     range: KeyRange,
     query: KeyQuery,
     remembered: RememberedKeys,
   ): Promise<KeyMatches | undefined> {
-    const select = (selection: Selection) =>
-      this.#parts.use(part, false, (keys) => keys.select(range, selection));
     const { from, before, max, newestFirst, latestBefore, withTombstones } = query;
+    // A search that waits for its turn must not keep a part in memory.
+    const inPart = async (search: (part: Part) => Promise<boolean>) => {
+      const part = this.#parts.partAt(offset);
+      return part !== undefined && part.first <= from && part.end >= before && (await search(part));
+    };
+    const select = (selection: Selection) =>
+      inPart((part) => this.#parts.use(part, false, (keys) => keys.select(range, selection)));
     if (latestBefore !== undefined) {
-      return await this.prefixes.find(range, query, (selection, detach) =>
-        this.#selectLatest(part, range, latestBefore, {
-          selection,
-          detach,
-          remembered,
-          withTombstones,
-        }),
-      );
+      return await this.prefixes.find(range, query, (selection, detach) => {
+        const listing = { selection, detach, remembered, withTombstones };
+        return inPart((part) => this.#selectLatest(part, range, latestBefore, listing));
+      });
     }
     if (range.isPrefix) return await this.prefixes.find(range, query, select);
     const selection = new Selection(from, before, max, newestFirst);
@@ -154,13 +162,21 @@ export class KeySearch {
       return indexing.then(() => true);
     };
     const pending: Last[] = [];
+    let pendingBytes = 0;
+    const hold = (bytes: number) => {
+      this.#memory.searchingBytes += bytes - pendingBytes;
+      pendingBytes = bytes;
+    };
     const addUnless = async (lasts: readonly Last[], from: number) => {
       const keys = lasts.map(({ key }) => key);
       const found = await this.findLast(keys, { from, before }, wait);
       for (let at = 0; at < lasts.length; at += 1) {
         const [{ key, value }, newer] = [lasts[at]!, found[at] as number];
         if (newer <= value && selection.wants(value)) selection.add(value);
-        if (remembered.size < REMEMBERED_KEYS_MAX) remembered.set(key.hash, { key, value });
+        if (remembered.size === REMEMBERED_KEYS_MAX) continue;
+        // The key is a view that would keep a whole buffer in memory.
+        const copy = new KeyRange(key.bytes.slice(key.start, key.end));
+        remembered.set(key.hash, { key: copy, value });
       }
     };
     const mayBeLatest = ({ key, value }: Last) => {
@@ -174,18 +190,27 @@ export class KeySearch {
       const certain = lasts.filter(({ isUncertain }) => !isUncertain);
       if (certain.length > 0) await addUnless(certain, part.end);
       if (uncertain.length > 0) await addUnless(uncertain, part.first);
+      hold(0);
     };
     let countMax = CHECKED_KEYS_MIN;
     const isValid = await parts.use(part, true, async (keys) => {
       const aborted = parts.removals.abortedIn(part.facts!);
       const isHidden = aborted.rangeCount > 0 ? aborted.has.bind(aborted) : undefined;
       const visible = { before, isHidden, withMarked: withTombstones };
-      await keys.forEachLast(range, selection, visible, async (lasts) => {
-        if (pending.push(...lasts.filter(mayBeLatest)) < countMax) return;
-        countMax = Math.min(2 * countMax, CHECKED_KEYS_MAX);
+      try {
+        await keys.forEachLast(range, selection, visible, async (lasts) => {
+          for (const last of lasts.filter(mayBeLatest)) {
+            pending.push(last);
+            hold(pendingBytes + KEY_OBJECT_BYTES + last.key.end - last.key.start);
+          }
+          if (pending.length < countMax && pendingBytes < CHECKED_BYTES_MAX) return;
+          countMax = Math.min(2 * countMax, CHECKED_KEYS_MAX);
+          await check();
+        });
         await check();
-      });
-      await check();
+      } finally {
+        hold(0);
+      }
     });
     // The part may have listed aborted records.
     if (!isValid) remembered.clear();

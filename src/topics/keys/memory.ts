@@ -1,5 +1,7 @@
 import { RingMember } from "../../base/ring.ts";
+import { Semaphore } from "../../base/semaphore.ts";
 import { Serial } from "../../base/serial.ts";
+import { KIB, MIB } from "../../base/units.ts";
 import { BlockCache } from "../../storage/block-cache.ts";
 
 /** Something in memory that can be read again, or made again. */
@@ -8,8 +10,20 @@ export interface Evictable {
   evict(): void;
 }
 
-/** So many key files are made of records at the same time: each takes a few megabytes. */
+/** So many buffers are filled from the log at the same time, and so many others are written. */
 const BUILDS_MAX = 2;
+const WRITES_MAX = 2;
+
+/** The part of the memory at which the keys of a buffer are written to a file, and their least size. */
+const BUFFER_PART = 1 / 8;
+const BUFFER_BYTES_MIN = 256 * KIB;
+
+/** Evicted buffers that wait to be written may take the memory of so many full ones from {@link KeyMemory.blocks}. */
+const EVICTED_BUFFERS_MAX = 2;
+
+/** One long search may run for so much of the memory, and at least so many in all. */
+const BYTES_PER_SEARCH = 4 * MIB;
+const SEARCHES_MIN = 4;
 
 const OPEN_FILES_MAX = 256;
 
@@ -60,7 +74,7 @@ class Pool {
   }
 
   /** @returns false if there is no item but `kept` */
-  evictOldest(kept: Evictable): boolean {
+  evictOldest(kept?: Evictable): boolean {
     const first = this.#end.newer;
     const oldest = first.item === kept ? first.newer : first;
     if (oldest === this.#end) return false;
@@ -83,26 +97,41 @@ class Pool {
  */
 export class KeyMemory {
   readonly bytesMax: number;
+  /** The size of the keys at which a `KeyBuffer` is full. */
+  readonly bufferBytesMax: number;
   /** How often a read has waited for a key file to be made. */
   scanWaitCount = 0;
-  /** The memory of the long searches that are running. */
+  /** The memory of the searches for prefixes that are running. */
   searchingBytes = 0;
+  /** The turns of long searches, which no request's budget covers. */
+  readonly longSearches: Semaphore;
   /** It has the memory that the rest leaves. */
   readonly blocks = new BlockCache(() => this.bytesMax - this.bytes);
   readonly #keys = new Pool();
   readonly #results = new Pool();
   readonly #openFiles = new Pool();
-  #buildCount = 0;
-  readonly #waitingBuilds: (() => void)[] = [];
+  /** The buffers that are being filled from the log, and the evicted ones that are not written yet. */
+  #buildingBytes = 0;
+  #evictedBytes = 0;
+  readonly #builds = new Semaphore(BUILDS_MAX);
+  readonly #writes = new Semaphore(WRITES_MAX);
   readonly #merges: Serial[] = [];
 
-  constructor(bytesMax: number) {
+  constructor(bytesMax: number, bufferBytesMax?: number) {
     this.bytesMax = bytesMax;
+    this.bufferBytesMax = bufferBytesMax ?? Math.max(BUFFER_BYTES_MIN, BUFFER_PART * bytesMax);
+    this.longSearches = new Semaphore(
+      Math.max(SEARCHES_MIN, Math.floor(bytesMax / BYTES_PER_SEARCH)),
+    );
   }
 
   /** Without {@link blocks}. */
   get bytes(): number {
-    return this.#keys.size + this.#openFiles.size + this.#results.size + this.searchingBytes;
+    return this.#heldBytes + this.#evictedBytes + this.#results.size + this.searchingBytes;
+  }
+
+  get #heldBytes(): number {
+    return this.#keys.size + this.#openFiles.size + this.#buildingBytes;
   }
 
   /** Whether keys that no reader has asked for may take so many bytes. Half stays free, so that they displace no others. */
@@ -147,26 +176,49 @@ export class KeyMemory {
     for (const pool of [this.#keys, this.#openFiles, this.#results]) pool.delete(item);
   }
 
-  #makeRoom(kept: Evictable): void {
+  #makeRoom(kept?: Evictable): void {
     const [keys, files] = [this.#keys, this.#openFiles];
-    while (keys.size + files.size > (1 - BLOCKS_PART) * this.bytesMax) {
+    while (this.#heldBytes > (1 - BLOCKS_PART) * this.bytesMax) {
       if (files.size > keys.size && files.evictOldest(kept)) continue;
       if (!keys.evictOldest(kept) && !files.evictOldest(kept)) break;
     }
     this.blocks.shrink();
   }
 
-  /** Runs `build` when fewer than {@link BUILDS_MAX} others run. */
-  async build<T>(build: () => Promise<T>): Promise<T> {
-    if (this.#buildCount < BUILDS_MAX) this.#buildCount += 1;
-    else await new Promise<void>((resolve) => this.#waitingBuilds.push(resolve));
+  /**
+   * Counts an evicted buffer until it has been written.
+   * @returns the function to call then, or undefined if too many wait already
+   */
+  keepForWrite(bytes: number): (() => void) | undefined {
+    if (this.#evictedBytes >= EVICTED_BUFFERS_MAX * this.bufferBytesMax) return undefined;
+    this.#evictedBytes += bytes;
+    this.blocks.shrink();
+    return () => {
+      this.#evictedBytes -= bytes;
+    };
+  }
+
+  /** Runs `build` when fewer than {@link BUILDS_MAX} others run. It must call `hold` whenever its memory changes. */
+  async build<T>(build: (hold: (bytes: number) => void) => Promise<T>): Promise<T> {
+    const endTurn = await this.#builds.take(1);
+    let heldBytes = 0;
     try {
-      return await build();
+      return await build((bytes) => {
+        const hasGrown = bytes > heldBytes;
+        this.#buildingBytes += bytes - heldBytes;
+        heldBytes = bytes;
+        if (hasGrown) this.#makeRoom();
+      });
     } finally {
-      const next = this.#waitingBuilds.shift();
-      if (next === undefined) this.#buildCount -= 1;
-      else next();
+      this.#buildingBytes -= heldBytes;
+      endTurn();
     }
+  }
+
+  /** Runs the write of a buffer. It waits for no build, because it frees memory. */
+  async write<T>(write: () => Promise<T>): Promise<T> {
+    const endTurn = await this.#writes.take(1);
+    return await write().finally(endTurn);
   }
 
   /** Runs one merge of each level at a time, so that small files do not pile up behind a large merge. */

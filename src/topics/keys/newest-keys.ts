@@ -1,86 +1,145 @@
 // biome-ignore-all lint/style/noNonNullAssertion: hot loops use indexes that are within bounds
 
 import type { RecordSpans } from "../../base/bytes.ts";
-import type { KeyRange } from "../../storage/sorted-runs/run-format.ts";
-import { SortedBuffer } from "../../storage/sorted-runs/sorted-buffer.ts";
-import type { RecordRun } from "../records/reads.ts";
-import type { AddRecord } from "./key-format.ts";
-import type { IndexedRange, Removals } from "./removals.ts";
+import type { KeyBuffer } from "./key-buffer.ts";
+import type { Evictable, KeyMemory } from "./memory.ts";
 
-/** The keys of one file, before it is written. */
-export class KeyBuffer {
-  readonly first: number;
-  readonly end: number;
-  readonly facts: IndexedRange;
-  readonly keys: SortedBuffer;
-
-  constructor(facts: IndexedRange) {
-    this.first = facts.first;
-    this.end = facts.end;
-    this.facts = facts;
-    this.keys = new SortedBuffer(facts.first);
-  }
-
-  rulesOut(_range: KeyRange): boolean {
-    return this.keys.count === 0;
-  }
+/** What the newest keys need of their index. */
+export interface BufferOwner {
+  /** A buffer for the records from this offset on. */
+  begin(first: number): KeyBuffer;
+  /**
+   * Makes a file of a complete buffer. It never rejects.
+   * @param bufferOf called when the turn has come. It returns undefined if the buffer was dropped meanwhile
+   * @returns undefined if the index makes no files of new records
+   */
+  save(bufferOf: () => KeyBuffer | undefined): Promise<unknown> | undefined;
 }
 
-/** The keys of a topic's last records, which no key file has yet. */
-export class NewestKeys {
-  /** The keys of all records from here to {@link nextOffset} are known. It is where a file begins. */
-  firstOffset: number;
-  nextOffset: number;
-  /** Oldest first. */
-  readonly #buffers: KeyBuffer[] = [];
-  readonly #fileRecords: number;
-  readonly #removals: Removals;
-  readonly #addRecord: AddRecord;
+/** A complete buffer that waits for its turn to be written. */
+interface Unwritten extends Evictable {
+  buffer: KeyBuffer | undefined;
+  /** Set if it was evicted. See `KeyMemory.keepForWrite`. */
+  release?: (() => void) | undefined;
+}
 
-  constructor(firstOffset: number, fileRecords: number, removals: Removals, addRecord: AddRecord) {
-    this.#addRecord = addRecord;
-    this.firstOffset = firstOffset;
-    this.nextOffset = firstOffset;
-    this.#fileRecords = fileRecords;
-    this.#removals = removals;
-    this.at(firstOffset);
+/**
+ * The keys of a topic's last records, which no key file has yet. The *open* buffer follows the appends. It becomes a file when
+ * it is full, or when others need its memory.
+ */
+export class NewestKeys implements Evictable {
+  /** Undefined until it is needed, and after an eviction. */
+  open: KeyBuffer | undefined;
+  /** About the size of the records that follow the last file, while there is no open buffer. It is infinite if it is unknown. */
+  unreadBytes = Number.POSITIVE_INFINITY;
+  readonly #unwritten = new Set<Unwritten>();
+  readonly #memory: KeyMemory;
+  readonly #owner: BufferOwner;
+
+  constructor(memory: KeyMemory, owner: BufferOwner) {
+    this.#memory = memory;
+    this.#owner = owner;
   }
 
-  get bytes(): number {
-    return this.#buffers.reduce((sum, { keys }) => sum + keys.memoryBytes, 0);
+  /** Those that wait to be written, and the open one. */
+  buffers(): KeyBuffer[] {
+    const all = [...this.#unwritten].flatMap(({ buffer }) => buffer ?? []);
+    return this.open === undefined ? all : [...all, this.open];
   }
 
-  /** @param offset at least {@link firstOffset} */
-  at(offset: number): KeyBuffer {
-    const number = Math.floor((offset - this.firstOffset) / this.#fileRecords);
-    while (this.#buffers.length <= number) {
-      const first = this.firstOffset + this.#buffers.length * this.#fileRecords;
-      const end = first + this.#fileRecords;
-      this.#buffers.push(new KeyBuffer({ first, end, ...this.#removals.basis }));
+  at(offset: number): KeyBuffer | undefined {
+    const { open } = this;
+    if (open !== undefined && offset >= open.first) return open;
+    for (const { buffer } of this.#unwritten)
+      if (buffer !== undefined && offset >= buffer.first && offset < buffer.end) return buffer;
+    return undefined;
+  }
+
+  /** A search has used a buffer. */
+  used(buffer: KeyBuffer): void {
+    if (buffer === this.open) this.#memory.used(this, buffer.bytes);
+  }
+
+  /** @param buffer has all records up to the end of the topic */
+  follow(buffer: KeyBuffer): void {
+    this.open = buffer;
+    this.used(buffer);
+  }
+
+  /** Hot: called for the records of every applied entry. */
+  add(records: RecordSpans, firstOffset: number): void {
+    const { starts, ends, count } = records;
+    if (count === 0) return;
+    if (this.open !== undefined && this.open.nextOffset !== firstOffset) this.clear();
+    let record = 0;
+    for (let { open } = this; open !== undefined; { open } = this) {
+      record = open.add(records, record);
+      if (!open.isComplete) {
+        this.#memory.resized(this, open.bytes);
+        return;
+      }
+      const next = this.#owner.begin(open.end);
+      this.open = next;
+      this.#memory.resized(this, next.bytes);
+      const unwritten = this.#queue(open);
+      if (unwritten === undefined) this.clear();
+      else this.#memory.used(unwritten, open.bytes);
     }
-    return this.#buffers[number]!;
+    if (record < count) this.unreadBytes += Math.abs(ends[count - 1]! - starts[record]!);
   }
 
-  /** Adds the records at {@link nextOffset}. Hot: called for every applied entry. */
-  add({ bytes, starts, ends, count }: RecordSpans): void {
-    const first = this.nextOffset;
-    for (let record = 0; record < count;) {
-      const { keys, end } = this.at(first + record);
-      for (const last = Math.min(count, end - first); record < last; record += 1)
-        this.#addRecord(keys, bytes, starts[record]!, ends[record]!, first + record);
-    }
-    this.nextOffset += count;
+  /** Writes the open buffer, unless its records are so few that they are better read again. */
+  evict(): void {
+    const { open } = this;
+    if (open === undefined) return;
+    this.#stop(open.recordBytes);
+    if (!open.isWorthAFile) return;
+    open.complete();
+    const unwritten = this.#queue(open);
+    if (unwritten === undefined) return;
+    this.unreadBytes = 0;
+    unwritten.evict();
   }
 
-  /** Adds records that were read at {@link nextOffset}. */
-  addRun({ bytes, starts, ends, offsets, count, resumeOffset }: RecordRun): void {
-    for (let at = 0; at < count; at += 1)
-      this.#addRecord(this.at(offsets[at]!).keys, bytes, starts[at]!, ends[at]!, offsets[at]!);
-    this.nextOffset = resumeOffset;
+  /** Drops all buffers. */
+  clear(): void {
+    this.#stop(Number.POSITIVE_INFINITY);
+    for (const unwritten of this.#unwritten) this.#drop(unwritten);
   }
 
-  /** @param offset where a file begins */
-  dropBefore(offset: number): void {
-    for (; this.firstOffset < offset; this.firstOffset += this.#fileRecords) this.#buffers.shift();
+  #stop(unreadBytes: number): void {
+    this.open = undefined;
+    this.unreadBytes = unreadBytes;
+    this.#memory.forget(this);
+  }
+
+  #queue(buffer: KeyBuffer): Unwritten | undefined {
+    const unwritten = this.#unwrittenOf(buffer.bytes);
+    unwritten.buffer = buffer;
+    const saving = this.#owner.save(() => unwritten.buffer);
+    if (saving === undefined) return undefined;
+    this.#unwritten.add(unwritten);
+    void saving.then(() => this.#drop(unwritten));
+    return unwritten;
+  }
+
+  #unwrittenOf(bytes: number): Unwritten {
+    const unwritten: Unwritten = {
+      buffer: undefined,
+      evict: () => {
+        unwritten.release = this.#memory.keepForWrite(bytes);
+        if (unwritten.release !== undefined) return;
+        this.#drop(unwritten);
+        this.unreadBytes = Number.POSITIVE_INFINITY;
+      },
+    };
+    return unwritten;
+  }
+
+  #drop(unwritten: Unwritten): void {
+    if (!this.#unwritten.delete(unwritten)) return;
+    unwritten.buffer = undefined;
+    unwritten.release?.();
+    this.#memory.forget(unwritten);
   }
 }

@@ -25,6 +25,9 @@ const ABANDONED_MS = 10_000;
 
 class Abandoned extends Error {}
 
+/** A search has turned out to be long while no turn was free. It frees its memory, and begins again in its turn. */
+class Postponed extends Error {}
+
 /**
  * Fills the selection. It must call `detach` before it waits for anything but a read.
  * @returns false if the selection is invalid
@@ -33,7 +36,7 @@ export type SearchWork = (selection: Selection, detach: () => void) => Promise<b
 
 interface Search extends Evictable, Pick<KeyQuery, "latestBefore" | "withTombstones"> {
   readonly range: KeyRange;
-  readonly selection: Selection;
+  selection: Selection;
   askedMs: number;
   /** Undefined while it runs. */
   offsets?: readonly number[];
@@ -95,7 +98,6 @@ export class PrefixSearches {
   async #start(range: KeyRange, query: KeyQuery, work: SearchWork): Promise<Search> {
     const { from, before, max, newestFirst, latestBefore, withTombstones } = query;
     const [memory, clock, generation] = [this.#memory, this.#clock, this.#generation];
-    const selection = new Selection(from, before, max, newestFirst);
     const evict = () => {
       this.#long.delete(search);
       memory.forget(search);
@@ -104,30 +106,51 @@ export class PrefixSearches {
       range,
       latestBefore,
       withTombstones,
-      selection,
+      selection: new Selection(from, before, max, newestFirst),
       askedMs: clock.monotonicMs(),
       evict,
     };
     const { promise, resolve, reject } = Promise.withResolvers<void>();
-    let stepCount = 0;
+    const { longSearches } = memory;
+    let turn: Promise<() => void> | undefined;
     const detach = () => {
       if (generation !== this.#generation || clock.monotonicMs() > search.askedMs + ABANDONED_MS)
         throw new Abandoned();
       this.#long.add(search);
       resolve();
+      if (turn !== undefined) return;
+      const mustWait = longSearches.isExhausted;
+      turn = longSearches.take(1);
+      if (mustWait) throw new Postponed();
     };
-    selection.onStep = () => {
-      stepCount += 1;
-      if (stepCount > SHORT_STEPS_MAX) detach();
-    };
-    const run = async () => {
+    const attempt = async () => {
+      const { selection } = search;
+      let stepCount = 0;
+      selection.onStep = () => {
+        stepCount += 1;
+        if (stepCount > SHORT_STEPS_MAX) detach();
+      };
       memory.searchingBytes += 3 * OFFSET_BYTES * max;
       try {
         if (await work(selection, detach)) search.offsets = selection.finish();
+      } finally {
+        memory.searchingBytes -= 3 * OFFSET_BYTES * max;
+      }
+    };
+    const attemptInTurn = async (error: unknown) => {
+      if (!(error instanceof Postponed)) throw error;
+      search.selection = new Selection(from, before, max, newestFirst);
+      await turn;
+      detach();
+      await attempt();
+    };
+    const run = async () => {
+      try {
+        await attempt().catch(attemptInTurn);
       } catch (error) {
         if (!(error instanceof Abandoned)) throw error;
       } finally {
-        memory.searchingBytes -= 3 * OFFSET_BYTES * max;
+        void turn?.then((endTurn) => endTurn());
         if (search.offsets === undefined) evict();
         else if (this.#long.has(search)) this.#keep(search);
       }

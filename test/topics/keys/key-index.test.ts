@@ -69,6 +69,7 @@ for (const seed of shareOfTier(seedsFromEnv(isAtLeast("release") ? 60 : 12), 3))
     let fs = new SimFileSystem(makeRandom(seed));
     const options = {
       fileRecords: pick([4, 4, 16, 200]),
+      bufferBytesMax: [undefined, 200, 1_500, 5_000][seed % 4],
       keyBytesMax: [0, 30_000, 5_000_000][seed % 3] ?? 0,
     };
     let topic = await KeyedTopic.open(fs, options);

@@ -45,6 +45,10 @@ interface KeyedTopicOptions {
   readonly segmentRecords?: number;
   /** Default 0: each use drops what was used before. */
   readonly keyBytesMax?: number;
+  /** The size at which keys become a partial file. */
+  readonly bufferBytesMax?: number | undefined;
+  /** That of another topic, in place of these sizes. */
+  readonly memory?: KeyMemory;
   readonly clock?: Clock;
   readonly topicId?: number;
   readonly logger?: Logger;
@@ -115,7 +119,8 @@ export class KeyedTopic implements RecordSource {
     saved = EMPTY,
   ): Promise<KeyedTopic> {
     const openSegments = new OpenSegments(options.openSegmentsMax);
-    const memory = new KeyMemory(options.keyBytesMax ?? 0);
+    const memory =
+      options.memory ?? new KeyMemory(options.keyBytesMax ?? 0, options.bufferBytesMax);
     const log = await Log.openAt(
       checkedOptions(fs, { openSegments, blockCache: memory.blocks }),
       saved.extent,
