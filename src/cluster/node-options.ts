@@ -130,6 +130,8 @@ export interface NodeSettings {
   readonly splitBytesMin?: number;
   /** The records that the smallest key file covers. */
   readonly keyFileRecords?: number;
+  /** See `KeyMemory.bufferBytesMax`. */
+  readonly keyBufferBytes?: number;
   /** The record IDs that a topic keeps in memory, if this server leads it when it gets its first one. */
   readonly idTableSize?: number;
   /** Between two comparisons of the outcomes of replicas. */

@@ -291,7 +291,7 @@ export class Node implements NodeListener {
       batchCache: new BatchCache(settings.decodedBytesMax, buffers),
       backlogMemory: new BacklogMemory(settings.readAheadBytesMax, options.clock),
       recentMemory: new RecentRecordsMemory(settings.recentBytesMax),
-      keyMemory: new KeyMemory(settings.keyBytesMax),
+      keyMemory: new KeyMemory(settings.keyBytesMax, settings.keyBufferBytes),
       damage: { scrubbedBytes: 0, found: 0, repaired: 0 },
       usage: new PartitionUsage(),
       changes: new ChangeNotifier(),

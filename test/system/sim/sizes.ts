@@ -48,7 +48,10 @@ export function drawSizes(draw: Draw): Partial<NodeSettings> {
         .some(Object.entries(ranges), smallPart)
         .map(([name, [min, max]]) => [name, draw.scaled(min, max)]),
     );
-  return { ...drawn(NODE_SIZES), raftLimits: drawn(RAFT_SIZES), ...drawJournal(draw) };
+  const sizes: Partial<NodeSettings> = drawn(NODE_SIZES);
+  // A small key index also writes partial files.
+  const partial = sizes.keyBytesMax && { keyBufferBytes: 256 + Math.floor(sizes.keyBytesMax / 64) };
+  return { ...sizes, ...partial, raftLimits: drawn(RAFT_SIZES), ...drawJournal(draw) };
 }
 
 /** A long journal keeps the entries that other replicas lack. A leader with a short one has to send them snapshots. */

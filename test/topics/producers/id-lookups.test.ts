@@ -60,7 +60,9 @@ async function withEvictedIds(): Promise<Life> {
 }
 
 async function startCluster(t: TestContext, seed: number, deduplicationWindowMs: number) {
-  const cluster = await Several.three(seed, { settings });
+  // With even seeds, the IDs go to partial files first.
+  const partial = seed % 2 === 0 && { keyFileRecords: 32, keyBufferBytes: 80 };
+  const cluster = await Several.three(seed, { settings: { ...settings, ...partial } });
   t.after(() => cluster.closeAll());
   await cluster.create("t", { deduplicationWindowMs });
   await cluster.until(() => cluster.isReplicated("t"));
