@@ -106,11 +106,6 @@ func refusal(reason Reason, metadata map[string]string, format string, args ...a
 	return &Error{Code: reason.code(), Reason: reason, Metadata: metadata, Message: fmt.Sprintf(format, args...)}
 }
 
-// tooOld is the error for a server that has ignored a part of a read. what continues "too old to".
-func tooOld(what string) *Error {
-	return &Error{Code: "unimplemented", Message: "the server is too old to " + what + "; upgrade it"}
-}
-
 func closedError() *Error {
 	return &Error{Code: "canceled", Message: ErrClosed.Error(), cause: ErrClosed}
 }

@@ -264,7 +264,7 @@ func (r *reading) newKeyPages(retrier *retrier, name string, topicID uint64, par
 	if r.limit > 0 {
 		request.PageSize = min(int32(r.limit)+1, keysMax)
 	}
-	p, isPaged := &keyPages{request: request}, r.limit > 0 || r.place != nil
+	p := &keyPages{request: request}
 	p.fetch = func(ctx context.Context) *Error {
 		var response pb.ListKeysResponse
 		c := &call{method: "LogService/ListKeys", leaderOf: request.Topic, request: request, response: &response}
@@ -279,9 +279,6 @@ func (r *reading) newKeyPages(retrier *retrier, name string, topicID uint64, par
 			return nil
 		case err != nil:
 			return err
-		case isPaged && len(response.BeforeOffsets) != len(response.Records),
-			request.ReadOffset > 0 && request.ReadOffset != response.ReadOffset:
-			return tooOld("list keys in pages")
 		}
 		p.befores, request.ReadOffset, request.BeforeOffset = response.BeforeOffsets, 0, 0
 		p.partition, p.readOffset = int(response.GetPartition()), response.ReadOffset

@@ -2,7 +2,6 @@ package proglog
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -91,10 +90,6 @@ func (serverReader) history(
 		Key: key, MaxRecords: pageRecordsMax, Consistency: pb.ReadConsistency_READ_CONSISTENCY_LINEARIZABLE,
 		Start: &pb.ConsumeRequest_Offset{Offset: from}, RequireUncompacted: true,
 	}
-	if from > 0 {
-		// The response has the end of the compacted records, but at most this value, or from without one.
-		request.CleanOffset = from + 1
-	}
 	retrier := &retrier{client: topic.client}
 	var page *pb.ConsumeResponse
 	consume := func(name string) *Error {
@@ -115,12 +110,6 @@ func (serverReader) history(
 		state.name = partitionName(topic.name, state.partition)
 	}
 	for end := page.HighWatermark; ; {
-		// An older server ignores RequireUncompacted.
-		if page.CleanOffset > from {
-			return nil, keyState{}, refusal(ReasonOffsetOutOfRange, map[string]string{"topic": topic.name},
-				"cannot read a history in topic %q from offset %d: compaction may have removed some of its records",
-				topic.name, from)
-		}
 		for _, record := range page.Records {
 			state.last = decodeRecord(record, state.partition)
 			records = append(records, state.last)
@@ -130,7 +119,7 @@ func (serverReader) history(
 			return records, state, nil
 		}
 		request.Start = &pb.ConsumeRequest_Offset{Offset: state.since}
-		request.TopicId, request.CleanOffset = state.topicID, cmp.Or(page.CleanOffset, request.CleanOffset)
+		request.TopicId, request.CleanOffset = state.topicID, page.CleanOffset
 		if err := consume(state.name); err != nil {
 			return nil, keyState{}, err
 		}

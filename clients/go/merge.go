@@ -91,19 +91,7 @@ func (f *feed) consume(ctx context.Context) (*pb.ConsumeResponse, *Error) {
 	if err := f.retrier.do(ctx, c); err != nil {
 		return nil, err
 	}
-	return response, f.checkFiltered(response)
-}
-
-func (f *feed) checkFiltered(response *pb.ConsumeResponse) *Error {
-	switch {
-	case f.request.KeyIsPrefix && !response.GetFilteredByPrefix():
-		return tooOld("read by key prefix")
-	case len(f.request.Key) > 0 && !response.Filtered:
-		return tooOld("read by key")
-	case f.request.Direction == pb.ReadDirection_READ_DIRECTION_NEWEST_FIRST && !response.Filtered:
-		return tooOld("read newest first")
-	}
-	return nil
+	return response, nil
 }
 
 func (f *feed) limitPage(size int) {
@@ -124,7 +112,7 @@ func (f *feed) nextPage(ctx context.Context) (_ *pb.ConsumeResponse, err *Error)
 	if size := int(f.request.MaxBytes); response.ResumeOffset < response.HighWatermark {
 		f.limitPage(nextWindow(size, size, time.Since(began)))
 	}
-	return response, f.checkFiltered(response)
+	return response, nil
 }
 
 // run never blocks on pages, which has room for all that the feeds may hold.

@@ -149,21 +149,6 @@ function settingFlags<D extends DescMessage>(
       }
       return create(schema, fields as MessageInitShape<D>);
     },
-    /** The names of settings that were asked for and are not in the answer. */
-    missing: (asked: MessageShape<D>, answered: MessageShape<D> | undefined) =>
-      settings
-        .filter(({ field }) => isFieldSet(asked, field))
-        .filter(({ field }) => answered === undefined || !isFieldSet(answered, field))
-        .map(({ name }) => name),
-    /** The names of switches whose third state was asked for and is not in force. */
-    missingStates: (input: CommandInput, effective: MessageShape<D> | undefined) =>
-      settings
-        .filter(
-          ({ name, definition: { unsetWord }, value }) =>
-            unsetWord !== undefined && input.read(name, value.type) === unsetWord,
-        )
-        .filter(({ field }) => effective === undefined || isFieldSet(effective, field))
-        .map(({ name }) => name),
     /** Each setting with its value in force, for people; the defaults are marked. */
     describe: (own: MessageShape<D> | undefined, effective: MessageShape<D> | undefined) =>
       settings.map(({ name, definition, value, field }) => {

@@ -1,8 +1,7 @@
 /* Asks the server what a move of a consumer group would skip, so that the CLI and the console can have it confirmed. */
-import type { Client, ConnectError } from "@connectrpc/connect";
+import type { Client } from "@connectrpc/connect";
 import { forEachOf } from "../base/for-each.ts";
 import { partitionName } from "../base/partitions.ts";
-import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb.ts";
 import type {
   GroupService,
   MovedPartition,
@@ -27,22 +26,12 @@ type Target<Request extends MoveGroupRequest | ResetKafkaOffsetsRequest> = Pick<
   "topic" | "group" | "start"
 > & { readonly topicId?: bigint };
 
-const UNCOUNTED = { skippedRecords: undefined, offset: undefined };
-
-/** A server of the previous release can move a group, but cannot count beforehand. */
-function unlessOlder(thrown: Partial<ConnectError>): undefined {
-  const [info] = thrown.findDetails?.(ErrorInfoSchema) ?? [];
-  if (info?.reason !== "FIELD_UNKNOWN") throw thrown;
-}
-
 /** A move to the end, or any move in a single partition, does not skip records that are appended while the user decides. */
 export async function planMove(
   groups: Pick<Groups, "moveGroup">,
   target: Target<MoveGroupRequest> & { readonly skipUnfinished?: boolean },
 ): Promise<MovePlan<MoveGroupResponse>> {
-  const request = { ...target, includePartitions: true };
-  const counted = await groups.moveGroup({ ...request, validateOnly: true }).catch(unlessOlder);
-  if (counted === undefined) return { ...UNCOUNTED, move: () => groups.moveGroup(request) };
+  const counted = await groups.moveGroup({ ...target, validateOnly: true });
   const { offset, partitions, skippedRecords } = counted;
   const isSingle = partitions.length === 0;
   const skips = skippedRecords !== 0n;
@@ -53,7 +42,7 @@ export async function planMove(
   return {
     skippedRecords,
     offset: isSingle ? offset : undefined,
-    move: () => groups.moveGroup({ ...request, ...(isPinned && confirmed) }),
+    move: () => groups.moveGroup({ ...target, ...(isPinned && confirmed) }),
   };
 }
 
@@ -85,13 +74,11 @@ export async function planKafkaMove(
   groups: Pick<Groups, "resetKafkaOffsets">,
   { start, ...names }: Target<ResetKafkaOffsetsRequest>,
 ): Promise<MovePlan<readonly MovedPartition[]>> {
-  const request = { ...names, start };
-  const counted = await groups
-    .resetKafkaOffsets({ ...request, validateOnly: true })
-    .catch(unlessOlder);
-  if (counted === undefined)
-    return { ...UNCOUNTED, move: async () => (await groups.resetKafkaOffsets(request)).partitions };
-  const { partitions, skippedRecords } = counted;
+  const { partitions, skippedRecords } = await groups.resetKafkaOffsets({
+    ...names,
+    start,
+    validateOnly: true,
+  });
   return {
     skippedRecords,
     offset: partitions.length === 1 ? partitions[0]?.offset : undefined,

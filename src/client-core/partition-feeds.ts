@@ -23,7 +23,6 @@ import { ConsumedRecord } from "./consumed-record.ts";
 import type { Cursor, CursorTracker } from "./cursor.ts";
 import { nextWindow, PAGE_BYTES_MIN } from "./link-window.ts";
 import {
-  checkSelection,
   EVERYTHING,
   encodeRequest,
   type Position,
@@ -331,9 +330,7 @@ export class PartitionFeeds {
       const bytes = fields.reduce((sum, { data }) => sum + data.length, 0);
       const elapsedMs = clock.monotonicMs() - startMs;
       feed.windowBytes = nextWindow(feed.windowBytes, bytes, elapsedMs, PAGE_BYTES_MIN);
-      const message = new ReadMessage(fields);
-      checkSelection(this.#options, message);
-      return message;
+      return new ReadMessage(fields);
     } catch (thrown) {
       feed.windowBytes = PAGE_BYTES_MIN;
       if (isUnavailable(calls.failureOf(thrown))) this.#failureCount += 1;

@@ -19,8 +19,6 @@ import {
   CONSUME_STREAM_REQUEST_TOPIC_ID_TAG,
   CONSUME_STREAM_REQUEST_TOPIC_TAG,
   CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER,
-  CONSUME_STREAM_RESPONSE_FILTERED_BY_PREFIX_NUMBER,
-  CONSUME_STREAM_RESPONSE_FILTERED_NUMBER,
   CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER,
   CONSUME_STREAM_RESPONSE_PARTITION_NUMBER,
   CONSUME_STREAM_RESPONSE_RECORDS_NUMBER,
@@ -39,12 +37,12 @@ export interface ReadCalls {
   readonly watchesSilence?: boolean;
   /** @returns the fields of each response */
   consumeStream(request: Uint8Array, signal: AbortSignal): AsyncIterable<readonly EncodedField[]>;
-  /** Reads what `consumeStream` threw, or what {@link error} made. */
+  /** Reads what `consumeStream` threw, or what {@link timeoutError} made. */
   failureOf(thrown: unknown): CallFailure;
   /** Told of each failure that is retried, and how many there have been in a row. */
   readonly onRetry?: ((failure: CallFailure, count: number, topic: string) => void) | undefined;
-  /** An error that no server has sent. */
-  error(code: "deadline_exceeded" | "unimplemented", message: string): Error;
+  /** The error of a call whose server has not responded in time. */
+  timeoutError(message: string): Error;
 }
 
 /** The compiler checks these values against the generated enums, which would bring their library into a page. */
@@ -67,10 +65,6 @@ export interface Selection {
 }
 
 export const EVERYTHING: Selection = { key: new Uint8Array(0), isNewestFirst: false };
-
-/** What a server that is older than a selection is to be told of: it returns other records than were asked for. */
-export const SELECTION_IGNORED = "the server is too old to read by key or newest first; upgrade it";
-export const PREFIX_IGNORED = "the server is too old to read by key prefix; upgrade it";
 
 /** Where reading begins. Without any of them, at the first record that is kept. */
 export interface ReadStart {
@@ -124,9 +118,6 @@ export class ReadMessage {
   declare readonly fields: readonly EncodedField[];
   declare readonly resumeOffset: number;
   declare readonly highWatermark: number;
-  /** The server has applied the selection. Only in the first message of a stream. */
-  declare readonly isFiltered: boolean;
-  declare readonly isFilteredByPrefix: boolean;
   /** To be passed on when the stream is begun again. Only in the first message of a stream, and in all of {@link read}. */
   declare cleanOffset: number;
   /** Where `cleanOffset` is. */
@@ -145,8 +136,6 @@ export class ReadMessage {
     this.fields = fields;
     this.resumeOffset = numbers[CONSUME_STREAM_RESPONSE_RESUME_OFFSET_NUMBER] ?? 0;
     this.highWatermark = numbers[CONSUME_STREAM_RESPONSE_HIGH_WATERMARK_NUMBER] ?? 0;
-    this.isFiltered = numbers[CONSUME_STREAM_RESPONSE_FILTERED_NUMBER] === 1;
-    this.isFilteredByPrefix = numbers[CONSUME_STREAM_RESPONSE_FILTERED_BY_PREFIX_NUMBER] === 1;
     this.cleanOffset = numbers[CONSUME_STREAM_RESPONSE_CLEAN_OFFSET_NUMBER] ?? 0;
     this.topicId = numbers[CONSUME_STREAM_RESPONSE_TOPIC_ID_NUMBER] ?? 0;
     this.partition = numbers[CONSUME_STREAM_RESPONSE_PARTITION_NUMBER];
@@ -237,7 +226,7 @@ export async function* readOnce(
   const silenceMs = calls.watchesSilence ? Number.POSITIVE_INFINITY : silenceMsOf(options);
   // A server sends nothing while it waits for a leader.
   let why = "the server did not respond, or found no leader in time";
-  const stop = () => silence.abort(calls.error("deadline_exceeded", why));
+  const stop = () => silence.abort(calls.timeoutError(why));
   let cancel = options.clock.schedule(silenceMs, stop);
   try {
     let offset: number | undefined;
@@ -245,7 +234,6 @@ export async function* readOnce(
       const message = new ReadMessage(fields);
       // The records before the end exist, so heartbeats do not extend the wait for them.
       if (position.end && offset === message.resumeOffset) continue;
-      if (offset === undefined) checkSelection(options, message);
       offset = message.resumeOffset;
       cancel();
       why = "the server stopped responding";
@@ -258,18 +246,6 @@ export async function* readOnce(
     cancel();
     silence.abort();
   }
-}
-
-/** @param message a page, or the first message of a stream @throws if the server has ignored a part of the selection */
-export function checkSelection(
-  { calls, selection = EVERYTHING }: Pick<ReadOptions, "calls" | "selection">,
-  message: ReadMessage,
-): void {
-  const { key, isPrefix, isNewestFirst } = selection;
-  if (isPrefix && key.length > 0 && !message.isFilteredByPrefix)
-    throw calls.error("unimplemented", PREFIX_IGNORED);
-  if ((key.length > 0 || isNewestFirst) && !message.isFiltered)
-    throw calls.error("unimplemented", SELECTION_IGNORED);
 }
 
 function silenceMsOf({ answerMs = 0 }: Pick<ReadOptions, "answerMs">): number {

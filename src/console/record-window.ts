@@ -235,9 +235,6 @@ export class RecordWindow {
       maxBytes: Math.ceil(PAGE_BYTES / share),
     };
     const page = await this.#log.consume(request, { signal });
-    // Behind a load balancer, an older server than the one that sent the console may respond.
-    if (keyIsPrefix && !page.filteredByPrefix)
-      throw new Error("The server is too old to read by key prefix. Upgrade it.");
     this.cleanOffset = page.cleanOffset;
     const partition = parsePartitionName(topic)?.partition;
     for (const record of page.records) Object.assign(record, { partition });

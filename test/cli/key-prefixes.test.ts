@@ -3,13 +3,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { create } from "@bufbuild/protobuf";
 import { usesValues } from "../../src/cli/record-formats.ts";
-import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { eventually } from "../support/eventually.ts";
-import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
-import { StubServer } from "./support/stub-server.ts";
 
 // Goal: reading, listing and deleting keys on the command line. Method: against a real server, with the same records in a
 // topic with one partition and in one with several.
@@ -124,18 +120,6 @@ test("flags that conflict with a prefix are refused", async () => {
     const { code, stderr } = await server.run(line.split(" "));
     assert.equal(code, 2, stderr);
     assert.match(stderr, message);
-  }
-});
-
-test("a server that ignores the prefix is not believed", async (t) => {
-  const old = await new StubServer().start();
-  t.after(() => old.stop());
-  old.records.push(create(RecordSchema, { key: Buffer.from("a"), value: Buffer.from("1") }));
-  for (const line of ["consume", "consume --follow", "consume --newest-first", "latest"]) {
-    const args = [...line.split(" "), "orders", "--key-prefix", "a"];
-    const { code, stdout, stderr } = await runCli(args, { env: { PROGLOG_SERVER: old.address } });
-    assert.deepEqual([code, `${stdout}`], [1, ""]);
-    assert.match(stderr, line === "latest" ? /not implemented/ : /too old to read by key prefix/);
   }
 });
 

@@ -3,12 +3,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { create } from "@bufbuild/protobuf";
-import { RecordSchema } from "../../src/gen/proglog/v1/record_pb.ts";
 import { CliProcess, killLeftovers } from "../support/child-process/cli.ts";
-import { runCli } from "../support/in-process/cli.ts";
 import { LocalServer, makeDirectory, removeDirectory } from "../support/in-process/server.ts";
-import { StubServer } from "./support/stub-server.ts";
 
 // Goal: reading by key on the command line. Method: against a real server, and against one that has never heard of keys.
 let dir = "";
@@ -182,24 +178,5 @@ test("keys that cannot be meant are refused before anything is asked", async () 
     const { code, stderr } = await server.run(args);
     assert.equal(code, 2, stderr);
     assert.match(stderr, message);
-  }
-});
-
-test("a server that ignores the key is not believed", async () => {
-  const old = await new StubServer().start();
-  try {
-    old.records.push(create(RecordSchema, { key: Buffer.from("b"), value: Buffer.from("b1") }));
-    const env = { PROGLOG_SERVER: old.address };
-    for (const args of [
-      ["consume", "orders", "--key", "a"],
-      ["consume", "orders", "--key", "a", "--follow"],
-      ["consume", "orders", "--newest-first"],
-    ]) {
-      const { code, stdout, stderr } = await runCli(args, { env });
-      assert.deepEqual([code, stdout.toString()], [1, ""]);
-      assert.match(stderr, /is too old to read by key or newest first; upgrade it/);
-    }
-  } finally {
-    await old.stop();
   }
 });

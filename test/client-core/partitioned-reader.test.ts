@@ -47,7 +47,7 @@ test("a reader that stands still holds a bounded amount, and then gets every rec
       },
       consumeStream: () => assert.fail("a finite read needs no stream"),
       failureOf: () => ({ reason: undefined, message: "", isRetryable: false, mayBeDone: false }),
-      error: (_, message) => new Error(message),
+      timeoutError: (message) => new Error(message),
       inPartition: (thrown) => thrown,
     },
   });
@@ -104,7 +104,7 @@ async function timesOf({ hinder, value = new Uint8Array(), ...options }: Grown):
         await new Promise(() => {});
       },
       failureOf: () => ({ reason: "NO_QUORUM", message: "", isRetryable: true, mayBeDone: false }),
-      error: (_, message) => new Error(message),
+      timeoutError: (message) => new Error(message),
       inPartition: (thrown) => thrown,
     },
   });

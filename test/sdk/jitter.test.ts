@@ -25,14 +25,14 @@ const CLIENTS: Readonly<Record<string, Client>> = {
   producers: (calls) => new BatchSender(calls, { name: "t" }, 30_000).send(new Uint8Array(2)),
   "readers by key": (calls) =>
     readLatest(new BatchSender(calls, { name: "t" }, 30_000), [new Uint8Array(1)], NEVER),
-  async followers({ clock, random, failureOf, error }, fail) {
+  async followers({ clock, random, failureOf, timeoutError }, fail) {
     let callCount = 0;
     async function* consumeStream() {
       callCount += 1;
       if (callCount === 1) yield [];
       fail();
     }
-    const calls = { consumeStream, failureOf, error };
+    const calls = { consumeStream, failureOf, timeoutError };
     const place = { topic: "t", topicId: 0, start: {}, end: undefined };
     for await (const _ of read({ calls, clock, random, ...place, signal: NEVER }));
   },

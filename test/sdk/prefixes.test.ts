@@ -18,20 +18,16 @@ import { createAdmin } from "proglog/admin";
 import { z } from "zod";
 import { partitionOfKey } from "../../src/base/partitions.ts";
 import {
-  ConsumeRequestSchema,
-  ConsumeStreamRequestSchema,
   ListKeysRequestSchema,
   ListKeysResponseSchema,
 } from "../../src/gen/proglog/v1/log_service_pb.ts";
-import type { LogError } from "../../src/sdk/log-error.ts";
-import { ENVELOPE_HEAD_BYTES, envelope } from "../../src/sdk/transport/envelopes.ts";
 import { SeededRandom } from "../../src/testing/random.ts";
 import { eventually } from "../support/eventually.ts";
 import { ignoreStalls } from "../support/stalls.ts";
 import { ServerForTests, textsOf, useServer, withFetch } from "./support.ts";
 
 // Goal: reads by prefix, lists of keys and backward pages return exactly their records, and positions from which a tail continues.
-// Method: a real server, and the appended records as the model. `fetch` loses responses, and imitates an older server.
+// Method: a real server, and the appended records as the model. `fetch` loses responses.
 
 let log: Log;
 let server: ServerForTests;
@@ -193,42 +189,6 @@ for (const [layout, settings] of Object.entries(LAYOUTS)) {
     await assert.rejects(all(list), replaced);
     await assert.rejects(readPage(topic, { before }), replaced);
     await assert.rejects(all(topic.read({ keyPrefix, from: list.cursor })), replaced);
-  });
-
-  test(`an older server causes an error in a ${layout} topic, and never a short result`, async () => {
-    const topic = await open("older");
-    await topic.appendAll(["ann/", "ann/1"].map((key) => ({ key, value: "" })));
-    const { cursor } = await readPage(topic);
-    const asOlder: Parameters<typeof withFetch>[0] = async (real, url, init) => {
-      let body = init.body as Uint8Array;
-      if (url.endsWith("/ListKeys")) return await real(`${url}OfALaterRelease`, init);
-      if (url.endsWith("/Consume"))
-        body = toBinary(ConsumeRequestSchema, {
-          ...fromBinary(ConsumeRequestSchema, body),
-          keyIsPrefix: false,
-        });
-      if (url.endsWith("/ConsumeStream")) {
-        const request = fromBinary(ConsumeStreamRequestSchema, body.subarray(ENVELOPE_HEAD_BYTES));
-        body = envelope(toBinary(ConsumeStreamRequestSchema, { ...request, keyIsPrefix: false }));
-      }
-      return await real(url, { ...init, body: body as Uint8Array<ArrayBuffer> });
-    };
-    await withFetch(asOlder, async () => {
-      // Such a server takes the prefix for a key, which may belong to another partition.
-      const tooOld = ({ message, reason }: LogError) =>
-        /too old to read by key prefix/.test(message) || reason === "WRONG_PARTITION";
-      for (const from of ["start", -1, cursor])
-        await assert.rejects(topic.read({ keyPrefix, from }).next(), tooOld);
-      if (layout !== "chosen")
-        await assert.rejects(topic.read({ keyPrefix, follow: true }).next(), tooOld);
-      for (const before of [undefined, cursor])
-        await assert.rejects(readPage(topic, { keyPrefix, before }), tooOld);
-      for (const partition of layout === "plain" ? [] : [0, 1]) {
-        await assert.rejects(topic.read({ keyPrefix, partition }).next(), tooOld);
-        await assert.rejects(readPage(topic, { keyPrefix, partition }), tooOld);
-      }
-      await assert.rejects(listKeys(topic), { message: /too old for this client.*no method/ });
-    });
   });
 }
 

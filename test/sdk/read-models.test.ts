@@ -3,14 +3,12 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
 import { type Appended, cursorCovers, type Log, listKeys, readBatches, SchemaError } from "proglog";
 import { createAdmin } from "proglog/admin";
 import { simulate } from "proglog/testing";
 import { z } from "zod";
-import { ListKeysResponseSchema } from "../../src/gen/proglog/v1/log_service_pb.ts";
 import { eventually } from "../support/eventually.ts";
-import { type ServerForTests, textsOf, useServer, withFetch } from "./support.ts";
+import { type ServerForTests, textsOf, useServer } from "./support.ts";
 
 // Goal: batches, pages of keys, tombstones and client times work in the cases that the shared scenarios cannot express.
 // Method: a real server. `fetch` imitates an older one, and a simulation lets minutes pass.
@@ -103,26 +101,6 @@ test("pages list each closed HTTP stream once, in the place of its closing mark"
     pageToken = page.nextPageToken;
   } while (pageToken !== undefined);
   assert.deepEqual(paged, ["a", "b", "d", "c"]);
-});
-
-test("a server that cannot resume a list is not believed", async () => {
-  const topic = await log.createTopic("old");
-  await topic.appendAll(["a", "b"].map((key) => ({ key, value: key })));
-  const { nextPageToken: pageToken } = await listKeys(topic, { limit: 1 });
-  await withFetch(
-    async (real, url, init) => {
-      const response = await real(url, init);
-      if (!url.endsWith("/ListKeys")) return response;
-      const page = fromBinary(ListKeysResponseSchema, await response.bytes());
-      const body = toBinary(ListKeysResponseSchema, { ...page, beforeOffsets: [] });
-      return new Response(body, { headers: { "content-type": "application/proto" } });
-    },
-    async () => {
-      for (const options of [{ limit: 1 }, { pageToken }])
-        await assert.rejects(listKeys(topic, options), { code: "unimplemented" });
-      assert.deepEqual(await textsOf(await listKeys(topic)), ["b", "a"]);
-    },
-  );
 });
 
 test("ListKeys refuses a position that no response gives", async () => {

@@ -72,16 +72,6 @@ def test_page_resolves_the_time_of_unread_partitions(log: Log) -> None:
     assert [one.text() for one in topic.read_page(before=cursor).records] == ["before"]
 
 
-def test_every_response_must_be_filtered(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
-    topic.append("first", key="a/1")
-    tail = topic.read(key_prefix="a/", follow=True)
-    next(tail)
-    intercept(monkeypatch, lambda _, response: response.ClearField("filtered_by_prefix"))
-    topic.append("second", key="a/1")
-    with pytest.raises(LogError, match="too old to read by key prefix"):
-        next(tail)
-
-
 def test_server_without_a_method_is_older(topic: Topic, monkeypatch: pytest.MonkeyPatch) -> None:
     attempt = Transport.attempt
 

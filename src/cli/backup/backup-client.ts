@@ -69,7 +69,7 @@ export function remoteTopic(
   let ahead: { from: number; to: number; block: Promise<ArchivedBlock> } | undefined;
   const ask = async (firstOffset: number, endOffset: number): Promise<ArchivedBlock> => {
     const range = { firstOffset: BigInt(firstOffset), endOffset: BigInt(endOffset) };
-    const request = { topic, topicId, ...range, acceptCompression: true };
+    const request = { topic, topicId, ...range };
     const read = await repeat((client) => client.readBlock(request)).catch(
       rethrow("OFFSET_OUT_OF_RANGE"),
     );
@@ -86,14 +86,7 @@ export function remoteTopic(
   };
   return {
     async capture() {
-      const request = {
-        topic,
-        topicId,
-        acceptCompression: true,
-        acceptGenerations: true,
-        acceptTransactions: true,
-      };
-      const captured = await repeat((client) => client.captureTopic(request));
+      const captured = await repeat((client) => client.captureTopic({ topic, topicId }));
       topicId = captured.topicId;
       const { transactions } = captured;
       const generations = captured.generations.map((one) => ({
@@ -256,11 +249,6 @@ function remoteSteps(
       const request = { ...topic, source, ...range, checksum, ignored };
       const answer = await repeat((client) => client.checkRestore(request));
       const { isDone, isEqual, recordCount } = answer;
-      // Such a cluster would accept the records, but restore another state. The first check precedes the first record.
-      if (!isDone && !(answer.exactEnd && answer.wideBlocks)) {
-        const message = `Cannot restore topic "${name}": the cluster is too old to restore it exactly`;
-        throw new ProglogError("FEATURE_LEVEL_LOW", message);
-      }
       return { isDone, isEqual, recordCount, startOffset: Number(answer.firstOffset) };
     },
     async open() {

@@ -50,9 +50,6 @@ export function connectCalls(...transports: readonly Transport[]): ReadCalls {
       }
     },
     failureOf,
-    error(code, message) {
-      const isLate = code === "deadline_exceeded";
-      return new ConnectError(message, isLate ? Code.DeadlineExceeded : Code.Unimplemented);
-    },
+    timeoutError: (message) => new ConnectError(message, Code.DeadlineExceeded),
   };
 }

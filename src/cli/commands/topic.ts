@@ -5,7 +5,7 @@ import {
   describeUnarchived,
   describeVerified,
 } from "../../base/archive-status.ts";
-import { CommandError, UsageError } from "../../base/command-errors.ts";
+import { UsageError } from "../../base/command-errors.ts";
 import { describeErasure } from "../../base/erasure-status.ts";
 import { forEachOf } from "../../base/for-each.ts";
 import { parsePartitionName, partitionName } from "../../base/partitions.ts";
@@ -104,11 +104,6 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       context.say(`Created topic ${name}${partitions}, id ${topic?.id}`);
       context.print(protoJson(TopicSchema, topic));
       if (topic !== undefined) warnOf(compactionRisks(topic, input), context);
-      // One partition is the default, which servers do not store. It has no partitioning until it grows.
-      if (settings.partitions === 1) delete settings.partitions;
-      if (settings.partitions === undefined) delete settings.partitioning;
-      refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
-      refuseUnknown(name, TOPIC_SETTINGS.missingStates(input, topic?.effectiveSettings));
     },
   }),
   serverCommand({
@@ -246,8 +241,6 @@ export const TOPIC_COMMANDS: readonly Command[] = [
       const request = { topic: name, settings, updateMask: { paths } };
       if (!input.has("yes")) await confirmRemoval(server, request, context);
       const { topic } = await server.topics.updateTopic(request);
-      refuseUnknown(name, TOPIC_SETTINGS.missing(settings, topic?.settings));
-      refuseUnknown(name, TOPIC_SETTINGS.missingStates(input, topic?.effectiveSettings));
       context.say(`Updated topic ${name}: ${changed.join(", ")}`);
       context.print(protoJson(TopicSchema, topic));
       if (topic !== undefined && paths.some((path) => DEADLINE_FIELDS.includes(path)))
@@ -313,15 +306,6 @@ function partitionColumn(topics: readonly Topic[]) {
     head: isShown ? ["PARTITIONS"] : [],
     cellsOf: (topic: Topic) => (isShown ? [partitionCountOf(topic)] : []),
   };
-}
-
-/** Older servers ignore settings that they do not know. */
-function refuseUnknown(topic: string, names: readonly string[]): void {
-  if (names.length === 0) return;
-  const what = names.map((name) => `--${name}`).join(", ");
-  throw new CommandError(
-    `Cannot set ${what} on topic ${topic}: the server is too old, or its upgrade is not finalized. Upgrade all servers, run proglog cluster upgrade, and then proglog topic update`,
-  );
 }
 
 /** A table for terminals, with record counts and sizes. */

@@ -1,17 +1,11 @@
 import { isUtf8 } from "node:buffer";
-import { Code, ConnectError } from "@connectrpc/connect";
 import { UsageError } from "../../base/command-errors.ts";
 import { isBase64 } from "../../base/text.ts";
-import { PREFIX_IGNORED, SELECTION_IGNORED, type Selection } from "../../client-core/reader.ts";
+import type { Selection } from "../../client-core/reader.ts";
 import { ReadConsistency, ReadDirection } from "../../gen/proglog/v1/record_pb.ts";
 import { type CommandInput, type FlagSpec, flag, readValue } from "../command.ts";
 import type { ServerConnection } from "../server-connection.ts";
 import { time } from "../time-flag.ts";
-
-/** For calls other than the reader's. */
-function ignoredSelection(message = SELECTION_IGNORED): ConnectError {
-  return new ConnectError(message, Code.Unimplemented);
-}
 
 /** A place in a topic, as `consume --offset` and `topic trim --before` take it. */
 export type StartPlace =
@@ -195,8 +189,6 @@ export async function findSelectedPlace(
       start: { case: "offset", value: BigInt(before) },
       maxRecords: Math.min(left, 1_000),
     });
-    if (isPrefix && !answer.filteredByPrefix) throw ignoredSelection(PREFIX_IGNORED);
-    if (!answer.filtered) throw ignoredSelection();
     offset = Number(answer.records.at(-1)?.offset ?? offset);
     before = Number(answer.resumeOffset);
     left -= answer.records.length;

@@ -2,7 +2,7 @@ import { onAbort } from "../../base/abortable.ts";
 import type { ReadCalls } from "../../client-core/reader.ts";
 import { isStale } from "../../client-core/servers.ts";
 import { splitFields } from "../../client-core/wire.ts";
-import { canceled, LogError, withMore } from "../log-error.ts";
+import { canceled, type LogError } from "../log-error.ts";
 import { report } from "../logging.ts";
 import type { Session } from "../session.ts";
 import type { Subscriber } from "../shared-worker/shared-stream.ts";
@@ -36,8 +36,6 @@ export function followCalls(log: Session, worker: Worker | undefined): FollowCal
   /** The stream of this tab, or program. */
   const own = new SharedStream(calls);
   const link = worker && linkTo(worker, calls.clock);
-  /** False: the server is older than FollowService, and each read has a stream of its own. */
-  let isShared = true;
 
   async function* follow(request: Uint8Array, signal: AbortSignal): AsyncGenerator<Uint8Array> {
     const queue = new Queue();
@@ -60,10 +58,6 @@ export function followCalls(log: Session, worker: Worker | undefined): FollowCal
         yield message;
         subscription.take(message.length);
       }
-    } catch (thrown) {
-      if (!(thrown instanceof LogError) || thrown.code !== "unimplemented") throw thrown;
-      isShared = false;
-      throw withMore(thrown, { isRetryable: true });
     } finally {
       cancel();
       stop();
@@ -71,9 +65,7 @@ export function followCalls(log: Session, worker: Worker | undefined): FollowCal
     }
   }
   return {
-    get watchesSilence() {
-      return isShared;
-    },
+    watchesSilence: true,
     subscribe: follow,
     onRetry(error, count, topic) {
       warnOfLimit(error);
@@ -84,9 +76,8 @@ export function followCalls(log: Session, worker: Worker | undefined): FollowCal
       report(log, "warn", text, { topic, error });
     },
     failureOf: calls.failureOf,
-    error: calls.error,
+    timeoutError: calls.timeoutError,
     async *consumeStream(request, signal) {
-      if (!isShared) return yield* calls.consumeStream(request, signal);
       const backlog = new Backlog(calls, request, signal);
       for (;;) {
         yield* backlog.catchUp();

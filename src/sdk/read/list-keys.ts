@@ -19,7 +19,6 @@ import {
   LIST_KEYS_RESPONSE_BEFORE_OFFSETS_TAG,
   LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG,
   LIST_KEYS_RESPONSE_READ_OFFSET_TAG,
-  LIST_KEYS_RESPONSE_RECORDS_TAG,
 } from "../../gen/fields.ts";
 import { selectionOf } from "../arguments.ts";
 import { checkKnown, invalid, toFlag } from "../input.ts";
@@ -185,8 +184,7 @@ class KeyPages extends Pages {
     request.raw(this.#head).u8(LIST_KEYS_REQUEST_TOPIC_ID_TAG).varint(this.target.topicId);
     request.u8(LIST_KEYS_REQUEST_PAGE_SIZE_TAG).varint(keysMax);
     request.u8(LIST_KEYS_REQUEST_PAGE_TOKEN_TAG).sized(this.#token);
-    const isResuming = this.#firstBefore > 0 && this.#token.length === 0;
-    if (isResuming) {
+    if (this.#firstBefore > 0 && this.#token.length === 0) {
       request.u8(LIST_KEYS_REQUEST_READ_OFFSET_TAG).varint(this.readOffset);
       request.u8(LIST_KEYS_REQUEST_BEFORE_OFFSET_TAG).varint(this.#firstBefore);
     }
@@ -195,14 +193,8 @@ class KeyPages extends Pages {
     // The records, the ID, the clean offset and the partition have the field numbers of a ConsumeResponse.
     const page = new ReadMessage(splitFields(response));
     this.cleanOffset ||= page.cleanOffset;
-    const readOffset = numberIn(response, LIST_KEYS_RESPONSE_READ_OFFSET_TAG);
+    this.readOffset = numberIn(response, LIST_KEYS_RESPONSE_READ_OFFSET_TAG);
     this.#befores = contentsOf(response, LIST_KEYS_RESPONSE_BEFORE_OFFSETS_TAG).flatMap(unpack);
-    const lacksBefores =
-      this.#befores.length === 0 && contentsOf(response, LIST_KEYS_RESPONSE_RECORDS_TAG).length > 0;
-    const isPaged = this.#firstBefore > 0 || this.#call.options.limit !== undefined;
-    if ((isPaged && lacksBefores) || (isResuming && readOffset !== this.readOffset))
-      throw calls.error("unimplemented", "the server is too old to list keys in pages; upgrade it");
-    this.readOffset = readOffset;
     [this.#token = new Uint8Array()] = contentsOf(response, LIST_KEYS_RESPONSE_NEXT_PAGE_TOKEN_TAG);
     this.hasMore = this.#token.length > 0;
     return page;

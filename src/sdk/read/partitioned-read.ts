@@ -133,7 +133,7 @@ async function* merged(
       onRetry: reading.calls.onRetry,
       watchesSilence: true,
       failureOf: calls.failureOf,
-      error: calls.error,
+      timeoutError: calls.timeoutError,
       async *consumeStream(request, stop) {
         const messages = (reading.calls as FollowCalls).subscribe(request, stop);
         for await (const message of messages) yield splitFields(message);

@@ -14,7 +14,6 @@ import { MESSAGE_BYTES_MAX } from "../../client-core/link-window.ts";
 import { startAt } from "../../client-core/partition-feeds.ts";
 import { layoutOf } from "../../client-core/partition-layout.ts";
 import {
-  checkSelection,
   encodeRequest,
   ReadMessage,
   type ReadStart,
@@ -255,8 +254,6 @@ class OlderPages extends Pages {
     const request = new ByteWriter().raw(head).u8(CONSUME_REQUEST_MAX_BYTES_TAG);
     request.varint(this.#bytesMax).u8(CONSUME_REQUEST_MAX_RECORDS_TAG).varint(recordsMax);
     const response = await calls.call("LogService/Consume", request.finish(), signal);
-    const message = new ReadMessage(splitFields(response));
-    checkSelection({ calls, selection }, message);
-    return message;
+    return new ReadMessage(splitFields(response));
   }
 }

@@ -10,7 +10,7 @@ import { ConsumedRecord } from "../../client-core/consumed-record.ts";
 import { CALLS_AT_ONCE, layoutOf } from "../../client-core/partition-layout.ts";
 import { read } from "../../client-core/reader.ts";
 import { readSnapshot } from "../keys/keys.ts";
-import { LogError } from "../log-error.ts";
+import type { LogError } from "../log-error.ts";
 import type { Session } from "../session.ts";
 import type { LogRecord } from "../types.ts";
 import { Received } from "../values/values.ts";
@@ -109,8 +109,6 @@ async function readRecords(source: Source, key: Uint8Array, from: number): Promi
     topic: chosen === undefined ? source.name : partitionName(source.name, chosen),
     topicId: 0,
     start: { offset: from },
-    // The response has the end of the compacted records, but at most this value, or `from` without one.
-    cleanOffset: from && from + 1,
     selection: { key, isNewestFirst: false, requiresUncompacted: true },
     end: "end",
     triesMax: TRIES_MAX,
@@ -122,12 +120,6 @@ async function readRecords(source: Source, key: Uint8Array, from: number): Promi
   let end = { name: topic, topicId: 0, since: 0 };
   for await (const message of messages) {
     const { partition, topicId, resumeOffset: since } = message;
-    // An older server ignores `requiresUncompacted`.
-    if (message.cleanOffset > from)
-      throw new LogError(
-        `Cannot read a history in topic "${topic}" from offset ${from}: compaction may have removed some of its records`,
-        { code: "out_of_range", reason: "OFFSET_OUT_OF_RANGE", metadata: { topic } },
-      );
     message.forEachRecord(record, () => records.push(new Received(record, partition)) > 0);
     end = {
       name: partition === undefined ? topic : partitionName(topic, partition),

@@ -1388,7 +1388,7 @@ describe("the console", () => {
     await topics.deleteTopic({ topic: "people" });
   });
 
-  test("a partition whose keys cannot be listed is named, and an ignored prefix shows nothing", async () => {
+  test("a partition whose keys cannot be listed is named", async () => {
     await page.route("**/ListKeys", (route) =>
       route.request().postDataBuffer()?.includes("chat~1")
         ? route.fulfill({ status: 400, json: { code: "unavailable", message: "No leader" } })
@@ -1400,9 +1400,6 @@ describe("the console", () => {
     await page.unrouteAll();
     await button("Try again").click();
     await page.getByText("No keys begin with this prefix.").waitFor();
-    await respond(ConsumeResponseSchema, { filtered: true, records: [{ record: {} }] });
-    await visit("#/topics/orders/records?key=order&match=prefix");
-    await page.getByRole("alert").getByText("too old to read by key prefix").waitFor();
   });
 
   test("settings that remove history are explained first, and the erasure is shown", async () => {

@@ -10,7 +10,7 @@ from ._newest_first import Descent, fill, take
 from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._reader import Source
 from ._records import Record
-from ._selection import Selection, too_old
+from ._selection import Selection
 from ._tasks import gather
 from ._transport import Transport
 
@@ -28,7 +28,6 @@ class _Pages(Descent):
         self._transport = transport
         self._request = request
         self._keys_max = min(_KEYS_MAX, _PAGES_KEYS // count)
-        self._is_paged = limit is not None or request.before_offset > 0
         self._befores: Sequence[int] = ()
         request.page_size = min(_FIRST_KEYS if limit is None else limit + 1, self._keys_max)
         self.read_offset = self.clean_offset = self.topic_id = 0
@@ -56,9 +55,6 @@ class _Pages(Descent):
             request.topic = partition_name(request.topic, 0)
             return
         self._befores = response.before_offsets
-        is_other = request.read_offset not in (0, response.read_offset)
-        if self._is_paged and (is_other or len(self._befores) != len(response.records)):
-            raise too_old("list keys in pages")
         request.read_offset = request.before_offset = 0
         self.partition, self.read_offset = response.partition, response.read_offset
         self.clean_offset = self.clean_offset or response.clean_offset

@@ -93,14 +93,10 @@ class ServerReads:
             max_records=_PAGE_RECORDS_MAX,
         )
         request.offset, request.require_uncompacted = start, True
-        # The response has the end of the compacted records, but at most this value, or `start`
-        # without one.
-        request.clean_offset = start and start + 1
 
         async def consume(name: str) -> ConsumeResponse:
             request.topic = name
-            call = source.transport.call(CONSUME, request, ConsumeResponse, is_patient=True)
-            return await selection.checked(call)
+            return await source.transport.call(CONSUME, request, ConsumeResponse, is_patient=True)
 
         page = await call_partition(source.topic, source.partition, consume)
         partition = page.partition if page.HasField("partition") else None
@@ -108,19 +104,11 @@ class ServerReads:
         request.topic_id, end = page.topic_id, page.high_watermark
         records: list[Record] = []
         while True:
-            # An older server ignores `require_uncompacted`.
-            if page.clean_offset > start:
-                message = (
-                    f'Cannot read a history in topic "{source.topic}" from offset {start}: '
-                    "compaction may have removed some of its records"
-                )
-                metadata = {"topic": source.topic}
-                raise LogError(message, "out_of_range", "OFFSET_OUT_OF_RANGE", metadata)
             records += (Record(one, partition or 0) for one in page.records)
             since = page.resume_offset
             if since >= end:
                 break
-            request.offset, request.clean_offset = since, page.clean_offset or request.clean_offset
+            request.offset, request.clean_offset = since, page.clean_offset
             page = await consume(name)
         last = records[-1] if records else None
         is_partial = last is None and start > 0

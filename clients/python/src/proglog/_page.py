@@ -12,7 +12,7 @@ from ._newest_first import Descent, fill, take
 from ._partitions import Layout, call_partition, has_grown, partition_name
 from ._reader import PAGE_BYTES_MIN, PAGES_BYTES
 from ._records import Record
-from ._selection import CONSUME, Consume, Selection, too_old
+from ._selection import CONSUME, Consume, Selection
 from ._tasks import gather
 from ._transport import Transport
 
@@ -40,8 +40,6 @@ class _Older(Descent):
 
     async def fetch(self) -> None:
         response = await self._consume(self._request)
-        if not response.filtered:
-            raise too_old("read newest first")
         self.records.extend(response.records)
         self._request.offset = response.resume_offset
         self.has_more = response.resume_offset > 0
@@ -161,8 +159,7 @@ class PageRead:
     async def _consume(self, request: ConsumeRequest) -> ConsumeResponse:
         # The first request fails at once if no server responds, which may mean a wrong address.
         is_patient, self._has_begun = self._has_begun, True
-        call = self._transport.call(CONSUME, request, ConsumeResponse, is_patient=is_patient)
-        return await self._selection.checked(call)
+        return await self._transport.call(CONSUME, request, ConsumeResponse, is_patient=is_patient)
 
 
 def _start_of(response: ConsumeResponse) -> Position:

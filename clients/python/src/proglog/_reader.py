@@ -275,10 +275,9 @@ class Read(Source):
             while True:
                 try:
                     deadline = monotonic() + _WAIT_SECONDS if self.follows else None
-                    call = self._transport.call(
+                    response = await self._transport.call(
                         CONSUME, request, ConsumeResponse, is_patient=True, deadline=deadline
                     )
-                    response = await self._selection.checked(call)
                 except LogError as error:
                     if self.follows and error.is_retryable:
                         return
@@ -328,8 +327,7 @@ class Read(Source):
             return await self._transport.call(CONSUME, request, ConsumeResponse, deadline=deadline)
 
         what = f'read "{self._topic}"'
-        first = self._transport.begin(what, call) if self.follows else call()
-        return await self._selection.checked(first)
+        return await (self._transport.begin(what, call) if self.follows else call())
 
     def _request(self, feed: _Feed) -> ConsumeRequest:
         share = min(feed.window.size, PAGES_BYTES // len(self._positions))
@@ -362,10 +360,8 @@ class Read(Source):
             if feed.outage is not None:
                 await self._transport.pause(feed.outage)
             request, began = self._request(feed), monotonic()
-            response = await self._selection.checked(
-                self._transport.attempt(
-                    CONSUME, request, ConsumeResponse, wait=request.wait.seconds
-                )
+            response = await self._transport.attempt(
+                CONSUME, request, ConsumeResponse, wait=request.wait.seconds
             )
             is_full = response.resume_offset < response.high_watermark
             feed.window.transferred(request.max_bytes if is_full else 0, monotonic() - began)

@@ -1,4 +1,4 @@
-"""Which records of a topic a read covers, and whether a response or a cursor fits that."""
+"""Which records of a topic a read covers, and whether a cursor fits that."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -12,10 +12,6 @@ from ._partitions import Layout, has_grown
 CONSUME = "LogService/Consume"
 
 type Consume = Callable[[ConsumeRequest], Awaitable[ConsumeResponse]]
-
-
-def too_old(what: str) -> LogError:
-    return LogError(f"The server is too old to {what}; upgrade it", "unimplemented")
 
 
 class Selection:
@@ -37,15 +33,6 @@ class Selection:
         return ConsumeRequest(
             topic=name, topic_id=topic_id, key=self.key, key_is_prefix=self.is_prefix, **fields
         )
-
-    async def checked(self, call: Awaitable[ConsumeResponse]) -> ConsumeResponse:
-        """Await a response, and fail if its server has not applied the selection."""
-        response = await call
-        if self.is_prefix and not response.filtered_by_prefix:
-            raise too_old("read by key prefix")
-        if self.key and not response.filtered:
-            raise too_old("read by key")
-        return response
 
     async def partition_in(self, cursor: Cursor, consume: Consume) -> int | None:
         """Check a cursor of several partitions. Return the only selected one, if there is one."""
