@@ -131,7 +131,7 @@ func (t *Topic) Ensure(ctx context.Context, settings TopicSettings) error {
 // Info returns the settings of the topic and the state of its partitions.
 func (t *Topic) Info(ctx context.Context) (TopicInfo, error) {
 	var response pb.GetTopicResponse
-	request := &pb.GetTopicRequest{Topic: t.name, IncludePartitions: true}
+	request := &pb.GetTopicRequest{Topic: t.name}
 	if err := t.client.admin(ctx, t.checkWhole(), newCall("TopicService/GetTopic", request, &response)); err != nil {
 		return TopicInfo{}, err.withOutcome(false)
 	}
@@ -209,7 +209,7 @@ func (c *Client) Topics(ctx context.Context) iter.Seq2[TopicInfo, error] {
 func (t *Topic) Groups(ctx context.Context) iter.Seq2[GroupInfo, error] {
 	return pagesOf(groupInfo, func(token string) ([]*pb.Group, string, *Error) {
 		var response pb.ListGroupsResponse
-		request := &pb.ListGroupsRequest{Topic: t.name, PageToken: token, IncludePartitions: true}
+		request := &pb.ListGroupsRequest{Topic: t.name, PageToken: token}
 		err := t.client.admin(ctx, t.checkWhole(), newCall("GroupService/ListGroups", request, &response))
 		return response.Groups, response.NextPageToken, err
 	})
@@ -253,7 +253,7 @@ func (g *Group) Create(ctx context.Context, from Position, settings GroupSetting
 
 func (g *Group) create(ctx context.Context, r *retrier, from Position, settings GroupSettings) (GroupInfo, *Error) {
 	encoded, err := settings.encode()
-	request := &pb.CreateGroupRequest{Topic: g.topic.name, Group: g.name, Settings: encoded, IncludePartitions: true}
+	request := &pb.CreateGroupRequest{Topic: g.topic.name, Group: g.name, Settings: encoded}
 	switch {
 	case from.cursor != nil:
 		err = invalid("a consumer group cannot start at a cursor")
@@ -295,7 +295,7 @@ func (g *Group) Info(ctx context.Context) (GroupInfo, error) {
 
 func (g *Group) get(ctx context.Context) (*pb.Group, *Error) {
 	var response pb.GetGroupResponse
-	request := &pb.GetGroupRequest{Topic: g.topic.name, Group: g.name, IncludePartitions: true}
+	request := &pb.GetGroupRequest{Topic: g.topic.name, Group: g.name}
 	if err := g.topic.client.admin(ctx, g.check(), newCall("GroupService/GetGroup", request, &response)); err != nil {
 		return nil, err.withOutcome(false)
 	}
@@ -308,7 +308,6 @@ func (g *Group) Update(ctx context.Context, settings GroupSettings, reset ...str
 	encoded, err := settings.encode()
 	request := &pb.UpdateGroupRequest{
 		Topic: g.topic.name, Group: g.name, Settings: encoded, UpdateMask: maskOf(encoded, reset),
-		IncludePartitions: true,
 	}
 	if err = cmp.Or(g.check(), err); err == nil {
 		c := newCall("GroupService/UpdateGroup", request, &response)
@@ -376,7 +375,7 @@ func (g *Group) move(ctx context.Context, t *Topic, to Position, skips bool, res
 	if err := cmp.Or(g.check(), t.err, to.err); err != nil {
 		return err
 	}
-	request := &pb.MoveGroupRequest{Group: g.name, SkipUnfinished: skips, IncludePartitions: true}
+	request := &pb.MoveGroupRequest{Group: g.name, SkipUnfinished: skips}
 	c := newCall("GroupService/MoveGroup", request, response)
 	switch {
 	case to.cursor != nil:

@@ -38,7 +38,7 @@ func (g *Group) deadLetters(ctx context.Context, hasRecords bool) iter.Seq2[Dead
 		var response pb.ListAsideResponse
 		request := &pb.ListAsideRequest{
 			Topic: g.topic.name, Group: g.name, PageToken: token, PageSize: 1_000,
-			IncludeRecords: hasRecords, IncludePartitions: true,
+			IncludeRecords: hasRecords,
 		}
 		err := g.topic.client.admin(ctx, g.check(), newCall("GroupService/ListAside", request, &response))
 		return response.Records, response.NextPageToken, err

@@ -27,7 +27,7 @@ export async function findMeantName(
     return otherName(topic, listed?.topics);
   }
   if (reason !== "GROUP_NOT_FOUND") return undefined;
-  const request = { topic, includePartitions: true, ...PAGE };
+  const request = { topic, ...PAGE };
   const listed = await server.groups.listGroups(request, CALL).catch(() => undefined);
   return otherName(metadata["group"] ?? "", listed?.groups);
 }

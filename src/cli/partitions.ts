@@ -108,7 +108,7 @@ export async function findTopic(
 ): Promise<GetTopicResponse | Layout> {
   const listed = await findListedLayout(server, request.topic);
   if (listed !== undefined) return listed;
-  const found = await server.topics.getTopic({ ...request, includePartitions: true });
+  const found = await server.topics.getTopic(request);
   return (found.topic && layoutOfTopic(found.topic)) ?? found;
 }
 
@@ -136,17 +136,14 @@ export async function getTopic(
   const options = isPartitioned
     ? partitionsOptions(server, timeoutMs)
     : { ...server.callOptions, timeoutMs };
-  return await server.topics.getTopic({ ...request, includePartitions: true }, options);
+  return await server.topics.getTopic(request, options);
 }
 
 /** The consumer groups of a topic with any number of partitions. */
 export async function listGroups(server: ServerConnection, topic: string): Promise<Group[]> {
   const options = partitionsOptions(server);
   return await itemsOf("groups", (page) =>
-    server.groups.listGroups(
-      { topic, includePartitions: true, includeActivity: true, ...page },
-      options,
-    ),
+    server.groups.listGroups({ topic, includeActivity: true, ...page }, options),
   );
 }
 

@@ -444,11 +444,11 @@ export function serverConnection(
     listTopics: (namePrefix = "") =>
       itemsOf("topics", (page) => topics.listTopics({ namePrefix, ...page })),
     listGroups: (topic: string) =>
-      itemsOf("groups", (page) => groups.listGroups({ topic, includePartitions: true, ...page })),
+      itemsOf("groups", (page) => groups.listGroups({ topic, ...page })),
     /** Keeps only where the dead letters are, because there can be millions. */
     listDeadLetters: (topic: string, group: string) =>
       itemsOf("records", async (page) => {
-        const listed = await groups.listAside({ topic, group, includePartitions: true, ...page });
+        const listed = await groups.listAside({ topic, group, ...page });
         return {
           ...listed,
           records: listed.records.map(({ offset, partition }) => ({ offset, partition })),

@@ -23,7 +23,7 @@ export async function readGroupRows(
   const rows: GroupRow[] = [];
   const addGap = (cause: unknown) => rows.push({ kind: "gap", topic, cause });
   try {
-    const request = { topic: topic.name, pageSize: PAGE_MAX, includePartitions: true };
+    const request = { topic: topic.name, pageSize: PAGE_MAX };
     let [pageToken, mayHaveKafkaGroups] = ["", false];
     do {
       const page = await groups.listGroups(

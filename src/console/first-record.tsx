@@ -50,10 +50,7 @@ export function FirstRecord({ layout }: { readonly layout: Layout }) {
 }
 
 async function readHasGroups(topic: string, signal: AbortSignal): Promise<boolean> {
-  const found = await groups.listGroups(
-    { topic, pageSize: 1, includePartitions: true },
-    { signal },
-  );
+  const found = await groups.listGroups({ topic, pageSize: 1 }, { signal });
   return found.groups.length > 0;
 }
 

@@ -32,7 +32,7 @@ export function NewGroupDialog(props: {
       ...(fields.get("tombstones") === "skip" && { skipTombstones: true }),
       ...RETRY_CHOICES.get(`${fields.get("retries")}`),
     };
-    await groups.createGroup({ topic, group, start, settings, includePartitions: true });
+    await groups.createGroup({ topic, group, start, settings });
     location.hash = placeOf("topics", topic, "groups", group);
   };
   return (

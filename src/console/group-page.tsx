@@ -72,7 +72,7 @@ export function GroupPage(props: {
   const { topic, group, part } = props;
   const read = (signal?: AbortSignal) =>
     groups.getGroup(
-      { topic, group, includePartitions: true, includeActivity: true },
+      { topic, group, includeActivity: true },
       { ...(signal && { signal }), timeoutMs: PARTITIONS_MS },
     );
   const polled = usePolled(read, EVERY_MS, "");
@@ -189,7 +189,7 @@ function Overview(props: {
     [found, isStale],
   );
   const readHistory = (signal: AbortSignal) =>
-    groups.getGroup({ topic, group, includeLagHistory: true, includePartitions: true }, { signal });
+    groups.getGroup({ topic, group, includeLagHistory: true }, { signal });
   return (
     <>
       {jobCountOf(found, "blockedByDeadLetter") > 0 && <BlockedNotice found={found} />}
@@ -357,7 +357,6 @@ function SettingsPart(props: { readonly found: Group; readonly onChange: () => v
           await groups.updateGroup({
             topic,
             group,
-            includePartitions: true,
             ...updateOf(GroupSettingsSchema, edits),
           });
           props.onChange();

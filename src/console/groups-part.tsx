@@ -27,7 +27,7 @@ export function GroupsPart(props: { readonly topic: string; readonly layout: Lay
   const polled = usePolled(
     (signal) =>
       groups.listGroups(
-        { includeActivity: true, topic, pageSize: 1_000, includePartitions: true },
+        { includeActivity: true, topic, pageSize: 1_000 },
         { signal, timeoutMs: PARTITIONS_MS },
       ),
     EVERY_MS,

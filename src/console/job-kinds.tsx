@@ -23,8 +23,7 @@ export function DeadLetters({ found, onChange }: OfGroup) {
         none: "This group has no dead letters.",
         late: "already retried, canceled or removed",
         hasReasons: true,
-        list: (request, options) =>
-          groups.listAside({ ...request, group, includePartitions: true }, options),
+        list: (request, options) => groups.listAside({ ...request, group }, options),
         actions: [
           {
             verb: "Retry",

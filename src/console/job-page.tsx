@@ -25,10 +25,7 @@ export function JobPage({ topic, query }: { readonly topic: string; readonly que
   const fields = new URLSearchParams(query);
   const listing = usePolled(
     (signal) =>
-      groups.listGroups(
-        { topic, pageSize: PAGE_MAX, includePartitions: true },
-        { signal, timeoutMs: PARTITIONS_MS },
-      ),
+      groups.listGroups({ topic, pageSize: PAGE_MAX }, { signal, timeoutMs: PARTITIONS_MS }),
     SLOW_MS,
     topic,
   );

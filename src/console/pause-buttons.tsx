@@ -23,7 +23,6 @@ export function PauseButtons(props: { readonly found: Group; readonly onChange: 
       .updateGroup({
         topic: found.topic,
         group: found.name,
-        includePartitions: true,
         settings: asked === "Pause" ? { paused: true } : {},
         updateMask: { paths: ["paused"] },
       })

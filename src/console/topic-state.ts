@@ -55,7 +55,7 @@ export function readTopic(
   signal?: AbortSignal,
 ): Promise<GetTopicResponse> {
   const options = { ...(signal && { signal }), timeoutMs: PARTITIONS_MS };
-  return topics.getTopic({ topic, includePartitions: true }, options);
+  return topics.getTopic({ topic }, options);
 }
 
 /** The sums over the partitions of a topic whose status is known. */

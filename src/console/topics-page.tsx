@@ -226,10 +226,7 @@ async function readRow(name: string, signal: AbortSignal): Promise<Row> {
   const [topic, listed] = await Promise.all([
     readTopic(topics, name, signal).catch(() => undefined),
     groups
-      .listGroups(
-        { topic: name, pageSize: 1_000, includePartitions: true },
-        { signal, timeoutMs: PARTITIONS_MS },
-      )
+      .listGroups({ topic: name, pageSize: 1_000 }, { signal, timeoutMs: PARTITIONS_MS })
       .catch(() => undefined),
   ]);
   const kafka = listed?.mayHaveKafkaGroups

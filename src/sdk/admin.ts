@@ -155,9 +155,6 @@ function topicMethods(calls: AdminCalls, log: Session): Methods<"Topic" | "Topic
   };
 }
 
-/** Servers of the previous release need it. */
-const ALL_PARTITIONS = { includePartitions: true };
-
 /** The name by which requests address a topic, or one of its partitions. The only partition of a topic has the topic's own name. */
 async function addressOf(
   calls: AdminCalls,
@@ -175,10 +172,10 @@ async function addressOf(
 
 function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
   const get = (topic: string, group: string) =>
-    calls.repeatable("GroupService/GetGroup", { ...groupOf(topic, group), ...ALL_PARTITIONS });
+    calls.repeatable("GroupService/GetGroup", groupOf(topic, group));
   const updateGroup = async (topic: string, name: string, changes: object) => {
     const change = encodeChanges(GROUP_FIELDS, changes);
-    const request = { ...groupOf(topic, name), ...change, ...ALL_PARTITIONS };
+    const request = { ...groupOf(topic, name), ...change };
     const { group } = await (change
       ? calls.repeatable("GroupService/UpdateGroup", request)
       : get(topic, name));
@@ -192,7 +189,6 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
         ...groupOf(topic, group),
         ...startOf(from),
         settings: encoded,
-        ...ALL_PARTITIONS,
       };
       const created = await calls.create("GroupService/CreateGroup", request, ifExists);
       if (created !== undefined) return decodeGroup(created["group"]);
@@ -213,13 +209,7 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
       };
     },
     listGroups: async (topic) =>
-      (
-        await calls.list(
-          "GroupService/ListGroups",
-          { ...topicOf(topic), ...ALL_PARTITIONS },
-          "groups",
-        )
-      ).map(decodeGroup),
+      (await calls.list("GroupService/ListGroups", topicOf(topic), "groups")).map(decodeGroup),
     listKafkaGroups: async (topic) =>
       decodeKafkaGroups(await calls.repeatable("GroupService/ListKafkaGroups", topicOf(topic))),
     updateGroup,
@@ -243,7 +233,7 @@ function groupMethods(calls: AdminCalls): Methods<"Group" | "Groups"> {
         offset,
         partitions = [],
         skippedRecords,
-      } = await calls[send]("GroupService/MoveGroup", { ...request, ...ALL_PARTITIONS });
+      } = await calls[send]("GroupService/MoveGroup", request);
       return {
         offset: (partitions as Json[]).length === 0 ? countOf(offset) : undefined,
         skippedRecords: skippedRecords === undefined ? undefined : countOf(skippedRecords),
@@ -304,7 +294,7 @@ function jobMethods(calls: AdminCalls): Methods<"DeadLetters" | "Delayed" | "Ret
       if (which !== "all") return await settleEach("SkipAside", names, which);
       const listed = await calls.list(
         "GroupService/ListAside",
-        { ...names, ...ALL_PARTITIONS },
+        names,
         "records",
         ({ offset, partition }) => ({ offset, partition }),
       );

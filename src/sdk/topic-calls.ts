@@ -17,7 +17,7 @@ export function topicOf(topic: string) {
 }
 
 export function getTopic(calls: AdminCalls, name: string): Promise<Json> {
-  return calls.repeatable("TopicService/GetTopic", { ...topicOf(name), includePartitions: true });
+  return calls.repeatable("TopicService/GetTopic", topicOf(name));
 }
 
 export async function updateTopic(

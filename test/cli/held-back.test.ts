@@ -30,7 +30,7 @@ for (const partitions of [1, 3]) {
       assert.equal(code, 0, stderr);
       assert.match(stderr, /An open transaction holds up/);
       await commit(1);
-      const request = { topic: "jobs", group: "late", includePartitions: true };
+      const request = { topic: "jobs", group: "late" };
       assert.equal((await groups.getGroup(request)).group?.status?.lagRecords, 0n);
     });
   });

@@ -53,7 +53,7 @@ test("commands name a partition without a leader, and doctor finds the changes t
     fetch(`http://${first.address}/proglog.v1.GroupService/CreateGroup`, {
       method: "POST",
       headers: { "content-type": "application/json", "connect-timeout-ms": "1000" },
-      body: JSON.stringify({ topic: "events", group: "late", includePartitions: true }),
+      body: JSON.stringify({ topic: "events", group: "late" }),
     }),
   ]);
   assert.match(shown.text, new RegExp(`^records +unknown$.*status of partition ${lost} `, "ms"));

@@ -96,7 +96,7 @@ for (const topic of ["example", "example~0"]) {
     await succeed("LogService/Produce", { topic: "example~0", records: [{}] });
     let errorCount = 0;
     for (const [method, request] of examples.filter(([, one]) => "topic" in one)) {
-      errorCount += await follow(method, { ...without(request, "includePartitions"), topic });
+      errorCount += await follow(method, { ...request, topic });
     }
     assert.ok(errorCount >= 5, `only ${errorCount} errors`);
   });

@@ -85,7 +85,6 @@ test("a client gets the addresses of its listener, and none for a server without
         assert.deepEqual(
           await addressesIn(address, "TopicService/GetTopic", {
             topic: "spread",
-            includePartitions: true,
           }),
           all,
         );

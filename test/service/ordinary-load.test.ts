@@ -188,7 +188,7 @@ test("many requests for all partitions of a topic are spread over turns of the e
   const { port, topics } = await startNodeApi(t);
   await topics.create("wide", { partitions: 32 });
   const client = createClient(TopicService, GRPC.open(port));
-  const request = { topic: "wide", includePartitions: true };
+  const request = { topic: "wide" };
   await client.getTopic(request);
   const highestCount = countPerTurn(t, RequestContext.prototype, "holdResponse");
   await Promise.all(Array.from({ length: 40 }, () => client.getTopic(request)));

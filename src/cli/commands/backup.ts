@@ -207,8 +207,7 @@ function isGone(thrown: unknown): boolean {
 
 /** None if the server does not say. */
 async function findPartitions(server: ServerConnection, topic: string) {
-  const request = { topic, includePartitions: true };
-  return (await server.topics.getTopic(request).catch(() => undefined))?.partitions ?? [];
+  return (await server.topics.getTopic({ topic }).catch(() => undefined))?.partitions ?? [];
 }
 
 async function findLeaderless(server: ServerConnection, topic: string): Promise<Set<number>> {

@@ -149,7 +149,6 @@ export const GROUP_COMMANDS: readonly Command[] = [
       const groups = await itemsOf("groups", async (page) => {
         const response = await server.groups.listGroups({
           topic,
-          includePartitions: true,
           ...page,
         });
         mayHaveKafkaGroups ||= response.mayHaveKafkaGroups === true;
@@ -357,7 +356,7 @@ export async function updateGroup(
     if (loss !== undefined) await context.confirm(what, false);
   }
   const request = { topic, group, settings, updateMask: { paths } };
-  const answer = await groups.updateGroup({ ...request, includePartitions: true });
+  const answer = await groups.updateGroup(request);
   context.say(
     `Updated consumer group ${group} of topic ${topic}: ${changed.map(titleOf).join(", ")}`,
   );
@@ -426,7 +425,7 @@ export async function readAddress(server: ServerConnection, input: CommandInput)
 }
 
 export async function getGroup({ groups }: ServerConnection, topic: string, name: string) {
-  const { group } = await groups.getGroup({ topic, group: name, includePartitions: true });
+  const { group } = await groups.getGroup({ topic, group: name });
   return group ?? create(GroupSchema);
 }
 
@@ -436,7 +435,7 @@ export async function getWithMembers(
   includeActivity = false,
 ) {
   const [topic, group] = [await readAddress(server, input), input.argument("GROUP")];
-  return await server.groups.getGroup({ topic, group, includePartitions: true, includeActivity });
+  return await server.groups.getGroup({ topic, group, includeActivity });
 }
 
 const HELD_UP =
@@ -471,7 +470,7 @@ async function resolvePlace(server: ServerConnection, topic: string, place: Star
     return { request: { topic, topicId, start }, text: `offset ${offset}`, partitionCount: 1 };
   } catch (thrown) {
     const { topicId, partitionCount } = layoutIn(thrown);
-    const request = { topic, topicId: BigInt(topicId), includePartitions: true };
+    const request = { topic, topicId: BigInt(topicId) };
     if (place.at === "start")
       return {
         request: { ...request, start: { case: undefined } },

@@ -91,7 +91,6 @@ export const QUEUE_CREATE: Command = serverCommand({
           ...settings,
           skipTombstones: settings.skipTombstones ?? true,
         },
-        includePartitions: true,
       });
       isCreated = (await creation.catch(ignoring(Code.AlreadyExists))) !== undefined;
     }

@@ -35,7 +35,7 @@ function pauseCommand(
     async call({ groups }, input, context) {
       const [topic, group] = [input.argument("TOPIC"), input.argument("GROUP")];
       const change = { settings: { paused }, updateMask: { paths: ["paused"] } };
-      await groups.updateGroup({ topic, group, ...change, includePartitions: true });
+      await groups.updateGroup({ topic, group, ...change });
       context.say(`${paused ? "Paused" : "Resumed"} consumer group ${group} of topic ${topic}`);
     },
   });

@@ -80,7 +80,7 @@ export const QUEUE_COMMANDS: readonly Command[] = [
       const topic = await readAddress(server, input);
       const request = { topic, group: input.argument("GROUP"), includeRecords: true };
       await printJobs(context, AsideRecordSchema, DEAD_LETTER_COLUMNS, topic, (page) =>
-        server.groups.listAside({ ...request, includePartitions: true, ...page }),
+        server.groups.listAside({ ...request, ...page }),
       );
     },
   }),

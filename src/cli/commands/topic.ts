@@ -322,7 +322,7 @@ async function sizedTable(
     const topic = one.name;
     const timeoutMs = endMs - Date.now();
     if (timeoutMs <= 0) return;
-    const request = { topic, includePartitions: true, consistency: ReadConsistency.COMMITTED };
+    const request = { topic, consistency: ReadConsistency.COMMITTED };
     const answer = service.getTopic(request, { ...callOptions, timeoutMs });
     const found = await answer.catch(() => undefined);
     const status = found && statusesOf(found);

@@ -20,12 +20,10 @@ export function settingsReader(
 ): (name: string) => Promise<Settings> {
   const cached = new Map<string, { untilMs: number; settings: Promise<Settings> }>();
   const read = (topic: string): Promise<Settings> =>
-    groups
-      .getGroup({ topic, group, includePartitions: true }, { signal, timeoutMs: TIMEOUT_MS })
-      .then(
-        (response) => response.group?.effectiveSettings,
-        () => undefined,
-      );
+    groups.getGroup({ topic, group }, { signal, timeoutMs: TIMEOUT_MS }).then(
+      (response) => response.group?.effectiveSettings,
+      () => undefined,
+    );
   return (topic) => {
     const last = cached.get(topic);
     if (last !== undefined && clock.monotonicMs() < last.untilMs) return last.settings;

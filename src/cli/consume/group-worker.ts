@@ -145,10 +145,7 @@ class GroupWorker {
       await this.#runPartitions();
       const settings = this.#recordsMax() > 0 ? await this.#settingsOf(topic) : undefined;
       if (!settings?.maxConcurrency && !settings?.maxRate) return;
-      const found = await this.#server.groups.getGroup(
-        { topic, group, includePartitions: true },
-        options,
-      );
+      const found = await this.#server.groups.getGroup({ topic, group }, options);
       const limit = found.group?.status?.reachedLimit;
       const isHeld = limit === ReachedLimit.CONCURRENCY || limit === ReachedLimit.RATE;
       idleCount = isHeld || this.#count > countBefore ? 0 : idleCount + 1;

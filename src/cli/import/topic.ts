@@ -38,7 +38,6 @@ export class ImportTopic {
   ): Promise<ImportTopic> {
     const { topic, status, partitions } = await server.topics.getTopic({
       topic: name,
-      includePartitions: true,
     });
     const headers = new CopiedHeaders();
     const targetOf = (target: string, nextOffset = 0n) => {

@@ -43,7 +43,7 @@ async function setPaused(
   paused: boolean,
 ) {
   checkNoOptions(options);
-  const change = { settings: { paused }, updateMask: "paused", includePartitions: true };
+  const change = { settings: { paused }, updateMask: "paused" };
   const request = { topic: sender.topic.name, group, ...change };
   await new AdminCalls(log, signal).repeatable("GroupService/UpdateGroup", request);
 }

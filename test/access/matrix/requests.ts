@@ -21,8 +21,6 @@ const RECORDS = [{ key: encodeText(KEY), value: encodeText(SECRET) }];
 export const GROUP = "workers";
 const GRANTS = [{ actions: [Action.CONSUME], topic: "guarded*" }];
 
-const WHOLE = { includePartitions: true };
-
 export type Fields = Readonly<Record<string, unknown>>;
 
 export const NAME_PREFIX = "guarded-";
@@ -102,7 +100,7 @@ export class Scene {
     await cluster.admin(LogService).produce({ topic: "default", records: RECORDS });
     const groups = cluster.admin(GroupService);
     const settings = { order: GroupOrder.NONE, lease: { seconds: 3_600n } };
-    await groups.createGroup({ topic, group: GROUP, settings, ...WHOLE });
+    await groups.createGroup({ topic, group: GROUP, settings });
     const member = { topic: scene.logOf(topic), group: GROUP, member: "first" };
     const { deliveryId } = await groups.receive({ ...member, sequence: 1n, maxRecords: 2 });
     const settlements = [{ deliveryId, offsets: [0n], outcome: Outcome.SET_ASIDE }];
@@ -167,9 +165,8 @@ export class Scene {
 }
 
 /** Values by the names of fields. They make a valid request of most methods, including new ones. */
-function samplesOf({ deliveryId, isPartitioned, topic }: Scene): Fields {
+function samplesOf({ deliveryId, topic }: Scene): Fields {
   return {
-    ...(isPartitioned && WHOLE),
     topic,
     group: GROUP,
     member: newName(),
@@ -230,7 +227,7 @@ const PREPARATIONS: Readonly<Record<string, (scene: Scene) => Fields | Promise<F
   UpdateGroup: () => ({ settings: { maxAttempts: 7 } }),
   DeleteGroup: async ({ cluster, name: topic }) => {
     const group = newName();
-    await cluster.admin(GroupService).createGroup({ topic, group, ...WHOLE });
+    await cluster.admin(GroupService).createGroup({ topic, group });
     return { group };
   },
   // A request with an offset would have to name a partition.

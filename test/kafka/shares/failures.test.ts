@@ -231,7 +231,7 @@ test("failures in share groups", async (t) => {
       ["slotted", { maxConcurrency: 6 }],
     ] as const) {
       await fill(topic, [null, null], 3);
-      const group = { topic, group: topic, settings, includePartitions: true };
+      const group = { topic, group: topic, settings };
       assert.equal((await call("GroupService/CreateGroup", group)).outcome, "ok");
       const { client, topicId } = await start(topic);
       const partitions = [0, 1, 2].map((partitionIndex) => ({ partitionIndex }));

@@ -116,7 +116,7 @@ test("a job keeps its address when its topic grows, and the counts cover all par
     running.map((one) => `${one.partition} ${one.offset} ${one.member}`),
     ["0 0 m"],
   );
-  const { group } = await groups.getGroup({ ...names, includePartitions: true });
+  const { group } = await groups.getGroup(names);
   assert.deepEqual([group?.status?.jobCounts?.running, group?.status?.jobCounts?.queued], [1n, 2n]);
 });
 

@@ -754,9 +754,7 @@ describe("the console", () => {
   });
 
   test("a partition without a status is named, and the totals are lower bounds", async () => {
-    const response = await server
-      .clients()
-      .topics.getTopic({ topic: WIDE, includePartitions: true });
+    const response = await server.clients().topics.getTopic({ topic: WIDE });
     Object.assign(response.partitions[37] ?? {}, { status: undefined, error: "It has no leader" });
     await respond(GetTopicResponseSchema, response);
     await visit(`#/topics/${WIDE}`);
@@ -990,8 +988,7 @@ describe("the console", () => {
     const topic = "shop.reminders";
     await log.createTopic(topic, { partitions: 2 });
     t.after(() => page.goto("about:blank").then(() => topics.deleteTopic({ topic })));
-    for (const group of ["mailer", "audit"])
-      await groups.createGroup({ topic, group, includePartitions: true });
+    for (const group of ["mailer", "audit"]) await groups.createGroup({ topic, group });
     const append = () => log.topic(topic).append({ key: "k", value: "v", id: "once", delay: "1d" });
     await append();
     await visit(`#/topics/${topic}/delayed`);
@@ -1016,7 +1013,6 @@ describe("the console", () => {
     });
     await groups.createGroup({
       ...QUEUE,
-      includePartitions: true,
       settings: { lease: { seconds: 600n } },
     });
     const append = (...ids: number[]) =>
@@ -1160,7 +1156,7 @@ describe("the console", () => {
     const { log, topics, groups } = server.clients();
     const settings = { partitions: 3, partitioning: Partitioning.CLIENT };
     await topics.createTopic({ topic: BACKLOG.topic, settings });
-    await groups.createGroup({ ...BACKLOG, includePartitions: true });
+    await groups.createGroup(BACKLOG);
     const hostile = { key: Buffer.from(HOSTILE), value: Buffer.from(HOSTILE) };
     await log.produce({ topic: `${BACKLOG.topic}~0`, records: [hostile, mail(1)] });
     const records = Array.from({ length: 12 }, (_, id) => mail(id));

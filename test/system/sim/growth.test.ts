@@ -17,7 +17,7 @@ test("clients and the archive follow topics that grow under faults", async () =>
 test("settings and consumer groups that change while a topic grows reach all partitions", () =>
   simulated(1, 3, async (world) => {
     const { admin, rpc } = world;
-    const whole = { topic: "growing", includePartitions: true };
+    const whole = { topic: "growing" };
     const { topic } = whole;
     await admin.createTopic(topic);
     await admin.getTopic(topic);
@@ -57,7 +57,7 @@ for (const [name, totals] of [
       const failures: string[] = [];
       // In each round, another server learns of the growth late.
       for (let round = 0; round < 9; round += 1) {
-        const whole = { topic: `growing-${round}`, includePartitions: true };
+        const whole = { topic: `growing-${round}` };
         const { topic } = whole;
         await admin.createTopic(topic, {
           partitions,

@@ -75,7 +75,7 @@ for (const role of ["leader", "follower"] as const) {
   ] as const) {
     test(`a cut-off ${role} releases the clients of a partition that is ${state}`, () =>
       simulated(1, 3, async (world) => {
-        await world.rpc.groups.createGroup({ ...NAMES, includePartitions: true });
+        await world.rpc.groups.createGroup(NAMES);
         const { append, at, cluster, host, tail, within, ...roles } = await setUp(world);
         const victim = roles[role];
         const wait = { seconds: 30n };

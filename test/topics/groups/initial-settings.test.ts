@@ -72,7 +72,7 @@ test("a caller that may only consume gets the defaults, also in partitions that 
   await run("topic create t --partitions 2 --partitioning client");
   const consumer = await token("worker", { grants: [{ actions: ["ACTION_CONSUME"], topic: "t" }] });
   const outcomeOf = async (method: string, group: string, settings = {}) => {
-    const request = { topic: "t", group, settings, includePartitions: true };
+    const request = { topic: "t", group, settings };
     return (await call(`GroupService/${method}`, request, consumer)).outcome;
   };
   assert.equal(await outcomeOf("CreateGroup", "g"), "ok");
@@ -113,7 +113,7 @@ test("an old group keeps its settings until they are reset, and doctor reports i
   await run("topic create t --retention-age 1d --partitions 2");
   await createOld("t g");
   await run("queue create t g");
-  const request = { topic: "t", group: "g", includePartitions: true };
+  const request = { topic: "t", group: "g" };
   assert.equal((await call("GroupService/CreateGroup", request)).outcome, "GROUP_EXISTS");
   await run("queue update t g --lease 1m");
   assert.deepEqual(await settingsOf("t g"), { lease: "60s" });

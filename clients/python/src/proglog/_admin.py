@@ -274,7 +274,7 @@ class TopicAdmin:
             )
 
     async def info(self) -> TopicInfo:
-        request = topics.GetTopicRequest(topic=self.name, include_partitions=True)
+        request = topics.GetTopicRequest(topic=self.name)
         found = await self._transport.call(
             "TopicService/GetTopic", request, topics.GetTopicResponse
         )
@@ -325,7 +325,7 @@ class TopicAdmin:
             await asyncio.wrap_future(self._transport.warn(message, self.name, names))
 
     async def list_groups(self) -> list[GroupInfo]:
-        request = groups.ListGroupsRequest(topic=self.name, include_partitions=True)
+        request = groups.ListGroupsRequest(topic=self.name)
         found: list[GroupInfo] = []
         while True:
             method = "GroupService/ListGroups"
@@ -365,7 +365,7 @@ class GroupAdmin:
                 await self.update(_changes(settings, (await self.info()).settings))
 
     async def info(self) -> GroupInfo:
-        request = groups.GetGroupRequest(topic=self.topic, group=self.name, include_partitions=True)
+        request = groups.GetGroupRequest(topic=self.topic, group=self.name)
         found = await self._transport.call(
             "GroupService/GetGroup", request, groups.GetGroupResponse
         )
@@ -411,7 +411,6 @@ class GroupAdmin:
         is_repeatable: bool,
         deadline: float | None,
     ) -> object:
-        request.include_partitions = True  # Servers of the previous release need it.
         return await self._transport.call(
             f"GroupService/{method}",
             request,

@@ -97,7 +97,7 @@ class Waiting:
         self._scope = {"group": group} if group else {}
 
     async def dead_letters(self, limit: int | None, partition: int | None) -> list[DeadLetter]:
-        entries = await self._list("ListAside", limit, partition, include_partitions=True)
+        entries = await self._list("ListAside", limit, partition)
         return [DeadLetter(**self._failure(one)) for one in entries]
 
     async def retrying(self, limit: int | None, partition: int | None) -> list[RetryingRecord]:
@@ -119,8 +119,7 @@ class Waiting:
 
     async def skip(self, letters: Selection) -> int:
         if letters is None:
-            fields = {"include_records": False, "include_partitions": True}
-            letters = await self._list("ListAside", None, None, **fields)
+            letters = await self._list("ListAside", None, None, include_records=False)
         return await self._settle_each("SkipAside", letters)
 
     async def cancel_delayed(self, job: Place) -> bool:

@@ -38,7 +38,7 @@ async function createQueue(
       name,
       some.map(([key, value]) => ({ key: Buffer.from(key), value: Buffer.from(value) })),
     );
-  const queue = { topic: name, group: name, includePartitions: true };
+  const queue = { topic: name, group: name };
   await servers.node.calls.groups.createGroup({ ...queue, settings: { lease: { seconds: 600n } } });
   return queue;
 }

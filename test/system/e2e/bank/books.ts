@@ -34,7 +34,7 @@ export async function createBank({ groups, topics }: NodeClients): Promise<void>
     await topics.createTopic({ topic, settings });
   }
   const settings = { lease: { seconds: 5n }, maxAttempts: 100, retryDelay: { nanos: 100e6 } };
-  await groups.createGroup({ topic: "requests", group: GROUP, settings, includePartitions: true });
+  await groups.createGroup({ topic: "requests", group: GROUP, settings });
 }
 
 /** Runs until `log` is closed. For each request, one transaction settles it, changes two balances and writes to the journal. */

@@ -58,7 +58,6 @@ async function whenCaughtUp(log: Log, { groups, topics }: NodeClients): Promise<
     const { group } = await groups.getGroup({
       topic: "requests",
       group: GROUP,
-      includePartitions: true,
     });
     const { lagRecords, inFlightRecords, waitingRecords } = group?.status ?? assert.fail();
     return Number(lagRecords) + inFlightRecords + waitingRecords;

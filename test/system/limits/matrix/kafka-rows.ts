@@ -395,9 +395,7 @@ const GROUP_ROWS: readonly Row[] = [
 async function shareFetchOf(scene: Scene, topic: string, partitionCount: number) {
   const groupId = scene.newName();
   const settings = { order: GroupOrder.NONE, lease: { seconds: 1n }, maxAttempts: 100 };
-  await scene
-    .admin(GroupService)
-    .createGroup({ topic, group: groupId, settings, includePartitions: true });
+  await scene.admin(GroupService).createGroup({ topic, group: groupId, settings });
   const found = await withToken(scene, (client) =>
     client.call(APIS.METADATA, { topics: [{ name: topic }] }),
   );

@@ -260,8 +260,8 @@ function wide(scene: Scene) {
   return scene.once("wide", async () => {
     const partitions = Math.min(PARTITION_COUNT_MAX, scene.scale.listItems / 10);
     const target = { topic: await scene.topic("wide", partitions), group: GROUP };
-    await scene.admin(GroupService).createGroup({ ...target, includePartitions: true });
-    return { ...target, includePartitions: true };
+    await scene.admin(GroupService).createGroup(target);
+    return target;
   });
 }
 

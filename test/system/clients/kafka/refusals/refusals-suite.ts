@@ -112,8 +112,7 @@ async function createTopics({ nodes }: ClusterProcesses, applications: Applicati
     const settings = { partitions: PARTITIONS, partitioning: Partitioning.CLIENT };
     await topics.createTopic({ topic, settings });
     // A share group would otherwise begin at the end of its topic.
-    if (applications.library === SHARE_LIBRARY)
-      await groups.createGroup({ topic, group: topic, includePartitions: true });
+    if (applications.library === SHARE_LIBRARY) await groups.createGroup({ topic, group: topic });
   }
 }
 

@@ -11,7 +11,7 @@ import type { Suite } from "../suite.ts";
 import { findLeaders } from "./requests.ts";
 
 const NAME = "jobs";
-const QUEUE = { topic: NAME, group: NAME, includePartitions: true };
+const QUEUE = { topic: NAME, group: NAME };
 const KEYS = Array.from({ length: 30 }, (_, at) => `key-${at}`);
 const LEASE_MS = 4_000;
 /** Covers the rounding and the drift of the servers' clocks. */

@@ -19,7 +19,7 @@ export const CHARTS: Feature = {
       return rates;
     };
     const readLag = async (topic: string) => {
-      const request = { topic, group: GROUP, includeLagHistory: true, includePartitions: true };
+      const request = { topic, group: GROUP, includeLagHistory: true };
       const { value } = await world.attempt(() => admin.groups.getGroup(request));
       const lags = value?.lagHistory?.samples.flatMap(({ lagRecords }) => lagRecords ?? []) ?? [];
       const recordsMax = Math.max(

@@ -113,7 +113,7 @@ function growingTopic(world: ActorContext, firstCount: number): Actor {
         [],
       );
       const { topics, groups } = host.services(world.cluster.administratorToken);
-      const whole = { topic: name, includePartitions: true };
+      const whole = { topic: name };
       const { partitions } = await topics.getTopic(whole);
       assert.equal(partitions.filter(({ settingsDiffer }) => !settingsDiffer).length, count);
       assert.ok((await groups.listGroups(whole)).groups.every(({ incomplete }) => !incomplete));

@@ -9,8 +9,7 @@ export const SCHEDULES: Feature = {
       .addHost("schedules")
       .services(world.cluster.administratorToken);
     const idOf = async (topic: string) =>
-      (await world.attempt(() => topics.getTopic({ topic, includePartitions: true }))).value?.topic
-        ?.id;
+      (await world.attempt(() => topics.getTopic({ topic }))).value?.topic?.id;
     /** Each has a name of its own, so that a late request cannot change another one. */
     const known = new Map<string, { topic: string; topicId: bigint; exists: boolean }>();
     let count = 0;

@@ -276,7 +276,7 @@ class SettingsActor implements Actor {
       await this.#keyReader?.inspect(topic, true);
       await this.#checkErased(topic, read);
     }
-    const { topic } = await this.#rpc.topics.getTopic({ topic: name, includePartitions: true });
+    const { topic } = await this.#rpc.topics.getTopic({ topic: name });
     const { group } = await this.#rpc.groups.getGroup(groupOf(name));
     const omitted = { partitions: 1, partitioning: 0, eraseDeletedKeys: ERASE_AUTO };
     assert.deepEqual({ ...omitted, ...TOPIC_FIELDS.read(topic?.settings) }, settings);
@@ -398,7 +398,7 @@ class SettingsActor implements Actor {
 }
 
 function groupOf(topic: string) {
-  return { topic, group: GROUP, includePartitions: true };
+  return { topic, group: GROUP };
 }
 
 /** A group that is to hold retention gets that by default: when it is created, or when the setting is cleared. */

@@ -55,7 +55,7 @@ export class States {
   }
 
   async checkCounts(): Promise<void> {
-    const request = { topic: TOPIC, group: GROUP, includePartitions: true };
+    const request = { topic: TOPIC, group: GROUP };
     const { value } = await this.#world.attempt(() => this.#groups.getGroup(request));
     const { jobCounts, lagRecords } = value?.group?.status ?? {};
     if (jobCounts === undefined) return;

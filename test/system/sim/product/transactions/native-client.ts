@@ -85,7 +85,6 @@ export class NativeClient {
       group: STEP_GROUP,
       start,
       settings,
-      includePartitions: true,
     });
   }
 
