@@ -1,6 +1,7 @@
 import { type DescField, type DescMessage, ScalarType } from "@bufbuild/protobuf";
 import { KIB } from "../base/units.ts";
 import {
+  forLists,
   messageBytesMax,
   type RequestLimits,
   type SizeLimit,
@@ -29,6 +30,13 @@ const JSON_GROWTH = 4;
 const FIELD_BYTES_MAX = 12;
 const UTF8_BYTES_PER_CHARACTER_MAX = 3;
 
+/** The requests that have no records, but up to 1,000 keys or reasons. */
+const LISTS: ReadonlySet<string> = new Set(
+  ["GetLatest", "Follow", "ChangeSubscriptions", "Receive", "Settle"].map(
+    (method) => `proglog.v1.${method}Request`,
+  ),
+);
+
 export const STREAM_ADVICE =
   'Each message of a stream must have a binary prefix with its length, so streaming methods need a generated client or buf curl. With curl, call Produce, or Consume with "wait":"30s"';
 
@@ -52,7 +60,7 @@ export function fullSize(limits: RequestLimits): RequestSize {
  * method therefore has a fitting limit, and no valid request is refused.
  */
 export function sizeOf(request: DescMessage, limits: RequestLimits, isPublic = false): RequestSize {
-  const full = fullSize(limits);
+  const full = fullSize(LISTS.has(request.typeName) ? forLists(limits) : limits);
   const headroom = isPublic ? PUBLIC_HEADROOM_BYTES : HEADROOM_BYTES;
   const bytes = Math.ceil((largestMessage(request) + headroom) / KIB) * KIB;
   const lower = (limit: SizeLimit, bytesMax: number): SizeLimit => ({

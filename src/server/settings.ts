@@ -271,7 +271,7 @@ const SETTINGS = {
     "The budgets for requests, responses and caches are derived from it. 0 means the container's limit, or the machine's memory if there is no such limit. Any other value must be at least 256 MiB.",
   ]),
   "request-bytes-max": setting("Limits", size({ min: 64 * KIB, max: GIB }), 8 * MIB, [
-    "Maximum size of a request message, and of one batch in a Produce request of a Kafka client.",
+    "Maximum size of a request message, and of one batch in a Produce request of a Kafka client. Look-ups of keys, subscriptions and settlements may always have 1 MiB.",
   ]),
   "batch-records-max": setting("Limits", integer({ min: 1, max: 1_000_000 }), 10_000, [
     "Maximum number of records in a batch.",

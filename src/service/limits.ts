@@ -61,6 +61,14 @@ export function messageBytesMax({ requestBytesMax }: RequestLimits, isJson: bool
   return isJson ? Math.ceil(binaryBytes * JSON_GROWTH) : binaryBytes;
 }
 
+/** Enough for 1,000 keys or reasons of the greatest length, together with {@link REQUEST_SLACK_BYTES}. */
+export const LIST_REQUEST_BYTES_MIN = MIB;
+
+/** The limits for requests that list keys or outcomes. Clients fill them by count, so no setting may refuse a valid one. */
+export function forLists(limits: RequestLimits): RequestLimits {
+  return { ...limits, requestBytesMax: Math.max(limits.requestBytesMax, LIST_REQUEST_BYTES_MIN) };
+}
+
 /** The size limit of a request message. */
 export interface SizeLimit {
   readonly bytesMax: number;

@@ -3,7 +3,7 @@ import type { Clock } from "../../base/environment.ts";
 import { ProglogError } from "../../base/errors.ts";
 import { MIB } from "../../base/units.ts";
 import type { RequestContext, RequestIntake } from "../context.ts";
-import { messageBytesMax, type RequestLimits } from "../limits.ts";
+import { forLists, messageBytesMax, type RequestLimits } from "../limits.ts";
 import { BodyAccount, type BodyAccounts } from "./body-account.ts";
 import { Reservation } from "./intake.ts";
 import { refuseBody } from "./pausing-intake.ts";
@@ -65,7 +65,7 @@ export class EndUser {
   constructor(limits: RequestLimits, clock: Clock, bodies: BodyAccounts) {
     const responseBytes = Math.max(RESPONSE_BYTES_MIN, RESPONSE_BYTES_PART * limits.answerBytesMax);
     // One request of the largest size always fits.
-    this.#requestBytesMax = messageBytesMax(limits, true);
+    this.#requestBytesMax = messageBytesMax(forLists(limits), true);
     this.body = new BodyAccount(bodies, END_USERS, "of this user", this.#requestBytesMax);
     this.#responses = new ResponseBudget(new Budget(responseBytes), limits.stuckMs, clock);
     this.#clock = clock;
